@@ -18,6 +18,7 @@ from gateway.cli.cluster_cli import cluster
 from gateway.cli.console_cli import console
 from gateway.cli.documents_cli import documents, replay
 from gateway.cli.driver_commands import Commands, probe, scan, simulate
+from gateway.cli.fleet.group import fleet
 from gateway.cli.import_command import import_command
 from gateway.cli.operators_cli import OPERATOR_COMMANDS
 from gateway.cli.patients_cli import patients
@@ -440,6 +441,7 @@ cli.add_command(documents)
 cli.add_command(patients)
 cli.add_command(user)
 cli.add_command(app)
+cli.add_command(fleet)
 
 
 def _position(text: str) -> tuple[int, int]:

@@ -1,0 +1,9 @@
+"""Commands that show and steer roll-outs."""
+
+from __future__ import annotations
+
+from typing import Final
+
+import click
+
+COMMANDS: Final[tuple[click.Command, ...]] = ()

@@ -1,0 +1,9 @@
+"""Commands for updates on a stick."""
+
+from __future__ import annotations
+
+from typing import Final
+
+import click
+
+COMMANDS: Final[tuple[click.Command, ...]] = ()

@@ -1,0 +1,1 @@
+"""Signed updates for many gateways: configurations, maps, firmware, drivers and releases."""

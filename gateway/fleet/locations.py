@@ -1,0 +1,118 @@
+"""Where the files of the fleet lie on a gateway, and who may write them."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from gateway.disk.state_directory import INSTALLED_CONFIG, INSTALLED_STATE
+
+INSTALLED_PROGRAMS: Final = Path("/opt/edge-gateway")
+INSTALLED_UPDATES: Final = Path("/var/lib/edge-gateway-updates")
+
+
+class Locations(msgspec.Struct, frozen=True, kw_only=True):
+    """Root writes `programs` and `updates`, the gateway's user `state` and `configuration`."""
+
+    programs: Path = INSTALLED_PROGRAMS
+    updates: Path = INSTALLED_UPDATES
+    state: Path = INSTALLED_STATE
+    configuration: Path = INSTALLED_CONFIG
+
+    @classmethod
+    def of(cls, state: Path, configuration: Path | None = None) -> Locations:
+        """For a gateway that is not the installed service, everything lies in its state."""
+        if state.absolute() == INSTALLED_STATE:
+            return cls(configuration=configuration or INSTALLED_CONFIG)
+        return cls(
+            programs=state / "fleet-programs",
+            updates=state / "fleet-updates",
+            state=state,
+            configuration=configuration or Path(),
+        )
+
+    # Written by root, read by all
+
+    @property
+    def store(self) -> Path:
+        """Files by their hash."""
+        return self.programs / "store"
+
+    @property
+    def identity(self) -> Path:
+        """`Identity`, as JSON."""
+        return self.updates / "identity.json"
+
+    @property
+    def trust(self) -> Path:
+        """The TUF metadata that the installer has verified. Its first root comes when the gateway joins."""
+        return self.updates / "trust"
+
+    @property
+    def installer_status(self) -> Path:
+        """`InstallerStatus`, as JSON."""
+        return self.updates / "status.json"
+
+    @property
+    def decryption_key(self) -> Path:
+        """For configurations. Only root reads it."""
+        return self.updates / "decryption.key"
+
+    # Of the gateway's user
+
+    @property
+    def agent(self) -> Path:
+        """All that the agent keeps."""
+        return self.state / "fleet"
+
+    @property
+    def settings(self) -> Path:
+        """What the section `fleet` said when the gateway last ran."""
+        return self.agent / "settings.json"
+
+    @property
+    def inbox(self) -> Path:
+        """What was fetched, laid out as a repository. The installer trusts it no more than a stick."""
+        return self.agent / "inbox"
+
+    @property
+    def request(self) -> Path:
+        """`InstallRequest`, as JSON. The installer starts when it is there, and removes it."""
+        return self.agent / "request.json"
+
+    @property
+    def signing_key(self) -> Path:
+        """Private, ECDSA P-256, PEM: for TLS, and for reports on sticks."""
+        return self.agent / "key.pem"
+
+    @property
+    def certificate(self) -> Path:
+        """Of `signing_key`, from the fleet server."""
+        return self.agent / "certificate.pem"
+
+    @property
+    def authority(self) -> Path:
+        """From which the certificate of the fleet server, or of the plain web server, must come."""
+        return self.agent / "authority.pem"
+
+    @property
+    def agent_socket(self) -> Path:
+        """See `gateway.fleet.local_socket`."""
+        return self.agent / "socket"
+
+    @property
+    def server(self) -> Path:
+        """All that the fleet server keeps outside the store, on the gateway that keeps the fleet."""
+        return self.state / "fleet-server"
+
+    @property
+    def server_settings(self) -> Path:
+        """What `fleet: server:` said when the gateway last ran."""
+        return self.server / "settings.json"
+
+    @property
+    def server_socket(self) -> Path:
+        """As `agent_socket`."""
+        return self.server / "socket"

@@ -1,0 +1,93 @@
+"""What a gateway tells the fleet server, and what the server answers."""
+
+from __future__ import annotations
+
+from typing import Annotated, Final, Literal, TypeAlias
+
+import msgspec
+
+from gateway.fleet.manifest import Count, Kind, Name, Sha256
+
+REPORT_BYTES_MAX: Final = 256_000
+REASON_CHARACTERS_MAX: Final = 2000
+Reason: TypeAlias = Annotated[str, msgspec.Meta(max_length=REASON_CHARACTERS_MAX)]
+Short: TypeAlias = Annotated[str, msgspec.Meta(max_length=256)]
+
+Phase: TypeAlias = Literal[
+    "fetching",
+    "waiting",  # for its window, a cheap line, or a member of its cluster
+    "ready",  # it has everything, and would switch now
+    "installing",  # verify, check, switch
+    "watching",  # the new version runs on trial
+    "kept",
+    "retrying",  # it went back, but the version of before was no healthier: no failure
+    "refused",  # nothing was changed
+    "failed",  # it went back by itself
+    "returned",  # it went back because a person said so
+]
+UNDER_WAY: Final[frozenset[Phase]] = frozenset({"installing", "watching"})
+FAILURES: Final[frozenset[Phase]] = frozenset({"refused", "failed"})
+
+
+class Installed(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """What a gateway runs of one kind and name. A version on trial is not listed until it is kept."""
+
+    kind: Kind
+    name: Name
+    version: Name
+    rollout: Count = 0  # 0: it did not come by a roll-out
+    since_ms: Count = 0
+    tree: Sha256 | None = None  # patches can build on it
+
+
+class Update(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """How far a gateway is with one roll-out."""
+
+    rollout: Count
+    phase: Phase
+    reason: Reason = ""  # what it waits for, or what went wrong
+    since_ms: Count = 0
+    attempt: Count = 0  # of the permit or request that this is about; see `Permit`
+    fetched_bytes: Count = 0
+    total_bytes: Count = 0
+
+
+class ClusterPresence(msgspec.Struct, frozen=True, kw_only=True):
+    """The gateway's cluster, as it sees it."""
+
+    name: Short  # with its site, so that two clusters of one name are told apart
+    away: tuple[int, ...] = ()  # numbers of the members that it does not reach
+
+
+class Report(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """Always the whole state: a report that is lost or comes twice does no harm."""
+
+    gateway: Name
+    group: Name
+    site: Short = ""
+    written_ms: Count = 0  # by the gateway's clock, which may be wrong
+    serial: Count = 0  # rises with each report, also over restarts: an older one from a stick is ignored
+    machine: Short = ""
+    python: Short = ""
+    installed: tuple[Installed, ...] = ()
+    updates: tuple[Update, ...] = ()
+    cluster: ClusterPresence | None = None
+    shares_at: Short = ""  # URL at which neighbours get its pieces
+    trouble: Reason = ""  # not about one roll-out: an expired repository, a wrong clock
+
+
+class Permit(msgspec.Struct, frozen=True, kw_only=True):
+    """It is a gateway's turn. A higher attempt lets it try again what has failed."""
+
+    rollout: Count
+    attempt: Count = 1
+
+
+class Orders(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The answer to a report. Not signed: it only times what signed plans allow."""
+
+    publication: Count = 0  # version of the repository's timestamp: higher than the known one, there is news
+    start: tuple[Permit, ...] = ()
+    go_back: tuple[Count, ...] = ()  # roll-outs
+    neighbours: tuple[Short, ...] = ()  # `shares_at` of all gateways of its site, in the same order for all
+    ask_again_s: Count = 0  # 0: at the usual time
