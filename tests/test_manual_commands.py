@@ -35,15 +35,26 @@ def command_lines(text: str) -> Iterator[str]:
         yield from LINE.findall(example)
 
 
+def commands_below(command: click.Command):
+    if isinstance(command, click.Group):
+        command.list_commands(click.Context(command))  # some groups load theirs only now
+    return getattr(command, "commands", None)
+
+
 def fault(line: str) -> str:
     """What is wrong with a command line; empty where nothing is."""
     words = [word.strip("[]") for word in shlex.split(re.sub(r"[…|]", " ", line), comments=True)][1:]
     command: click.Command = cli
-    while words and isinstance(command, click.Group):
+    while words and (others := commands_below(command)):
         name = words[0].rstrip(",")
-        if found := command.get_command(click.Context(command), name):
-            command, words = found, words[1:]
-        elif name.isalpha() and name.islower() and name not in OF_A_PACKAGE:
+        if name in others:
+            command, words = others[name], words[1:]
+        elif (
+            isinstance(command, click.Group)
+            and name.isalpha()
+            and name.islower()
+            and name not in OF_A_PACKAGE
+        ):
             return f"no command {name!r}"
         else:  # an option, a placeholder such as TAG, or an argument
             break

@@ -14,5 +14,5 @@ class RecordStore(Protocol):
         ...
 
     async def write(self, records: Mapping[str, bytes | None]) -> None:
-        """All or none of at most 100, and durable when it returns. None removes one. Raises `GatewayError`."""
+        """At most 100, all or none, durable when it returns. None removes one. Raises `GatewayError`."""
         ...
