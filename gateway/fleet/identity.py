@@ -18,6 +18,9 @@ class Identity(msgspec.Struct, frozen=True, kw_only=True):
     group: Name
     url: str = ""  # of the fleet server or a plain web server; empty where updates come by stick alone
     is_paired: bool = False  # `url` is a fleet server, which takes reports
+    encryption_key: str = (
+        ""  # public, as in `Member`; joining fills it in, as only root reads the private one
+    )
 
 
 class Member(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):

@@ -1,0 +1,216 @@
+"""A gateway joins a fleet or leaves it: root writes its identity, its keys and the first root of trust.
+
+The identity is written last and removed first. After a power cut the gateway has joined wholly, or not at all.
+Importing this loads neither TUF nor cryptography: the agent reads its identity here.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import shutil
+from collections.abc import Iterator
+from pathlib import Path
+
+import msgspec
+
+from gateway.disk.filesystem import RealFileSystem
+from gateway.disk.whole import UNFINISHED, replace_file
+from gateway.fleet.errors import FleetError
+from gateway.fleet.identity import Identity, Member
+from gateway.fleet.locations import Locations
+
+
+class GatewayKeys(msgspec.Struct, frozen=True, kw_only=True):
+    """The private keys as their files hold them, and the public ones as in `Member`."""
+
+    private_signing_key: bytes
+    private_decryption_key: bytes
+    signing_key: str
+    encryption_key: str
+
+
+def read_identity(locations: Locations) -> Identity | None:
+    """None where the gateway has joined no fleet. Raises `FleetError` where the file cannot be used."""
+    try:
+        return msgspec.json.decode(locations.identity.read_bytes(), type=Identity)
+    except FileNotFoundError:
+        return None
+    except OSError as error:
+        raise FleetError(f"{locations.identity} cannot be read: {error.strerror}") from error
+    except msgspec.DecodeError as error:
+        raise FleetError(
+            f"{locations.identity} is damaged ({error}): run `sudo gateway fleet leave`, and join again"
+        ) from error
+
+
+def read_member(locations: Locations) -> Member:
+    """This gateway with its public keys, as a registry lists it. Raises `FleetError`."""
+    identity = read_identity(locations)
+    if identity is None:
+        raise FleetError(
+            "this gateway has joined no fleet: see `gateway fleet pair` and `gateway fleet join`"
+        )
+    return _member(identity, _public_signing_key(_read_signing_key(locations), locations))
+
+
+def keys_for_joining(locations: Locations) -> GatewayKeys:
+    """New keys. A gateway that has joined keeps its own, as configurations are encrypted for them.
+
+    Nothing is written. Raises `FleetError`.
+    """
+    from cryptography.hazmat.primitives.asymmetric import ec
+    from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
+
+    from gateway.fleet.trust.configurations import make_decryption_key
+
+    known = read_identity(locations)
+    if known is None:
+        key = ec.generate_private_key(ec.SECP256R1())
+        signing = key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
+        decryption, encryption_key = make_decryption_key()
+    else:
+        signing, encryption_key = _read_signing_key(locations), known.encryption_key
+        with _explained("the gateway's key cannot be read"):
+            decryption = locations.decryption_key.read_bytes()
+    return GatewayKeys(
+        private_signing_key=signing,
+        private_decryption_key=decryption,
+        signing_key=_public_signing_key(signing, locations),
+        encryption_key=encryption_key,
+    )
+
+
+def join(
+    locations: Locations,
+    identity: Identity,
+    *,
+    root: bytes,
+    authority: bytes = b"",
+    certificate: bytes = b"",
+    keys: GatewayKeys | None = None,
+) -> Member:
+    """Trust `root` from now on, and be `identity`. Raises `FleetError`.
+
+    `authority`: PEM, from which the server's certificate must come. `certificate`: PEM, for `keys`.
+    """
+    from gateway.fleet.trust.verify import begin_trust, root_fingerprint
+
+    root_fingerprint(root)  # what is no root is refused before anything changes
+    keys = keys or keys_for_joining(locations)
+    identity = msgspec.structs.replace(identity, encryption_key=keys.encryption_key)
+    check_can_join(locations)
+    with _explained("the gateway cannot join"):
+        _forget_fleet(locations)
+        with _as_gateway_user(locations):
+            _write(locations.signing_key, keys.private_signing_key, 0o600)
+            for path, data in ((locations.authority, authority), (locations.certificate, certificate)):
+                if data:
+                    _write(path, data, 0o600)
+        _write(locations.decryption_key, keys.private_decryption_key, 0o600)
+        begin_trust(locations.trust, root)
+        _write(locations.identity, msgspec.json.encode(identity), 0o644)
+    return _member(identity, keys.signing_key)
+
+
+def check_can_join(locations: Locations) -> None:
+    """Make the folders that joining writes to. Raises `FleetError` where this user may not."""
+    with _explained("the gateway cannot join"):
+        if not locations.state.is_dir():
+            raise FleetError(
+                f"found no folder {locations.state}, expected the gateway's state: start the gateway once, "
+                "or name its state with --state"
+            )
+        with _as_gateway_user(locations):
+            locations.agent.mkdir(exist_ok=True, mode=0o700)
+        locations.updates.mkdir(parents=True, exist_ok=True)
+        locations.updates.chmod(0o755)
+
+
+def leave(locations: Locations) -> None:
+    """Forget the fleet and the gateway's keys. What was installed stays. Raises `FleetError`."""
+    with _explained("the gateway cannot leave its fleet"):
+        _forget_fleet(locations)
+        locations.decryption_key.unlink(missing_ok=True)
+        with _as_gateway_user(locations):
+            locations.signing_key.unlink(missing_ok=True)
+
+
+def write_certificate(locations: Locations, certificate: bytes) -> None:
+    """A renewed one. Raises `FleetError`."""
+    with _explained("the new certificate cannot be kept"), _as_gateway_user(locations):
+        _write(locations.certificate, certificate, 0o600)
+
+
+def _forget_fleet(locations: Locations) -> None:
+    if locations.identity.exists():
+        locations.identity.unlink()
+        RealFileSystem().sync_directory(locations.updates)
+    _remove_folder(locations.trust)
+    with _as_gateway_user(locations):
+        for path in (locations.authority, locations.certificate, locations.request):
+            path.unlink(missing_ok=True)
+        _remove_folder(locations.inbox)
+
+
+def _member(identity: Identity, signing_key: str) -> Member:
+    return Member(
+        gateway=identity.gateway,
+        group=identity.group,
+        signing_key=signing_key,
+        encryption_key=identity.encryption_key,
+    )
+
+
+def _read_signing_key(locations: Locations) -> bytes:
+    with _explained("the gateway's key cannot be read"), _as_gateway_user(locations):
+        return locations.signing_key.read_bytes()
+
+
+def _public_signing_key(private: bytes, locations: Locations) -> str:
+    from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat, load_pem_private_key
+
+    try:
+        key = load_pem_private_key(private, None).public_key()
+    except (ValueError, TypeError):
+        raise FleetError(
+            f"{locations.signing_key} is damaged: run `sudo gateway fleet leave`, and join again"
+        ) from None
+    return key.public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo).decode()
+
+
+def _write(path: Path, data: bytes, mode: int) -> None:
+    replace_file(RealFileSystem(), path, path.with_name(path.name + UNFINISHED), data, mode=mode)
+
+
+def _remove_folder(path: Path) -> None:
+    with contextlib.suppress(FileNotFoundError):
+        shutil.rmtree(path)
+
+
+@contextlib.contextmanager
+def _as_gateway_user(locations: Locations) -> Iterator[None]:
+    """Root works in the state with the rights of its owner: a link that lies there gives that user nothing."""
+    owner = locations.state.stat()
+    if os.geteuid() != 0 or owner.st_uid == 0:
+        yield
+        return
+    group, groups = os.getegid(), os.getgroups()
+    os.setgroups([])
+    os.setegid(owner.st_gid)
+    os.seteuid(owner.st_uid)
+    try:
+        yield
+    finally:
+        os.seteuid(0)
+        os.setegid(group)
+        os.setgroups(groups)
+
+
+@contextlib.contextmanager
+def _explained(what: str) -> Iterator[None]:
+    try:
+        yield
+    except OSError as error:
+        hint = "; try it with sudo" if isinstance(error, PermissionError) and os.getuid() != 0 else ""
+        raise FleetError(f"{what}: {error.filename}: {error.strerror or error}{hint}") from error

@@ -1,0 +1,70 @@
+"""A gateway's side of TLS with its server, and the renewal of its certificate."""
+
+from __future__ import annotations
+
+import contextlib
+import http.client
+import ssl
+from typing import Final
+from urllib.parse import urlsplit
+
+from gateway.fleet.errors import FleetError, SourceUnavailable
+from gateway.fleet.joining import read_identity, write_certificate
+from gateway.fleet.locations import Locations
+from gateway.fleet.pairing.tls import CERTIFICATE_PATH, fleet_context
+
+ANSWER_BYTES_MAX: Final = 16_000
+ANSWER_S: Final = 60.0
+
+
+def client_context(locations: Locations) -> ssl.SSLContext:
+    """For `Identity.url`. Raises `FleetError`.
+
+    A paired gateway shows its certificate, and takes only a server of its fleet's authority. With a plain web
+    server it shows none, and checks name and dates as a browser does.
+    """
+    identity = read_identity(locations)
+    try:
+        if identity is None or not identity.is_paired:
+            authority = locations.authority if locations.authority.exists() else None
+            context = ssl.create_default_context(cafile=authority)
+            context.verify_flags &= ~ssl.VERIFY_X509_STRICT  # as in `gateway.aio.tls`
+            return context
+        context = fleet_context(ssl.PROTOCOL_TLS_CLIENT, locations.authority.read_text())
+        context.load_cert_chain(locations.certificate, locations.signing_key, password=b"")
+    except (OSError, ValueError) as error:
+        raise FleetError(
+            f"the certificates in {locations.agent} cannot be used ({error}): pair or join again"
+        ) from error
+    return context
+
+
+def renew_certificate(locations: Locations, url: str = "") -> bool:
+    """Ask the fleet server, whose clock decides. True where there is a new one: make a new `client_context`.
+
+    Call it after an answer with the status 401, or with the header field `Renew-Certificate`. It also works
+    with a certificate that has ended. `url`: where not `Identity.url`. Blocks. Raises `SourceUnavailable`,
+    and `FleetError` where the server refuses.
+    """
+    identity = read_identity(locations)
+    if identity is None or not identity.is_paired:
+        return False
+    url = url or identity.url
+    server = urlsplit(url)
+    connection = http.client.HTTPSConnection(
+        server.netloc, timeout=ANSWER_S, context=client_context(locations)
+    )
+    try:
+        with contextlib.closing(connection):
+            connection.request("POST", CERTIFICATE_PATH, b"")
+            with connection.getresponse() as response:
+                status, body = response.status, response.read(ANSWER_BYTES_MAX)
+    except (OSError, http.client.HTTPException) as error:
+        raise SourceUnavailable(f"{url}: the certificate was not renewed: {error}") from error
+    if status == http.client.NO_CONTENT:
+        return False
+    if status != http.client.OK:
+        kind = SourceUnavailable if status >= http.client.INTERNAL_SERVER_ERROR else FleetError
+        raise kind(f"{url}: the certificate was not renewed: {body.decode(errors='replace').strip()}")
+    write_certificate(locations, body)
+    return True
