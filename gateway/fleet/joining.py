@@ -1,6 +1,6 @@
 """A gateway joins a fleet or leaves it: root writes its identity, its keys and the first root of trust.
 
-The identity is written last and removed first. After a power cut the gateway has joined wholly, or not at all.
+The identity is written last and removed first: after a power cut the gateway has joined wholly or not at all.
 Importing this loads neither TUF nor cryptography: the agent reads its identity here.
 """
 
@@ -190,7 +190,7 @@ def _remove_folder(path: Path) -> None:
 
 @contextlib.contextmanager
 def _as_gateway_user(locations: Locations) -> Iterator[None]:
-    """Root works in the state with the rights of its owner: a link that lies there gives that user nothing."""
+    """Root works in the state as its owner, so that a link in it leads nowhere that the owner may not go."""
     owner = locations.state.stat()
     if os.geteuid() != 0 or owner.st_uid == 0:
         yield
