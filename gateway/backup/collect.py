@@ -31,6 +31,7 @@ from gateway.disk.state_directory import (
     PATIENTS,
     TOKENS,
     VERSION_CONTROL,
+    is_backed_up,
     is_ours,
     journal_home,
 )
@@ -142,7 +143,7 @@ def collect_state(
     if state.is_dir():
         for path in sorted(state.iterdir()):
             entry = path.name
-            if is_ours(entry) and _identity(path) != _identity(journal) and not leave_out(path):
+            if is_backed_up(entry) and _identity(path) != _identity(journal) and not leave_out(path):
                 if path.is_dir():
                     _collect_tree(into, path, f"state/{entry}")
                 elif path.is_file():
@@ -214,7 +215,7 @@ def _open_all(into: Collected, directory: Path, name: str) -> list[Path]:
         below: list[Path] = []
         try:
             for path in sorted(directory.iterdir()):
-                if not is_ours(path.name):
+                if not is_ours(path.name) or path.is_socket():
                     continue
                 if path.is_dir():
                     below.append(path)

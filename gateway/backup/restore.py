@@ -32,7 +32,7 @@ from gateway.disk.state_directory import (
     JOURNAL,
     LOCK,
     STAGED,
-    is_ours,
+    is_backed_up,
     journal_home,
     storage_home,
 )
@@ -191,7 +191,7 @@ def _tops(names: Iterable[str], *, in_place: bool) -> set[str]:
         elif parts[0] in {"config", "journal"}:
             tops.add(parts[0])
         elif parts[0] == "state" and len(parts) > 1:
-            if not is_ours(parts[1]) or parts[1] == JOURNAL:
+            if not is_backed_up(parts[1]) or parts[1] == JOURNAL:
                 raise BackupError(f"{name!r} in the backup is no part of a state: nothing was changed")
             tops.add("/".join(parts[:2]))
         elif parts[0] != "outside":
@@ -218,12 +218,12 @@ def _entries(config: Path) -> list[Path]:
 def _all_places(places: tuple[Place, ...], state: Path) -> list[Path]:
     """Those of the backup, and what is in the state besides: it belongs to the state that goes."""
     found = {place.path for place in places}
-    found |= {path for path in state.resolve().iterdir() if is_ours(path.name)}
+    found |= {path for path in state.resolve().iterdir() if is_backed_up(path.name)}
     return sorted(found)
 
 
 def _refuse_what_is_no_state(state: Path) -> None:
-    found = {path.name for path in state.iterdir() if is_ours(path.name)}
+    found = {path.name for path in state.iterdir() if is_backed_up(path.name)}
     if found and not found & _PARTS_OF_A_STATE:
         raise BackupError(f"{state} is not empty and is no state of a gateway: choose another with --state")
 

@@ -30,6 +30,7 @@ SINGLE: Final = (
     "analyze",
     "console",
     "notify",
+    "fleet",
 )
 SECTIONS: Final = ("version", "gateway", "include", *SINGLE[2:], *NAMED, *LISTED)
 _WILD: Final = frozenset("*?[")

@@ -13,6 +13,7 @@ from gateway.config.console import ConsoleOpenId
 from gateway.config.document_maps import DocumentMaps, names_in_routes
 from gateway.config.faults import Collector
 from gateway.config.files import main_file, read_files
+from gateway.config.fleet import FleetProxy
 from gateway.config.kinds import Kinds
 from gateway.config.links import file_reference
 from gateway.config.maps import Maps
@@ -65,7 +66,7 @@ def read_inventory(path: Path, kinds: Kinds) -> Inventory:
 def _file_keys(kinds: Kinds) -> dict[str, bool]:
     """Every key of any model that names a file → whether that is a secret."""
     models: list[type[Model]] = [
-        *(ClusterSection, CacheSection, HttpCaller, MailServer, Recipient, ConsoleOpenId),
+        *(ClusterSection, CacheSection, HttpCaller, MailServer, Recipient, ConsoleOpenId, FleetProxy),
         *kinds.uplinks.values(),
     ]
     for one in kinds.drivers.values():

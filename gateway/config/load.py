@@ -48,6 +48,7 @@ from gateway.config.virtual import is_over_time
 from gateway.core.errors import ConfigError, Problem
 
 if TYPE_CHECKING:
+    from gateway.config.fleet import FleetSpec
     from gateway.config.notify import NotifySpec
     from gateway.config.sites import SitesSpec
     from gateway.config.storage import StorageSection
@@ -232,6 +233,7 @@ def _assemble(
         openid = with_files(console.openid, node.items["openid"], node.places["openid"], faults)
         console = console.model_copy(update={"openid": openid})
     notify = _notify(root, rules, faults) if "notify" in root.items else None
+    fleet = _fleet(root, gateway, rules, faults) if "fleet" in root.items else None
     rules.history(None if journal is None else journal.history, root.items.get("journal"))
     if (
         gateway is None
@@ -271,6 +273,7 @@ def _assemble(
         analyze=analyze,
         console=console,
         notify=notify,
+        fleet=fleet,
         documents=documents,
         sources=sources,
         texts=DeviceTexts() if links.left_out else known.texts(),
@@ -384,6 +387,17 @@ def _notify(root: Mapping, rules: Rules, faults: Collector) -> NotifySpec | None
 
     section = _single(NotifySection, "notify", root, faults)
     return None if section is None else notify_spec(section, root.items["notify"], faults, rules.notify)
+
+
+def _fleet(
+    root: Mapping, gateway: GatewaySection | None, rules: Rules, faults: Collector
+) -> FleetSpec | None:
+    from gateway.config.fleet import FleetSection, fleet_spec  # for gateways of a fleet
+
+    section = _single(FleetSection, "fleet", root, faults)
+    if section is None or gateway is None:
+        return None
+    return fleet_spec(section, gateway, root.items["fleet"], rules, faults)
 
 
 def _scans(root: Mapping, faults: Collector) -> dict[str, ScanClass]:

@@ -67,6 +67,7 @@ class Rules:
         )
         self._subscriptions: Final = Subscriptions(faults)
         self._topics: dict[tuple[str, str], _Use] = {}  # (broker, topic)
+        self._news: dict[tuple[str, str], str] = {}  # topics of the fleet, by uplink and as written
         self._brokers: dict[str, str] = {}  # of uplinks
         self._clashes: set[tuple[Place, Place]] = set()
         self._limited: set[Place] = set()  # topics that their broker does not take
@@ -231,6 +232,17 @@ class Rules:
     def notify(self, model: MessageTopic, recipient: str, node: Node) -> str:
         """The topic of messages about alarms as it is on the wire, which nothing else may use."""
         return self._own_topic(model.uplink, model.topic, node, purpose="messages", owner=recipient)
+
+    def fleet_news(self, model: MessageTopic, node: Node, *, is_subscribed: bool) -> MessageTopic:
+        """With its topic as it is on the wire. The gateway that keeps a fleet may hear its own news."""
+        if (model.uplink, model.topic) not in self._news:
+            self._news[model.uplink, model.topic] = self._own_topic(
+                model.uplink, model.topic, node, purpose="notifications", owner="fleet"
+            )
+        uplink = self._uplinks.get(model.uplink)
+        if is_subscribed and uplink is not None:
+            self._subscriptions.add(uplink, model.topic, locate(node, ("topic",), node.place))
+        return model.model_copy(update={"topic": self._news[model.uplink, model.topic]})
 
     def _own_topic(self, name: str, text: str, node: Node, *, purpose: str, owner: str) -> str:
         """One that names at most site and gateway, as it is on the wire; empty where there can be none."""

@@ -20,6 +20,7 @@ from gateway.config.cache import CacheSection
 from gateway.config.cluster import ClusterSection
 from gateway.config.console import ConsoleSection
 from gateway.config.document_models import DocumentsSection
+from gateway.config.fleet import FleetSection
 from gateway.config.journal import JournalSection
 from gateway.config.kinds import DriverModels, Kinds, ServerModels
 from gateway.config.model import Model
@@ -129,6 +130,7 @@ def _sections(named: dict[str, list[type[Model]]]) -> Schema:
         "analyze": _ref(AnalyzeSection),
         "console": _ref(ConsoleSection),
         "notify": _ref(NotifySection),
+        "fleet": _ref(FleetSection),
         "links": _named("Connections and serial ports.", _any(named["link"])),
         "scan": _named("Scan classes: how often tags are read.", {"$ref": f"{_REFERENCE}scan"}),
         "templates": _named("What equal devices share.", {"$ref": f"{_REFERENCE}template"}),

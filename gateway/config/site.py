@@ -37,6 +37,7 @@ from gateway.core.point import Point, of_device
 
 if TYPE_CHECKING:  # a site without documents does not load their models
     from gateway.config.document_models import DocumentsSpec
+    from gateway.config.fleet import FleetSpec
     from gateway.config.notify import NotifySpec
     from gateway.config.sites import SitesSpec
     from gateway.config.storage import StorageSection
@@ -232,6 +233,7 @@ class Site(msgspec.Struct, frozen=True, kw_only=True):
     analyze: AnalyzeSection
     console: ConsoleSection
     notify: NotifySpec | None = None  # who is told of alarms
+    fleet: FleetSpec | None = None
     documents: DocumentsSpec | None = None
     sources: Sources
     texts: DeviceTexts  # what the devices were made from

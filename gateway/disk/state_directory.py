@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 from pathlib import Path
 from typing import Final
@@ -29,6 +30,11 @@ JOURNAL: Final = "journal"
 CONFIGURATION: Final = "configuration"  # drafts, and the configurations of before
 DOCUMENTS: Final = "documents"  # in the journal's directory: a journal of its own
 PATIENTS: Final = "patients"  # who lies where, and who had which device
+FLEET_AGENT: Final = "fleet"  # the agent's key, and what it has fetched
+FLEET_SERVER: Final = "fleet-server"
+FLEET_PROGRAMS: Final = "fleet-programs"  # of a gateway that is not the installed service
+FLEET_UPDATES: Final = "fleet-updates"  # as above
+FLEET_SETTINGS: Final = "settings.json"  # of the agent and of the fleet server
 VERSION_CONTROL: Final = frozenset({".git", ".hg", ".svn"})
 
 
@@ -86,6 +92,18 @@ def configuration_change(state: Path) -> Path:
 def journal_home(state: Path, configured: str | None) -> Path:
     """The directory in which the directory of the journal lies."""
     return state if configured is None else Path(configured)
+
+
+def remove_fleet_settings(state: Path) -> None:
+    """The configuration has no section `fleet`. Raises `OSError`."""
+    for folder in (FLEET_AGENT, FLEET_SERVER):
+        with contextlib.suppress(FileNotFoundError):
+            (state / folder / FLEET_SETTINGS).unlink()
+
+
+def is_backed_up(name: str) -> bool:
+    """Whether an entry of the state directory is saved and restored. Membership in a fleet is not."""
+    return is_ours(name) and name not in {FLEET_AGENT, FLEET_PROGRAMS, FLEET_UPDATES}
 
 
 def is_ours(name: str) -> bool:

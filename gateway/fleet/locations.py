@@ -7,7 +7,15 @@ from typing import Final
 
 import msgspec
 
-from gateway.disk.state_directory import INSTALLED_CONFIG, INSTALLED_STATE
+from gateway.disk.state_directory import (
+    FLEET_AGENT,
+    FLEET_PROGRAMS,
+    FLEET_SERVER,
+    FLEET_SETTINGS,
+    FLEET_UPDATES,
+    INSTALLED_CONFIG,
+    INSTALLED_STATE,
+)
 
 INSTALLED_PROGRAMS: Final = Path("/opt/edge-gateway")
 INSTALLED_UPDATES: Final = Path("/var/lib/edge-gateway-updates")
@@ -27,8 +35,8 @@ class Locations(msgspec.Struct, frozen=True, kw_only=True):
         if state.absolute() == INSTALLED_STATE:
             return cls(configuration=configuration or INSTALLED_CONFIG)
         return cls(
-            programs=state / "fleet-programs",
-            updates=state / "fleet-updates",
+            programs=state / FLEET_PROGRAMS,
+            updates=state / FLEET_UPDATES,
             state=state,
             configuration=configuration or Path(),
         )
@@ -65,12 +73,12 @@ class Locations(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def agent(self) -> Path:
         """All that the agent keeps."""
-        return self.state / "fleet"
+        return self.state / FLEET_AGENT
 
     @property
     def settings(self) -> Path:
         """What the section `fleet` said when the gateway last ran."""
-        return self.agent / "settings.json"
+        return self.agent / FLEET_SETTINGS
 
     @property
     def inbox(self) -> Path:
@@ -105,12 +113,12 @@ class Locations(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def server(self) -> Path:
         """All that the fleet server keeps outside the store, on the gateway that keeps the fleet."""
-        return self.state / "fleet-server"
+        return self.state / FLEET_SERVER
 
     @property
     def server_settings(self) -> Path:
         """What `fleet: server:` said when the gateway last ran."""
-        return self.server / "settings.json"
+        return self.server / FLEET_SETTINGS
 
     @property
     def server_socket(self) -> Path:

@@ -66,6 +66,7 @@ class Ports(msgspec.Struct, frozen=True, kw_only=True):
     analysis: Callable[[], object]  # the service `analyze`
     notifying: Callable[[], object]  # the service `notify`
     documents: Callable[[], object]  # the service `documents`
+    fleet: Callable[[], object]  # the service `fleet`
     logs: RecentLogs
     restart: Callable[[], None]  # end in order, and begin anew
     shadows: Callable[[], object]  # the service `sync`; None for a site without it

@@ -26,6 +26,7 @@ from gateway.core.clock import Clock, TrustedClock
 from gateway.core.command import Command, CommandResult
 from gateway.core.errors import ConfigError, GatewayError, InvariantError, StorageError
 from gateway.core.service import Part
+from gateway.disk.state_directory import remove_fleet_settings
 from gateway.explain.service import ExplainService
 from gateway.flow.audit import Audit
 from gateway.plan.compiled import Compiled, compile_site, have_same_uplinks, says_the_same
@@ -136,6 +137,7 @@ class Gateway:
         self._supervisor.spawn("maintenance", self._maintain)  # a service may take its time
         self._supervisor.spawn("heart", self._heart().run)
         await self.services.start(self.compiled, outlives_links=False)
+        self._forget_fleet()
         self._loaded()
         _log.info(
             "gateway runs",
@@ -151,6 +153,14 @@ class Gateway:
         self._is_started = True
         if self._reloads_asked:
             self._supervisor.launch("reload", self._reload())
+
+    def _forget_fleet(self) -> None:
+        """Without the section there is no service that could take its settings back."""
+        if self.site.fleet is None:
+            try:
+                remove_fleet_settings(self._state)
+            except OSError as error:
+                _log.warning("the fleet's settings of before stay", extra={"reason": str(error)})
 
     def _broken(self, group: BaseExceptionGroup[BaseException]) -> None:
         """A part found something that cannot be: say what, and end; anything else is not ours to swallow."""
@@ -257,6 +267,7 @@ class Gateway:
             analysis=lambda: self.services.find("analyze"),
             notifying=lambda: self.services.find("notify"),
             documents=lambda: self.services.find("documents"),
+            fleet=lambda: self.services.find("fleet"),
             logs=self._recent_logs,
             restart=self._restart,
             publish_document=self._publish_document,
@@ -420,6 +431,7 @@ class Gateway:
         self._apply(compiled)  # … to the hub's new connections
         self.links.start(self.hub, self._reported_alarms())
         later += await self.services.reload(compiled)
+        self._forget_fleet()
         self._surroundings.look_at_certificates()
         _log.info(
             "configuration is taken over",

@@ -119,6 +119,7 @@ def _uplinks(ports: Ports) -> Service[Any]:
         alarms=ports.alarms,
         shadows=ports.shadows,
         analysis=ports.analysis,
+        fleet=ports.fleet,
     )
 
 
@@ -263,6 +264,19 @@ def _documents(ports: Ports) -> Service[Any]:
     )
 
 
+def _fleet(ports: Ports) -> Service[Any]:
+    from gateway.runtime.fleet import FleetService
+
+    return FleetService(
+        state=ports.state,
+        filesystem=ports.filesystem,
+        clock=ports.clock,
+        supervisor=ports.supervisor,
+        run_in_thread=ports.run_in_thread,
+        publish=ports.publish_document,
+    )
+
+
 SERVICES: Final = (
     ServiceKind(
         name="history",
@@ -305,4 +319,5 @@ SERVICES: Final = (
         make=_storage,
     ),
     ServiceKind(name="documents", section=lambda compiled: compiled.site.documents, make=_documents),
+    ServiceKind(name="fleet", section=lambda compiled: compiled.site.fleet, make=_fleet),
 )

@@ -93,11 +93,12 @@ class Uplinks(FlowService[Compiled]):
         alarms: Callable[[], object],
         shadows: Callable[[], object],
         analysis: Callable[[], object],
+        fleet: Callable[[], object],
     ) -> None:
         """`committed()`: what is surely on disk. `is_settled()`: nothing more comes by itself, at a stop.
 
         `alarms()`: who takes commands for alarms; None for a site without alarms. `shadows()`: the same for
-        what the other ends of shadows say, `analysis()` for answers of analysts.
+        what the other ends of shadows say, `analysis()` for answers of analysts, `fleet()` for its news.
         """
         self._supervisor: Final = supervisor
         self._clock: Final = clock
@@ -113,6 +114,7 @@ class Uplinks(FlowService[Compiled]):
         self._alarms: Final = alarms
         self._shadows: Final = shadows
         self._analysis: Final = analysis
+        self._fleet: Final = fleet
         self._site: Site
         self._running: dict[str, Running] = {}
         self._count = 0
@@ -246,6 +248,11 @@ class Uplinks(FlowService[Compiled]):
         if answers := self._site.analyze.answers_on(name):
             commands = BesideCommands(
                 commands, partial(_hand_over, self._analysis), [answers], [(answers, 1)]
+            )
+        news = None if self._site.fleet is None else self._site.fleet.section.notify
+        if news is not None and news.uplink == name:
+            commands = BesideCommands(
+                commands, partial(_hand_over, self._fleet), [news.topic], [(news.topic, 1)]
             )
         rules = [one for one in self._site.alarms.commands if one.uplink == name]
         if rules:

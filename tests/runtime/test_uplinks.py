@@ -54,7 +54,7 @@ class Site:
             ("accept_document", "alarms", "analysis", "committed", "is_settled", "run_in_thread", "shadows"),
             none,
         )
-        self.uplinks = Uplinks(**parts, clock=clock)
+        self.uplinks = Uplinks(**parts, clock=clock, fleet=none)
         for name, far in self.far.items():
             self.uplinks._running[name] = Running(none, none, far)  # type: ignore[arg-type]  # a stand-in
 

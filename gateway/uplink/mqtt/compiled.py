@@ -40,6 +40,9 @@ class CompiledMqtt:
         commands += [(one.topic_filter, 1) for one in site.shadows if one.uplink == spec.name]
         if answers := site.analyze.answers_on(spec.name):
             commands.append((answers, 1))
+        news = None if site.fleet is None else site.fleet.section.notify
+        if news is not None and news.uplink == spec.name:
+            commands.append((news.topic, 1))
         digest = "" if access is None else access.digest
         self.made_from: Final = (spec, site.name, site.site, digest, tuple(commands))
         self.problems: Final = problems
