@@ -1,0 +1,1 @@
+"""Trees of files: packed into pieces and patches, and put together again in a store by hash."""

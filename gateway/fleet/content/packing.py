@@ -1,0 +1,111 @@
+"""Put a folder into a repository: whole, and as deltas for gateways that have an older version."""
+
+from __future__ import annotations
+
+import os
+import tempfile
+from collections.abc import Iterable, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import Final
+
+import msgspec
+import zstandard
+
+from gateway.fleet.content.bundling import delta_bundles, whole_bundles
+from gateway.fleet.content.pieces import write_piece, write_pieces
+from gateway.fleet.content.recipe import (
+    Bundle,
+    Extent,
+    Recipe,
+    as_dictionary,
+    extract,
+    read_recipe,
+    read_tree,
+)
+from gateway.fleet.content.tree import Tree, tree_of
+from gateway.fleet.errors import FleetError
+from gateway.fleet.manifest import Content, Piece
+from gateway.fleet.source import FolderSource, Source
+
+__all__ = ["all_pieces", "pack", "write_piece"]
+
+WHOLE_LEVEL: Final = 9
+DELTA_LEVEL: Final = 18
+THREADS_MAX: Final = 4
+
+
+def pack(folder: Path, repository: Path, older: Sequence[Content] = ()) -> Content:
+    """Write the pieces of a folder. The pieces of each of `older` must be in the repository.
+
+    The same files give the same pieces. Raises `FleetError`.
+    """
+    tree = tree_of(folder)
+    bases = {content.tree: content for content in older if content.tree != tree.digest}
+    try:
+        packer = _Packer(folder, tree, repository)
+        recipe = packer.whole()
+        deltas = {digest: packer.delta(content) for digest, content in bases.items()}
+    except OSError as error:
+        raise FleetError(f"{folder} cannot be packed: {error.filename}: {error.strerror}") from error
+    if tree_of(folder) != tree:
+        raise FleetError(f"{folder} changed while it was packed; try again")
+    return Content(
+        tree=tree.digest, files=len(tree.entries), size_bytes=tree.size_bytes, recipe=recipe, deltas=deltas
+    )
+
+
+def all_pieces(content: Content, source: Source) -> Sequence[Piece]:
+    """Every piece that any gateway may ask for, each once. Raises as `read_piece`."""
+    recipes = (content.recipe, *content.deltas.values())
+    named = (piece for recipe in recipes for piece in read_recipe(source, recipe).pieces)
+    return tuple(dict.fromkeys((*recipes, *named)))
+
+
+class _Packer:
+    def __init__(self, folder: Path, tree: Tree, repository: Path) -> None:
+        self._folder = folder
+        self._tree = tree
+        self._repository = repository
+
+    def whole(self) -> Piece:
+        return self._write(whole_bundles(self._tree), WHOLE_LEVEL, None, Path())
+
+    def delta(self, content: Content) -> Piece:
+        source = FolderSource(self._repository)
+        recipe = read_recipe(source, content.recipe)
+        older = read_tree(source, content, recipe)
+        extents = list(delta_bundles(self._tree, older))
+        wanted = {entry.sha256 for _, base in extents for entry in base.entries(older)}
+        with tempfile.TemporaryDirectory(prefix="gateway-pack-") as bases:
+            for bundle in recipe.bundles:
+                if bundle.makes_any(older, wanted):
+                    extract(source, bundle, older, base=b"", wanted=wanted, folder=Path(bases))
+            return self._write(extents, DELTA_LEVEL, older, Path(bases))
+
+    def _write(
+        self, extents: Iterable[tuple[Extent, Extent]], level: int, older: Tree | None, bases: Path
+    ) -> Piece:
+        def bundle(output_and_base: tuple[Extent, Extent]) -> Bundle:
+            output, base = output_and_base
+            data = output.read(self._tree, lambda entry: self._folder / entry.path)
+            known = base.read(older, lambda entry: bases / entry.sha256) if older else b""
+            return Bundle(write_pieces(self._repository, _compress(data, known, level)), output, base)
+
+        with ThreadPoolExecutor(min(THREADS_MAX, os.cpu_count() or 1)) as threads:
+            bundles = tuple(threads.map(bundle, extents))
+        listing = _compress(self._tree.listing(), older.listing() if older else b"", level)
+        recipe = Recipe(write_pieces(self._repository, listing), bundles)
+        return write_piece(self._repository, _compress(msgspec.json.encode(recipe), b"", level))
+
+
+def _compress(data: bytes, base: bytes, level: int) -> bytes:
+    reach_log = max(zstandard.WINDOWLOG_MIN, (len(data) + len(base)).bit_length())
+    # A level's own tables forget the start of a large base.
+    reach = {"window_log": reach_log, "chain_log": reach_log + 1} if base else {}
+    parameters = zstandard.ZstdCompressionParameters.from_level(
+        level, source_size=len(data), dict_size=len(base), write_content_size=True, **reach
+    )
+    return zstandard.ZstdCompressor(compression_params=parameters, dict_data=as_dictionary(base)).compress(
+        data
+    )

@@ -1,0 +1,266 @@
+"""One store of files by their hash. Releases and maps are hard links into it.
+
+`files/ab/HASH` has mode 644 and `files/ab/HASH.x` has 755, as links share their mode. `trees/DIGEST` is a
+list of files; it is written when all of them are durable. The installer is the only writer.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import os
+import shutil
+import stat
+from collections.abc import Collection, Iterator
+from pathlib import Path
+from typing import Final
+
+from gateway.disk.filesystem import NO_ROOM
+from gateway.fleet.content.durable import sync_file_system
+from gateway.fleet.content.tree import FILES_MAX, Entry, Tree, folders_of, hash_of, tree_of, walk
+from gateway.fleet.errors import UpdateRefused
+
+_FOLDER_MODE: Final = 0o755
+_CANNOT_LINK: Final = frozenset({errno.EXDEV, errno.EMLINK, errno.EPERM})
+
+
+class FileStore:
+    """Every method blocks and raises `UpdateRefused`. Those that only read work for any user."""
+
+    def __init__(self, path: Path) -> None:
+        self.path: Final = path
+        self._sound: set[tuple[str, int, int]] = set()  # name, inode and mtime of files that were hashed
+
+    def trees(self) -> frozenset[str]:
+        """The digests of the trees that it has."""
+        with _refusing("read", self.path), contextlib.suppress(FileNotFoundError):
+            return frozenset(child.name for child in (self.path / "trees").iterdir())
+        return frozenset()
+
+    def tree(self, digest: str) -> Tree:
+        """One of `trees`."""
+        path = self.path / "trees" / digest
+        with _refusing("read", path):
+            listing = path.read_bytes()
+        with contextlib.suppress(UpdateRefused):
+            if (tree := Tree.from_listing(listing)).digest == digest:
+                return tree
+        raise UpdateRefused(f"{path} is damaged: its hash is not that of its name")
+
+    def find(self, entry: Entry) -> Path | None:
+        """A file with these bytes, in either mode. None where it is missing or damaged."""
+        paths = (self._path_of(entry.sha256, is_executable=mode) for mode in (False, True))
+        return next((path for path in paths if self._is_sound(path)), None)
+
+    def adopt(self, folder: Path) -> Tree:
+        """Take a folder in, so that patches can build on it.
+
+        Files that only this user can write become hard links, so they must not be edited in place
+        afterwards. Others are copied.
+        """
+        tree = tree_of(folder)
+        with self.adding(tree) as incoming:
+            for entry in {entry.sha256: entry for entry in tree.files}.values():
+                if self.find(entry):
+                    continue
+                status = (folder / entry.path).lstat()
+                is_ours = status.st_uid == os.geteuid() and stat.S_IMODE(status.st_mode) == _mode_of(entry)
+                place = _link_or_copy if is_ours else _copy
+                place(folder / entry.path, incoming / _name_of(entry), _mode_of(entry))
+        return tree
+
+    @contextlib.contextmanager
+    def adding(self, tree: Tree) -> Iterator[Path]:
+        """A folder into which the caller writes the files that `find` does not find, named by their hash.
+
+        At the end they are checked and the tree is durable. After an error the store is as it was.
+        """
+        incoming = self.path / "incoming"
+        with _refusing("written", self.path):
+            _make_folder(self.path)
+            with _scratch(incoming):
+                yield incoming
+                self._commit(tree, incoming)
+
+    def link(self, tree: Tree, destination: Path) -> None:
+        """Make a new folder with the tree's files. It appears whole and durable, or not at all.
+
+        The files are hard links; on another file system they are copies.
+        """
+        new = destination.with_name(f".{destination.name}.new")
+        with _refusing("written", destination):
+            _make_folder(destination.parent)
+            with _scratch(new):
+                for folder in sorted({folder for entry in tree.entries for folder in folders_of(entry.path)}):
+                    _make_folder(new / folder)
+                for entry in tree.entries:
+                    if entry.link:
+                        (new / entry.path).symlink_to(entry.link)
+                    else:
+                        _link_or_copy(self._stored(entry), new / entry.path, _mode_of(entry))
+                sync_file_system(new)
+                new.rename(destination)
+            sync_file_system(destination)
+
+    def verify(self, tree: Tree, folder: Path) -> None:
+        """Read a folder from the disk again: it must have the tree's files and nothing else.
+
+        Damaged files leave the store, so the next try fetches and writes them anew.
+        """
+        with _refusing("read", folder):
+            found = dict(walk(folder))
+        faults = []
+        for entry in tree.entries:
+            if fault := _fault_of(entry, folder / entry.path, found.pop(entry.path, None)):
+                faults.append(f"{entry.path} {fault}")
+                self._discard_if_damaged(entry)
+        faults += [f"{path!r} does not belong there" for path in sorted(found)]
+        if faults:
+            more = f" (and {len(faults) - 1:,} more)" if len(faults) > 1 else ""
+            raise UpdateRefused(f"{folder} is not what was signed: {faults[0]}{more}")
+
+    def collect(self, keep: Collection[str]) -> None:
+        """Remove all trees but those in `keep`, and the files that none of them has.
+
+        A file that some folder still links to stays.
+        """
+        known = self.trees()
+        used: set[str] = set()
+        for digest in known.intersection(keep):
+            with contextlib.suppress(UpdateRefused):  # a damaged list: links protect its files
+                used.update(_name_of(entry) for entry in self.tree(digest).files)
+        with _refusing("written", self.path):
+            _remove(self.path / "incoming")
+            for digest in known.difference(keep):
+                (self.path / "trees" / digest).unlink()
+            for path in self.path.glob("files/*/*"):
+                if path.name not in used and path.lstat().st_nlink == 1:
+                    path.unlink()
+
+    def _commit(self, tree: Tree, incoming: Path) -> None:
+        entries = {_name_of(entry): entry for entry in tree.files}
+        new = {name: entry for name, entry in entries.items() if not self._is_sound(self._stored(entry))}
+        for name, entry in new.items():
+            self._complete(entry, incoming, incoming / name, is_plain_used=entry.sha256 in entries)
+        (incoming / "tree").write_bytes(tree.listing())
+        (incoming / "tree").chmod(0o644)
+        for folder in {self.path / "trees", *(self._stored(entry).parent for entry in new.values())}:
+            _make_folder(folder)
+        sync_file_system(incoming)
+        for name, entry in new.items():
+            (incoming / name).replace(self._stored(entry))
+        (incoming / "tree").replace(self.path / "trees" / tree.digest)
+        sync_file_system(incoming)
+
+    def _complete(self, entry: Entry, incoming: Path, path: Path, *, is_plain_used: bool) -> None:
+        """Give a new file its name and mode, from the same bytes in the other mode if need be."""
+        if not path.exists():
+            plain, executable = incoming / entry.sha256, incoming / f"{entry.sha256}.x"
+            if plain.exists() and not is_plain_used:
+                plain.rename(path)
+            elif twin := next((twin for twin in (plain, executable) if twin.exists()), self.find(entry)):
+                shutil.copyfile(twin, path)
+            else:
+                path.touch()  # right for an empty file; any other fails the check below
+        if hash_of(path) != entry.sha256:
+            raise UpdateRefused(f"{entry.path}: found other bytes after writing, expected the signed ones")
+        path.chmod(_mode_of(entry))
+
+    def _is_sound(self, path: Path) -> bool:
+        try:
+            status = path.lstat()
+            known = path.name, status.st_ino, status.st_mtime_ns
+            mode = 0o755 if path.suffix else 0o644
+            if status.st_mode != stat.S_IFREG | mode:
+                return False
+            if known not in self._sound and hash_of(path) != path.stem:
+                return False
+        except OSError:  # missing, or a bad block: either way it is written anew
+            return False
+        if len(self._sound) >= 2 * FILES_MAX:
+            self._sound.clear()
+        self._sound.add(known)
+        return True
+
+    def _discard_if_damaged(self, entry: Entry) -> None:
+        self._sound.clear()
+        if not entry.link and not self._is_sound(self._stored(entry)):
+            with contextlib.suppress(FileNotFoundError, PermissionError):  # a reader only reports it
+                self._stored(entry).unlink()
+
+    def _stored(self, entry: Entry) -> Path:
+        return self._path_of(entry.sha256, is_executable=entry.is_executable)
+
+    def _path_of(self, sha256: str, *, is_executable: bool) -> Path:
+        return self.path / f"files/{sha256[:2]}/{sha256}{'.x' if is_executable else ''}"
+
+
+def _name_of(entry: Entry) -> str:
+    return f"{entry.sha256}.x" if entry.is_executable else entry.sha256
+
+
+def _mode_of(entry: Entry) -> int:
+    return 0o755 if entry.is_executable else 0o644
+
+
+def _fault_of(entry: Entry, path: Path, status: os.stat_result | None) -> str:
+    if status is None:
+        return "is missing"
+    try:
+        if entry.link:
+            is_right = stat.S_ISLNK(status.st_mode) and os.readlink(path) == entry.link  # noqa: PTH115 - as it is
+            return "" if is_right else f"is no link to {entry.link}"
+        if status.st_mode != stat.S_IFREG | _mode_of(entry):
+            expected = stat.filemode(stat.S_IFREG | _mode_of(entry))
+            return f"has the mode {stat.filemode(status.st_mode)}, expected {expected}"
+        return "" if hash_of(path, from_disk=True) == entry.sha256 else "has other bytes on the disk"
+    except OSError as error:
+        return f"cannot be read: {error.strerror}"
+
+
+def _link_or_copy(source: Path, path: Path, mode: int) -> None:
+    try:
+        os.link(source, path, follow_symlinks=False)
+    except OSError as error:
+        if error.errno not in _CANNOT_LINK:
+            raise
+        _copy(source, path, mode)
+
+
+def _copy(source: Path, path: Path, mode: int) -> None:
+    shutil.copyfile(source, path)
+    path.chmod(mode)
+
+
+def _make_folder(folder: Path) -> None:
+    """Readable by all, whatever the umask is."""
+    if not folder.is_dir():
+        _make_folder(folder.parent)
+        folder.mkdir(_FOLDER_MODE)
+        folder.chmod(_FOLDER_MODE)
+
+
+def _remove(folder: Path) -> None:
+    if folder.exists():
+        shutil.rmtree(folder)
+
+
+@contextlib.contextmanager
+def _scratch(folder: Path) -> Iterator[None]:
+    _remove(folder)  # left by a power cut
+    _make_folder(folder)
+    try:
+        yield
+    finally:
+        _remove(folder)
+
+
+@contextlib.contextmanager
+def _refusing(action: str, path: Path) -> Iterator[None]:
+    try:
+        yield
+    except OSError as error:
+        if error.errno in NO_ROOM:
+            raise UpdateRefused(f"{path}: the disk is full; make room and try again") from error
+        other = f" ({error.filename})" if error.filename and error.filename != str(path) else ""
+        raise UpdateRefused(f"{path} cannot be {action}: {error.strerror or error}{other}") from error

@@ -1,0 +1,201 @@
+"""A tree: the list of the files and links of a folder, with their hashes. No tree can write elsewhere."""
+
+from __future__ import annotations
+
+import hashlib
+import os
+import re
+import stat
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+from typing import Final, NoReturn
+
+import msgspec
+
+from gateway.fleet.errors import UpdateRefused
+from gateway.fleet.manifest import Count
+
+FILES_MAX: Final = 60_000
+FILE_BYTES_MAX: Final = 1 << 30
+TREE_BYTES_MAX: Final = 4 << 30
+LISTING_BYTES_MAX: Final = 16 << 20
+PATH_BYTES_MAX: Final = 1024
+NAME_BYTES_MAX: Final = 255
+DEPTH_MAX: Final = 64
+
+_SHA256: Final = re.compile(r"[0-9a-f]{64}")
+_NO_TEXT: Final = re.compile("[\x00-\x1f\x7f-\x9f\ud800-\udfff]")  # surrogates: a name that is no UTF-8
+_SYSTEM_INTERPRETER: Final = re.compile(r"/usr/bin/python3(\.[0-9]{1,2})?")
+
+
+class Entry(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """A file, or a symbolic link where `link` is set. Folders have no entry, so empty ones are left out."""
+
+    path: str
+    sha256: str = ""
+    size_bytes: Count = 0
+    is_executable: bool = False
+    link: str = ""
+
+
+class Tree:
+    """Checked when it is made: raises `UpdateRefused`, which names the entry."""
+
+    __slots__ = ("digest", "entries", "size_bytes")
+
+    def __init__(self, entries: Iterable[Entry]) -> None:
+        self.entries: Final = tuple(sorted(entries, key=lambda entry: entry.path))
+        self.size_bytes: Final = sum(entry.size_bytes for entry in self.entries)
+        _check_count(len(self.entries))
+        for entry in self.entries:
+            _check_entry(entry)
+        _check_places(self.entries)
+        if self.size_bytes > TREE_BYTES_MAX:
+            raise UpdateRefused(
+                f"found {self.size_bytes:,} bytes of files, expected at most {TREE_BYTES_MAX:,}"
+            )
+        listing = self.listing()
+        if len(listing) > LISTING_BYTES_MAX:
+            raise UpdateRefused(
+                f"found a list of files of {len(listing):,} bytes, expected at most {LISTING_BYTES_MAX:,}"
+            )
+        self.digest: Final = hashlib.sha256(listing).hexdigest()
+
+    @classmethod
+    def from_listing(cls, listing: bytes) -> Tree:
+        """The reverse of `listing`."""
+        try:
+            return cls(msgspec.json.decode(listing, type=list[Entry]))
+        except (msgspec.DecodeError, UnicodeDecodeError) as error:
+            raise UpdateRefused(f"the list of files cannot be read: {error}") from error
+
+    def listing(self) -> bytes:
+        """The entries as JSON, ordered by path. `digest` is the SHA-256 of these bytes."""
+        return msgspec.json.encode(self.entries)
+
+    @property
+    def files(self) -> list[Entry]:
+        """The entries that are no links."""
+        return [entry for entry in self.entries if not entry.link]
+
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, Tree) and other.digest == self.digest
+
+    def __hash__(self) -> int:
+        return hash(self.digest)
+
+    def __repr__(self) -> str:
+        return f"Tree({self.digest[:12]}, {len(self.entries)} entries)"
+
+
+def tree_of(folder: Path) -> Tree:
+    """Read every file below a folder. Links are listed, never followed. Raises `UpdateRefused`."""
+    try:
+        found = []
+        for place in walk(folder):
+            found.append(place)
+            _check_count(len(found))
+        return Tree(_entry_of(folder, path, status) for path, status in found)
+    except OSError as error:
+        raise UpdateRefused(f"{error.filename or folder} cannot be read: {error.strerror}") from error
+    except UpdateRefused as refusal:
+        raise UpdateRefused(f"{folder}: {refusal}") from None
+
+
+def walk(folder: Path) -> Iterator[tuple[str, os.stat_result]]:
+    """All that is no folder, by its path below `folder`. Raises `OSError`."""
+    waiting = [""]
+    while waiting:
+        parent = waiting.pop()
+        with os.scandir(folder / parent) as children:
+            for child in children:
+                if child.is_dir(follow_symlinks=False):
+                    waiting.append(f"{parent}{child.name}/")
+                else:
+                    yield parent + child.name, child.stat(follow_symlinks=False)
+
+
+def hash_of(path: Path, *, from_disk: bool = False) -> str:
+    """SHA-256 of a file that is no link. `from_disk`: not from the kernel's cache. Raises `OSError`."""
+    with open(os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK), "rb", buffering=0) as file:
+        if from_disk:  # drops the pages that are synced and that no process has mapped
+            os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+        digest = hashlib.sha256()
+        while data := file.read(1 << 16):
+            digest.update(data)
+        return digest.hexdigest()
+
+
+def folders_of(path: str) -> Iterator[str]:
+    """`a/b/c` lies in `a/b` and in `a`."""
+    while path := path.rpartition("/")[0]:
+        yield path
+
+
+def _entry_of(folder: Path, path: str, status: os.stat_result) -> Entry:
+    if stat.S_ISLNK(status.st_mode):
+        return Entry(path, link=os.readlink(folder / path))  # noqa: PTH115 - the text as it is
+    if not stat.S_ISREG(status.st_mode):
+        _refuse(path, "a device, pipe or socket", "a file, a folder or a link")
+    if status.st_mode & (stat.S_ISUID | stat.S_ISGID):
+        _refuse(path, "a file with the set-uid or set-gid bit", "none: remove it with chmod ug-s")
+    _check_size(path, status.st_size)
+    return Entry(path, hash_of(folder / path), status.st_size, bool(status.st_mode & stat.S_IXUSR))
+
+
+def _check_count(count: int) -> None:
+    if count > FILES_MAX:
+        raise UpdateRefused(f"found more than {FILES_MAX:,} files, expected no more")
+
+
+def _check_size(path: str, size_bytes: int) -> None:
+    if size_bytes > FILE_BYTES_MAX:
+        _refuse(path, f"{size_bytes:,} bytes", f"at most {FILE_BYTES_MAX:,}")
+
+
+def _check_entry(entry: Entry) -> None:
+    path, names = entry.path, entry.path.split("/")
+    if _NO_TEXT.search(path + entry.link):
+        _refuse(path, "a name with control characters, or not in UTF-8", "plain text")
+    if path.startswith("/"):
+        _refuse(path, "an absolute path", "one inside the folder")
+    if not {"", ".", ".."}.isdisjoint(names):
+        _refuse(path, "'..', '.' or an empty name in the path", "a path inside the folder")
+    if max(len(path.encode()), len(entry.link.encode())) > PATH_BYTES_MAX or len(names) > DEPTH_MAX:
+        _refuse(path, "a path that is too long", f"at most {PATH_BYTES_MAX} bytes and {DEPTH_MAX} names")
+    if any(len(name.encode()) > NAME_BYTES_MAX for name in names):
+        _refuse(path, "a name that is too long", f"at most {NAME_BYTES_MAX} bytes")
+    if entry.link:
+        _check_link(entry)
+    elif not _SHA256.fullmatch(entry.sha256):
+        _refuse(path, "a file without a hash", "its SHA-256 in hex")
+    _check_size(path, entry.size_bytes)
+
+
+def _check_link(entry: Entry) -> None:
+    if entry != Entry(entry.path, link=entry.link):
+        _refuse(entry.path, "a link with the hash, size or mode of a file", "one or the other")
+    if _SYSTEM_INTERPRETER.fullmatch(entry.link):
+        return
+    # `..` is allowed only at the start, where it climbs real folders. Behind a name it might climb a link.
+    names = entry.link.split("/")
+    climbs = names.count("..")
+    if entry.link.startswith("/") or climbs > entry.path.count("/") or ".." in names[climbs:]:
+        expected = "one that stays inside the folder, or one to /usr/bin/python3.N"
+        _refuse(entry.path, f"a link to {entry.link!r}", expected)
+
+
+def _check_places(entries: tuple[Entry, ...]) -> None:
+    by_path: dict[str, Entry] = {}
+    for entry in entries:  # in order, so a folder's name comes before what lies in it
+        if entry.path in by_path:
+            _refuse(entry.path, "this path twice", "it once")
+        for folder in folders_of(entry.path):
+            if folder in by_path:
+                kind = "link" if by_path[folder].link else "file"
+                _refuse(entry.path, f"a path through the {kind} {folder!r}", "only folders on the way")
+        by_path[entry.path] = entry
+
+
+def _refuse(path: str, found: str, expected: str) -> NoReturn:
+    raise UpdateRefused(f"{path[:200]!r}: found {found}, expected {expected}")

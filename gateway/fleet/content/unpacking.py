@@ -1,0 +1,169 @@
+"""Find the pieces that a gateway needs for a tree, and put the tree together from them in its store."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Collection, Sequence
+from pathlib import Path
+from typing import Final
+
+from gateway.fleet.content.pieces import AlteredPiece, read_piece
+from gateway.fleet.content.recipe import Bundle, Recipe, extract, read_recipe, read_tree
+from gateway.fleet.content.store import FileStore
+from gateway.fleet.content.tree import Entry, Tree, folders_of
+from gateway.fleet.errors import NotPublished, UpdateRefused
+from gateway.fleet.manifest import Content, Manifest, Piece
+from gateway.fleet.source import Source
+
+__all__ = ["needed_pieces", "pieces_for_trees", "read_piece", "room_needed", "unpack"]
+
+_BLOCK_BYTES: Final = 4096
+_NO_TREE: Final = Tree(())
+
+
+def needed_pieces(manifest: Manifest, gateway: str, store: FileStore, source: Source) -> Sequence[Piece]:
+    """What a gateway needs for a manifest, whether `source` has it or not.
+
+    The list ends at the first recipe or list of files that `source` lacks or has in a damaged form: fetch
+    what is missing and call again, until nothing is. Keep one `FileStore`: it hashes each file once.
+    Raises `UpdateRefused` and `SourceUnavailable`.
+    """
+    if manifest.content is None:
+        return (_configuration_of(manifest, gateway),)
+    plan = _Plan(manifest.content, store, source)
+    with contextlib.suppress(NotPublished, AlteredPiece):
+        plan.work_out()
+    return tuple(dict.fromkeys(plan.pieces))
+
+
+def pieces_for_trees(
+    manifest: Manifest, gateway: str, trees: Collection[str], source: Source
+) -> Sequence[Piece]:
+    """What a gateway needs of which one knows only that it has these trees. Raises as `read_piece`."""
+    content = manifest.content
+    if content is None:
+        return (_configuration_of(manifest, gateway),)
+    if content.tree in trees:
+        return ()
+    _, recipe = _recipes_for(content, trees)[0]
+    return tuple(dict.fromkeys((recipe, *read_recipe(source, recipe).pieces)))
+
+
+def room_needed(content: Content, store: FileStore, source: Source) -> int:
+    """Bytes that `unpack` and a `link` within the store's file system will take. Raises as `unpack`."""
+    plan = _Plan(content, store, source)
+    plan.work_out()
+    folders = {folder for entry in plan.tree.entries for folder in folders_of(entry.path)}
+    sizes = [*(entry.size_bytes for entry in plan.missing.values()), len(plan.tree.listing())]
+    return (sum(size // _BLOCK_BYTES + 1 for size in sizes) + len(folders)) * _BLOCK_BYTES
+
+
+def unpack(content: Content, store: FileStore, source: Source) -> Tree:
+    """Bring a tree into the store, durably. Damaged files of it are written anew.
+
+    Raises `UpdateRefused`, and `NotPublished` where a piece is missing. The store is then as it was.
+    """
+    plan = _Plan(content, store, source)
+    plan.work_out()
+
+    def locate(entry: Entry) -> Path:
+        path = store.find(entry)
+        if path is None:
+            raise UpdateRefused(f"{entry.path} left {store.path} while it was in use; try again")
+        return path
+
+    with store.adding(plan.tree) as incoming:
+        for bundle, wanted in plan.bundles:
+            base = bundle.base.read(plan.older, locate)
+            extract(source, bundle, plan.tree, base=base, wanted=wanted, folder=incoming)
+    return plan.tree
+
+
+class _Plan:
+    """`pieces` names each piece before it is read, so it is of use also where `work_out` raises."""
+
+    def __init__(self, content: Content, store: FileStore, source: Source) -> None:
+        self._content = content
+        self._store = store
+        self._source = source
+        self.pieces: list[Piece] = []
+        self.tree = self.older = _NO_TREE
+        self.missing: dict[str, Entry] = {}  # by hash
+        self.bundles: list[tuple[Bundle, set[str]]] = []  # each with the hashes to take from it
+
+    def work_out(self) -> None:
+        known = self._stored_tree(self._content.tree)
+        if known:
+            self._set_tree(known)
+            if not self.missing:
+                return
+        older, recipe = self._choose_recipe()
+        self.older = older or _NO_TREE
+        if not known:
+            self.pieces += recipe.listing
+            self._set_tree(read_tree(self._source, self._content, recipe, older))
+        rest = self._take(recipe, set(self.missing))
+        if rest and older:  # a file of the older tree is damaged
+            self.pieces.append(self._content.recipe)
+            rest = self._take(read_recipe(self._source, self._content.recipe), rest)
+        if rest:
+            raise UpdateRefused(f"{self.missing[min(rest)].path}: found it in no recipe, expected it in one")
+
+    def _set_tree(self, tree: Tree) -> None:
+        self.tree = tree
+        files = {entry.sha256: entry for entry in tree.entries if entry.size_bytes}
+        self.missing = {sha256: entry for sha256, entry in files.items() if not self._store.find(entry)}
+
+    def _stored_tree(self, digest: str) -> Tree | None:
+        try:
+            return self._store.tree(digest)
+        except UpdateRefused:  # missing or damaged: it comes from the repository
+            return None
+
+    def _choose_recipe(self) -> tuple[Tree | None, Recipe]:
+        """The best one that the source has: a stick may carry only one."""
+        first: tuple[Piece, Exception] | None = None
+        for digest, piece in _recipes_for(self._content, self._store.trees()):
+            older = self._stored_tree(digest) if digest else None
+            if digest and not older:
+                continue
+            try:
+                recipe = read_recipe(self._source, piece)
+            except (NotPublished, AlteredPiece) as error:
+                first = first or (piece, error)
+            else:
+                self.pieces.append(piece)
+                return older, recipe
+        assert first  # the whole is always tried
+        self.pieces.append(first[0])
+        raise first[1]
+
+    def _take(self, recipe: Recipe, hashes: set[str]) -> set[str]:
+        """Plan the bundles that make these files. Returns those that the recipe cannot make."""
+        made: set[str] = set()
+        spoiled: set[str] = set()
+        for bundle in recipe.bundles:
+            if files := {entry.sha256 for entry in bundle.output.entries(self.tree)} & hashes:
+                has_base = all(self._store.find(entry) for entry in bundle.base.entries(self.older))
+                (made if has_base else spoiled).update(files)
+        made -= spoiled
+        for bundle in recipe.bundles:
+            if bundle.makes_any(self.tree, made):
+                self.bundles.append((bundle, made))
+                self.pieces += bundle.pieces
+        return hashes - made
+
+
+def _recipes_for(content: Content, trees: Collection[str]) -> list[tuple[str, Piece]]:
+    """With the older tree of each, the best first. A short recipe has few changes; the whole comes last."""
+    deltas = [(digest, recipe) for digest, recipe in content.deltas.items() if digest in trees]
+    return [*sorted(deltas, key=lambda delta: (delta[1].size_bytes, delta[0])), ("", content.recipe)]
+
+
+def _configuration_of(manifest: Manifest, gateway: str) -> Piece:
+    piece = manifest.configurations.get(gateway, manifest.configuration)
+    if piece is None:
+        raise UpdateRefused(
+            f"{manifest.kind} {manifest.name} {manifest.version} has nothing for the gateway {gateway}"
+        )
+    return piece
