@@ -28,7 +28,7 @@ class Policy(msgspec.Struct, frozen=True, kw_only=True):
 
     not_before_ms: Count = 0  # it may be fetched earlier
     windows: tuple[Window, ...] = ()  # none: at any time
-    stages: tuple[Stage, ...] = ()  # how many gateways have begun by the end of each; none: no server needed
+    stages: tuple[Stage, ...] = ()  # how many gateways run it by the end of each; none: all at once
     pause_s: Count = 0  # between two stages
     failures_max: Count = 0  # one more stops the roll-out
     watch_s: Count = 600  # for so long a gateway must be healthy before it keeps the update

@@ -1,0 +1,174 @@
+"""Who runs what, and what waits for what: the fleet's state put into words."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator
+from typing import Final
+
+from gateway.core.figures import duration
+from gateway.fleet.identity import Member
+from gateway.fleet.report import FAILURES, Report, Update
+from gateway.fleet.server.fleet_state import FleetState
+from gateway.fleet.server.progress import Now, RolloutProgress, stage_size
+from gateway.fleet.server.views import (
+    AwaitingApproval,
+    Failure,
+    FleetView,
+    GatewayView,
+    RolloutState,
+    RolloutView,
+    UpdateView,
+)
+
+SILENT_S: Final = 2 * 3600  # a gateway that has not reported for so long is shown as silent
+FAILURES_SHOWN: Final = 20
+
+
+def overview(state: FleetState, now: Now) -> FleetView:
+    """Looks at each roll-out of each gateway once."""
+    gateways = tuple([_gateway(state, member, now) for _, member in sorted(state.registry.members.items())])
+    return FleetView(
+        now_ms=now.wall_ms,
+        publication=state.publication,
+        expires_ms=state.expires_ms,
+        rollouts=tuple(
+            [_rollout(state, one, now) for _, one in sorted(state.rollouts.items(), reverse=True)]
+        ),
+        awaiting=tuple(_awaiting(state)),
+        gateways=gateways,
+    )
+
+
+def _awaiting(state: FleetState) -> Iterator[AwaitingApproval]:
+    for group, plan in sorted(state.awaiting.items()):
+        published = {progress.record.rollout.number for progress in state.rollouts_of(group)}
+        for one in plan.rollouts:
+            if one.number not in published:
+                yield AwaitingApproval(
+                    group=group, title=one.title, published_by=one.published_by, published_ms=one.published_ms
+                )
+
+
+# Roll-outs
+
+
+def _rollout(state: FleetState, progress: RolloutProgress, now: Now) -> RolloutView:
+    record, rollout = progress.record, progress.record.rollout
+    is_replaced = record.course == "replaced"
+    outcomes = Counter(record.outcomes) if is_replaced else progress.outcomes
+    gateways = outcomes.total() if is_replaced else state.size(progress)
+    failures = sorted(
+        (turn.since_ms, gateway, turn.reason)
+        for gateway, turn in progress.turns.items()
+        if turn.outcome == "failed"
+    )
+    shown, reason = _state_of(state, progress, now)
+    return RolloutView(
+        number=rollout.number,
+        kind=rollout.kind,
+        name=rollout.name,
+        version=rollout.version,
+        groups=record.groups,
+        published_ms=rollout.published_ms,
+        published_by=rollout.published_by,
+        state=shown,
+        reason=reason,
+        since_ms=record.since_ms,
+        stages=progress.stages,
+        stage=record.stage + 1,
+        may_return=rollout.policy.may_return and record.course in {"running", "stopped"},
+        gateways=gateways,
+        kept=outcomes["kept"],
+        under_way=outcomes["under way"],
+        failed=outcomes["failed"],
+        returned=outcomes["returned"],
+        waiting=gateways - outcomes.total() + outcomes["open"],
+        failures=tuple(
+            [Failure(gateway=name, reason=why, since_ms=at) for at, name, why in failures[:FAILURES_SHOWN]]
+        ),
+    )
+
+
+def _state_of(state: FleetState, progress: RolloutProgress, now: Now) -> tuple[RolloutState, str]:
+    record = progress.record
+    if record.course == "returning":
+        return "returned" if record.is_finished else "returning", record.reason
+    if record.course != "running":
+        return record.course, record.reason
+    if record.is_finished:
+        return "finished", ""
+    if (left_s := progress.pause_left_s(now)) is not None:
+        return "pausing", f"the next stage begins in {duration(left_s)}"
+    gateways = state.size(progress)
+    if not gateways:
+        return "running", f"no gateway is in {' or '.join(record.groups)}"
+    missing = stage_size(progress.stages[record.stage], gateways) - progress.outcomes["kept"]
+    if record.stage == len(progress.stages) - 1:
+        missing -= progress.outcomes["failed"] + progress.outcomes["returned"]
+    if missing <= 0:
+        return "running", "waits for those that are under way"
+    return "running", f"waits for {missing} more gateway{'s' * (missing != 1)} to keep it"
+
+
+# Gateways
+
+
+def _gateway(state: FleetState, member: Member, now: Now) -> GatewayView:
+    contact = state.registry.contacts.get(member.gateway)
+    is_silent = state.silence_s(member.gateway, now) > SILENT_S
+    if contact is None:
+        return GatewayView(
+            gateway=member.gateway, group=member.group, is_shut_out=member.is_shut_out, is_silent=is_silent
+        )
+    report = contact.report
+    is_in_its_group = report.group == member.group
+    wrong_group = f"it says that it is in the group {report.group}, but nobody has moved it there"
+    return GatewayView(
+        gateway=member.gateway,
+        group=member.group,
+        site=report.site,
+        machine=report.machine,
+        heard_ms=contact.heard_ms,
+        by_stick=contact.by_stick,
+        is_silent=is_silent and not contact.by_stick,
+        is_shut_out=member.is_shut_out,
+        installed=report.installed,
+        updates=tuple(_updates(state, report, now)) if is_in_its_group and not member.is_shut_out else (),
+        trouble=report.trouble if is_in_its_group else wrong_group,
+    )
+
+
+def _updates(state: FleetState, report: Report, now: Now) -> Iterator[UpdateView]:
+    for progress, said in state.updates_of(report):
+        rollout, turn = progress.record.rollout, progress.turns.get(report.gateway)
+        update = said or Update(rollout=rollout.number, phase="waiting", reason="it has not seen it yet")
+        phase, reason = update.phase, update.reason
+        if progress.record.course == "returning":
+            if progress.outcome(report.gateway) == "open":
+                continue
+            if phase == "kept":
+                phase = "waiting"
+                reason = reason or state.obstacle_to_return(report, progress, now) or "it is to return"
+        elif phase == "kept":
+            continue
+        elif turn is not None and turn.outcome == "failed" and phase not in FAILURES:
+            phase, reason = "failed", turn.reason
+        elif progress.may_begin(report.gateway, update):
+            phase, reason = "ready", _why_not_begun(state, progress, report)
+        elif phase == "fetching" and update.total_bytes and not reason:
+            reason = f"{100 * update.fetched_bytes // update.total_bytes} %"
+        since_ms = update.since_ms if turn is None else turn.since_ms
+        yield UpdateView(
+            rollout=rollout.number, title=rollout.title, phase=phase, reason=reason, since_ms=since_ms
+        )
+
+
+def _why_not_begun(state: FleetState, progress: RolloutProgress, report: Report) -> str:
+    if progress.outcome(report.gateway) == "under way":
+        return "it is its turn"
+    if progress.record.course == "stopped":
+        return "the roll-out is stopped"
+    if not progress.has_room(state.size(progress)):
+        return "waits for the next stage"
+    return state.obstacle(report) or "begins when it next reports"

@@ -1,0 +1,119 @@
+"""The gateways of a fleet, and what each one last said. No I/O."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from typing import Final
+
+import msgspec
+from msgspec.structs import replace
+
+from gateway.fleet.errors import FleetError
+from gateway.fleet.identity import Member
+from gateway.fleet.report import Report
+from gateway.fleet.server.progress import Now
+
+GATEWAYS_MAX: Final = 10_000
+NEIGHBOURS_MAX: Final = 64
+SAVE_CONTACT_MS: Final = 6 * 3_600_000  # a report that says nothing new is saved only so often
+
+
+class Contact(msgspec.Struct, frozen=True, kw_only=True):
+    """A gateway's last report."""
+
+    report: Report
+    heard_ms: int  # by the server's clock
+    by_stick: bool = False
+
+
+class Registry:
+    """Members by name, with what check-ins need at once: sizes of groups, neighbours, fellow members."""
+
+    def __init__(self) -> None:
+        self.members: Final[dict[str, Member]] = {}
+        self.contacts: Final[dict[str, Contact]] = {}
+        self.heard_s: Final[dict[str, float]] = {}  # in running time, since the server started
+        self.group_sizes: Final[Counter[str]] = Counter()  # without those that are shut out
+        self._saved_ms: Final[dict[str, int]] = {}
+        self._sites: Final[defaultdict[str, dict[str, str]]] = defaultdict(dict)  # gateway → `shares_at`
+        self._clusters: Final[defaultdict[str, set[str]]] = defaultdict(set)
+
+    def known(self, gateway: str) -> Member:
+        """Raises `FleetError`."""
+        if gateway not in self.members:
+            raise FleetError(f"found the gateway {gateway!r:.80}, expected one of this fleet")
+        return self.members[gateway]
+
+    def set_member(self, member: Member) -> None:
+        """A new one, or another state of a known one. Raises `FleetError`."""
+        before = self.members.get(member.gateway)
+        if before is None and len(self.members) >= GATEWAYS_MAX:
+            raise FleetError(f"this fleet has {GATEWAYS_MAX:,} gateways, and takes no more")
+        if before is not None and not before.is_shut_out:
+            self.group_sizes[before.group] -= 1
+        self.members[member.gateway] = member
+        if member.is_shut_out:
+            self._unlist(member.gateway)
+        else:
+            self.group_sizes[member.group] += 1
+
+    def set_contact(self, contact: Contact, now: Now | None = None) -> bool:
+        """Whether it is worth saving. Without `now` it comes from the store."""
+        report = contact.report
+        gateway, before = report.gateway, self.contacts.get(report.gateway)
+        if now is not None and not contact.by_stick:
+            self.heard_s[gateway] = now.running_s
+        is_news = before is None or contact.by_stick or before.by_stick or _is_news(before.report, report)
+        if is_news:
+            self._unlist(gateway)
+        self.contacts[gateway] = contact
+        if is_news and not self.members[gateway].is_shut_out:
+            self._list(report)
+        if is_news or abs(contact.heard_ms - self._saved_ms[gateway]) > SAVE_CONTACT_MS:
+            self._saved_ms[gateway] = contact.heard_ms
+            return True
+        return False
+
+    def forget_contact(self, gateway: str) -> None:
+        """Another machine has taken its name."""
+        self._unlist(gateway)
+        self.contacts.pop(gateway, None)
+        self.heard_s.pop(gateway, None)
+
+    def neighbours(self, report: Report) -> tuple[str, ...]:
+        """Where the gateways of its site share their pieces."""
+        return tuple(sorted(self._sites.get(report.site, {}).values())[:NEIGHBOURS_MAX])
+
+    def fellow_members(self, report: Report) -> list[str]:
+        """The other gateways of its cluster."""
+        if report.cluster is None:
+            return []
+        return sorted(self._clusters.get(report.cluster.name, set()) - {report.gateway})
+
+    def _list(self, report: Report) -> None:
+        if report.site and report.shares_at:
+            self._sites[report.site][report.gateway] = report.shares_at
+        if report.cluster is not None:
+            self._clusters[report.cluster.name].add(report.gateway)
+
+    def _unlist(self, gateway: str) -> None:
+        if (contact := self.contacts.get(gateway)) is None:
+            return
+        site, cluster = contact.report.site, contact.report.cluster
+        self._sites[site].pop(gateway, None)
+        if not self._sites[site]:
+            del self._sites[site]
+        if cluster is not None:
+            self._clusters[cluster.name].discard(gateway)
+            if not self._clusters[cluster.name]:
+                del self._clusters[cluster.name]
+
+
+def _is_news(before: Report, report: Report) -> bool:
+    return _lasting(before) != _lasting(report)
+
+
+def _lasting(report: Report) -> Report:
+    """Without what changes from each report to the next."""
+    updates = tuple([replace(update, fetched_bytes=0) for update in report.updates])
+    return replace(report, written_ms=0, serial=0, updates=updates)
