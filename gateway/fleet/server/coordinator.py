@@ -136,7 +136,7 @@ class Coordinator:
         if state.registry.set_contact(contact, now):
             self._unsaved[f"reports/{gateway}"] = msgspec.json.encode(contact)
         if report.group == member.group or self._follow_move(member, report.group):
-            state.take(report, now)
+            state.take(report, now, by_stick=by_stick)
             if not by_stick:
                 orders = state.orders(report, now)
         await self._save()

@@ -100,10 +100,10 @@ class FleetState:
         for progress in self.rollouts_of(report.group):
             yield progress, said.get(progress.record.rollout.number)
 
-    def take(self, report: Report, now: Now) -> None:
-        """Note how far a gateway is."""
+    def take(self, report: Report, now: Now, *, by_stick: bool) -> None:
+        """Note how far a gateway is. Of a stick only results count: no further report will follow soon."""
         for progress, update in self.updates_of(report):
-            if update is not None:
+            if update is not None and not (by_stick and update.phase in UNDER_WAY):
                 progress.reported(report.gateway, update, now)
 
     def orders(self, report: Report, now: Now) -> Orders:

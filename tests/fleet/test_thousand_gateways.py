@@ -1,0 +1,172 @@
+"""1,000 simulated gateways, a tenth of them silent, slow or failing: a roll-out stops where it should.
+
+The laws are judged from what the gateways did, not from what the server counted. Answers get lost, and the
+server starts anew now and then.
+"""
+
+from __future__ import annotations
+
+import heapq
+import random
+from collections import Counter
+
+import pytest
+
+from gateway.fleet.report import ClusterPresence, Report, Update
+from gateway.fleet.server.fleet_state import FleetState
+from gateway.fleet.server.progress import RolloutProgress
+from tests.fleet.coordinated_fleet import CoordinatedFleet, rollout
+from tests.seeds import seeds
+
+pytestmark = pytest.mark.simulation
+
+GATEWAYS = 1000
+ASK_S, WATCH_S, SILENT_S, PAUSE_S = 900, 600, 3600, 1800
+STAGES = (5, 100, GATEWAYS)
+KINDS = ("off", "vanishing", "slow", "failing")  # a fortieth each
+
+
+class SimulatedGateway:
+    def __init__(self, name, kind, cluster, chance):
+        self.name, self.kind, self.cluster = name, kind, cluster
+        self.fetched_s = chance.randrange(20_000 if kind == "slow" else 1800)
+        self.takes_s = WATCH_S + (2400 if kind == "slow" else chance.randrange(30, 120))
+        self.began_s = None
+
+    def phase(self, now_s):
+        if self.began_s is None:
+            return "ready" if now_s >= self.fetched_s else "fetching"
+        if self.kind == "vanishing" or now_s < self.began_s + self.takes_s:
+            return "watching"
+        return "failed" if self.kind == "failing" else "kept"
+
+    def is_gone(self):
+        return self.kind == "off" or (self.kind == "vanishing" and self.began_s is not None)
+
+
+class Simulation:
+    def __init__(self, seed, *, failures_max, is_broken=False, gateways=GATEWAYS):
+        self.chance = chance = random.Random(seed)
+        kinds = [KINDS[number % 4] if number < gateways // 10 else "good" for number in range(gateways)]
+        chance.shuffle(kinds)
+        self.clusters = {}
+        self.gateways = []
+        for number, kind in enumerate(kinds):
+            cluster = f"site-{number // 3}" if number < gateways * 3 // 10 else None
+            kind = "failing" if is_broken and kind != "off" else kind
+            self.gateways.append(SimulatedGateway(f"gw{number:04}", kind, cluster, chance))
+            if cluster:
+                self.clusters.setdefault(cluster, []).append(self.gateways[-1])
+        policy = {"watch_s": WATCH_S, "silent_s": SILENT_S, "pause_s": PAUSE_S, "failures_max": failures_max}
+        self.fleet = CoordinatedFleet(
+            [one.name for one in self.gateways], rollout(stages=("5", "10%", "all"), **policy)
+        )
+        self.failures_max = failures_max
+        self.begun = []
+        self.told_failed = set()
+        self.restarts_s = sorted(chance.randrange(12_000) for _ in range(2))
+        self.started_s = 0
+
+    def run(self, until_s):
+        due = [(self.chance.randrange(ASK_S), number) for number in range(len(self.gateways))]
+        heapq.heapify(due)
+        clock = self.fleet.clock
+        while due and due[0][0] < until_s:
+            now_s, number = heapq.heappop(due)
+            if now_s > clock.now_s + 10:
+                self.fleet.wait(now_s - clock.now_s)
+            if self.restarts_s and self.restarts_s[0] <= now_s:
+                del self.restarts_s[0]
+                self.started_s = clock.now_s
+                self.fleet.restart()
+            gateway = self.gateways[number]
+            if not gateway.is_gone() and (wait_s := self.check_in(gateway, clock.now_s)):
+                heapq.heappush(due, (now_s + wait_s, number))
+        self.fleet.wait(until_s - clock.now_s)
+        return self.fleet.rollout()
+
+    def check_in(self, gateway, now_s):
+        phase = gateway.phase(now_s)
+        fellows = self.clusters.get(gateway.cluster, ())
+        away = tuple(number for number, one in enumerate(fellows) if one.is_gone())
+        reason = "no value reaches the broker" * (phase == "failed")
+        orders = self.fleet.check_in(
+            Report(
+                gateway=gateway.name,
+                group="plants",
+                updates=(
+                    Update(rollout=1, phase=phase, attempt=int(gateway.began_s is not None), reason=reason),
+                ),
+                cluster=gateway.cluster and ClusterPresence(name=gateway.cluster, away=away),
+            )
+        )
+        if phase == "failed":
+            self.told_failed.add(gateway.name)
+        if orders.start and self.chance.random() > 0.05:
+            self.judge_start(gateway, fellows, now_s)
+            gateway.began_s = now_s
+            self.begun.append(gateway)
+        return 0 if phase in {"kept", "failed"} else max(600, orders.ask_again_s or ASK_S)
+
+    def judge_start(self, gateway, fellows, now_s):
+        assert gateway.began_s is None
+        overdue = sum(
+            one.kind == "vanishing" and now_s - max(one.began_s, self.started_s) > SILENT_S + 1
+            for one in self.begun
+        )
+        assert len(self.told_failed) + overdue <= self.failures_max, "it goes on after too many failures"
+        assert not any(one.is_gone() for one in fellows), "a member begins while another is away"
+        assert not any(one.phase(now_s) == "watching" for one in fellows), "two members at once"
+        healthy = [one for one in self.begun if one.kind in {"good", "slow"}]
+        if len(healthy) in STAGES:
+            kept_s = max(one.began_s + one.takes_s for one in healthy)
+            assert now_s >= kept_s + PAUSE_S, "a stage begins before the one before it has proved itself"
+
+
+@seeds(1, of=30)
+def test_a_broken_update_reaches_a_handful_of_a_thousand(seed):
+    simulation = Simulation(seed, failures_max=2, is_broken=True)
+    view = simulation.run(2 * 3600)
+    assert (view.state, view.stage, view.kept) == ("stopped", 1, 0)
+    assert "(3 failures, 2 allowed): no value reaches the broker" in view.reason
+    assert 5 <= len(simulation.begun) <= 5 + 2
+
+
+@seeds(1, of=30)
+def test_it_stops_once_more_fail_than_allowed(seed):
+    simulation = Simulation(seed, failures_max=2)
+    view = simulation.run(6 * 3600)
+    assert view.state == "stopped"
+    kinds = {one.name: one.kind for one in simulation.gateways}
+    assert {kinds[failure.gateway] for failure in view.failures} <= {"failing", "vanishing"}
+    assert view.reason.split()[0] in {
+        one.name for one in simulation.begun if one.kind in {"failing", "vanishing"}
+    }
+
+
+@seeds(1, of=30)
+def test_where_enough_may_fail_all_others_get_it(seed):
+    simulation = Simulation(seed, failures_max=50)
+    view = simulation.run(20 * 3600)
+    begun = Counter(one.kind for one in simulation.begun)
+    assert (view.kept, view.failed) == (begun["good"] + begun["slow"], begun["failing"] + begun["vanishing"])
+    assert (view.state, view.under_way) == ("running", 0)
+    left = [one for one in simulation.gateways if one.began_s is None and one.kind != "off"]
+    assert all(any(other.is_gone() for other in simulation.clusters[one.cluster]) for one in left)
+    assert view.kept > 850
+
+
+@pytest.mark.parametrize(
+    ("owner", "name", "mutant", "law"),
+    [
+        (RolloutProgress, "has_room", lambda *_: True, "a stage begins before"),
+        (RolloutProgress, "_stop_at_too_many_failures", lambda *_: None, "after too many failures"),
+        (FleetState, "obstacle", lambda *_: "", "two members at once|while another is away"),
+    ],
+)
+def test_each_law_notices_a_server_that_breaks_it(monkeypatch, owner, name, mutant, law):
+    monkeypatch.setattr(owner, name, mutant)
+    simulation = Simulation(0, failures_max=1 if "failures" in law else 50, gateways=200)
+    monkeypatch.setitem(globals(), "STAGES", (5, 20))
+    with pytest.raises(AssertionError, match=law):
+        simulation.run(10 * 3600)
