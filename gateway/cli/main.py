@@ -625,7 +625,7 @@ def main() -> None:
     """Entry point: what goes wrong is said in words, not as a traceback."""
     logging.lastResort = _Warnings(logging.WARNING)
     try:
-        cli()
+        cli(prog_name="gateway")
     except ConfigError as error:
         _complain(str(error))
         sys.exit(EXIT_CONFIG)

@@ -1,0 +1,137 @@
+"""Turns a Debian package, or the wheels of a driver, into a folder to pack. Runs none of their code."""
+
+from __future__ import annotations
+
+import compileall
+import py_compile
+import re
+import shutil
+import subprocess
+import zipfile
+import zlib
+from collections.abc import Sequence
+from pathlib import Path, PurePosixPath
+from typing import Final, TypeAlias
+
+from gateway.fleet.errors import FleetError
+from gateway.fleet.manifest import Needs
+from gateway.fleet.releases.description import DESCRIPTION, parse_description
+
+Described: TypeAlias = tuple[Path, str, Needs, dict[str, tuple[int, int]]]  # folder, version, needs, formats
+
+DRIVER_BYTES_MAX: Final = 1_000_000_000  # unpacked
+DRIVER_FILES_MAX: Final = 50_000
+_MODULES: Final = ("opt/edge-gateway/lib/python3.*/site-packages", "lib/python3.*/site-packages")
+# The binary distribution format: {distribution}-{version}(-{build})?-{python}-{abi}-{platform}.whl
+_WHEEL: Final = re.compile(
+    r"[^-]+-(?P<version>[^-]+)(-\d[^-]*)?-[^-]+-(?P<abi>[^-]+)-(?P<platform>[^-]+)\.whl"
+)
+_LINUX: Final = re.compile(r"(?:many)?linux(?:\d+|_\d+_\d+)?_(\w+)")
+
+
+def describe_release(path: Path, work: Path) -> Described:
+    """Of a package that `script/package` built, of one that is unpacked, or of the folder of its modules.
+
+    `work` is a folder for what is unpacked. Raises `FleetError`.
+    """
+    folder = path if path.is_dir() else _unpack_package(path, work / "package")
+    modules = next((found for pattern in _MODULES for found in sorted(folder.glob(pattern))), folder)
+    file = modules / DESCRIPTION
+    found = parse_description(file.read_bytes() if file.is_file() else None, str(path))
+    return modules, found.version, Needs(machine=found.machine, python=found.python), found.formats
+
+
+def _unpack_package(path: Path, folder: Path) -> Path:
+    if not path.is_file():
+        raise FleetError(f"{path}: found no such file, expected a Debian package that script/package built")
+    program = shutil.which("dpkg-deb")
+    if program is None:
+        raise FleetError(f"{path} cannot be unpacked, as dpkg-deb is missing: install dpkg")
+    folder.mkdir(parents=True)
+    command = [program, "--extract", str(path.absolute()), str(folder)]
+    done = subprocess.run(command, capture_output=True, text=True, errors="replace", check=False)  # noqa: S603 - no shell
+    if done.returncode:
+        raise FleetError(f"{path} cannot be unpacked: {done.stderr.strip()}")
+    return folder
+
+
+def describe_driver(wheels: Path | Sequence[Path], work: Path) -> Described:
+    """Of a driver's wheel and those of its libraries; a folder stands for the wheels in it.
+
+    The version is that of the wheel that names a driver or an uplink, else of the first. Raises `FleetError`.
+    """
+    files: list[Path] = []
+    for path in [wheels] if isinstance(wheels, Path) else wheels:
+        files += sorted(path.glob("*.whl")) if path.is_dir() else [path]
+    if not files:
+        raise FleetError("found no wheel, expected files that end in .whl: `pip wheel` makes them")
+    folder = work / "driver"
+    folder.mkdir(parents=True)
+    versions, machines, pythons = [], set(), set()
+    for file in files:
+        version, machine, python = _read_name(file)
+        versions.append((not _unpack_wheel(file, folder), len(versions), version))
+        machines.add(machine)
+        pythons.add(python)
+    needs = Needs(machine=_the_one(machines, "processors"), python=_the_one(pythons, "versions of Python"))
+    # A gateway writes no compiled modules, so without these it would compile them at each start.
+    compileall.compile_dir(
+        folder, quiet=2, stripdir=str(folder), invalidation_mode=py_compile.PycInvalidationMode.UNCHECKED_HASH
+    )
+    return folder, min(versions)[2], needs, {}
+
+
+def _read_name(wheel: Path) -> tuple[str, str, str]:
+    """Version, processor and series of Python; the last two are empty where any will do."""
+    name = _WHEEL.fullmatch(wheel.name)
+    if name is None:
+        raise FleetError(f"{wheel}: expected the name of a wheel, such as hwmon-1.0-py3-none-any.whl")
+    linux = _LINUX.fullmatch(name["platform"].split(".")[0])
+    if linux is None and name["platform"] != "any":
+        raise FleetError(f"{wheel}: found a wheel for {name['platform']}, expected one for Linux with glibc")
+    python = re.fullmatch(r"cp3(\d+)", name["abi"])
+    return name["version"], linux[1] if linux else "", f"3.{python[1]}" if python else ""
+
+
+def _the_one(found: set[str], what: str) -> str:
+    named = sorted(found - {""})
+    if len(named) > 1:
+        raise FleetError(f"found wheels for the {what} {' and '.join(named)}, expected one: add each apart")
+    return named[0] if named else ""
+
+
+def _unpack_wheel(wheel: Path, folder: Path) -> bool:
+    """Returns whether it names a plugin of the gateway."""
+    is_plugin = False
+    try:
+        with zipfile.ZipFile(wheel) as archive:
+            members = [member for member in archive.infolist() if not member.is_dir()]
+            size = sum(member.file_size for member in members)
+            if size > DRIVER_BYTES_MAX or len(members) > DRIVER_FILES_MAX:
+                raise FleetError(
+                    f"{wheel}: found {len(members):,} files of {size:,} bytes, expected at most "
+                    f"{DRIVER_FILES_MAX:,} of {DRIVER_BYTES_MAX:,}"
+                )
+            for member in members:
+                if (parts := _place(wheel, member.filename)) is None:
+                    continue
+                data, target = archive.read(member), folder.joinpath(*parts)
+                if target.exists() and target.read_bytes() != data:
+                    raise FleetError(f"{wheel}: another of the wheels has {member.filename} too")
+                target.parent.mkdir(parents=True, exist_ok=True)
+                target.write_bytes(data)
+                target.chmod(0o755 if member.external_attr >> 16 & 0o100 else 0o644)
+                is_plugin |= parts[-1] == "entry_points.txt" and b"[edge_gateway." in data
+    except (OSError, zipfile.BadZipFile, zlib.error, NotImplementedError, RuntimeError) as error:
+        raise FleetError(f"{wheel} cannot be unpacked: {error}") from error
+    return is_plugin
+
+
+def _place(wheel: Path, name: str) -> tuple[str, ...] | None:
+    """Where a file of a wheel goes among the modules; None for its scripts, headers and data."""
+    parts = PurePosixPath(name).parts
+    if not parts or name.startswith("/") or ".." in parts:
+        raise FleetError(f"{wheel}: found the path {name!r} in it, expected only paths inside the wheel")
+    if len(parts) > 2 and parts[0].endswith(".data"):
+        return parts[2:] if parts[1] in {"purelib", "platlib"} else None
+    return parts

@@ -1,0 +1,40 @@
+"""Small releases and drivers for tests."""
+
+from __future__ import annotations
+
+import json
+import platform
+import sys
+import zipfile
+from collections.abc import Mapping
+from pathlib import Path
+
+SERIES = f"{sys.version_info[0]}.{sys.version_info[1]}"
+SAYS_WHO_IT_IS = "import sys\nprint({version!r}, *sys.argv[1:])\n"
+
+
+def write_release(
+    folder: Path,
+    version: str,
+    *,
+    program: str = "",
+    formats: Mapping[str, tuple[int, int]] | None = None,
+) -> Path:
+    """The modules of a release, as `describe_release` and `Releases.prepare` take them.
+
+    `program` is what `python -m gateway` runs; without one it prints its version and its arguments.
+    """
+    (folder / "gateway").mkdir(parents=True)
+    (folder / "gateway/__init__.py").write_text("")
+    (folder / "gateway/__main__.py").write_text(program or SAYS_WHO_IT_IS.format(version=version))
+    about = {"version": version, "machine": platform.machine(), "python": SERIES, "formats": formats or {}}
+    (folder / "edge-gateway.json").write_text(json.dumps(about))
+    return folder
+
+
+def write_wheel(path: Path, files: Mapping[str, str]) -> Path:
+    """A wheel with these files."""
+    with zipfile.ZipFile(path, "w") as wheel:
+        for name, text in files.items():
+            wheel.writestr(name, text)
+    return path

@@ -1,0 +1,64 @@
+"""A folder like /opt/edge-gateway: a package's files, the launcher, and releases."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+from typing import Any
+
+from gateway.fleet.content.store import FileStore
+from gateway.fleet.content.tree import Tree
+from gateway.fleet.locations import Locations
+from gateway.fleet.releases import launcher
+from gateway.fleet.releases.releases import Releases
+from tests.fleet.releases.packages import SERIES, write_release
+from tests.patience import patience
+
+MODULES = f"lib/python{SERIES}/site-packages"
+
+
+class Programs:
+    """With the package of version 1."""
+
+    def __init__(self, work: Path, **package: Any) -> None:
+        self.work = work
+        self.locations = Locations.of(work / "state")
+        self.home = self.locations.programs
+        write_release(self.home / MODULES, "1", **package)
+        shutil.copy(launcher.__file__, self.home)
+        self.store = FileStore(self.locations.store)
+        self.releases = Releases(self.locations)
+
+    def tree(self, version: str, **release: Any) -> Tree:
+        return self.store.adopt(write_release(self.work / version, version, **release))
+
+    def on_trial(self, version: str, **release: Any) -> str:
+        self.releases.begin()
+        prepared = self.releases.prepare(self.tree(version, **release))
+        self.releases.switch(prepared)
+        return prepared
+
+    def file(self, path: str) -> Path:
+        """Of the current release."""
+        return self.home / "current" / path
+
+    def launch(self, *words: str, **environment: str) -> subprocess.CompletedProcess[str]:
+        command = [sys.executable, "-I", "-S", str(self.home / "launcher.py"), *words]
+        return subprocess.run(
+            command,
+            capture_output=True,
+            text=True,
+            check=False,
+            cwd=self.work,
+            env=os.environ | environment,
+            timeout=patience(60),
+        )
+
+    def runs(self, which: str = "run") -> str:
+        """The version that starts."""
+        done = self.launch(which)
+        assert (done.returncode, done.stderr) == (0, "")
+        return done.stdout.strip()

@@ -1,0 +1,127 @@
+"""The launcher, as a process: what it starts, what it refuses, and when it gives a release up."""
+
+from __future__ import annotations
+
+import json
+import os
+import time
+from collections.abc import Callable
+from pathlib import Path
+
+import pytest
+
+from gateway.fleet.errors import FleetError
+from gateway.fleet.releases import launcher
+from tests.fleet.releases.programs import MODULES, Programs
+
+MAIN = f"{MODULES}/gateway/__main__.py"
+OTHER_CODE = "print('other code')\n"
+
+
+def swap_link(path: Path) -> None:
+    path.unlink()
+    path.symlink_to("/bin/true")
+
+
+CHANGES: dict[str, tuple[str, Callable[[Path], object], str]] = {
+    "altered": (MAIN, lambda path: path.write_text(OTHER_CODE), "is altered"),
+    "missing": (f"{MODULES}/gateway/__init__.py", Path.unlink, "is missing"),
+    "a module": (f"{MODULES}/sitecustomize.py", lambda path: path.write_text(OTHER_CODE), "was added"),
+    "compiled": (f"{MODULES}/sitecustomize.pyc", Path.touch, "was added"),
+    "a path file": (f"{MODULES}/a.pth", lambda path: path.write_text("import this"), "was added"),
+    "a linked folder": (f"{MODULES}/more", lambda path: path.symlink_to(".."), "was added"),
+    "the interpreter": ("bin/python", swap_link, "is altered"),
+    "the list": ("release.json", lambda path: path.write_text('{"files": {}}'), "is altered or missing"),
+}
+
+
+@pytest.mark.parametrize("change", CHANGES)
+def test_what_nobody_signed_does_not_run(programs: Programs, change: str) -> None:
+    programs.releases.begin()
+    path, alter, words = CHANGES[change]
+    alter(programs.file(path))
+    done = programs.launch("run")
+    assert (done.returncode, done.stdout) == (launcher.EXIT_UNSIGNED, "")
+    assert f"does not run: {path} {words}\n" in done.stderr
+
+
+def test_files_are_read_once_a_boot_and_again_after_any_change(
+    programs: Programs, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    release, read = programs.on_trial("2"), []
+    time.sleep(0.06)  # times of files come from the kernel's clock
+    assert programs.releases.faults(release) == []
+    content, real_read = launcher._content, launcher.read
+    monkeypatch.setattr(launcher, "_content", lambda *file: read.append(file) or content(*file))
+    assert (programs.releases.faults(release), read) == ([], [])
+    with monkeypatch.context() as booted:
+        booted.setattr(launcher, "read", lambda path: "2" if path.endswith("boot_id") else real_read(path))
+        assert programs.releases.faults(release) == []
+        assert read
+    assert programs.releases.faults(release) == []
+    file = programs.file(MAIN)
+    before = file.stat()
+    file.write_text(file.read_text().replace("2", "3"))
+    os.utime(file, ns=(before.st_atime_ns, before.st_mtime_ns))  # same size, same date
+    assert programs.releases.faults(release) == [f"{MAIN} is altered"]
+
+
+def test_neither_the_environment_nor_the_directory_brings_code_in(programs: Programs) -> None:
+    child = "import subprocess, sys\nsubprocess.run([sys.executable, '-m', 'gateway.child'], check=True)\n"
+    source = programs.home / MODULES
+    (source / "gateway/__main__.py").write_text(child)
+    (source / "gateway/child.py").write_text("print('signed')")
+    programs.releases.begin()
+    (programs.work / "gateway").mkdir()
+    for name in ("gateway/__init__.py", "sitecustomize.py"):
+        (programs.work / name).write_text(OTHER_CODE)
+    assert programs.launch("run", PYTHONPATH=str(programs.work)).stdout == "signed\n"
+    assert programs.runs() == "signed", "the first start left a compiled module behind"
+
+
+def test_arguments_arrive_as_they_are(programs: Programs) -> None:
+    programs.releases.begin()
+    assert programs.launch("run", "-c", "a  b", "count").stdout == "1 -c a  b count\n"
+
+
+def test_an_administrator_allows_unsigned_code_for_a_time(programs: Programs) -> None:
+    programs.releases.begin()
+    programs.file(MAIN).write_text(OTHER_CODE)
+    now, allowance = time.time(), programs.home / launcher.ALLOWANCE
+    allowance.write_text(json.dumps({"by": "erik", "from": now - 1, "until": now + 3600}))
+    done = programs.launch("run")
+    assert done.stdout == "other code\n"
+    assert f"code that nobody signed runs, as erik allowed for a test: {MAIN} is altered" in done.stderr
+    for since, until in ((now - 10, now - 1), (now + 3600, now + 7200)):  # over; a clock that was set back
+        allowance.write_text(json.dumps({"by": "erik", "from": since, "until": until}))
+        assert programs.launch("run").returncode == launcher.EXIT_UNSIGNED
+
+
+def test_it_returns_after_three_starts_on_trial(programs: Programs) -> None:
+    release = programs.on_trial("2", program="raise SystemExit(1)")
+    for start in (1, 2, 3):
+        programs.launch("count")
+        programs.releases.switch(release)  # as an installer repeats it after a power cut
+        assert programs.releases.state().starts == start
+    assert "is given up, the last good one runs again" in programs.launch("count").stderr
+    assert programs.runs() == "1"
+    with pytest.raises(FleetError, match="started 3 times and did not keep running"):
+        programs.releases.keep()
+    programs.on_trial("3")
+    assert (programs.releases.state().starts, programs.releases.state().returned) == (0, "")
+
+
+def test_starts_of_a_kept_release_are_not_counted(programs: Programs) -> None:
+    programs.on_trial("2")
+    programs.releases.keep()
+    for _ in range(launcher.STARTS_MAX + 1):
+        launcher.count(str(programs.home))
+    assert programs.runs() == "2"
+
+
+def test_an_altered_release_on_trial_is_given_up_at_once(programs: Programs) -> None:
+    programs.on_trial("2")
+    programs.file(MAIN).write_text(OTHER_CODE)
+    programs.launch("count")
+    assert programs.runs() == "1"
+    assert f"{MAIN} is altered" in programs.releases.state().returned

@@ -1,0 +1,184 @@
+"""Releases are written, switched, kept and removed."""
+
+from __future__ import annotations
+
+import itertools
+import os
+import shutil
+import subprocess
+from collections.abc import Callable
+from functools import partial
+from pathlib import Path
+
+import pytest
+
+from gateway.fleet.content.tree import Tree, tree_of
+from gateway.fleet.errors import FleetError, UpdateRefused
+from gateway.fleet.releases.building import describe_driver, describe_release
+from gateway.fleet.releases.releases import Releases
+from tests.fleet.releases.packages import write_release, write_wheel
+from tests.fleet.releases.programs import MODULES, Programs
+
+USES_DRIVER = "import hwmon\nprint(hwmon.NAME)\n"
+
+
+def test_the_package_is_the_first_good_release_and_the_base_of_deltas(programs: Programs) -> None:
+    published = tree_of(describe_release(programs.home, programs.work)[0])
+    programs.releases.begin()
+    state = programs.releases.state()
+    assert state.current == state.last_good
+    assert not state.is_on_trial
+    assert programs.releases.trees_in_use() == {published.digest}
+    assert published.digest in programs.store.trees()
+    assert programs.runs() == "1"
+
+
+def test_a_prepared_release_runs_only_after_the_switch(programs: Programs) -> None:
+    programs.releases.begin()
+    second = programs.releases.prepare(programs.tree("2"))
+    assert programs.runs() == "1"
+    programs.releases.switch(second)
+    assert programs.releases.state().is_on_trial
+    assert (programs.runs(), programs.runs("last-good")) == ("2", "1")
+    programs.releases.keep()
+    programs.releases.go_back()  # there is no trial any more
+    assert (programs.runs(), programs.runs("last-good")) == ("2", "2")
+
+
+def test_going_back_ends_the_trial(programs: Programs) -> None:
+    programs.on_trial("2")
+    programs.releases.go_back()
+    assert not programs.releases.state().is_on_trial
+    assert programs.runs() == "1"
+
+
+def test_equal_files_of_two_releases_take_room_once(programs: Programs) -> None:
+    programs.on_trial("2")
+    old = programs.home / "last-good" / MODULES / "gateway"
+    assert (old / "__init__.py").samefile(programs.file(f"{MODULES}/gateway/__init__.py"))
+    assert not (old / "__main__.py").samefile(programs.file(f"{MODULES}/gateway/__main__.py"))
+
+
+def prepare_and_switch(releases: Releases, tree: Tree) -> None:
+    releases.switch(releases.prepare(tree))
+
+
+class PowerCut(BaseException):
+    pass
+
+
+@pytest.mark.parametrize("last_step", ["keep", "go_back"])
+def test_each_step_can_be_repeated_after_a_cut_at_each_rename(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, last_step: str
+) -> None:
+    monkeypatch.setattr("gateway.fleet.content.store.sync_file_system", lambda _: None)  # of the whole disk
+    left = [-1]
+
+    def cut(real: Callable[..., None]) -> Callable[..., None]:
+        def renaming(*arguments: object) -> None:
+            left[0] -= 1
+            if left[0] == 0:
+                raise PowerCut
+            real(*arguments)
+
+        return renaming
+
+    monkeypatch.setattr(os, "replace", cut(os.replace))
+    monkeypatch.setattr(os, "rename", cut(os.rename))
+    for number in itertools.count(1):
+        left[0] = -1
+        it = Programs(tmp_path / str(number))
+        releases, tree = it.releases, it.tree("2")
+        left[0] = number
+        steps = (
+            releases.begin,
+            partial(prepare_and_switch, releases, tree),
+            getattr(releases, last_step),
+        )
+        for step in steps:
+            try:
+                step()
+            except PowerCut:
+                current = releases.state().current
+                assert current is None or releases.faults(current) == [], number
+                step()
+        state = releases.state()
+        assert not state.is_on_trial
+        assert releases.describe(state.current or "").version == ("2" if last_step == "keep" else "1")
+        if left[0] > 0:
+            break
+    assert number > 15
+
+
+def test_drivers_go_along_also_with_a_new_package(programs: Programs) -> None:
+    wheel = write_wheel(programs.work / "hwmon-1.0-py3-none-any.whl", {"hwmon.py": "NAME = 'sensors'\n"})
+    driver = programs.store.adopt(describe_driver([wheel], programs.work)[0])
+    programs.releases.switch(programs.releases.prepare(programs.tree("2", program=USES_DRIVER), [driver]))
+    programs.releases.keep()
+    assert programs.runs() == "sensors"
+    shutil.rmtree(programs.home / MODULES)
+    write_release(programs.home / MODULES, "3", program=USES_DRIVER + "print(3)")
+    programs.releases.adopt()
+    assert programs.runs() == "sensors\n3"
+    assert driver.digest in programs.releases.trees_in_use()
+
+
+def test_a_package_ends_a_trial(programs: Programs) -> None:
+    programs.on_trial("2")
+    programs.releases.adopt()
+    assert not programs.releases.state().is_on_trial
+    assert programs.runs() == "1"
+
+
+def test_old_releases_go_but_none_that_runs(programs: Programs) -> None:
+    releases = programs.releases
+    waits = programs.on_trial("2", program="print(flush=True)\ninput()\n")
+    command = [releases.python_of(waits), "-m", "gateway"]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, cwd=programs.work) as child:
+        assert child.stdout is not None
+        child.stdout.readline()
+        assert (releases.release_of(child.pid), releases.release_of(os.getpid())) == (waits, None)
+        for version in "345":
+            releases.keep()
+            programs.on_trial(version)
+        releases.collect()
+        assert versions(programs) == ["2", "3", "4", "5"]
+        child.communicate(b"\n")
+    assert releases.release_of(child.pid) is None
+    releases.collect()
+    programs.store.collect(releases.trees_in_use())
+    assert versions(programs) == ["3", "4", "5"]
+    assert programs.runs() == "5"
+
+
+def versions(programs: Programs) -> list[str]:
+    folders = [path for path in (programs.home / "releases").iterdir() if path.is_dir()]
+    return sorted(programs.releases.describe(folder.name).version for folder in folders)
+
+
+def test_a_release_that_was_altered_is_not_switched_to_and_is_written_anew(programs: Programs) -> None:
+    tree = programs.tree("2")
+    second = programs.releases.prepare(tree)
+    (programs.home / "releases" / second / "bin/extra").write_text("")
+    with pytest.raises(UpdateRefused, match="cannot start: bin/extra was added"):
+        programs.releases.switch(second)
+    programs.releases.switch(programs.releases.prepare(tree))
+    assert programs.runs() == "2"
+
+
+@pytest.mark.parametrize(("known", "advice"), [((4, 5), "between the two first"), ((1, 2), "a newer one")])
+def test_a_release_must_know_what_the_last_good_one_writes(
+    tmp_path: Path, known: tuple[int, int], advice: str
+) -> None:
+    it = Programs(tmp_path, formats={"log": (1, 3)})
+    with pytest.raises(UpdateRefused, match=f"format 'log', and release 1 writes 3: .*{advice}"):
+        it.on_trial("2", formats={"log": known})
+
+
+def test_without_a_package_there_is_nothing_to_adopt(programs: Programs) -> None:
+    shutil.rmtree(programs.home / "lib")
+    with pytest.raises(FleetError, match="expected the files of the Debian package"):
+        programs.releases.adopt()
+    programs.on_trial("2")
+    programs.releases.go_back()
+    assert programs.releases.state().current is None
