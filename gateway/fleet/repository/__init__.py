@@ -1,0 +1,1 @@
+"""Makes, changes and signs a repository, on the machine of an engineer."""

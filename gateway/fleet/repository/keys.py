@@ -1,0 +1,217 @@
+"""Signing keys: files in a folder outside the repository, or keys in hardware.
+
+A key is `NAME.pub` beside `NAME.key` (PKCS #8, PEM) or `NAME.pkcs11` (a URI of RFC 7512).
+"""
+
+from __future__ import annotations
+
+import base64
+import contextlib
+import os
+import re
+from collections.abc import Callable, Iterable, Sequence
+from pathlib import Path
+from typing import Final, Literal, TypeAlias
+
+import msgspec
+from cryptography.exceptions import UnsupportedAlgorithm
+from cryptography.hazmat.primitives import hashes, padding, serialization
+from cryptography.hazmat.primitives.asymmetric import ec, ed25519
+from cryptography.hazmat.primitives.asymmetric.types import PrivateKeyTypes, PublicKeyTypes
+from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
+from cryptography.hazmat.primitives.kdf.pbkdf2 import PBKDF2HMAC
+from securesystemslib.signer import CryptoSigner, Signer, SSlibKey
+
+from gateway.config.whole_file import SECRET_BYTES_MAX, read_whole
+from gateway.fleet.errors import FleetError
+from gateway.fleet.manifest import NAME_PATTERN
+from gateway.fleet.trust.layout import write_durably
+
+Algorithm: TypeAlias = Literal["ed25519", "ecdsa"]
+AskSecret: TypeAlias = Callable[[Path], str]  # the passphrase or PIN for this file
+
+PASSPHRASE_ROUNDS: Final = 600_000
+_PUBLIC: Final = ".pub"
+_PRIVATE: Final = ".key"
+_HARDWARE: Final = ".pkcs11"
+_REPOSITORY: Final = ".repository"  # the fingerprint of the first root of the repository that it signs
+
+
+class PublicKey(msgspec.Struct, frozen=True):
+    """A key with the name by which people know it."""
+
+    name: str
+    key: SSlibKey
+
+
+def make_key(folder: Path, name: str, *, algorithm: Algorithm = "ed25519", passphrase: str = "") -> Path:
+    """Write a new pair of keys. Returns the file of the public one."""
+    private: PrivateKeyTypes = (
+        ed25519.Ed25519PrivateKey.generate()
+        if algorithm == "ed25519"
+        else ec.generate_private_key(ec.SECP256R1())
+    )
+    return _write_key(folder, name, private.public_key(), _PRIVATE, _private_pem(private, passphrase))
+
+
+def register_hardware_key(folder: Path, name: str, uri: str) -> Path:
+    """Note where a key lies in a token. Returns the file of the public key."""
+    from gateway.fleet.repository.hardware import read_public_key
+
+    return _write_key(folder, name, read_public_key(uri), _HARDWARE, uri.encode() + b"\n")
+
+
+def read_public(path: Path) -> PublicKey:
+    """From a PEM file. Raises `FleetError`."""
+    try:
+        key = serialization.load_pem_public_key(_read(path))
+    except (ValueError, UnsupportedAlgorithm):
+        raise FleetError(
+            f"{path}: found no public key, expected a file {_PUBLIC} of `gateway fleet key new`"
+        ) from None
+    is_ecdsa = isinstance(key, ec.EllipticCurvePublicKey) and key.curve.name in {"secp256r1", "secp384r1"}
+    if not is_ecdsa and not isinstance(key, ed25519.Ed25519PublicKey):
+        raise FleetError(f"{path}: found another kind of key, expected Ed25519, or ECDSA with P-256 or P-384")
+    return PublicKey(path.stem, SSlibKey.from_crypto(key))
+
+
+def refuse_inside(keys: Path, repository: Path) -> None:
+    """Raises `FleetError` where private keys would be served."""
+    if keys.resolve().is_relative_to(repository.resolve()):
+        raise FleetError(
+            f"the keys in {keys} would lie in the repository {repository}, which gateways download. "
+            "Name a folder outside of it with --keys"
+        )
+
+
+class KeyRing:
+    """The private keys that are at hand: in some folders, and in the folders directly below them."""
+
+    def __init__(self, folders: Sequence[Path], ask_secret: AskSecret) -> None:
+        self.folders: Final = tuple(folders)
+        self._ask_secret = ask_secret
+        self._passphrases: list[str] = []
+        self._signers: dict[str, Signer] = {}
+        self._files: dict[str, Path] = {}  # the private or hardware file, by the key's id
+        for folder in folders:
+            for public in sorted([*folder.glob(f"*{_PUBLIC}"), *folder.glob(f"*/*{_PUBLIC}")]):
+                for private in (public.with_suffix(_PRIVATE), public.with_suffix(_HARDWARE)):
+                    if private.exists():
+                        self._files.setdefault(read_public(public).key.keyid, private)
+
+    def at_hand(self, keyids: Iterable[str]) -> list[str]:
+        """Those of them that can sign here."""
+        return [keyid for keyid in keyids if keyid in self._files]
+
+    def bind(self, keyids: Iterable[str], *, repository: str) -> None:
+        """Note for which repository they sign: the fingerprint of its first root. Refuses any other later.
+
+        Otherwise a forged repository that lists our keys could get signatures which count in ours.
+        """
+        for keyid in self.at_hand(keyids):
+            _bind(self._files[keyid], repository)
+
+    def signer(self, keyid: str) -> Signer:
+        """Asks for a passphrase or PIN where it needs one."""
+        file = self._files[keyid]
+        if keyid not in self._signers:
+            public = read_public(file.with_suffix(_PUBLIC)).key
+            if file.suffix == _HARDWARE:
+                from gateway.fleet.repository.hardware import HardwareSigner
+
+                uri = _read(file).decode(errors="replace").strip()
+                self._signers[keyid] = HardwareSigner(uri, public, self._ask_secret(file))
+            else:
+                private = self._unlock(file)
+                if SSlibKey.from_crypto(private.public_key()).keyid != keyid:
+                    raise FleetError(f"{file} is not the private key of {file.with_suffix(_PUBLIC)}")
+                self._signers[keyid] = CryptoSigner(private, public)
+        return self._signers[keyid]
+
+    def _unlock(self, file: Path) -> PrivateKeyTypes:
+        data = _read(file)
+        if b"ENCRYPTED" not in data:
+            try:
+                return serialization.load_pem_private_key(data, None)
+            except (ValueError, UnsupportedAlgorithm):
+                raise FleetError(f"{file}: found no private key, expected one as PEM") from None
+        for passphrase in self._passphrases:
+            with contextlib.suppress(ValueError):  # that of another key
+                return serialization.load_pem_private_key(data, passphrase.encode())
+        passphrase = self._ask_secret(file)
+        try:
+            private = serialization.load_pem_private_key(data, passphrase.encode())
+        except (ValueError, TypeError):
+            raise FleetError(f"{file}: the passphrase is wrong") from None
+        self._passphrases.append(passphrase)
+        return private
+
+
+def _bind(file: Path, repository: str) -> None:
+    note = file.with_suffix(_REPOSITORY)
+    if not note.exists():
+        if os.access(file.parent, os.W_OK):  # keys may lie on a medium that is read-only
+            write_durably(note, repository.encode() + b"\n")
+    elif (known := _read(note).decode(errors="replace").strip()) != repository:
+        raise FleetError(
+            f"{file} signs for the repository whose first root is {known}, and this one has {repository}. "
+            "If it is meant to be the same, it was forged. Another repository needs keys of its own"
+        )
+
+
+def _read(path: Path) -> bytes:
+    try:
+        return read_whole(path, SECRET_BYTES_MAX)
+    except OSError as error:
+        raise FleetError(f"{path} cannot be read: {error.strerror}") from error
+
+
+def _write_key(folder: Path, name: str, public: PublicKeyTypes, suffix: str, private: bytes) -> Path:
+    if not re.match(NAME_PATTERN, name):
+        raise FleetError(f"found the name {name!r} for a key, expected at most 64 letters, digits, . _ and -")
+    if any((folder / f"{name}{one}").exists() for one in (_PUBLIC, _PRIVATE, _HARDWARE)):
+        raise FleetError(f"{folder} has a key {name} already: choose another name")
+    file = folder / f"{name}{_PUBLIC}"
+    try:
+        folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+        write_durably(folder / f"{name}{suffix}", private, mode=0o600)
+        write_durably(
+            file,
+            public.public_bytes(serialization.Encoding.PEM, serialization.PublicFormat.SubjectPublicKeyInfo),
+        )
+    except OSError as error:
+        raise FleetError(f"{folder} cannot be written: {error.strerror}") from error
+    return file
+
+
+def _private_pem(key: PrivateKeyTypes, passphrase: str) -> bytes:
+    """With a passphrase: PBES2 of RFC 8018. `cryptography` would write it with only 2,048 rounds."""
+    encoding = serialization.Encoding.DER if passphrase else serialization.Encoding.PEM
+    plain = key.private_bytes(encoding, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
+    if not passphrase:
+        return plain
+    salt, vector = os.urandom(16), os.urandom(16)
+    secret = PBKDF2HMAC(hashes.SHA256(), 32, salt, PASSPHRASE_ROUNDS).derive(passphrase.encode())
+    padder, cipher = (
+        padding.PKCS7(128).padder(),
+        Cipher(algorithms.AES(secret), modes.CBC(vector)).encryptor(),
+    )
+    encrypted = cipher.update(padder.update(plain) + padder.finalize()) + cipher.finalize()
+    rounds = _der(0x02, PASSPHRASE_ROUNDS.to_bytes(PASSPHRASE_ROUNDS.bit_length() // 8 + 1))
+    hmac_sha256 = _algorithm("2a864886f70d0209", _der(0x05))
+    pbkdf2 = _algorithm("2a864886f70d01050c", _der(0x30, _der(0x04, salt), rounds, hmac_sha256))
+    aes_256_cbc = _algorithm("60864801650304012a", _der(0x04, vector))
+    pbes2 = _algorithm("2a864886f70d01050d", _der(0x30, pbkdf2, aes_256_cbc))
+    text = base64.b64encode(_der(0x30, pbes2, _der(0x04, encrypted)))
+    lines = b"".join(text[start : start + 64] + b"\n" for start in range(0, len(text), 64))
+    return b"-----BEGIN ENCRYPTED PRIVATE KEY-----\n" + lines + b"-----END ENCRYPTED PRIVATE KEY-----\n"
+
+
+def _algorithm(identifier: str, parameters: bytes) -> bytes:
+    return _der(0x30, _der(0x06, bytes.fromhex(identifier)), parameters)
+
+
+def _der(tag: int, *parts: bytes) -> bytes:
+    body = b"".join(parts)
+    length = len(body).to_bytes((len(body).bit_length() + 7) // 8 or 1)
+    return bytes([tag]) + (length if len(body) < 0x80 else bytes([0x80 | len(length)]) + length) + body

@@ -1,0 +1,265 @@
+"""The client workflow of TUF (specification, 5), with the time of a gateway whose clock may be wrong.
+
+Every check is python-tuf's. Its `Updater` is not used: it always takes the system's clock, and it does not
+sync what it keeps.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import hashlib
+from collections.abc import Callable, Iterator
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+from typing import Final, cast
+
+from tuf.api import exceptions
+from tuf.api.metadata import Metadata, Signed, TargetFile, Targets, Timestamp
+from tuf.ngclient._internal.trusted_metadata_set import TrustedMetadataSet
+from tuf.ngclient.config import EnvelopeType
+
+from gateway.fleet.errors import FleetError, NotPublished, UpdateRefused
+from gateway.fleet.source import FolderSource, Source
+from gateway.fleet.trust.layout import (
+    DATE_FIELD,
+    METADATA_BYTES_MAX,
+    ROOT,
+    ROOT_BYTES_MAX,
+    SNAPSHOT,
+    TARGETS,
+    TIMESTAMP,
+    TIMESTAMP_BYTES_MAX,
+    TIMESTAMP_PATH,
+    day,
+    metadata_path,
+    target_path,
+    write_durably,
+)
+
+ROOTS_AT_ONCE_MAX: Final = 256  # the next verification goes on from there
+_YEAR_MS: Final = 365 * 86_400_000
+_CLOCK_SUSPECT_MS: Final = 2 * _YEAR_MS  # after the newest publication
+_EPOCH: Final = datetime.fromtimestamp(0, UTC)
+_LAST_MS: Final = 253_402_300_799_000  # the end of the year 9999
+# python-tuf does not check the types of all fields, so a damaged file can raise these too.
+_MALFORMED: Final = (TypeError, ValueError, AttributeError, KeyError, RecursionError)
+
+
+def signed_ms(signed: Signed) -> int:
+    """When a role was signed; 0 where other tools made it."""
+    date = signed.unrecognized_fields.get(DATE_FIELD)
+    return date if isinstance(date, int) and 0 <= date <= _LAST_MS else 0
+
+
+def expires_ms(signed: Signed) -> int:
+    """When a role's signatures end."""
+    return int(signed.expires.timestamp()) * 1000
+
+
+def version_of_root(root: bytes) -> int:
+    """Raises `UpdateRefused` unless it is a root that its own keys have signed."""
+    with _refusing("the root"):
+        return TrustedMetadataSet(root, EnvelopeType.METADATA).root.version
+
+
+class TufClient:
+    """Reads one publication. It writes only newer roots into `trust`; the caller keeps `files`."""
+
+    def __init__(self, source: Source, trust: Path, root: bytes, *, now_ms: int) -> None:
+        self._source = source
+        self._trust = trust
+        self._kept = FolderSource(trust)
+        self._now_ms = now_ms
+        self._newest_date_ms = 0
+        with _refusing(f"the trusted root in {trust}"):
+            self._trusted = TrustedMetadataSet(root, EnvelopeType.METADATA)
+        # Nothing expires for python-tuf until the signed dates are known. See `_set_time`.
+        self._trusted.reference_time = _EPOCH
+        self.files: Final[dict[str, bytes]] = {}  # all that was verified but roots, by path
+
+    @property
+    def publication(self) -> int:
+        """The version of the timestamp."""
+        return self._trusted.timestamp.version
+
+    @property
+    def published_ms(self) -> int:
+        """The date of the timestamp."""
+        return signed_ms(self._trusted.timestamp)
+
+    @property
+    def expires_ms(self) -> int:
+        """Of the role that expires first, among those that were read."""
+        return min(map(expires_ms, self._trusted))
+
+    def refresh(self) -> None:
+        """Root, timestamp, snapshot and targets. Raises `UpdateRefused` and `SourceUnavailable`."""
+        self._update_root()
+        kept_timestamp = self._read_kept(TIMESTAMP_PATH)
+        self._update_timestamp(kept_timestamp)
+        self._set_time()
+        self._update_snapshot(kept_timestamp)
+        self._targets_of(TARGETS, ROOT)
+
+    def find(self, name: str) -> TargetFile | None:
+        """A target as the role that is trusted for it lists it. Delegations are followed one step."""
+        top = self._trusted.targets
+        if name in top.targets or top.delegations is None:
+            return top.targets.get(name)
+        for role, is_terminating in top.delegations.get_roles_for_target(name):
+            found = self._targets_of(role, TARGETS).targets.get(name)
+            if found is not None or is_terminating:
+                return found
+        return None
+
+    def read(self, target: TargetFile, bytes_max: int) -> bytes:
+        """The bytes of a target, checked."""
+        if target.length > bytes_max:
+            raise UpdateRefused(
+                f"{target.path}: found {target.length:,} bytes, expected at most {bytes_max:,}"
+            )
+        sha256 = target.hashes.get("sha256", "")
+
+        def check(data: bytes) -> None:
+            target.verify_length_and_hashes(data)
+            if hashlib.sha256(data).hexdigest() != sha256:
+                raise UpdateRefused(f"{target.path}: found no SHA-256 among its signed hashes, expected one")
+
+        return self._load(target_path(target.path, sha256), target.length, check)
+
+    def _update_root(self) -> None:
+        """Step by step. Only the last root must be unexpired (5.3.10)."""
+        for _ in range(ROOTS_AT_ONCE_MAX):
+            path = metadata_path(ROOT, self._trusted.root.version + 1)
+            try:
+                data = self._source.read(path, ROOT_BYTES_MAX)
+            except NotPublished:
+                break
+            with _refusing(path):
+                self._trusted.update_root(data)
+            write_durably(self._trust / path, data)
+        if not self._trusted.root.consistent_snapshot:
+            raise UpdateRefused("the root: found a repository without consistent snapshots, expected them")
+
+    def _update_timestamp(self, kept: bytes | None) -> None:
+        self._newest_date_ms = signed_ms(self._trusted.root)
+        if kept is not None:
+            # It fails after its key was replaced. That is how a false version or date is forgotten (5.3.11).
+            with contextlib.suppress(exceptions.RepositoryError):
+                self._note_date(self._trusted.update_timestamp(kept))
+                self.files[TIMESTAMP_PATH] = kept
+        data = self._source.read(TIMESTAMP_PATH, TIMESTAMP_BYTES_MAX)
+        with _refusing(TIMESTAMP_PATH):
+            try:
+                self._note_date(self._trusted.update_timestamp(data))
+            except exceptions.EqualVersionNumberError:
+                return
+            except exceptions.BadVersionNumberError as error:
+                offered = Metadata[Timestamp].from_bytes(data).signed
+                if offered.version > self.publication:
+                    raise
+                raise UpdateRefused(
+                    f"the repository is older than what this gateway has seen: found publication "
+                    f"{offered.version} of {day(signed_ms(offered))}, expected {self.publication} of "
+                    f"{day(self.published_ms)} or a newer one"
+                ) from error
+        self.files[TIMESTAMP_PATH] = data
+
+    def _note_date(self, timestamp: Timestamp) -> None:
+        self._newest_date_ms = max(self._newest_date_ms, signed_ms(timestamp))
+
+    def _set_time(self) -> None:
+        """It cannot be earlier than the newest date that was signed, whatever the clock says."""
+        time_ms = min(max(self._now_ms, self._newest_date_ms), _LAST_MS)
+        self._trusted.reference_time = _EPOCH + timedelta(milliseconds=time_ms)
+        for role in (ROOT, TIMESTAMP):
+            if self._trusted[role].is_expired(self._trusted.reference_time):
+                raise self._expired(role, self._trusted[role])
+
+    def _update_snapshot(self, kept_timestamp: bytes | None) -> None:
+        if kept_timestamp is not None:
+            # No role may be older than in the last snapshot. python-tuf keeps that one for the comparison
+            # even where it raises because it is outdated.
+            with contextlib.suppress(exceptions.RepositoryError):
+                version = Metadata[Timestamp].from_bytes(kept_timestamp).signed.snapshot_meta.version
+                if kept := self._read_kept(metadata_path(SNAPSHOT, version)):
+                    self._trusted.update_snapshot(kept, trusted=True)
+        listed = self._trusted.timestamp.snapshot_meta
+        self._load_role(SNAPSHOT, listed.version, listed.length, self._trusted.update_snapshot)
+
+    def _targets_of(self, role: str, delegator: str) -> Targets:
+        if not self._trusted.contains(role, delegator):
+            listed = self._trusted.snapshot.meta.get(f"{role}.json")
+            if listed is None:
+                raise UpdateRefused(f"the snapshot: found no entry for the role {role}, expected one")
+            self._load_role(
+                role,
+                listed.version,
+                listed.length,
+                lambda data: self._trusted.update_delegated_targets(data, role, delegator),
+            )
+        return cast("Targets", self._trusted[role])
+
+    def _load_role(
+        self, role: str, version: int, length: int | None, update: Callable[[bytes], object]
+    ) -> None:
+        def check(data: bytes) -> None:
+            try:
+                update(data)
+            except exceptions.ExpiredMetadataError:
+                raise self._expired(role, Metadata.from_bytes(data).signed) from None
+
+        self._load(metadata_path(role, version), min(length or METADATA_BYTES_MAX, METADATA_BYTES_MAX), check)
+
+    def _load(self, path: str, bytes_max: int, check: Callable[[bytes], None]) -> bytes:
+        """From the trust where it is there and passes the same check, else from the source."""
+        if (data := self._read_kept(path)) is not None:
+            with contextlib.suppress(exceptions.RepositoryError):
+                check(data)
+                self.files[path] = data
+                return data
+        data = self._source.read(path, bytes_max)
+        with _refusing(path):
+            check(data)
+        self.files[path] = data
+        return data
+
+    def _read_kept(self, path: str) -> bytes | None:
+        """Raises `UpdateRefused` for a path that leads out of the folder."""
+        try:
+            return self._kept.read(path, METADATA_BYTES_MAX)
+        except NotPublished:
+            return None
+
+    def _expired(self, role: str, signed: Signed) -> FleetError:
+        ended_ms, newest_ms = expires_ms(signed), self._newest_date_ms
+        expired = f"the signature of {role} expired on {day(ended_ms)}"
+        renew = "Run `gateway fleet renew` on the repository"
+        if ended_ms <= newest_ms:
+            return UpdateRefused(
+                f"{expired}, and this gateway has seen a publication of {day(newest_ms)}. {renew}"
+            )
+        today = day(min(self._now_ms, _LAST_MS))
+        if newest_ms and self._now_ms - newest_ms >= _CLOCK_SUSPECT_MS:
+            return UpdateRefused(
+                f"the clock of this gateway says {today}, {(self._now_ms - newest_ms) // _YEAR_MS} years "
+                f"after the newest publication ({day(newest_ms)}). Set the clock. If it is right, {expired}"
+            )
+        return UpdateRefused(f"{expired}, and the clock of this gateway says {today}. {renew}")
+
+
+@contextlib.contextmanager
+def _refusing(what: str) -> Iterator[None]:
+    """Says in our words what python-tuf found."""
+    try:
+        yield
+    except exceptions.UnsignedMetadataError as error:
+        raise UpdateRefused(
+            f"{what} has wrong or too few signatures ({error}). It was altered, or is of another fleet"
+        ) from error
+    except exceptions.LengthOrHashMismatchError as error:
+        raise UpdateRefused(f"{what} was altered: it is not the file that was signed ({error})") from error
+    except exceptions.BadVersionNumberError as error:
+        raise UpdateRefused(f"{what} is older, or belongs to another publication ({error})") from error
+    except (exceptions.RepositoryError, *_MALFORMED) as error:
+        raise UpdateRefused(f"{what} is damaged, or is not what TUF expects there ({error})") from error

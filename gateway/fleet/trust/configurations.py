@@ -1,0 +1,122 @@
+"""A configuration as one piece: its files, compressed, and where needed encrypted for one gateway.
+
+Encryption is HPKE (RFC 9180) in base mode with X25519, HKDF-SHA256 and ChaCha20-Poly1305. The name of the
+gateway is part of `info`. Who made the piece is proven by its hash in the signed manifest.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from pathlib import PurePosixPath
+from typing import Final
+
+import msgspec
+import zstandard
+from cryptography.exceptions import InvalidTag
+from cryptography.hazmat.primitives import hpke, serialization
+from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey, X25519PublicKey
+
+from gateway.fleet.errors import FleetError, UpdateRefused
+
+CREDENTIALS: Final = "credentials"  # the folder of secrets
+FILES_MAX: Final = 2_000
+UNPACKED_BYTES_MAX: Final = 64_000_000
+PACKED_BYTES_MAX: Final = 1_000_000
+
+_PLAIN: Final = b"EGC1 plain\n"
+_ENCRYPTED: Final = b"EGC1 hpke\n"
+_SUITE: Final = hpke.Suite(hpke.KEM.X25519, hpke.KDF.HKDF_SHA256, hpke.AEAD.CHACHA20_POLY1305)
+
+
+def make_decryption_key() -> tuple[bytes, str]:
+    """The private key as PEM, and the public one in hex."""
+    key = X25519PrivateKey.generate()
+    private = key.private_bytes(
+        serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
+    )
+    return private, key.public_key().public_bytes_raw().hex()
+
+
+def pack_configuration(files: Mapping[str, bytes], *, gateway: str = "", public_key: str = "") -> bytes:
+    """With `public_key`, only that gateway can open it. Raises `FleetError`."""
+    if fault := _fault_of(files):
+        raise FleetError(fault)
+    encoded = msgspec.msgpack.encode(dict(sorted(files.items())))
+    packed = zstandard.ZstdCompressor(level=9).compress(encoded)
+    if len(encoded) > UNPACKED_BYTES_MAX or len(packed) > PACKED_BYTES_MAX:
+        raise FleetError(
+            f"found a configuration of {len(encoded):,} bytes ({len(packed):,} compressed), expected at most "
+            f"{UNPACKED_BYTES_MAX:,} ({PACKED_BYTES_MAX:,} compressed)"
+        )
+    if not public_key:
+        return _PLAIN + packed
+    try:
+        recipient = X25519PublicKey.from_public_bytes(bytes.fromhex(public_key))
+        return _ENCRYPTED + _SUITE.encrypt(packed, recipient, info=_info(gateway))
+    except ValueError as error:
+        raise FleetError(
+            f"{gateway}: found the encryption key {public_key[:80]!r}, expected 64 hex digits of X25519"
+        ) from error
+
+
+def is_encrypted(data: bytes) -> bool:
+    """Of a piece."""
+    return data.startswith(_ENCRYPTED)
+
+
+def open_configuration(data: bytes, key: bytes, gateway: str) -> dict[str, bytes]:
+    """The files by their path below the configuration; `credentials/NAME` are secrets.
+
+    `key` is read only where the piece is encrypted. Raises `UpdateRefused`.
+    """
+    if is_encrypted(data):
+        packed = _decrypt(data.removeprefix(_ENCRYPTED), key, gateway)
+    elif data.startswith(_PLAIN):
+        packed = data.removeprefix(_PLAIN)
+    else:
+        raise UpdateRefused("the configuration has a format that this release does not know")
+    try:
+        if not 0 <= zstandard.frame_content_size(packed) <= UNPACKED_BYTES_MAX:
+            raise UpdateRefused(
+                f"the configuration does not say that it has at most {UNPACKED_BYTES_MAX:,} bytes"
+            )
+        files = msgspec.msgpack.decode(zstandard.decompress(packed), type=dict[str, bytes])
+    except (zstandard.ZstdError, msgspec.DecodeError, UnicodeDecodeError) as error:
+        raise UpdateRefused(f"the configuration is damaged: {error}") from error
+    if fault := _fault_of(files):
+        raise UpdateRefused(fault)
+    return files
+
+
+def _decrypt(data: bytes, key: bytes, gateway: str) -> bytes:
+    try:
+        private = serialization.load_pem_private_key(key, None)
+    except (ValueError, TypeError):
+        private = None
+    if not isinstance(private, X25519PrivateKey):
+        raise UpdateRefused("the configuration is encrypted, and this gateway has no key for configurations")
+    try:
+        return _SUITE.decrypt(data, private, info=_info(gateway))
+    except (InvalidTag, ValueError):
+        raise UpdateRefused(
+            f"the configuration is not encrypted for {gateway} with its present key. "
+            "If the gateway has joined anew, add the configuration again"
+        ) from None
+
+
+def _info(gateway: str) -> bytes:
+    return b"edge-gateway configuration for " + gateway.encode()
+
+
+def _fault_of(paths: Collection[str]) -> str:
+    if len(paths) > FILES_MAX:
+        return f"found a configuration of {len(paths):,} files, expected at most {FILES_MAX:,}"
+    for path in paths:
+        parts = path.split("/")
+        if not path.isprintable() or any(
+            part in {"", ".", ".."} or len(part.encode()) > 255 for part in parts
+        ):
+            return f"found the path {path!r} in the configuration, expected one that stays inside of it"
+        if any(str(parent) in paths for parent in PurePosixPath(path).parents):
+            return f"found the path {path!r} in the configuration below a file, expected it in a folder"
+    return ""

@@ -1,0 +1,77 @@
+"""Reads a group's plan, and finds for each roll-out the manifest that fits a gateway."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import TypeVar
+
+import msgspec
+from tuf.api.metadata import TargetFile
+
+from gateway.fleet.errors import UpdateRefused
+from gateway.fleet.manifest import MANIFEST_BYTES_MAX, Manifest, Needs
+from gateway.fleet.rollout import PLAN_BYTES_MAX, GroupPlan, Rollout, plan_path
+from gateway.fleet.trust.client import TufClient
+from gateway.fleet.trust.verified import Offer
+
+Record = TypeVar("Record", GroupPlan, Manifest)
+
+
+def read_offers(
+    client: TufClient, *, group: str, machine: str, python: str
+) -> tuple[GroupPlan, tuple[Offer, ...]]:
+    """A file that is not as it was signed raises `UpdateRefused`. A roll-out that does not fit says why."""
+    target = client.find(plan_path(group))
+    if target is None:
+        return GroupPlan(group=group), ()
+    plan = _decode(client, target, GroupPlan, PLAN_BYTES_MAX)
+    if plan.group != group:
+        raise UpdateRefused(f"{target.path}: found the plan of the group {plan.group}, expected {group}")
+    return plan, tuple(_offer(client, rollout, group, machine, python) for rollout in plan.rollouts)
+
+
+def _offer(client: TufClient, rollout: Rollout, group: str, machine: str, python: str) -> Offer:
+    manifests: list[Manifest] = []
+    for reference in rollout.manifests:
+        target = client.find(reference.path)
+        if target is None:
+            return Offer(rollout, None, f"{reference.path} is not signed by the key for {rollout.kind}")
+        if target.hashes.get("sha256") != reference.sha256:
+            return Offer(rollout, None, f"{reference.path} was replaced after it was published to {group}")
+        manifest = _decode(client, target, Manifest, MANIFEST_BYTES_MAX)
+        # The path decides which key had to sign: a release must not pass under the key for maps.
+        if manifest.path != reference.path:
+            return Offer(rollout, None, f"{reference.path} holds the manifest of {manifest.path}")
+        if (manifest.kind, manifest.name, manifest.version) != (rollout.kind, rollout.name, rollout.version):
+            return Offer(rollout, None, f"found the manifest {manifest.path}, expected {rollout.title}")
+        manifests.append(manifest)
+    allowed = tuple(one for one in manifests if not one.groups or group in one.groups)
+    if manifests and not allowed:
+        groups = ", ".join(manifests[0].groups)
+        return Offer(rollout, None, f"{rollout.title} is only for {groups}, and this gateway is in {group}")
+    fitting = [
+        one for one in allowed if one.needs.machine in {"", machine} and one.needs.python in {"", python}
+    ]
+    if not fitting:
+        return Offer(
+            rollout, None, _why_unfit(rollout, allowed, Needs(machine=machine, python=python)), allowed
+        )
+    best = max(fitting, key=lambda one: (bool(one.needs.machine), bool(one.needs.python)))
+    return Offer(rollout, best, "", allowed)
+
+
+def _why_unfit(rollout: Rollout, manifests: Sequence[Manifest], gateway: Needs) -> str:
+    made_for = " and for ".join(platform(one.needs) for one in manifests) or "nothing"
+    return f"{rollout.title} is made for {made_for}, and this gateway is {platform(gateway)}"
+
+
+def platform(needs: Needs) -> str:
+    """For people: `aarch64 with Python 3.11`."""
+    return (needs.machine or "any processor") + (f" with Python {needs.python}" if needs.python else "")
+
+
+def _decode(client: TufClient, target: TargetFile, shape: type[Record], bytes_max: int) -> Record:
+    try:
+        return msgspec.json.decode(client.read(target, bytes_max), type=shape)
+    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
+        raise UpdateRefused(f"{target.path} is signed, but this release cannot read it: {error}") from error

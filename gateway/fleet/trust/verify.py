@@ -1,0 +1,132 @@
+"""Verifies a repository against what a gateway trusts. Only `verify` and `begin_trust` import TUF."""
+
+from __future__ import annotations
+
+import contextlib
+import fcntl
+import hashlib
+import importlib.util
+import os
+import shutil
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+from typing import Final
+
+from gateway.fleet.errors import FleetError, UpdateRefused
+from gateway.fleet.source import Source
+from gateway.fleet.trust.layout import ROOT, TIMESTAMP_PATH, metadata_path, root_versions, write_durably
+from gateway.fleet.trust.verified import Verified
+
+_LOCK: Final = "lock"
+
+
+def verify(
+    source: Source,
+    trust: Path,
+    *,
+    group: str,
+    machine: str,
+    python: str,
+    now_ms: int,
+    mirror: Path | None = None,
+) -> Verified:
+    """What `source` offers to a gateway of this group, processor and series of Python. Blocks.
+
+    `trust` keeps what was verified: nothing older is taken afterwards, and nothing is fetched twice. After a
+    refusal it is as before, except for newer roots. `mirror` gets every file that somebody with an older
+    root needs to verify the same, the timestamp last.
+
+    Raises `UpdateRefused`, `SourceUnavailable`, and `FleetError` where the gateway has not joined.
+    """
+    require_tuf()
+    from gateway.fleet.trust.client import TufClient
+    from gateway.fleet.trust.offers import read_offers
+
+    root = trusted_root(trust)
+    with _writing(trust), _locked(trust):
+        client = TufClient(source, trust, root, now_ms=now_ms)
+        client.refresh()
+        plan, offers = read_offers(client, group=group, machine=machine, python=python)
+        roots = [metadata_path(ROOT, version) for version in root_versions(trust)]
+        files = {path: (trust / path).read_bytes() for path in roots} | client.files
+        _write(trust, files)
+        _remove_others(trust, files)
+    if mirror is not None:
+        with _writing(mirror):
+            _write(mirror, files)
+    return Verified(client.publication, client.published_ms, client.expires_ms, plan, offers, tuple(files))
+
+
+def begin_trust(trust: Path, root: bytes) -> None:
+    """Trust this root from now on, and forget all that was trusted. Raises `UpdateRefused` for no root."""
+    require_tuf()
+    from gateway.fleet.trust.client import version_of_root
+
+    version = version_of_root(root)
+    with _writing(trust):
+        trust.mkdir(parents=True, exist_ok=True)
+        with _locked(trust):
+            for folder in (trust / "metadata", trust / "targets"):
+                if folder.exists():
+                    shutil.rmtree(folder)
+            write_durably(trust / metadata_path(ROOT, version), root)
+
+
+def trusted_root(trust: Path) -> bytes:
+    """The newest root that was verified. Raises `FleetError` where there is none."""
+    versions = root_versions(trust)
+    if not versions:
+        raise FleetError(
+            f"{trust} has no trusted root: this gateway is in no fleet. "
+            "Run `sudo gateway fleet pair` or `sudo gateway fleet join`"
+        )
+    path = trust / metadata_path(ROOT, versions[-1])
+    try:
+        return path.read_bytes()
+    except OSError as error:
+        raise FleetError(f"{path} cannot be read: {error.strerror}") from error
+
+
+def root_fingerprint(root: bytes) -> str:
+    """For people to compare: the first 128 bits of what `sha256sum` prints for the file, in groups."""
+    digest = hashlib.sha256(root).hexdigest()
+    return "-".join(digest[start : start + 4] for start in range(0, 32, 4))
+
+
+def require_tuf() -> None:
+    """Raises `FleetError` where the extra is not installed."""
+    if importlib.util.find_spec("tuf") is None:
+        raise FleetError("signed updates need python-tuf: pip install 'edge-gateway[fleet]'")
+
+
+@contextlib.contextmanager
+def _writing(folder: Path) -> Iterator[None]:
+    try:
+        yield
+    except OSError as error:
+        raise UpdateRefused(f"{folder} cannot be written: {error.strerror or error}") from error
+
+
+@contextlib.contextmanager
+def _locked(trust: Path) -> Iterator[None]:
+    """Only the owner can open the lock, so no other user can hold it."""
+    descriptor = os.open(trust / _LOCK, os.O_RDWR | os.O_CREAT, 0o600)
+    try:
+        fcntl.flock(descriptor, fcntl.LOCK_EX)
+        yield
+    finally:
+        os.close(descriptor)
+
+
+def _write(folder: Path, files: Mapping[str, bytes]) -> None:
+    for path in sorted(files, key=lambda path: path == TIMESTAMP_PATH):
+        write_durably(folder / path, files[path])
+
+
+def _remove_others(trust: Path, files: Mapping[str, bytes]) -> None:
+    for path in sorted([*trust.glob("metadata/*"), *trust.glob("targets/**/*")], reverse=True):
+        if not path.is_dir():
+            if path.relative_to(trust).as_posix() not in files:
+                path.unlink()
+        elif not any(path.iterdir()):
+            path.rmdir()

@@ -1,0 +1,192 @@
+"""What a gateway is offered by an honest repository, and what its clock has to do with it."""
+
+from __future__ import annotations
+
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from gateway.fleet.errors import FleetError, SourceUnavailable, UpdateRefused
+from gateway.fleet.manifest import Needs
+from gateway.fleet.repository.published import read_published
+from gateway.fleet.source import FolderSource
+from gateway.fleet.trust.verify import begin_trust, trusted_root
+from tests.fleet.repositories import SignedRepository
+from tests.fleet.trust.gateways import DAY_MS, METER, TODAY_MS, TrustingGateway, date_ms
+
+
+class CountingSource(FolderSource):
+    def __init__(self, folder: Path) -> None:
+        super().__init__(folder)
+        self.asked: list[str] = []
+        self.read_bytes = 0
+
+    def read(self, path: str, bytes_max: int) -> bytes:
+        self.asked.append(path)
+        data = super().read(path, bytes_max)
+        self.read_bytes += len(data)
+        return data
+
+
+def test_a_gateway_is_offered_what_was_published_to_its_group(repository, gateway):
+    manifest = repository.add("firmware", "pump", "2", {"image": b"1"})
+    rollout = repository.publish("firmware", "pump", "2")
+    repository.roll_out("maps", "drives", "1", METER, to="wells")
+
+    verified = gateway.verify(repository.source)
+
+    assert [offer.rollout.title for offer in verified.offers] == ["maps meters 1.4", "firmware pump 2"]
+    assert (verified.offers[1].rollout, verified.offers[1].manifest) == (rollout, manifest)
+    assert verified.published_ms == TODAY_MS
+    assert 182 * DAY_MS < verified.expires_ms - TODAY_MS < 183 * DAY_MS
+    published = read_published(repository.folder)
+    assert (published.publication, published.expires_ms) == (verified.publication, verified.expires_ms)
+    assert (published.plans["plants"], published.root) == (verified.plan, repository.root)
+
+
+def test_a_group_that_is_not_there_yet_is_offered_nothing(repository, gateway):
+    gateway.group = "wells"
+    assert gateway.verify(repository.source).offers == ()
+
+
+def test_when_nothing_is_new_only_the_timestamp_is_fetched_and_nothing_written(repository, gateway, tmp_path):
+    first = gateway.verify(repository.source, tmp_path / "inbox")
+    written = {one: one.stat().st_ino for one in tmp_path.rglob("*")}
+    source = CountingSource(repository.folder)
+
+    assert gateway.verify(source, tmp_path / "inbox") == first
+
+    assert source.asked == ["metadata/2.root.json", "metadata/timestamp.json"]
+    assert source.read_bytes < 600
+    assert {one: one.stat().st_ino for one in tmp_path.rglob("*")} == written
+
+
+def test_a_publication_for_another_group_costs_only_the_snapshot(repository, gateway):
+    repository.publish("maps", "meters", "1.4", to="wells")
+    gateway.verify(repository.source)
+    repository.publish("maps", "meters", "1.4", to="wells")
+    source = CountingSource(repository.folder)
+
+    publication = gateway.verify(source).publication
+
+    assert source.asked[2:] == [f"metadata/{publication}.snapshot.json"]
+
+
+def test_the_trust_does_not_grow(repository, gateway):
+    gateway.verify(repository.source)
+    before = len(list(gateway.trust.rglob("*")))
+    repository.roll_out("maps", "meters", "1.5", METER)
+    gateway.verify(repository.source)
+    assert len(list(gateway.trust.rglob("*"))) == before
+
+
+def test_the_mirror_is_enough_for_somebody_with_an_older_root(repository, gateway, tmp_path):
+    repository.renew("root")
+    repository.renew("root")
+    gateway.verify(repository.source)  # the mirror also gets what is not fetched again
+
+    verified = gateway.verify(repository.source, tmp_path / "inbox")
+
+    installer = TrustingGateway(tmp_path / "installer", repository.root)
+    assert installer.verify(FolderSource(tmp_path / "inbox")) == verified
+    assert trusted_root(installer.trust) == (repository.folder / "metadata/3.root.json").read_bytes()
+
+
+def test_each_processor_gets_its_own_manifest_and_another_is_refused_by_name(repository, gateway):
+    for machine in ("aarch64", "x86_64"):
+        repository.add("release", "gateway", "2", {"a": machine}, needs=Needs(machine=machine, python="3.11"))
+    repository.publish("release", "gateway", "2")
+    assert gateway.verify(repository.source).offers[1].manifest.needs.machine == "x86_64"
+
+    for gateway.machine, gateway.python in (("armv7l", "3.11"), ("x86_64", "3.13")):
+        maps, release = gateway.verify(repository.source).offers
+        assert (maps.unfit, release.manifest) == ("", None)
+        assert release.unfit == (
+            "release gateway 2 is made for aarch64 with Python 3.11 and for x86_64 with Python 3.11, "
+            f"and this gateway is {gateway.machine} with Python {gateway.python}"
+        )
+
+
+def test_a_clock_in_1970_takes_what_is_not_older(repository, gateway):
+    """rauc/rauc#353."""
+    gateway.now_ms = 0
+    assert gateway.offered(repository.source) == ["maps meters 1.4"]
+    repository.now_ms += 400 * DAY_MS
+    repository.roll_out("maps", "meters", "1.5", METER)
+    assert gateway.offered(repository.source) == ["maps meters 1.5"]
+
+
+def test_a_clock_in_1970_does_not_take_what_expired_before_the_newest_date(repository, gateway):
+    gateway.now_ms = 0
+    repository.now_ms = date_ms(2029, 6, 1)
+    repository.renew("timestamp")  # and not the other roles, which last two years
+
+    with pytest.raises(UpdateRefused, match=r"targets expired on 2029-02-28, .* a publication of 2029-06-01"):
+        gateway.verify(repository.source)
+
+    repository.renew()
+    assert gateway.offered(repository.source) == ["maps meters 1.4"]
+
+
+def test_a_clock_that_is_years_ahead_is_named_and_leaves_no_trace(repository, gateway):
+    gateway.now_ms = date_ms(2045, 6, 1)
+    with pytest.raises(UpdateRefused, match=r"^the clock of this gateway says 2045-06-01, 18 years after"):
+        gateway.verify(repository.source)
+    gateway.now_ms = TODAY_MS
+    assert gateway.offered(repository.source) == ["maps meters 1.4"]
+
+
+def test_an_expired_root_is_renewed_in_steps(repository, gateway):
+    """theupdateframework/rust-tuf#49: the gateway was on a shelf while three roots expired."""
+    for year in (2033, 2039, 2045):
+        repository.now_ms = date_ms(year)
+        repository.renew()
+    gateway.now_ms = date_ms(2045, 2, 1)
+
+    assert gateway.offered(repository.source) == ["maps meters 1.4"]
+    assert trusted_root(gateway.trust) == (repository.folder / "metadata/4.root.json").read_bytes()
+
+
+def test_a_stick_that_is_pulled_out_changes_nothing(repository, gateway, tmp_path):
+    gateway.verify(repository.source, tmp_path / "inbox")
+    repository.roll_out("maps", "meters", "1.5", METER)
+    shutil.rmtree(repository.folder / "targets/maps/meters/1.5")
+
+    with pytest.raises(SourceUnavailable, match=r"has no file targets/maps/meters/1\.5/"):
+        gateway.verify(repository.source, tmp_path / "inbox")
+
+    assert gateway.offered(FolderSource(tmp_path / "inbox")) == ["maps meters 1.4"]
+
+
+def test_files_of_the_trust_that_were_damaged_are_fetched_again(repository, gateway):
+    verified = gateway.verify(repository.source)
+    for path in verified.files:
+        if not path.endswith(".root.json"):
+            (gateway.trust / path).write_bytes(b"\0" * 10)
+    assert gateway.verify(repository.source) == verified
+
+
+def test_joining_another_fleet_forgets_the_first(repository, gateway, tmp_path):
+    repository.renew("root")
+    gateway.verify(repository.source)
+    other = SignedRepository(tmp_path / "other", now_ms=TODAY_MS)
+    with pytest.raises(UpdateRefused, match="the root is damaged"):
+        begin_trust(gateway.trust, b"<html>")
+
+    begin_trust(gateway.trust, other.root)
+
+    assert gateway.verify(other.source).publication == 1
+
+
+def test_a_gateway_that_has_not_joined_is_told_so(tmp_path):
+    with pytest.raises(FleetError, match="this gateway is in no fleet"):
+        trusted_root(tmp_path)
+
+
+def test_the_server_and_the_agent_load_no_tuf():
+    modules = "gateway.fleet.repository.published, gateway.fleet.trust.verify"
+    program = f"import sys, {modules}; sys.exit('tuf' in sys.modules)"
+    assert subprocess.run([sys.executable, "-c", program], check=False).returncode == 0
