@@ -19,6 +19,7 @@ from gateway.disk.state_directory import (
 
 INSTALLED_PROGRAMS: Final = Path("/opt/edge-gateway")
 INSTALLED_UPDATES: Final = Path("/var/lib/edge-gateway-updates")
+INSTALLED_STICKS: Final = Path("/media/edge-gateway")
 
 
 class Locations(msgspec.Struct, frozen=True, kw_only=True):
@@ -89,6 +90,11 @@ class Locations(msgspec.Struct, frozen=True, kw_only=True):
     def request(self) -> Path:
         """`InstallRequest`, as JSON. The installer starts when it is there, and removes it."""
         return self.agent / "request.json"
+
+    @property
+    def sticks(self) -> Path:
+        """A folder for each stick that is plugged in. On the installed service root mounts them there."""
+        return INSTALLED_STICKS if self.state == INSTALLED_STATE else self.agent / "sticks"
 
     @property
     def signing_key(self) -> Path:

@@ -1,0 +1,55 @@
+"""The fleet server's side of a report that came on a stick: its action `hand-in`."""
+
+from __future__ import annotations
+
+import re
+from typing import Literal
+
+import msgspec
+
+from gateway.fleet.errors import FleetError
+from gateway.fleet.identity import Member
+from gateway.fleet.local_socket import Question
+from gateway.fleet.server.coordinator import Coordinator
+from gateway.fleet.stick.reports import member_fingerprint, open_report
+
+Outcome = Literal[
+    "taken",
+    "admitted",  # and taken
+    "old",  # the server has this report already, or a newer one
+    "unknown",  # no gateway has this name: a person must confirm its fingerprint
+    "other_key",  # the gateway of this name has another key: as above
+]
+
+
+async def hand_in(coordinator: Coordinator, question: Question, now_ms: int) -> Outcome:
+    """Arguments: `report`, the text of its file; `fingerprint`, as a person typed it, to admit the gateway.
+
+    Raises `FleetError`.
+    """
+    signed = open_report(question.argument("report").encode())
+    name = signed.member.gateway
+    known = coordinator.member(name)
+    is_known = known is not None and known.signing_key == signed.member.signing_key
+    if not is_known:
+        if "fingerprint" not in question.arguments:
+            return "unknown" if known is None else "other_key"
+        if not is_fingerprint_of(signed.member, question.argument("fingerprint")):
+            raise FleetError(
+                f"{name} is not admitted: its report has another fingerprint than the one you gave"
+            )
+        await coordinator.admit(
+            msgspec.structs.replace(
+                signed.member, admitted_ms=now_ms, admitted_by=question.by, is_shut_out=False
+            )
+        )
+    serials = [report.serial for report in coordinator.reports() if report.gateway == name]
+    await coordinator.check_in(name, signed.report, by_stick=True)
+    if serials and signed.report.serial <= serials[0]:
+        return "old"
+    return "taken" if is_known else "admitted"
+
+
+def is_fingerprint_of(member: Member, typed: str) -> bool:
+    """Capitals, blanks, colons and dashes do not matter."""
+    return re.sub(r"[\W_]", "", typed).lower() == member_fingerprint(member).replace("-", "")
