@@ -1,7 +1,7 @@
 """The releases on a gateway: each is a virtual environment of hard links into the store of files.
 
-`current` points to the one that runs, `last-good` to the one that was kept last. Each change of state replaces
-one link, so a power cut leaves the state of before or the next one.
+`current` points to the one that runs, `last-good` to the one that was kept last. Each change of state
+replaces one link, so a power cut leaves the state of before or the next one.
 """
 
 from __future__ import annotations
