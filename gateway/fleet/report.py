@@ -11,6 +11,7 @@ from gateway.fleet.manifest import Count, Kind, Name, Sha256
 REPORT_BYTES_MAX: Final = 256_000
 REASON_CHARACTERS_MAX: Final = 2000
 Reason: TypeAlias = Annotated[str, msgspec.Meta(max_length=REASON_CHARACTERS_MAX)]
+Milliseconds: TypeAlias = Annotated[int, msgspec.Meta(ge=0, le=10**14)]  # since 1970; any of them is a date
 Short: TypeAlias = Annotated[str, msgspec.Meta(max_length=256)]
 
 Phase: TypeAlias = Literal[
@@ -36,7 +37,7 @@ class Installed(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     name: Name
     version: Name
     rollout: Count = 0  # 0: it did not come by a roll-out
-    since_ms: Count = 0
+    since_ms: Milliseconds = 0
     tree: Sha256 | None = None  # patches can build on it
 
 
@@ -46,7 +47,7 @@ class Update(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     rollout: Count
     phase: Phase
     reason: Reason = ""  # what it waits for, or what went wrong
-    since_ms: Count = 0
+    since_ms: Milliseconds = 0
     attempt: Count = 0  # of the permit or request that this is about; see `Permit`
     fetched_bytes: Count = 0
     total_bytes: Count = 0
@@ -65,7 +66,7 @@ class Report(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     gateway: Name
     group: Name
     site: Short = ""
-    written_ms: Count = 0  # by the gateway's clock, which may be wrong
+    written_ms: Milliseconds = 0  # by the gateway's clock, which may be wrong
     serial: Count = 0  # rises with each report, also over restarts: an older one from a stick is ignored
     machine: Short = ""
     python: Short = ""

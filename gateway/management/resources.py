@@ -13,6 +13,7 @@ from gateway.commands.dispatcher import CommandDispatcher
 from gateway.core.clock import Clock
 from gateway.disk.filesystem import FileSystem
 from gateway.disk.state_directory import JOBS, RESTORE_RESULT
+from gateway.fleet.locations import Locations
 from gateway.flow.hub import Hub
 from gateway.management.access import Access
 from gateway.management.alarm_routes import AlarmRoutes
@@ -25,6 +26,7 @@ from gateway.management.configuration_setup import ConfigurationPorts, configura
 from gateway.management.discovery import DiscoveryResource
 from gateway.management.document_history import DocumentHistory
 from gateway.management.documents import DocumentResource
+from gateway.management.fleet import FleetRoutes
 from gateway.management.handed_on import handed_on
 from gateway.management.jobs import Jobs
 from gateway.management.operation import OperationPorts, operation_routes
@@ -112,6 +114,7 @@ class Resources:
             ).routes(),
             *certificate_routes(log),
             *ApplicationRoutes(ask_storage, log).routes(),
+            *FleetRoutes(Locations.of(state), log).routes(),
             *AlarmRoutes(alarms=alarms, notifying=notifying, clock=clock).routes(),
             *DocumentResource(documents, DocumentHistory(state, self._reading), clock=clock).routes(),
             *changes.routes(),

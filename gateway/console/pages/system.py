@@ -12,7 +12,10 @@ LEVELS: Final = ("debug", "info", "warning", "error")
 
 async def show_system(asked: Asked) -> dict[str, Any]:
     """Where everything is that is no daily business."""
-    return {"status": await asked.read("/status")}
+    status = await asked.read("/status")
+    is_in_fleet = "fleet" in status.get("services", {})
+    keeps_fleet = is_in_fleet and (await asked.ask("GET", "/fleet", query="limit=0")).code != 404
+    return {"status": status, "keeps_fleet": keeps_fleet}
 
 
 async def show_cluster(asked: Asked) -> dict[str, Any]:

@@ -22,7 +22,7 @@ from gateway.fleet.server.overview import overview
 from gateway.fleet.server.progress import Now, RolloutProgress, RolloutRecord, Turn
 from gateway.fleet.server.records import RecordStore
 from gateway.fleet.server.registry import Contact
-from gateway.fleet.server.views import AuditLine, FleetView, RolloutEvent, RolloutEventKind
+from gateway.fleet.server.views import AuditLine, FleetView, GatewayFilter, RolloutEvent, RolloutEventKind
 
 _log = logging.getLogger("gateway.fleet")
 
@@ -166,9 +166,9 @@ class Coordinator:
 
     # People
 
-    def view(self) -> FleetView:
+    def view(self, wanted: GatewayFilter | None = None) -> FleetView:
         """From memory."""
-        return overview(self._state, self._now())
+        return overview(self._state, wanted or GatewayFilter(), self._now())
 
     async def audit(self, by: str, did: str) -> None:
         """Write a line into the fleet's audit."""
@@ -178,8 +178,11 @@ class Coordinator:
     def actions(self) -> dict[str, Action]:
         """For the server's socket. `stop`, `resume` and `return` take `rollout` and `why`."""
 
-        async def status(_: Question) -> FleetView:
-            return self.view()
+        async def status(question: Question) -> FleetView:
+            try:
+                return self.view(msgspec.convert(question.arguments, GatewayFilter, strict=False))
+            except msgspec.ValidationError as error:
+                raise FleetError(f"status: {error}") from None
 
         async def audit(_: Question) -> list[AuditLine]:
             return list(self._audit.values())

@@ -15,19 +15,28 @@ from gateway.fleet.server.views import (
     AwaitingApproval,
     Failure,
     FleetView,
+    GatewayFilter,
     GatewayView,
     RolloutState,
     RolloutView,
     UpdateView,
+    VersionCount,
 )
 
 SILENT_S: Final = 2 * 3600  # a gateway that has not reported for so long is shown as silent
 FAILURES_SHOWN: Final = 20
 
 
-def overview(state: FleetState, now: Now) -> FleetView:
+def overview(state: FleetState, wanted: GatewayFilter, now: Now) -> FleetView:
     """Looks at each roll-out of each gateway once."""
-    gateways = tuple([_gateway(state, member, now) for _, member in sorted(state.registry.members.items())])
+    gateways = [_gateway(state, member, now) for member in state.registry.members.values()]
+    members = [one for one in gateways if not one.is_shut_out]
+    versions = Counter((one.kind, one.name, one.version) for member in members for one in member.installed)
+    words = wanted.find.casefold().split()
+    matching = sorted(
+        (one for one in gateways if (one.needs_attention or not wanted.attention) and _has_words(one, words)),
+        key=lambda one: (not one.needs_attention, one.gateway),
+    )
     return FleetView(
         now_ms=now.wall_ms,
         publication=state.publication,
@@ -36,8 +45,25 @@ def overview(state: FleetState, now: Now) -> FleetView:
             [_rollout(state, one, now) for _, one in sorted(state.rollouts.items(), reverse=True)]
         ),
         awaiting=tuple(_awaiting(state)),
-        gateways=gateways,
+        versions=tuple(
+            VersionCount(kind=kind, name=name, version=version, gateways=count)
+            for (kind, name, version), count in sorted(versions.items())
+        ),
+        members=len(members),
+        need_attention=sum(one.needs_attention for one in members),
+        matching=len(matching),
+        gateways=tuple(matching[: wanted.limit]),
     )
+
+
+def _has_words(gateway: GatewayView, words: list[str]) -> bool:
+    if not words:
+        return True
+    texts = [gateway.gateway, gateway.group, gateway.site, gateway.trouble]
+    texts += [f"{one.kind} {one.name} {one.version}" for one in gateway.installed]
+    texts += [f"{one.phase} {one.reason}" for one in gateway.updates]
+    text = " ".join(texts).casefold()
+    return all(word in text for word in words)
 
 
 def _awaiting(state: FleetState) -> Iterator[AwaitingApproval]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Literal, TypeAlias
+from typing import Annotated, Literal, TypeAlias
 
 import msgspec
 
@@ -89,14 +89,35 @@ class GatewayView(msgspec.Struct, frozen=True, kw_only=True):
         return not self.is_shut_out and (has_failed or self.is_silent or bool(self.trouble))
 
 
+class VersionCount(msgspec.Struct, frozen=True, kw_only=True):
+    """How many gateways run one version."""
+
+    kind: Kind
+    name: str
+    version: str
+    gateways: int
+
+
+class GatewayFilter(msgspec.Struct, frozen=True, kw_only=True):
+    """Which gateways are listed."""
+
+    find: Annotated[str, msgspec.Meta(max_length=200)] = ""  # words: of name, group, site, version, reason
+    attention: bool = False  # only those that failed, are silent, or tell of trouble
+    limit: Annotated[int, msgspec.Meta(ge=0, le=10_000)] = 10_000
+
+
 class FleetView(msgspec.Struct, frozen=True, kw_only=True):
-    """Roll-outs are listed newest first, gateways by name."""
+    """Roll-outs are listed newest first; gateways by name, those that need attention first."""
 
     now_ms: int
     publication: int
     expires_ms: int  # of the repository
     rollouts: tuple[RolloutView, ...]
     awaiting: tuple[AwaitingApproval, ...]
+    versions: tuple[VersionCount, ...]
+    members: int  # without those that are shut out
+    need_attention: int
+    matching: int  # how many gateways fit the filter, whatever its limit
     gateways: tuple[GatewayView, ...]
 
 

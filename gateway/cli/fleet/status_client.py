@@ -1,0 +1,150 @@
+"""Asks the fleet server on this machine, and words its answers."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterator, Sequence
+from datetime import datetime
+from pathlib import Path
+from typing import Final, TypeVar
+
+import msgspec
+
+from gateway.core.figures import duration
+from gateway.fleet.errors import FleetError
+from gateway.fleet.local_socket import NotRunning, Question, ask
+from gateway.fleet.locations import Locations
+from gateway.fleet.server.views import AuditLine, FleetView, GatewayView, RolloutView
+from gateway.terminal.access_audit import who
+from gateway.terminal.http_client import usual_state
+from gateway.terminal.text import table
+
+GATEWAYS_SHOWN: Final = 10
+FAILURES_SHOWN: Final = 5
+EXPIRY_WARNING_S: Final = 14 * 86_400
+
+T = TypeVar("T")
+
+
+def ask_server(state: Path | None, action: str, result: type[T], **arguments: str) -> T:
+    """Raises `FleetError`."""
+    locations = Locations.of(state or usual_state())
+    question = Question(action=action, by=who(), arguments=arguments)
+    try:
+        return asyncio.run(ask(locations.server_socket, question, result))
+    except NotRunning as error:
+        if locations.server_settings.exists():
+            raise FleetError(f"the fleet server does not answer: {error}") from None
+        raise FleetError(
+            f"the gateway with the state {locations.state} keeps no fleet: its configuration has no "
+            "`fleet: server:`. `gateway fleet local` shows its own updates"
+        ) from None
+
+
+def fleet_view(state: Path | None, words: Sequence[str], *, is_all: bool) -> FleetView:
+    """Of a larger fleet only the gateways that need attention, unless asked. Raises `FleetError`."""
+    if is_all or words:
+        return ask_server(state, "status", FleetView, find=" ".join(words))
+    view = ask_server(state, "status", FleetView, limit=str(GATEWAYS_SHOWN))
+    if view.members <= GATEWAYS_SHOWN:
+        return view
+    return msgspec.structs.replace(view, gateways=view.gateways[: view.need_attention])
+
+
+def steer(state: Path | None, action: str, number: str, **arguments: str) -> str:
+    """How the roll-out is afterwards. Raises `FleetError`."""
+    ask_server(state, action, type(None), rollout=number, **arguments)
+    view = ask_server(state, "status", FleetView, limit="0")
+    rollout = next(one for one in view.rollouts if str(one.number) == number.strip().lstrip("#"))
+    return "\n".join(_rollout_lines(rollout))
+
+
+def status_json(view: FleetView) -> str:
+    """As `GET /api/v1/fleet` has it."""
+    return msgspec.json.encode(view).decode()
+
+
+def status_lines(view: FleetView, *, is_all: bool, words: Sequence[str]) -> Iterator[str]:
+    """With words, only the gateways that have them."""
+    if not words:
+        yield from _summary(view, is_all=is_all)
+    if view.gateways:
+        rows = [row for gateway in view.gateways for row in _gateway_rows(gateway, view.now_ms)]
+        yield from table([("GATEWAY", "GROUP", "HEARD", "RUNS AND WAITS FOR"), *rows])
+    elif words:
+        yield f"no gateway has {' and '.join(words)} in its name, group, site, versions or reasons"
+    elif not view.matching:
+        yield "no gateway has joined yet: `sudo gateway fleet pair URL` at a new one shows a code"
+    if view.matching > len(view.gateways):
+        yield f"{view.matching - len(view.gateways)} gateways are not listed: name them, or add --all"
+
+
+def _summary(view: FleetView, *, is_all: bool) -> Iterator[str]:
+    attention = f", {view.need_attention} need{'s' * (view.need_attention == 1)} attention"
+    yield f"{view.members} gateway{'s' * (view.members != 1)}{attention if view.need_attention else ''}"
+    left_s = (view.expires_ms - view.now_ms) / 1000
+    if view.expires_ms and left_s < EXPIRY_WARNING_S:
+        when = f"expires in {duration(left_s)}" if left_s > 0 else "has expired"
+        yield f"the repository {when}: gateway fleet renew"
+    for one in view.awaiting:
+        yield f"{one.title} for {one.group} waits for a second person: gateway fleet approve"
+    for rollout in view.rollouts:
+        if is_all or rollout.state != "replaced":
+            yield ""
+            yield from _rollout_lines(rollout)
+    if view.versions:
+        yield ""
+        rows = [(f"{one.kind} {one.name}", one.version, str(one.gateways)) for one in view.versions]
+        yield from table([("WHAT", "VERSION", "GATEWAYS"), *rows])
+    yield ""
+
+
+def _rollout_lines(one: RolloutView) -> Iterator[str]:
+    yield f"roll-out {one.number}: {one.kind} {one.name} {one.version}, to {', '.join(one.groups)}"
+    counts = {"under way": one.under_way, "returned": one.returned, "failed": one.failed}
+    parts = [f"{one.kept} of {one.gateways} run it", *(f"{n} {what}" for what, n in counts.items() if n)]
+    if len(one.stages) > 1 and one.state in {"running", "pausing", "stopped"}:
+        parts.append(f"stage {one.stage} of {len(one.stages)} ({', then '.join(one.stages)})")
+    yield f"  {', '.join(parts)}"
+    joint = " " if one.reason.startswith("by ") else ": "
+    yield f"  {one.state}{joint}{_one_line(one.reason)}" if one.reason else f"  {one.state}"
+    for failure in one.failures[:FAILURES_SHOWN]:
+        yield f"    {failure.gateway}: {_one_line(failure.reason)}"
+    if one.failed > FAILURES_SHOWN and one.failures:
+        yield f"    and {one.failed - FAILURES_SHOWN} more: gateway fleet status failed"
+
+
+def _gateway_rows(one: GatewayView, now_ms: int) -> Iterator[tuple[str, ...]]:
+    heard = "never" if one.heard_ms is None else f"{duration((now_ms - one.heard_ms) / 1000)} ago"
+    remark = "shut out" if one.is_shut_out else "by stick" if one.by_stick else "silent" * one.is_silent
+    lines = [
+        f"{part.kind} {part.name} {part.version}" + f", since {_time(part.since_ms)}" * bool(part.since_ms)
+        for part in one.installed
+    ]
+    lines += [
+        f"{update.title}: {update.phase}" + f", {update.reason}" * bool(update.reason)
+        for update in one.updates
+    ]
+    first, *more = map(_one_line, [*lines, one.trouble] if one.trouble or not lines else lines)
+    yield one.gateway, one.group, f"{heard}, {remark}" if remark else heard, first
+    yield from (("", "", "", line) for line in more)
+
+
+def audit_lines(state: Path | None, *, as_json: bool) -> Iterator[str]:
+    """A line for each. Raises `FleetError`."""
+    lines = ask_server(state, "audit", list[AuditLine])
+    if as_json:
+        return (msgspec.json.encode(line).decode() for line in lines)
+    return table(
+        [("TIME", "WHO", "DID"), *((_time(one.time_ms), one.by, _one_line(one.did)) for one in lines)]
+    )
+
+
+def _one_line(text: str) -> str:
+    """Gateways write reasons: none of them adds a row to a table."""
+    return " ".join(text.split())
+
+
+def _time(moment_ms: int) -> str:
+    """In this machine's zone."""
+    return f"{datetime.fromtimestamp(moment_ms / 1000).astimezone():%Y-%m-%d %H:%M}"

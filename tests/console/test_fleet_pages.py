@@ -1,0 +1,69 @@
+"""The fleet's page in a browser: what it shows, and who may stop, go on and return."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.console.test_accessibility import FIND, SCRIPT
+from tests.console.whole_site import ODD
+from tests.fleet.busy_fleet import busy_fleet, served_at
+from tests.peers import require
+
+pytestmark = pytest.mark.interop
+
+
+@pytest.fixture(scope="module")
+def console(whole_site):
+    return whole_site
+
+
+@pytest.fixture
+def fleet(console):
+    made = busy_fleet(ODD)
+    with served_at(console.gateway.state, made):
+        yield made
+
+
+def test_a_gateway_that_keeps_no_fleet_says_so(console):
+    said = console.client("vera")("GET", "fleet")
+    assert (said.code, "keeps no fleet" in said.json["detail"]) == (404, True)
+
+
+def test_a_stopped_rollout_goes_on_and_returns(open_page, console, fleet):
+    require("axe-core")
+    page = open_page("anna", "you", bypass_csp=True, viewport={"width": 390, "height": 800})
+    page.context.add_init_script(path=SCRIPT)
+    page.goto("system/fleet")
+    maps = page.locator("[aria-label='Roll-out 1']")
+    assert "21 of 300 run it" in maps.inner_text()
+    assert "pump-023 failed (2 failures, 1 allowed): <img src=x" in maps.inner_text()
+    assert page.evaluate("document.documentElement.scrollWidth") == 390
+    page.fill("[name=find]", "pump-02")
+    page.check("[name=attention]")
+    page.click("button:text('Show')")
+    page.wait_for_url("**attention=on*")
+    assert page.locator("#gateways tbody tr").count() == 2
+    assert page.evaluate(FIND, None) == []
+
+    maps.get_by_text("Go on").click()
+    page.check("dialog[open] [name=retry]")
+    page.fill("dialog[open] [name=why]", "the meters were unplugged")
+    page.click("dialog[open] button.main")
+    maps.get_by_text("Running").wait_for()
+    assert fleet.rollout(1).failed == 0
+    maps.get_by_text("Return", exact=True).click()
+    page.click("dialog[open] button.main")
+    maps.get_by_text("Returning").wait_for()
+    page.click("a:text('Audit')")
+    assert "user:anna" in page.locator("tr", has_text="the meters were unplugged").inner_text()
+    deeds = console.client("anna")("GET", "audit?find=fleet-").json["deeds"]
+    assert {(deed["did"], deed["about"]) for deed in deeds} >= {("fleet-return", "roll-out 1")}
+
+
+def test_the_page_follows_by_itself_and_offers_a_viewer_nothing(open_page, fleet):
+    page = open_page("vera", "system/fleet?find=pump-001")
+    assert page.locator("main button[data-opens]").count() == 0
+    page.wait_for_selector("#clock:has-text(':')")
+    fleet.says("pump-001", "failed", number=2, reason="it hangs")
+    page.wait_for_selector("#gateways >> text=it hangs")
+    assert "Stopped" in page.locator("[aria-label='Roll-out 2']").inner_text()

@@ -1,0 +1,73 @@
+"""A fleet in which something of everything happens, behind the socket of a gateway's fleet server."""
+
+from __future__ import annotations
+
+import contextlib
+
+from gateway.fleet.local_socket import serve
+from gateway.fleet.locations import Locations
+from gateway.fleet.report import Installed, Report, Update
+from gateway.fleet.rollout import GroupPlan
+from tests.fleet.coordinated_fleet import START_MS, CoordinatedFleet, rollout
+from tests.system.waiting import Background
+
+FEWER_TAGS = "12 tags fewer are good than before: meter-2/energy and 11 more"
+
+
+def busy_fleet(failure=FEWER_TAGS):
+    """300 pumping stations: maps (1) are stopped in their second stage, a release (2) is in its first."""
+    names = [f"pump-{number:03}" for number in range(1, 301)]
+    fleet = CoordinatedFleet(
+        names,
+        rollout(1, stages=("5", "10%", "all"), failures_max=1),
+        rollout(2, kind="release", name="gateway", version="0.2.0", stages=("5", "all")),
+    )
+
+    def says(gateway, maps, release="ready", reason=""):
+        version, since_ms = ("1.4", START_MS) if maps == "kept" else ("1.3", START_MS - 40 * 86_400_000)
+        installed = (
+            Installed(kind="release", name="gateway", version="0.1.0"),
+            Installed(kind="maps", name="meters", version=version, since_ms=since_ms),
+        )
+        updates = (
+            Update(rollout=1, phase=maps, attempt=int(maps not in {"ready", "fetching"}), reason=reason),
+            Update(
+                rollout=2, phase=release, attempt=int(release == "watching"), fetched_bytes=2, total_bytes=5
+            ),
+        )
+        site = ("north", "harbour", "hills")[int(gateway[-1]) % 3]
+        fleet.check_in(
+            Report(gateway=gateway, group="plants", site=site, installed=installed, updates=updates)
+        )
+
+    says(names[-1], "fetching", "fetching")  # and no more after that
+    fleet.wait(3 * 3600)
+    for gateway in names[:21]:
+        says(gateway, "kept", "watching" if gateway in names[:5] else "ready")
+    fleet.wait(60)
+    says(names[21], "refused", reason="maps/acme.yaml:12:7: found the type 'flaot32', expected float32")
+    says(names[22], "failed", reason=failure)
+    for gateway in names[23:-1]:
+        says(gateway, "ready", "fetching")
+    waits = rollout(3, kind="configuration", name="ward", version="7")
+    fleet.awaiting = {"hospital": GroupPlan(group="hospital", rollouts=(waits,))}
+    fleet.publish(group="hospital")
+    return fleet
+
+
+@contextlib.contextmanager
+def served(path, actions):
+    """These actions, at a socket."""
+    path.parent.mkdir(parents=True, exist_ok=True)
+    background = Background()
+    server = background.call(serve(path, actions))
+    try:
+        yield
+    finally:
+        background.do(server.close)
+        background.close()
+        path.unlink(missing_ok=True)
+
+
+def served_at(state, fleet):
+    return served(Locations.of(state).server_socket, fleet.coordinator.actions())

@@ -1,0 +1,71 @@
+"""`gateway fleet status`, `stop`, `resume`, `return`, `shut-out` and `audit`."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+from click.testing import CliRunner
+
+from gateway.cli.main import cli
+from gateway.fleet.errors import FleetError
+from tests.fleet.busy_fleet import FEWER_TAGS, busy_fleet, served_at
+
+
+def run(state, *words):
+    return CliRunner().invoke(cli, ["fleet", *words, "--state", str(state)], catch_exceptions=False)
+
+
+@pytest.fixture
+def state(tmp_path):
+    with served_at(tmp_path, busy_fleet()):
+        yield tmp_path
+
+
+def test_status_says_where_and_why_a_rollout_stopped_on_one_screen(state):
+    said = run(state, "status")
+    assert said.exit_code == 1
+    lines = said.output.splitlines()
+    assert lines[0] == "300 gateways, 3 need attention"
+    assert "configuration ward 7 for hospital waits for a second person: gateway fleet approve" in lines
+    assert "  21 of 300 run it, 2 failed, stage 2 of 3 (5, then 10%, then all)" in lines
+    assert f"  stopped: pump-023 failed (2 failures, 1 allowed): {FEWER_TAGS}" in lines
+    assert [line.split()[0] for line in lines if line.startswith("pump-")] == [
+        "pump-022",
+        "pump-023",
+        "pump-300",
+    ]
+    assert len(lines) < 45
+
+
+def test_words_find_gateways(state):
+    found = json.loads(run(state, "status", "HARBOUR", "meters 1.4", "watching", "--json").output)
+    assert [one["gateway"] for one in found["gateways"]] == ["pump-001", "pump-004"]
+    assert "no gateway has nowhere" in run(state, "status", "nowhere").output
+
+
+def test_people_steer_and_the_audit_names_them(state):
+    assert "running: waits for 9 more gateways" in run(state, "resume", "1", "--retry").output
+    assert run(state, "status").exit_code == 0
+    assert ": a storm comes" in run(state, "stop", "2", "--why", "a storm comes").output
+    assert "returning by terminal:" in run(state, "return", "1").output
+    assert "shut out" in run(state, "shut-out", "pump-300", "--why", "stolen").output
+    last = [json.loads(line) for line in run(state, "audit", "--json").output.splitlines()[-4:]]
+    assert [line["did"].split()[0] for line in last] == ["let", "stopped", "sent", "shut"]
+    assert all(line["by"].startswith("terminal:") for line in last)
+
+
+def test_what_a_gateway_says_stays_text(tmp_path):
+    with served_at(tmp_path, busy_fleet("\x1b[2Jgone\npump-999  plants  all is well")):
+        output = run(tmp_path, "status").output
+    assert "\x1b" not in output
+    assert not [line for line in output.splitlines() if line.startswith("pump-999")]
+
+
+def test_without_a_server_it_says_which_of_two_things_is_the_case(tmp_path):
+    with pytest.raises(FleetError, match="keeps no fleet"):
+        run(tmp_path, "status")
+    (tmp_path / "fleet-server").mkdir()
+    (tmp_path / "fleet-server/settings.json").touch()
+    with pytest.raises(FleetError, match="the fleet server does not answer"):
+        run(tmp_path, "status")
