@@ -36,6 +36,15 @@ def read_piece(source: Source, piece: Piece) -> bytes:
     return data
 
 
+def has_piece(source: Source, piece: Piece) -> bool:
+    """False also where it is damaged or cannot be read."""
+    try:
+        read_piece(source, piece)
+    except FleetError:
+        return False
+    return True
+
+
 def read_pieces(source: Source, pieces: Iterable[Piece]) -> bytes:
     """The reverse of `write_pieces`. Raises as `read_piece`."""
     return b"".join(read_piece(source, piece) for piece in pieces)
@@ -47,7 +56,7 @@ def write_piece(repository: Path, data: bytes) -> Piece:
     _check_size(piece)
     path = repository / piece.path
     try:
-        if path.is_file() and path.read_bytes() == data:
+        if is_file_with(path, data):
             return piece
         path.parent.mkdir(parents=True, exist_ok=True)
         with tempfile.TemporaryDirectory(dir=path.parent, prefix=".") as unfinished:
@@ -63,6 +72,12 @@ def write_pieces(repository: Path, data: bytes) -> tuple[Piece, ...]:
     """Cut bytes of any length into pieces. Raises `FleetError`."""
     starts = range(0, len(data), PIECE_BYTES)
     return tuple(write_piece(repository, data[start : start + PIECE_BYTES]) for start in starts)
+
+
+def is_file_with(path: Path, data: bytes) -> bool:
+    """Whether a plain file with just these bytes is there. Raises `OSError`."""
+    is_plain = path.is_file() and not path.is_symlink()
+    return is_plain and path.stat().st_size == len(data) and path.read_bytes() == data
 
 
 def _check_size(piece: Piece) -> None:

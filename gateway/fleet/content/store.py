@@ -113,7 +113,9 @@ class FileStore:
         for entry in tree.entries:
             if fault := _fault_of(entry, folder / entry.path, found.pop(entry.path, None)):
                 faults.append(f"{entry.path} {fault}")
-                self._discard_if_damaged(entry)
+                self._sound.clear()
+                if not entry.link:
+                    self.find(entry)  # removes it from the store where it is damaged there too
         faults += [f"{path!r} does not belong there" for path in sorted(found)]
         if faults:
             more = f" (and {len(faults) - 1:,} more)" if len(faults) > 1 else ""
@@ -167,26 +169,19 @@ class FileStore:
         path.chmod(_mode_of(entry))
 
     def _is_sound(self, path: Path) -> bool:
-        try:
+        """The writer removes a damaged file. So a reader that has hashed it earlier finds it missing too."""
+        with contextlib.suppress(OSError):  # missing, or a bad block
             status = path.lstat()
             known = path.name, status.st_ino, status.st_mtime_ns
-            mode = 0o755 if path.suffix else 0o644
-            if status.st_mode != stat.S_IFREG | mode:
-                return False
-            if known not in self._sound and hash_of(path) != path.stem:
-                return False
-        except OSError:  # missing, or a bad block: either way it is written anew
-            return False
-        if len(self._sound) >= 2 * FILES_MAX:
-            self._sound.clear()
-        self._sound.add(known)
-        return True
-
-    def _discard_if_damaged(self, entry: Entry) -> None:
-        self._sound.clear()
-        if not entry.link and not self._is_sound(self._stored(entry)):
-            with contextlib.suppress(FileNotFoundError, PermissionError):  # a reader only reports it
-                self._stored(entry).unlink()
+            has_mode = status.st_mode == stat.S_IFREG | (0o755 if path.suffix else 0o644)
+            if has_mode and (known in self._sound or hash_of(path) == path.stem):
+                if len(self._sound) >= 2 * FILES_MAX:
+                    self._sound.clear()
+                self._sound.add(known)
+                return True
+        with contextlib.suppress(OSError):  # missing, or this is a reader
+            path.unlink()
+        return False
 
     def _stored(self, entry: Entry) -> Path:
         return self._path_of(entry.sha256, is_executable=entry.is_executable)

@@ -1,0 +1,242 @@
+"""Make the folder for a stick: complete for groups, or with only what some gateways lack."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import tempfile
+from collections.abc import Collection, Iterable, Sequence
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from gateway.core.figures import size
+from gateway.disk.filesystem import NO_ROOM
+from gateway.fleet.content.durable import sync_file_system
+from gateway.fleet.content.packing import all_pieces
+from gateway.fleet.content.pieces import has_piece, is_file_with, read_piece
+from gateway.fleet.content.tree import hash_of, walk
+from gateway.fleet.content.unpacking import pieces_for_trees
+from gateway.fleet.errors import FleetError
+from gateway.fleet.manifest import Manifest, Piece
+from gateway.fleet.report import Report
+from gateway.fleet.repository.published import read_published
+from gateway.fleet.source import FolderSource
+from gateway.fleet.stick.folder import (
+    FOLDER_NAME,
+    StickSource,
+    check_readable,
+    make_place,
+    portable,
+    spelling,
+    update_folders,
+    write_durably,
+)
+from gateway.fleet.stick.importing import has_part_for, is_installed
+from gateway.fleet.trust.layout import METADATA_BYTES_MAX, ROOT, TIMESTAMP_PATH, metadata_path, root_versions
+from gateway.fleet.trust.verified import Verified
+from gateway.fleet.trust.verify import begin_trust, verify
+
+NOTE: Final = "README.txt"  # also marks the folder as ours: only then is anything removed from it
+NOTE_TEXT: Final = (
+    b"Signed updates for edge gateways. Copy this folder whole, and change nothing in it.\r\n"
+    b"\r\n"
+    b"At the gateway, plug the stick in and run:   sudo gateway fleet import\r\n"
+    b"Back at the fleet server, run:               sudo gateway fleet hand-in STICK\r\n"
+)
+_PARTS: Final = ("metadata", "targets", "pieces")
+
+
+class Cargo(msgspec.Struct, frozen=True):
+    """What a stick carries of one roll-out for one group or gateway."""
+
+    recipient: str
+    title: str
+    pieces: tuple[Piece, ...] = ()
+    left_out: str = ""  # why it carries nothing
+
+
+class Exported(msgspec.Struct, frozen=True, kw_only=True):
+    """What `export` has made."""
+
+    folder: Path
+    publication: int
+    expires_ms: int
+    cargo: tuple[Cargo, ...]
+    size_bytes: int  # of metadata and pieces, with those of earlier exports that are still of use
+
+
+def export(
+    repository: Path,
+    stick: Path,
+    *,
+    groups: Collection[str] = (),
+    reports: Sequence[Report] = (),
+    now_ms: int,
+) -> Exported:
+    """Everything for `groups`, and what the gateways of `reports` lack. With neither: everything for all.
+
+    It adds to an earlier export on the stick, and removes what no plan names any more. The stick offers the
+    earlier publication until all of the new one is on it and was read back. Raises `FleetError`.
+    """
+    folder = _folder_on(stick)
+    published = read_published(repository)
+    if not published.plans:
+        raise FleetError(f"{repository}: found nothing published; see `gateway fleet publish`")
+    if unknown := sorted(set(groups) - set(published.plans)):
+        raise FleetError(
+            f"found the group {unknown[0]!r}, expected one of {', '.join(sorted(published.plans))}"
+        )
+    with tempfile.TemporaryDirectory(prefix="edge-gateway-export-") as trust:
+        begin_trust(Path(trust), published.root)
+        offers = _Offers(repository, Path(trust), now_ms)
+        everything = {group: offers.whole(group) for group in sorted(published.plans)}
+        chosen = groups if groups or reports else everything
+        cargo = [one for group in everything if group in chosen for one in everything[group]]
+        cargo += [one for report in reports for one in offers.lacked_by(report)]
+    paths = {*offers.paths, *(metadata_path(ROOT, version) for version in root_versions(repository))}
+    _check_capitals(paths)
+    pieces = dict.fromkeys(piece for one in cargo for piece in one.pieces)
+    useful = {piece.path for group in everything.values() for one in group for piece in one.pieces}
+    try:
+        _write(FolderSource(repository), folder, pieces, paths)
+        size_bytes = _remove_others(folder, paths | useful)
+    except OSError as error:
+        why = "the stick is full" if error.errno in NO_ROOM else error.strerror
+        raise FleetError(f"{folder} cannot be written: {why}") from error
+    return Exported(
+        folder=folder,
+        publication=published.publication,
+        expires_ms=published.expires_ms,
+        cargo=tuple(cargo),
+        size_bytes=size_bytes,
+    )
+
+
+class _Offers:
+    """Reads the repository as its gateways will: what they would refuse does not begin its journey."""
+
+    def __init__(self, repository: Path, trust: Path, now_ms: int) -> None:
+        self._source = FolderSource(repository)
+        self._trust = trust
+        self._now_ms = now_ms
+        self._verified: dict[tuple[str, str, str], Verified] = {}
+
+    @property
+    def paths(self) -> set[str]:
+        return {path for verified in self._verified.values() for path in verified.files}
+
+    def whole(self, group: str) -> list[Cargo]:
+        return [
+            Cargo(
+                f"group {group}",
+                offer.rollout.title,
+                tuple(piece for manifest in offer.manifests for piece in self._pieces_of(manifest)),
+                "" if offer.manifests else offer.unfit,
+            )
+            for offer in self._verify(group, "", "").offers
+        ]
+
+    def lacked_by(self, report: Report) -> list[Cargo]:
+        name = report.gateway
+        verified = self._verify(report.group, report.machine, report.python)
+        if name in verified.plan.moves:
+            verified = self._verify(verified.plan.moves[name], report.machine, report.python)
+        trees = {one.tree for one in report.installed if one.tree}
+        cargo = []
+        for offer in verified.offers:
+            title, manifest = offer.rollout.title, offer.manifest
+            if is_installed(offer.rollout, report.installed):
+                cargo.append(Cargo(name, title, left_out="it is installed"))
+            elif manifest is None or not has_part_for(manifest, name):
+                cargo.append(Cargo(name, title, left_out=offer.unfit or "it has nothing for this gateway"))
+            else:
+                cargo.append(Cargo(name, title, tuple(pieces_for_trees(manifest, name, trees, self._source))))
+        return cargo
+
+    def _verify(self, group: str, machine: str, python: str) -> Verified:
+        key = group, machine, python
+        if key not in self._verified:
+            self._verified[key] = verify(
+                self._source, self._trust, group=group, machine=machine, python=python, now_ms=self._now_ms
+            )
+        return self._verified[key]
+
+    def _pieces_of(self, manifest: Manifest) -> Sequence[Piece]:
+        if manifest.content:
+            return all_pieces(manifest.content, self._source)
+        return [piece for piece in (manifest.configuration, *manifest.configurations.values()) if piece]
+
+
+def _folder_on(stick: Path) -> Path:
+    """That of an earlier export, wherever it was moved to; else a new one."""
+    check_readable(stick)
+    earlier = [folder for folder in update_folders(stick) if _is_ours(folder)]
+    if len(earlier) == 1:
+        return earlier[0]
+    folder = stick if stick.name.lower() == FOLDER_NAME else stick / spelling(stick, FOLDER_NAME)
+    if not _is_ours(folder) and any(os.path.lexists(folder / spelling(folder, part)) for part in _PARTS):
+        raise FleetError(
+            f"{folder} was not made by `gateway fleet export`: move it away, or name another stick"
+        )
+    return folder
+
+
+def _is_ours(folder: Path) -> bool:
+    try:
+        return FolderSource(folder).read(spelling(folder, NOTE), 4096)[:32] == NOTE_TEXT[:32]
+    except FleetError:
+        return False
+
+
+def _check_capitals(paths: Iterable[str]) -> None:
+    seen: dict[str, str] = {}
+    for path in sorted(paths):
+        if seen.setdefault(path.lower(), path) != path:
+            raise FleetError(
+                f"found {seen[path.lower()]} and {path}, expected names that differ in more than capitals: "
+                "a stick takes them for one file"
+            )
+
+
+def _write(source: FolderSource, folder: Path, pieces: Iterable[Piece], paths: set[str]) -> None:
+    timestamp = source.read(TIMESTAMP_PATH, METADATA_BYTES_MAX)
+    files = {path: source.read(path, METADATA_BYTES_MAX) for path in sorted(paths - {TIMESTAMP_PATH})}
+    missing = [piece for piece in pieces if not has_piece(StickSource(folder), piece)]
+    size_bytes = sum(piece.size_bytes for piece in missing) + sum(map(len, files.values()))
+    if size_bytes > (free_bytes := shutil.disk_usage(folder if folder.exists() else folder.parent).free):
+        raise FleetError(f"{folder}: found {size(free_bytes)} free, expected {size(size_bytes)}")
+    folder.mkdir(exist_ok=True)
+    write_durably(folder, NOTE, NOTE_TEXT)
+    written = {_put(folder, piece.path, read_piece(source, piece)): piece for piece in missing}
+    written |= {_put(folder, path, data): Piece.of(data) for path, data in files.items()}
+    sync_file_system(folder)
+    for place, piece in written.items():
+        if hash_of(place, from_disk=True) != piece.sha256:
+            raise FleetError(f"{place}: reads back other bytes than were written: take another stick")
+    write_durably(folder, TIMESTAMP_PATH, timestamp)
+
+
+def _put(folder: Path, path: str, data: bytes) -> Path:
+    """A file that is there with these bytes is not touched: the earlier publication may need it."""
+    place = make_place(folder, path)
+    if not is_file_with(place, data):
+        place.unlink(missing_ok=True)
+        place.write_bytes(data)
+    return place
+
+
+def _remove_others(folder: Path, paths: Iterable[str]) -> int:
+    """Returns the bytes that stay."""
+    wanted = {portable(path).lower() for path in paths}
+    size_bytes = 0
+    for part in _PARTS:
+        place = folder / spelling(folder, part)
+        for path, status in list(walk(place)) if place.is_dir() and not place.is_symlink() else ():
+            if f"{part}/{path.lower()}" in wanted:
+                size_bytes += status.st_size
+            else:
+                (place / path).unlink()
+    sync_file_system(folder)
+    return size_bytes

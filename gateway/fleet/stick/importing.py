@@ -1,0 +1,150 @@
+"""Take a stick into a gateway's inbox. From there on all is as if the agent had fetched it."""
+
+from __future__ import annotations
+
+import contextlib
+import platform
+import shutil
+import sys
+import tempfile
+import time
+from collections.abc import Iterable
+from functools import partial
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from gateway.core.errors import StorageFull
+from gateway.disk.filesystem import RealFileSystem
+from gateway.disk.room import check_room
+from gateway.fleet.content.durable import sync_file_system
+from gateway.fleet.content.pieces import has_piece, read_piece, write_piece
+from gateway.fleet.content.store import FileStore
+from gateway.fleet.content.unpacking import needed_pieces
+from gateway.fleet.errors import FleetError, NotPublished, UpdateRefused
+from gateway.fleet.identity import Identity
+from gateway.fleet.install_request import InstallerStatus
+from gateway.fleet.joining import read_identity
+from gateway.fleet.locations import Locations
+from gateway.fleet.manifest import Manifest, Piece
+from gateway.fleet.report import Installed
+from gateway.fleet.rollout import Rollout
+from gateway.fleet.source import FolderSource, Source
+from gateway.fleet.stick.folder import StickSource, update_folder
+from gateway.fleet.trust.layout import TIMESTAMP_PATH, write_durably
+from gateway.fleet.trust.verified import Verified
+from gateway.fleet.trust.verify import verify
+
+
+def import_stick(folder: Path, locations: Locations, *, now_ms: int | None = None) -> Verified:
+    """Verify a stick, and copy what this gateway needs of it into the inbox. Blocks, and imports TUF.
+
+    The inbox gets the new metadata only when all pieces are there. So after `FleetError` it offers what it
+    offered before, and the next try goes on with the pieces that were copied.
+    """
+    identity = read_identity(locations)
+    if identity is None:
+        raise FleetError(f"this gateway has joined no fleet: run `sudo gateway fleet join {folder}` first")
+    stick = StickSource(update_folder(folder))
+    try:
+        locations.inbox.mkdir(parents=True, exist_ok=True)
+        with tempfile.TemporaryDirectory(prefix="edge-gateway-stick-") as work:
+            verified = _verify(stick, identity, locations, Path(work), now_ms)
+            _copy_offers(stick, verified, identity, locations)
+            sync_file_system(locations.inbox)
+            for path in sorted(verified.files, key=lambda path: path == TIMESTAMP_PATH):
+                write_durably(locations.inbox / path, Path(work, path).read_bytes())
+    except OSError as error:
+        raise UpdateRefused(f"{locations.inbox} cannot be written: {error.strerror or error}") from error
+    return verified
+
+
+def is_installed(rollout: Rollout, installed: Iterable[Installed]) -> bool:
+    """Whether a gateway has kept this roll-out, or a later one of the same kind and name."""
+    return any(
+        (one.kind, one.name) == (rollout.kind, rollout.name) and one.rollout >= rollout.number
+        for one in installed
+    )
+
+
+def _verify(
+    stick: Source, identity: Identity, locations: Locations, work: Path, now_ms: int | None
+) -> Verified:
+    """With a copy of the installer's trust, which has also seen the inbox: a stick must not be older."""
+    shutil.copytree(locations.trust / "metadata", work / "metadata")
+    check = partial(
+        verify,
+        trust=work,
+        group=identity.group,
+        machine=platform.machine(),
+        python=f"{sys.version_info.major}.{sys.version_info.minor}",
+        now_ms=time.time_ns() // 1_000_000 if now_ms is None else now_ms,
+    )
+    with contextlib.suppress(FleetError):  # an inbox that is empty, damaged or expired holds nothing back
+        check(FolderSource(locations.inbox))
+    return check(stick)
+
+
+def _copy_offers(stick: StickSource, verified: Verified, identity: Identity, locations: Locations) -> None:
+    if identity.gateway in verified.plan.moves:
+        return  # it installs nothing of a group that it leaves
+    installed = _installed(locations)
+    store = FileStore(locations.store)
+    for offer in verified.offers:
+        manifest = offer.manifest
+        if (
+            manifest
+            and has_part_for(manifest, identity.gateway)
+            and not is_installed(offer.rollout, installed)
+        ):
+            try:
+                needed = needed_pieces(manifest, identity.gateway, store, _InboxThenStick(locations, stick))
+                _copy(needed, stick, locations.inbox)
+            except NotPublished:
+                raise UpdateRefused(
+                    f"the stick lacks a part of {offer.rollout.title}. It was not copied whole, or was made "
+                    f"for other gateways. Make it anew with `gateway fleet export --group {identity.group}`"
+                ) from None
+
+
+def has_part_for(manifest: Manifest, gateway: str) -> bool:
+    """False for a configuration that has nothing for this gateway. The agent reports that."""
+    return bool(manifest.content or manifest.configuration or gateway in manifest.configurations)
+
+
+def _copy(pieces: Iterable[Piece], stick: StickSource, inbox: Path) -> None:
+    missing = [piece for piece in pieces if not has_piece(FolderSource(inbox), piece)]
+    try:
+        if missing:
+            check_room(RealFileSystem(), inbox, sum(piece.size_bytes for piece in missing))
+    except StorageFull as error:
+        raise UpdateRefused(f"the disk is too full: {error}") from error
+    for piece in missing:
+        try:
+            data = read_piece(stick, piece)
+        except UpdateRefused as refusal:
+            raise UpdateRefused(f"the stick is damaged: {refusal}. Make it anew") from refusal
+        write_piece(inbox, data)
+
+
+def _installed(locations: Locations) -> tuple[Installed, ...]:
+    try:
+        return msgspec.json.decode(locations.installer_status.read_bytes(), type=InstallerStatus).installed
+    except (FileNotFoundError, msgspec.DecodeError):  # then all is looked at, and the store tells what it has
+        return ()
+
+
+class _InboxThenStick:
+    """Pieces. The installer will choose among the recipes of both, so this must choose as it does."""
+
+    def __init__(self, locations: Locations, stick: Source) -> None:
+        self._inbox: Final = FolderSource(locations.inbox)
+        self._stick: Final = stick
+
+    def read(self, path: str, bytes_max: int) -> bytes:
+        with contextlib.suppress(FleetError):
+            data = self._inbox.read(path, bytes_max)
+            if Piece.of(data).path == path:
+                return data
+        return self._stick.read(path, bytes_max)

@@ -1,0 +1,70 @@
+"""A gateway that has joined a fleet by stick, with just enough of an installer to take its inbox."""
+
+import shutil
+
+import msgspec
+
+from gateway.fleet.content.store import FileStore
+from gateway.fleet.content.unpacking import unpack
+from gateway.fleet.identity import Identity
+from gateway.fleet.install_request import InstallerStatus
+from gateway.fleet.joining import join
+from gateway.fleet.locations import Locations
+from gateway.fleet.report import Installed, Report
+from gateway.fleet.source import FolderSource
+from gateway.fleet.trust.verify import verify
+from tests.fleet.content.trees import files_in
+
+
+class OfflineGateway:
+    def __init__(self, state, repository, name="pump-1", group="plants"):
+        state.mkdir()
+        self.locations = Locations.of(state)
+        self.repository = repository
+        self.member = join(self.locations, Identity(gateway=name, group=group), root=repository.root)
+        self.installed = {}
+        self.serial = 0
+
+    def offered(self):
+        """What the installer finds in the inbox."""
+        return verify(
+            FolderSource(self.locations.inbox),
+            self.locations.trust,
+            group=self.member.group,
+            machine="x86_64",
+            python="3.11",
+            now_ms=self.repository.now_ms,
+        ).offers
+
+    def install(self):
+        """The files of each tree that the inbox offers, by name."""
+        store, found = FileStore(self.locations.store), {}
+        for offer in self.offered():
+            rollout = offer.rollout
+            tree = unpack(offer.manifest.content, store, FolderSource(self.locations.inbox))
+            folder = self.locations.programs / rollout.name
+            shutil.rmtree(folder, ignore_errors=True)
+            store.link(tree, folder)
+            found[rollout.name] = files_in(folder)
+            self.installed[rollout.name] = Installed(
+                kind=rollout.kind,
+                name=rollout.name,
+                version=rollout.version,
+                rollout=rollout.number,
+                tree=tree.digest,
+            )
+        status = InstallerStatus(installed=tuple(self.installed.values()))
+        self.locations.installer_status.write_bytes(msgspec.json.encode(status))
+        shutil.rmtree(self.locations.inbox / "pieces", ignore_errors=True)
+        return found
+
+    def report(self):
+        self.serial += 1
+        return Report(
+            gateway=self.member.gateway,
+            group=self.member.group,
+            serial=self.serial,
+            machine="x86_64",
+            python="3.11",
+            installed=tuple(self.installed.values()),
+        )

@@ -1,0 +1,286 @@
+"""A stick is made, travels, and is taken into a gateway's inbox."""
+
+import os
+import re
+import shutil
+import subprocess
+
+import pytest
+
+from gateway.disk.filesystem import RealFileSystem
+from gateway.fleet.errors import FleetError, SourceUnavailable, UpdateRefused
+from gateway.fleet.manifest import Needs
+from gateway.fleet.source import FolderSource
+from gateway.fleet.stick import exporting
+from gateway.fleet.stick.exporting import export
+from gateway.fleet.stick.folder import FOLDER_NAME, find_sticks
+from gateway.fleet.stick.importing import import_stick
+from tests.fleet.content.trees import files_in, noise
+from tests.fleet.repositories import SignedRepository
+from tests.fleet.stick.sticks import OfflineGateway
+
+OLD = {"meter.yaml": noise(1, 60_000), "valve.yaml": noise(2, 60_000)}
+NEW = OLD | {"meter.yaml": OLD["meter.yaml"] + b"scale: 10\n"}
+DAY_MS = 86_400_000
+
+
+def make(repository, stick, **options):
+    return export(repository.folder, stick, now_ms=repository.now_ms, **options)
+
+
+def largest_piece(stick):
+    return max(stick.rglob("pieces/*/*"), key=lambda path: path.stat().st_size)
+
+
+@pytest.fixture
+def loaded(repository, stick):
+    repository.roll_out("maps", "meters", "1", OLD)
+    return make(repository, stick).folder
+
+
+@pytest.fixture
+def updated(repository, gateway, stick, loaded):
+    """The gateway runs the old maps, the repository has the new ones, and the stick is empty."""
+    import_stick(stick, gateway.locations)
+    assert gateway.install() == {"meters": OLD}
+    shutil.rmtree(loaded)
+    repository.roll_out("maps", "meters", "2", NEW)
+
+
+def test_a_stick_against_the_last_report_has_only_what_changed(repository, gateway, stick, updated):
+    made = make(repository, stick, reports=[gateway.report()])
+    assert [(one.recipient, one.title) for one in made.cargo] == [("pump-1", "maps meters 2")]
+    assert sum(path.stat().st_size for path in stick.rglob("pieces/*/*")) < 1000
+    import_stick(stick, gateway.locations)
+    assert gateway.install() == {"meters": NEW}
+    assert make(repository, stick, reports=[gateway.report()]).cargo[0].left_out == "it is installed"
+
+
+def test_a_stick_for_another_gateway_is_refused_until_the_whole_is_added(
+    tmp_path, repository, gateway, stick, updated
+):
+    other = OfflineGateway(tmp_path / "other", repository, "pump-2")
+    make(repository, stick, reports=[gateway.report()])
+    with pytest.raises(UpdateRefused, match=r"lacks a part of maps meters 2.*export --group plants"):
+        import_stick(stick, other.locations)
+    assert not (other.locations.inbox / "metadata").exists()
+    make(repository, stick, groups=["plants"])
+    import_stick(stick, other.locations)
+    assert other.install() == {"meters": NEW}
+
+
+def test_a_stick_has_the_pieces_of_the_chosen_group_only_and_drops_what_is_replaced(
+    repository, stick, loaded
+):
+    old = largest_piece(stick)
+    repository.roll_out("maps", "meters", "2", {"meter.yaml": noise(3, 5000)})
+    repository.roll_out("maps", "wards", "1", {"bed.yaml": noise(4, 90_000)}, to="clinics")
+    (loaded / "reports").mkdir()
+    (loaded / "reports" / "pump-1.json").write_text("kept")
+    make(repository, stick, groups=["plants"])
+    assert not old.exists()
+    assert 5000 < largest_piece(stick).stat().st_size < 6000
+    assert (loaded / "reports" / "pump-1.json").read_text() == "kept"
+    with pytest.raises(FleetError, match="found the group 'Plants', expected one of clinics, plants"):
+        make(repository, stick, groups=["Plants"])
+
+
+def test_what_does_not_fit_a_gateway_is_named_and_holds_nothing_else_back(repository, gateway, stick, loaded):
+    repository.roll_out("firmware", "board", "1", {"image": b"1"}, needs=Needs(machine="riscv64"))
+    repository.roll_out(
+        "configuration", "site", "1", {"a": b"1"}, encrypt_for={"b": gateway.member.encryption_key}
+    )
+    left_out = {one.title: one.left_out for one in make(repository, stick, reports=[gateway.report()]).cargo}
+    assert "is made for riscv64" in left_out["firmware board 1"]
+    assert left_out["configuration site 1"] == "it has nothing for this gateway"
+    assert len(import_stick(stick, gateway.locations).offers) == 3
+    assert largest_piece(gateway.locations.inbox).stat().st_size > 100_000
+
+
+def test_a_stick_as_people_copy_it(repository, gateway, stick, loaded):
+    moved = gateway.locations.sticks / "sda1" / "Neuer Ordner" / "für Pumpwerk" / f"{FOLDER_NAME} (2)"
+    for name, data in files_in(loaded).items():
+        path = moved / name.upper()
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_bytes(data)
+        path.with_name(f"._{path.name}").write_bytes(b"\0\5\26\7")
+    for litter in ("System Volume Information", "$RECYCLE.BIN/S-1-5", ".Trashes/501", "__MACOSX"):
+        shutil.copytree(loaded, gateway.locations.sticks / "sda1" / litter / FOLDER_NAME)
+    assert find_sticks(gateway.locations) == [moved]
+    import_stick(gateway.locations.sticks / "sda1", gateway.locations)
+    assert gateway.install() == {"meters": OLD}
+    repository.roll_out("maps", "meters", "2", NEW)
+    assert make(repository, gateway.locations.sticks / "sda1").folder == moved
+    import_stick(moved, gateway.locations)
+    assert gateway.install() == {"meters": NEW}
+
+
+def test_no_updates_an_archive_and_two_folders_are_told_apart(gateway, stick, loaded):
+    shutil.copytree(loaded, stick / "old" / FOLDER_NAME)
+    with pytest.raises(FleetError, match=r"found updates in .* and in .*old.*: name it"):
+        import_stick(stick, gateway.locations)
+    with pytest.raises(FleetError, match=r"found no updates.*`gateway fleet export` makes it"):
+        import_stick(loaded / "pieces", gateway.locations)
+    (loaded / "pieces" / f"{FOLDER_NAME}.zip").touch()
+    with pytest.raises(FleetError, match="unpack the archive"):
+        import_stick(loaded / "pieces", gateway.locations)
+    with pytest.raises(FleetError, match="cannot be read: No such file"):
+        import_stick(stick / "typo", gateway.locations)
+
+
+def test_names_that_windows_and_fat_cannot_hold_get_others(repository, gateway, stick):
+    repository.roll_out("maps", "AUX", "2.", OLD)
+    make(repository, stick)
+    names = [path.name for path in stick.rglob("*")]
+    assert not [name for name in names if re.fullmatch(r"(?i)aux|.*[. ]|.*[<>:\"\\|?*].*", name)]
+    import_stick(stick, gateway.locations)
+    assert gateway.install() == {"AUX": OLD}
+
+
+@pytest.mark.interop
+@pytest.mark.long
+def test_a_stick_goes_through_a_real_fat_file_system(tmp_path, repository, gateway, stick):
+    if not shutil.which("mcopy"):
+        pytest.skip("needs mtools")
+    repository.roll_out("maps", "AUX", "2.", OLD)
+    repository.roll_out("maps", "Meters", "1", OLD)
+    repository.roll_out("maps", "meters", "1", NEW)
+    image, back = str(tmp_path / "fat.img"), tmp_path / "back"
+    back.mkdir()
+    for command in (
+        ("mformat", "-C", "-f", "2880", "-i", image, "::"),
+        ("mcopy", "-s", "-D", "o", "-i", image, make(repository, stick).folder, "::"),
+        ("mcopy", "-s", "-i", image, f"::{FOLDER_NAME}", back),
+    ):
+        subprocess.run(command, check=True, stdin=subprocess.DEVNULL)
+    import_stick(back, gateway.locations)
+    assert gateway.install() == {"AUX": OLD, "Meters": OLD, "meters": NEW}
+
+
+def test_a_stick_pulled_out_at_any_read_changes_nothing(repository, gateway, stick, updated, monkeypatch):
+    folder = make(repository, stick).folder
+    away = stick.with_name("away")
+    read = FolderSource.read
+    reads_left = 0
+
+    def read_until_pulled(source, path, bytes_max):
+        nonlocal reads_left
+        if source.folder == folder and (reads_left := reads_left - 1) == 0:
+            folder.rename(away)
+        return read(source, path, bytes_max)
+
+    def state():
+        return {
+            name: data for name, data in files_in(gateway.locations.state).items() if "/pieces/" not in name
+        }
+
+    monkeypatch.setattr(FolderSource, "read", read_until_pulled)
+    before = state()
+    for pulled_at in range(1, 100):
+        reads_left = pulled_at
+        if _is_imported(stick, gateway):
+            break
+        assert state() == before
+        away.rename(folder)
+    assert pulled_at > 8
+    assert gateway.install() == {"meters": NEW}
+
+
+def _is_imported(stick, gateway):
+    try:
+        import_stick(stick, gateway.locations)
+    except SourceUnavailable as error:
+        assert "was the stick pulled out?" in str(error)  # noqa: PT017 - it may also succeed
+        return False
+    return True
+
+
+@pytest.mark.parametrize(
+    ("spoil", "words"),
+    [
+        (lambda path: path.write_bytes(path.read_bytes()[:-1] + b"?"), "the stick is damaged: .* is altered"),
+        (lambda path: os.truncate(path, 4096), "the stick is damaged: .* is cut short"),
+        (lambda path: os.truncate(path, 1 << 24), "the stick is damaged: .* found more than"),
+        (lambda path: path.unlink(), "It was not copied whole"),
+        (lambda path: (path.unlink(), os.mkfifo(path)), "found no plain file"),
+    ],
+)
+def test_a_damaged_stick_is_refused_and_the_next_export_mends_it(
+    repository, gateway, stick, loaded, spoil, words
+):
+    spoil(largest_piece(stick))
+    with pytest.raises(UpdateRefused, match=words):
+        import_stick(stick, gateway.locations)
+    assert not (gateway.locations.inbox / "metadata").exists()
+    make(repository, stick)
+    import_stick(stick, gateway.locations)
+    assert gateway.install() == {"meters": OLD}
+
+
+def test_an_older_stick_does_not_replace_what_waits_in_the_inbox(
+    tmp_path, repository, gateway, stick, loaded
+):
+    older = shutil.copytree(loaded, tmp_path / "older")
+    repository.roll_out("maps", "meters", "2", NEW)
+    make(repository, stick)
+    import_stick(stick, gateway.locations)
+    with pytest.raises(UpdateRefused, match="older than what this gateway has seen"):
+        import_stick(older, gateway.locations)
+    assert gateway.install() == {"meters": NEW}
+
+
+def test_a_stick_of_another_fleet_is_refused(tmp_path, gateway, stick):
+    other = SignedRepository(tmp_path / "other")
+    other.roll_out("maps", "meters", "1", OLD)
+    make(other, stick)
+    with pytest.raises(UpdateRefused, match="wrong or too few signatures"):
+        import_stick(stick, gateway.locations)
+    assert not files_in(gateway.locations.inbox)
+
+
+def test_a_gateway_without_a_clock_and_with_an_old_root_takes_a_stick(repository, gateway, stick):
+    repository.renew("root")
+    repository.renew("root")
+    repository.roll_out("maps", "meters", "1", OLD)
+    make(repository, stick)
+    import_stick(stick, gateway.locations, now_ms=0)
+    assert gateway.install() == {"meters": OLD}
+
+
+def test_a_gateway_with_a_full_disk_refuses_a_stick(gateway, stick, loaded, monkeypatch):
+    monkeypatch.setattr(RealFileSystem, "free_bytes", lambda *_: 1 << 20)
+    with pytest.raises(UpdateRefused, match="the disk is too full"):
+        import_stick(stick, gateway.locations)
+    assert not files_in(gateway.locations.inbox)
+
+
+def test_an_expired_repository_is_not_exported(repository, stick):
+    repository.roll_out("maps", "meters", "1", OLD)
+    with pytest.raises(FleetError, match=r"expired.*gateway fleet renew"):
+        export(repository.folder, stick, now_ms=repository.now_ms + 700 * DAY_MS)
+    assert not list(stick.iterdir())
+
+
+def test_a_stick_that_keeps_other_bytes_still_offers_the_earlier_export(
+    repository, gateway, stick, loaded, monkeypatch
+):
+    repository.roll_out("maps", "meters", "2", NEW)
+    before = set(stick.rglob("pieces/*/*"))
+
+    def lose_a_piece(folder):
+        os.truncate(min(set(stick.rglob("pieces/*/*")) - before), 1)
+
+    monkeypatch.setattr(exporting, "sync_file_system", lose_a_piece)
+    with pytest.raises(FleetError, match="take another stick"):
+        make(repository, stick)
+    import_stick(stick, gateway.locations)
+    assert gateway.install() == {"meters": OLD}
+
+
+def test_export_removes_nothing_from_a_folder_that_it_did_not_make(repository, stick):
+    repository.roll_out("maps", "meters", "1", OLD)
+    copy = shutil.copytree(repository.folder, stick / FOLDER_NAME)
+    before = files_in(copy)
+    with pytest.raises(FleetError, match="was not made by `gateway fleet export`"):
+        make(repository, stick)
+    assert files_in(copy) == before
