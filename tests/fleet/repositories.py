@@ -46,8 +46,7 @@ class SignedRepository:
         self.approver_keys = folder.with_name(f"{folder.name}-approver")
         self.now_ms = time.time_ns() // 1_000_000 if now_ms is None else now_ms
         self.source = FolderSource(folder)
-        public = roles.make_missing_keys(self.keys, {})
-        roles.create_repository(folder, public, KeyRing([self.keys], no_secret), now_ms=self.now_ms)
+        roles.create_repository(folder, self.keys, now_ms=self.now_ms)
         self.root = (folder / "metadata/1.root.json").read_bytes()
 
     def editing(self, *keys: Path) -> AbstractContextManager[Editor]:
@@ -144,8 +143,7 @@ class SignedRepository:
         """The approver signs all that waits, and it is published."""
         with self.editing(self.approver_keys, self.keys) as editor:
             for change in editor.waiting:
-                editor.sign(change)
-            editor.conclude(*editor.waiting)
+                editor.approve(change.code)
 
     def move(self, gateway: str, *, source: str, destination: str) -> None:
         """The new group is made where it is not there."""

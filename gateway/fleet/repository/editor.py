@@ -21,6 +21,7 @@ from gateway.disk.filesystem import RealFileSystem
 from gateway.fleet.errors import FleetError
 from gateway.fleet.repository.keys import KeyRing, refuse_inside
 from gateway.fleet.repository.state import RepositoryState, Roles
+from gateway.fleet.rollout import plan_path
 from gateway.fleet.trust.client import expires_ms, signed_ms
 from gateway.fleet.trust.layout import (
     DATE_FIELD,
@@ -29,6 +30,7 @@ from gateway.fleet.trust.layout import (
     PENDING,
     ROOT,
     SNAPSHOT,
+    TARGETS,
     TIMESTAMP,
     TIMESTAMP_PATH,
     day,
@@ -105,16 +107,25 @@ def read_waiting(state: RepositoryState) -> list[Change]:
         try:
             found = json.loads(state.source.read(f"{PENDING}/{file.name}", METADATA_BYTES_MAX))
             change = Change({role: Metadata[Any].from_dict(one) for role, one in found.items()})
-            after = state.after(change.roles)
-            if change.file != f"{PENDING}/{file.name}" or {SNAPSHOT, TIMESTAMP} & set(change.roles):
-                raise ValueError("it has other roles than such a file has")
-            for role in change.roles:
-                after.signatures(role, before=state)
+            _check_shape(state, change, f"{PENDING}/{file.name}")
         except (exceptions.RepositoryError, ValueError, TypeError, KeyError, AttributeError) as error:
             raise FleetError(f"{file} is damaged ({error}): delete it, and make the change again") from error
         if all(one.signed.version == _next_version(state, role) for role, one in change.roles.items()):
             changes.append(change)
     return changes
+
+
+def _check_shape(state: RepositoryState, change: Change, file: str) -> None:
+    """Raises `ValueError`."""
+    if change.file != file or {SNAPSHOT, TIMESTAMP} & change.roles.keys():
+        raise ValueError("it has other roles than such a file has")
+    for role, metadata in change.roles.items():
+        group = role.removeprefix(GROUP_PREFIX)
+        if metadata.signed.type != (ROOT if role == ROOT else TARGETS) or "/" in role:
+            raise ValueError(f"{role} is of another type")
+        if group != role and "sha256" not in metadata.signed.targets[plan_path(group)].hashes:
+            raise ValueError(f"{role} has no plan")
+        state.after(change.roles).signatures(role, before=state)
 
 
 def missing_signatures(state: RepositoryState, change: Change) -> dict[str, tuple[int, list[str]]]:
@@ -143,24 +154,40 @@ class Editor:
             self.last_rollout = state.roles[TIMESTAMP].signed.unrecognized_fields.get(ROLLOUT_FIELD, 0)
 
     def edit(self, change: Change, role: str) -> Any:
-        """The next version of a role, as a part of `change`."""
+        """The next version of a role, as a part of `change`: `Root` or `Targets`."""
         if role not in change.roles:
-            change.roles[role] = Metadata(copy.deepcopy(self._latest(role).signed))
+            if any(role in waiting.roles for waiting in self.waiting):
+                raise FleetError(
+                    f"a change of {role} waits. `gateway fleet approve` signs it, or drops it with --reject"
+                )
+            change.roles[role] = Metadata(copy.deepcopy(self.state.roles[role].signed))
         return change.roles[role].signed
 
-    def _latest(self, role: str) -> Metadata[Any]:
-        """Only the key that proposed a waiting plan continues it: nobody signs what they have not seen."""
+    def continue_own(self, change: Change, role: str) -> None:
+        """Go on from a waiting plan only if our key has signed it: nobody signs what they never saw."""
+        own = self.keys.at_hand(self.state.keys_of(role).keyids)[:1]
         for waiting in self.waiting:
-            if role in waiting.roles:
-                if role.startswith(GROUP_PREFIX) and len(waiting.roles) == 1:
-                    (result,) = self.state.after(waiting.roles).signatures(role, before=self.state)
-                    if set(self.keys.at_hand(self.state.keys_of(role).keyids)[:1]) & set(result.signed):
-                        return waiting.roles[role]
-                raise FleetError(
-                    f"a change of {role} waits for signatures. `gateway fleet approve` signs it, or drops it "
-                    "with --reject"
-                )
-        return self.state.roles[role]
+            if list(waiting.roles) == [role]:
+                (result,) = self.state.after(waiting.roles).signatures(role, before=self.state)
+                if result.signed.keys() & own:
+                    change.roles[role] = Metadata(copy.deepcopy(waiting.roles[role].signed))
+
+    def approve(self, code: str) -> Outcome:
+        """Sign the waiting change that has this code, and publish it if that is possible here."""
+        change = self._waiting_with(code)
+        self._sign_change(change)
+        return self.conclude(change)
+
+    def reject(self, code: str) -> None:
+        """Drop a waiting change."""
+        (self.state.folder / self._waiting_with(code).file).unlink()
+        self.waiting = read_waiting(self.state)
+
+    def _waiting_with(self, code: str) -> Change:
+        for change in self.waiting:
+            if change.code == code:
+                return change
+        raise FleetError(f"the change {code} was replaced or dropped meanwhile: look at it again")
 
     def require_keys(self, *roles: str) -> None:
         """Before work that would be in vain without them."""
@@ -188,11 +215,11 @@ class Editor:
         """Sign with the keys at hand, a plan with only one of them. Then as `conclude`."""
         for change in changes:
             for role, metadata in change.roles.items():
-                self.date(role, metadata)
-            self.sign(change)
+                self._date(role, metadata)
+            self._sign_change(change)
         return self.conclude(*changes)
 
-    def date(self, role: str, metadata: Metadata[Any]) -> None:
+    def _date(self, role: str, metadata: Metadata[Any]) -> None:
         """Give a role its next version, today's date, and its expiry."""
         signed = metadata.signed
         lifetime_ms = self.lifetime_ms(role)
@@ -207,11 +234,11 @@ class Editor:
         signed = self.state.roles[role].signed
         return expires_ms(signed) - signed_ms(signed) // 1000 * 1000
 
-    def sign(self, change: Change) -> list[str]:
-        """Add signatures that are missing. Returns the ids of the keys."""
-        return [keyid for role in change.roles for keyid in self._sign(self.state.after(change.roles), role)]
+    def _sign_change(self, change: Change) -> None:
+        for role in change.roles:
+            self._sign(self.state.after(change.roles), role)
 
-    def _sign(self, after: RepositoryState, role: str) -> list[str]:
+    def _sign(self, after: RepositoryState, role: str) -> None:
         metadata, used = after.roles[role], list[str]()
         while keyids := self.keys.at_hand(_missing(after, role, before=self.state)[1]):
             if keyids[0] in used:
@@ -222,7 +249,6 @@ class Editor:
                 self.keys.bind(keyids[:1], repository=after.first_root)
             metadata.signatures[keyids[0]] = self.keys.signer(keyids[0]).sign(metadata.signed_bytes)
             used.append(keyids[0])
-        return used
 
     def conclude(self, *changes: Change) -> Outcome:
         """Publish the changes that have their signatures, and keep the others. Renews the timestamp."""
@@ -232,6 +258,11 @@ class Editor:
         can_publish = all(self.keys.at_hand(after.keys_of(role).keyids) for role in (SNAPSHOT, TIMESTAMP))
         waiting = [change for change in changes if not can_publish or change not in complete]
         publication = self._sign_publication(roles) if can_publish else None
+        for continued in self.waiting:
+            if any(
+                change.file != continued.file and change.roles.keys() & continued.roles for change in waiting
+            ):
+                (self.state.folder / continued.file).unlink()
         for change in waiting:
             found = {role: metadata.to_dict() for role, metadata in change.roles.items()}
             write_durably(self.state.folder / change.file, json.dumps(found, indent=1).encode())
@@ -255,7 +286,7 @@ class Editor:
         return {**changed, SNAPSHOT: snapshot, TIMESTAMP: self._signed(after, TIMESTAMP, timestamp)}
 
     def _signed(self, after: RepositoryState, role: str, metadata: Metadata[Any]) -> Metadata[Any]:
-        self.date(role, metadata)
+        self._date(role, metadata)
         self._sign(after.after({role: metadata}), role)
         return metadata
 

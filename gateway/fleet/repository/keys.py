@@ -7,6 +7,8 @@ from __future__ import annotations
 
 import base64
 import contextlib
+import hashlib
+import json
 import os
 import re
 from collections.abc import Callable, Iterable, Sequence
@@ -20,12 +22,12 @@ from cryptography.hazmat.primitives.asymmetric import ec, ed25519
 from cryptography.hazmat.primitives.asymmetric.types import PrivateKeyTypes, PublicKeyTypes
 from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
 from cryptography.hazmat.primitives.kdf.pbkdf2 import PBKDF2HMAC
-from securesystemslib.signer import CryptoSigner, Signer, SSlibKey
+from securesystemslib.signer import CryptoSigner, Key, Signer, SSlibKey
 
 from gateway.config.whole_file import SECRET_BYTES_MAX, read_whole
 from gateway.fleet.errors import FleetError
 from gateway.fleet.manifest import NAME_PATTERN
-from gateway.fleet.trust.layout import write_durably
+from gateway.fleet.trust.layout import root_versions, write_durably
 
 Algorithm: TypeAlias = Literal["ed25519", "ecdsa"]
 AskSecret: TypeAlias = Callable[[Path], str]  # the passphrase or PIN for this file
@@ -41,7 +43,7 @@ class PublicKey(msgspec.Struct, frozen=True):
     """A key with the name by which people know it."""
 
     name: str
-    key: SSlibKey
+    key: Key
 
 
 def make_key(folder: Path, name: str, *, algorithm: Algorithm = "ed25519", passphrase: str = "") -> Path:
@@ -58,21 +60,37 @@ def register_hardware_key(folder: Path, name: str, uri: str) -> Path:
     """Note where a key lies in a token. Returns the file of the public key."""
     from gateway.fleet.repository.hardware import read_public_key
 
-    return _write_key(folder, name, read_public_key(uri), _HARDWARE, uri.encode() + b"\n")
+    public = read_public_key(uri)
+    _supported(public, uri)
+    return _write_key(folder, name, public, _HARDWARE, uri.encode() + b"\n")
 
 
 def read_public(path: Path) -> PublicKey:
     """From a PEM file. Raises `FleetError`."""
+    return PublicKey(path.stem, _public_in(path))
+
+
+def _public_in(path: Path) -> SSlibKey:
     try:
-        key = serialization.load_pem_public_key(_read(path))
+        return _supported(serialization.load_pem_public_key(_read(path)), str(path))
     except (ValueError, UnsupportedAlgorithm):
         raise FleetError(
             f"{path}: found no public key, expected a file {_PUBLIC} of `gateway fleet key new`"
         ) from None
+
+
+def _supported(key: PublicKeyTypes, where: str) -> SSlibKey:
     is_ecdsa = isinstance(key, ec.EllipticCurvePublicKey) and key.curve.name in {"secp256r1", "secp384r1"}
     if not is_ecdsa and not isinstance(key, ed25519.Ed25519PublicKey):
-        raise FleetError(f"{path}: found another kind of key, expected Ed25519, or ECDSA with P-256 or P-384")
-    return PublicKey(path.stem, SSlibKey.from_crypto(key))
+        raise FleetError(
+            f"{where}: found another kind of key, expected Ed25519, or ECDSA with P-256 or P-384"
+        )
+    return SSlibKey.from_crypto(key)
+
+
+def key_fingerprint(key: Key) -> str:
+    """For people to compare. It is made from the key itself, not from the id that metadata gives it."""
+    return hashlib.sha256(json.dumps(key.keyval, sort_keys=True).encode()).hexdigest()[:16]
 
 
 def refuse_inside(keys: Path, repository: Path) -> None:
@@ -88,6 +106,7 @@ class KeyRing:
     """The private keys that are at hand: in some folders, and in the folders directly below them."""
 
     def __init__(self, folders: Sequence[Path], ask_secret: AskSecret) -> None:
+        """`ask_secret` is called when a key first signs, unless an earlier passphrase fits."""
         self.folders: Final = tuple(folders)
         self._ask_secret = ask_secret
         self._passphrases: list[str] = []
@@ -97,7 +116,7 @@ class KeyRing:
             for public in sorted([*folder.glob(f"*{_PUBLIC}"), *folder.glob(f"*/*{_PUBLIC}")]):
                 for private in (public.with_suffix(_PRIVATE), public.with_suffix(_HARDWARE)):
                     if private.exists():
-                        self._files.setdefault(read_public(public).key.keyid, private)
+                        self._files.setdefault(_public_in(public).keyid, private)
 
     def at_hand(self, keyids: Iterable[str]) -> list[str]:
         """Those of them that can sign here."""
@@ -115,7 +134,7 @@ class KeyRing:
         """Asks for a passphrase or PIN where it needs one."""
         file = self._files[keyid]
         if keyid not in self._signers:
-            public = read_public(file.with_suffix(_PUBLIC)).key
+            public = _public_in(file.with_suffix(_PUBLIC))
             if file.suffix == _HARDWARE:
                 from gateway.fleet.repository.hardware import HardwareSigner
 
@@ -171,6 +190,9 @@ def _write_key(folder: Path, name: str, public: PublicKeyTypes, suffix: str, pri
         raise FleetError(f"found the name {name!r} for a key, expected at most 64 letters, digits, . _ and -")
     if any((folder / f"{name}{one}").exists() for one in (_PUBLIC, _PRIVATE, _HARDWARE)):
         raise FleetError(f"{folder} has a key {name} already: choose another name")
+    for parent in (folder.resolve(), *folder.resolve().parents):
+        if root_versions(parent):
+            refuse_inside(folder, parent)
     file = folder / f"{name}{_PUBLIC}"
     try:
         folder.mkdir(mode=0o700, parents=True, exist_ok=True)

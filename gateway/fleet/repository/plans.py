@@ -24,6 +24,7 @@ def publish(
     groups: Sequence[str],
     policy: Policy,
     by: str = "",
+    number: int | None = None,
 ) -> tuple[Rollout, Outcome]:
     """Put a version into the plans of groups, in place of any other of that kind and name.
 
@@ -32,7 +33,11 @@ def publish(
     state, groups = editor.state, list(dict.fromkeys(groups))
     references = _references(state, kind, name, version, groups)
     editor.require_keys(SNAPSHOT, TIMESTAMP)
-    editor.last_rollout += 1
+    if number is not None and number <= editor.last_rollout:
+        raise FleetError(
+            f"found the number {number}, expected one above {editor.last_rollout}, the last roll-out"
+        )
+    editor.last_rollout = number or editor.last_rollout + 1
     rollout = Rollout(
         number=editor.last_rollout,
         kind=kind,
@@ -101,8 +106,8 @@ def _references(
     state: RepositoryState, kind: Kind, name: str, version: str, groups: Sequence[str]
 ) -> tuple[ManifestReference, ...]:
     entries = state.find(kind, name, version)
+    manifests = list(state.manifests(kind, name, version))
     for group in groups:
-        manifests = list(state.manifests(kind, name, version))
         if all(one.groups and group not in one.groups for one in manifests):
             raise FleetError(
                 f"{kind} {name} {version} is only for {', '.join(manifests[0].groups)}, not for {group}"
@@ -117,6 +122,7 @@ def _change_plan(
     if role not in change.roles:
         editor.state.plan(group)
         editor.require_keys(role)
+        editor.continue_own(change, role)
     signed = editor.edit(change, role)
     plan = editor.state.read(signed.targets[path], GroupPlan)
     signed.targets[path] = editor.write_target(path, changed(plan), PLAN_BYTES_MAX)

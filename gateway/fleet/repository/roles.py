@@ -10,7 +10,7 @@ from tuf.api.metadata import DelegatedRole, Delegations, Metadata, Root, Targets
 
 from gateway.fleet.errors import FleetError
 from gateway.fleet.manifest import KINDS
-from gateway.fleet.repository.editor import LOCK, MONTH_MS, Change, Editor, Outcome, locked
+from gateway.fleet.repository.editor import DAY_MS, LOCK, MONTH_MS, Change, Editor, Outcome, locked
 from gateway.fleet.repository.keys import Algorithm, KeyRing, PublicKey, make_key, read_public, refuse_inside
 from gateway.fleet.repository.state import KEY_NAMES_FIELD, TOP_ROLES, RepositoryState, check_name
 from gateway.fleet.rollout import PLAN_BYTES_MAX, GroupPlan, plan_path
@@ -23,6 +23,10 @@ PUBLICATION_MONTHS: Final = 6  # of timestamp and snapshot
 ROLE_MONTHS: Final = 24  # of targets, kinds and groups
 ROOT_MONTHS: Final = 60
 GROUPS_MAX: Final = 1_000
+_ROOT_KEYS: Final = ("root-1", "root-2", "root-3")
+_TWO_PUBLISHERS: Final = (
+    "a repository with approvers has one key for the publisher: two publishers could approve for each other"
+)
 _PUBLISHERS_FIELD: Final = "x-publishers"  # of targets: the ids of these keys
 
 
@@ -33,64 +37,53 @@ def check_new_folder(folder: Path, keys: Path) -> None:
         raise FleetError(f"{folder} is not empty: a new repository needs a new folder")
 
 
-def make_missing_keys(
-    folder: Path,
-    given: Mapping[str, Sequence[PublicKey]],
-    *,
-    algorithm: Algorithm = "ed25519",
-    passphrase: str = "",
-) -> dict[str, Sequence[PublicKey]]:
-    """For each of `KEY_USES` that has none: one key, and three for the root."""
-
-    def make(name: str) -> PublicKey:
-        return read_public(make_key(folder, name, algorithm=algorithm, passphrase=passphrase))
-
-    return {
-        use: given.get(use)
-        or [make(name) for name in (("root-1", "root-2", "root-3") if use == ROOT else (use,))]
-        for use in KEY_USES
-    }
-
-
 def create_repository(
     folder: Path,
-    public_keys: Mapping[str, Sequence[PublicKey]],
-    keys: KeyRing,
+    key_folder: Path,
     *,
     now_ms: int,
     months: int = PUBLICATION_MONTHS,
+    algorithm: Algorithm = "ed25519",
+    passphrase: str = "",
 ) -> RepositoryState:
-    """`public_keys`: for each of `KEY_USES`. More than half of the root's keys must sign."""
-    root = Root(consistent_snapshot=True)
-    kinds = [DelegatedRole(kind, [], 1, terminating=True, paths=[f"{kind}/*/*/*"]) for kind in KINDS]
-    targets = Targets(delegations=Delegations({}, {role.name: role for role in kinds}))
-    for use in KEY_USES:
-        _set_keys(root if use in TOP_ROLES else targets, use, public_keys[use])
-    root.roles[ROOT].threshold = len(public_keys[ROOT]) // 2 + 1
-    change = Change({ROOT: Metadata(root), TARGETS: Metadata(targets)})
-    change.roles.update({kind: Metadata(Targets()) for kind in KINDS})
-    for role in (*TOP_ROLES, *KINDS):
-        needed = root.roles[ROOT].threshold if role == ROOT else 1
-        if len(keys.at_hand(one.key.keyid for one in public_keys[role])) < needed:
-            names = ", ".join(one.name for one in public_keys[role])
-            raise FleetError(f"a new repository needs {needed} of these private keys for {role}: {names}")
+    """With a new key for each of `KEY_USES`, and three for the root, of which two must sign."""
+    check_new_folder(folder, key_folder)
     try:
         folder.mkdir(parents=True, exist_ok=True)
     except OSError as error:
         raise FleetError(f"{folder} cannot be made: {error.strerror}") from error
     with locked(folder):
-        check_new_folder(folder, keys.folders[0])
-        editor = Editor(RepositoryState(folder, {}, ""), keys, now_ms)
-        editor.lifetimes_ms.update(dict.fromkeys(change.roles, max(ROLE_MONTHS, months) * MONTH_MS))
-        editor.lifetimes_ms.update(
-            {ROOT: ROOT_MONTHS * MONTH_MS, SNAPSHOT: months * MONTH_MS, TIMESTAMP: months * MONTH_MS}
-        )
+        check_new_folder(folder, key_folder)  # another command may have been quicker
+        public_keys = {
+            use: [
+                read_public(make_key(key_folder, name, algorithm=algorithm, passphrase=passphrase))
+                for name in (_ROOT_KEYS if use == ROOT else (use,))
+            ]
+            for use in KEY_USES
+        }
+        keys = KeyRing([key_folder], lambda _: passphrase)
+        change, editor = _first_roles(public_keys), Editor(RepositoryState(folder, {}, ""), keys, now_ms)
+        lifetimes = dict.fromkeys(change.roles, max(ROLE_MONTHS, 2 * months))
+        lifetimes |= {ROOT: max(ROOT_MONTHS, 2 * months), SNAPSHOT: months, TIMESTAMP: months}
+        editor.lifetimes_ms.update({role: count * MONTH_MS for role, count in lifetimes.items()})
         editor.submit(change)
         state = RepositoryState.load(folder)
         keys.bind(
             (one.key.keyid for use in KEY_USES for one in public_keys[use]), repository=state.first_root
         )
     return state
+
+
+def _first_roles(public_keys: Mapping[str, Sequence[PublicKey]]) -> Change:
+    root = Root(consistent_snapshot=True)
+    kinds = [DelegatedRole(kind, [], 1, terminating=True, paths=[f"{kind}/*/*/*"]) for kind in KINDS]
+    targets = Targets(delegations=Delegations({}, {role.name: role for role in kinds}))
+    for use in KEY_USES:
+        _set_keys(root if use in TOP_ROLES else targets, use, public_keys[use])
+    root.roles[ROOT].threshold = 2
+    return Change(
+        {ROOT: Metadata(root), TARGETS: Metadata(targets), **{kind: Metadata(Targets()) for kind in KINDS}}
+    )
 
 
 def publishers(state: RepositoryState) -> list[str]:
@@ -123,9 +116,12 @@ def set_group(editor: Editor, group: str, approvers: Sequence[PublicKey] | None 
         raise FleetError(f"there is a group {group} already. --approver and --no-approver change it")
     if approvers is not None:
         proposing = publishers(editor.state)
-        for one in approvers:
-            if one.key.keyid in proposing:
-                raise FleetError(f"{one.name} is a key of the publisher: the approver needs a key of his own")
+        for use in KEY_USES:
+            for one in approvers:
+                if one.key.keyid in _keyids(editor.state, use):
+                    raise FleetError(
+                        f"{one.name} is a key for {use}: an approver needs a key that nobody else has"
+                    )
         if approvers and len(proposing) > 1:
             raise FleetError(_TWO_PUBLISHERS)
         targets = editor.edit(change, TARGETS)
@@ -135,19 +131,18 @@ def set_group(editor: Editor, group: str, approvers: Sequence[PublicKey] | None 
     return editor.submit(change)
 
 
-_TWO_PUBLISHERS: Final = (
-    "a repository with approvers has one key for the publisher: two publishers could approve for each other"
-)
-
-
 def change_keys(
     editor: Editor, use: str, *, add: Sequence[PublicKey], revoke: Sequence[str], threshold: int | None = None
 ) -> Outcome:
     """Add and revoke keys of one of `KEY_USES`. `revoke`: their names. What they sign is signed anew."""
     state, change = editor.state, Change()
+    if use not in KEY_USES:
+        raise FleetError(
+            f"found the role {use!r}, expected one of {', '.join(KEY_USES)}. "
+            "`gateway fleet group` changes approvers"
+        )
     delegator = ROOT if use in TOP_ROLES else TARGETS
-    old = publishers(state) if use == PUBLISHER else state.keys_of(use).keyids
-    kept = _known(state, delegator, old)
+    kept = _known(state, delegator, _keyids(state, use))
     for name in revoke:
         if all(one.name != name for one in kept):
             raise FleetError(f"found the key {name!r}, expected one of {', '.join(one.name for one in kept)}")
@@ -182,9 +177,9 @@ def _replace_publishers(editor: Editor, change: Change, new: Sequence[PublicKey]
 def due_roles(state: RepositoryState, now_ms: int) -> list[str]:
     """Those that expire before a publication of today would."""
     timestamp = state.roles[TIMESTAMP].signed
-    until_ms = now_ms + expires_ms(timestamp) - signed_ms(timestamp)
+    until_ms = now_ms + expires_ms(timestamp) - signed_ms(timestamp) - DAY_MS
     others = (role for role in state.roles if role not in {SNAPSHOT, TIMESTAMP})
-    return [role for role in others if expires_ms(state.roles[role].signed) < until_ms - MONTH_MS // 30]
+    return [role for role in others if expires_ms(state.roles[role].signed) < until_ms]
 
 
 def renew(editor: Editor, roles: Sequence[str] = (), *, months: int | None = None) -> Outcome:
@@ -206,6 +201,10 @@ def renew(editor: Editor, roles: Sequence[str] = (), *, months: int | None = Non
             changes.append(change := Change())
             editor.edit(change, role)
     return editor.submit(*changes)
+
+
+def _keyids(state: RepositoryState, use: str) -> list[str]:
+    return publishers(state) if use == PUBLISHER else state.keys_of(use).keyids
 
 
 def _known(state: RepositoryState, delegator: str, keyids: Sequence[str]) -> list[PublicKey]:

@@ -2,15 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+import tempfile
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
 import msgspec
 
+from gateway.fleet.content.durable import sync_file_system
 from gateway.fleet.content.packing import all_pieces, pack
+from gateway.fleet.content.pieces import write_piece
+from gateway.fleet.content.store import FileStore
+from gateway.fleet.content.unpacking import unpack
 from gateway.fleet.errors import FleetError
-from gateway.fleet.manifest import KINDS, MANIFEST_BYTES_MAX, Kind, Manifest
+from gateway.fleet.manifest import KINDS, MANIFEST_BYTES_MAX, Content, Kind, Manifest
 from gateway.fleet.repository.editor import Change, Editor, Outcome
 from gateway.fleet.repository.state import ORDER_FIELD, RepositoryState, check_name
 from gateway.fleet.trust.layout import (
@@ -31,8 +36,10 @@ def check_new(editor: Editor, manifest: Manifest) -> None:
     check_name("the version", manifest.version)
     for group in manifest.groups:
         check_name("the name of a group", group)
+    for release in filter(None, (manifest.needs.release_min, manifest.needs.release_max)):
+        check_name("the version of a release", release)
     editor.require_keys(manifest.kind)
-    editor.edit(Change(), manifest.kind)
+    editor.edit(Change(), manifest.kind)  # refuses while a change of the role waits
     if any(one.path.casefold() == manifest.path.casefold() for one in editor.state.entries(manifest.kind)):
         raise FleetError(
             f"the repository has {manifest.kind} {manifest.name} {manifest.version} already. "
@@ -63,22 +70,46 @@ def add_manifest(editor: Editor, manifest: Manifest) -> Outcome:
     return editor.submit(change)
 
 
-def remove_version(editor: Editor, kind: Kind, name: str, version: str) -> Outcome:
-    """Unless a plan has it. Its files go with `remove_unused`."""
-    entries = editor.state.find(kind, name, version)
+def add_configuration(
+    editor: Editor, manifest: Manifest, packed: Mapping[str, bytes]
+) -> tuple[Manifest, Outcome]:
+    """`packed`: by gateway; under the empty name, for every gateway."""
+    pieces = {gateway: write_piece(editor.state.folder, data) for gateway, data in packed.items()}
+    sync_file_system(editor.state.folder)
+    for_all = pieces.pop("", None)
+    manifest = msgspec.structs.replace(manifest, configuration=for_all, configurations=pieces)
+    return manifest, add_manifest(editor, manifest)
+
+
+def unpack_content(state: RepositoryState, content: Content, destination: Path) -> Path:
+    """Write its files into a new folder, and return that."""
+    destination.parent.mkdir(parents=True, exist_ok=True)
+    with tempfile.TemporaryDirectory(dir=destination.parent) as work:
+        store = FileStore(Path(work))
+        store.link(unpack(content, store, state.source), destination)
+    return destination
+
+
+def unpack_newest_maps(state: RepositoryState, folder: Path) -> list[Path]:
+    """A folder for each name, with the version that was added last."""
+    newest = {one.name: one.content for one in state.manifests("maps") if one.content is not None}
+    return [unpack_content(state, content, folder / name) for name, content in newest.items()]
+
+
+def remove_versions(editor: Editor, kind: Kind, name: str, versions: Sequence[str]) -> Outcome:
+    """Unless a plan has one of them. Their files go with `remove_unused`."""
+    paths = {entry.path for version in versions for entry in editor.state.find(kind, name, version)}
     for state in _with_waiting(editor):
         for group in state.groups:
-            if any(
-                (one.kind, one.name, one.version) == (kind, name, version)
-                for one in state.plan(group).rollouts
-            ):
-                raise FleetError(
-                    f"{kind} {name} {version} is published to {group}: publish another, or withdraw it"
-                )
+            for rollout in state.plan(group).rollouts:
+                if any(reference.path in paths for reference in rollout.manifests):
+                    raise FleetError(
+                        f"{rollout.title} is published to {group}: publish another, or withdraw it"
+                    )
     editor.require_keys(kind)
     change = Change()
-    for entry in entries:
-        del editor.edit(change, kind).targets[entry.path]
+    for path in paths:
+        del editor.edit(change, kind).targets[path]
     return editor.submit(change)
 
 

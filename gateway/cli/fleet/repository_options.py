@@ -1,0 +1,134 @@
+"""What the commands of a repository share: where the keys are, and how an outcome is told."""
+
+from __future__ import annotations
+
+import os
+import sys
+import time
+from collections.abc import Callable, Sequence
+from contextlib import AbstractContextManager
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final, TypeVar
+
+import click
+
+from gateway.fleet.manifest import KINDS
+from gateway.terminal.options import FILE, Read
+from gateway.terminal.text import echo
+
+if TYPE_CHECKING:
+    from gateway.fleet.repository.editor import Editor, Outcome
+    from gateway.fleet.repository.keys import KeyRing
+
+Command = TypeVar("Command", bound=Callable[..., Any])
+
+FOLDER: Final = click.Path(path_type=Path, file_okay=False)
+REPOSITORY: Final = click.argument("repository", type=FOLDER, metavar="REPO")
+KIND: Final = click.Choice(KINDS, case_sensitive=False)
+MONTHS: Final = click.IntRange(1, 240)
+
+
+def key_options(command: Command) -> Command:
+    """`--keys` and `--passphrase-file`; the command gets them as `keys` and `passphrase_file`."""
+    keys = click.option(
+        "--keys",
+        type=FOLDER,
+        multiple=True,
+        metavar="DIR",
+        help="A folder with private keys, in addition to ~/.config/edge-gateway/fleet-keys.",
+    )
+    passphrase = click.option(
+        "--passphrase-file", type=FILE, help="Read the passphrase or PIN from this file, and do not ask."
+    )
+    return keys(passphrase(command))
+
+
+def parsed(name: str, parse: Callable[[str], object]) -> Read:
+    """An option whose function raises `ValueError`."""
+
+    def read(text: str) -> object:
+        try:
+            return parse(text)
+        except ValueError as error:
+            raise click.BadParameter(str(error)) from None
+
+    return Read(name, read)
+
+
+def listed(values: Sequence[str]) -> list[str]:
+    """Of an option that may be given again, or with commas."""
+    return list(dict.fromkeys(name.strip() for value in values for name in value.split(",") if name.strip()))
+
+
+def now_ms() -> int:
+    """The date of what is signed."""
+    return time.time_ns() // 1_000_000
+
+
+def usual_keys() -> Path:
+    """Not beside the repository: a web server may serve its parent too."""
+    return Path(os.environ.get("XDG_CONFIG_HOME") or Path.home() / ".config") / "edge-gateway/fleet-keys"
+
+
+def key_ring(keys: Sequence[Path], passphrase_file: Path | None) -> KeyRing:
+    """Asks for a passphrase when a key needs one."""
+    from gateway.fleet.errors import FleetError
+    from gateway.fleet.trust.verify import require_tuf
+
+    require_tuf()
+    from gateway.fleet.repository.keys import KeyRing
+    from gateway.terminal.password import ask_passphrase, read_passphrase
+
+    for folder in keys:
+        if not folder.is_dir():
+            raise FleetError(f"{folder}: found no such folder, expected one with keys")
+    return KeyRing(
+        [*keys, usual_keys()],
+        lambda file: ask_passphrase(file) if passphrase_file is None else read_passphrase(passphrase_file),
+    )
+
+
+def new_passphrase(passphrase_file: Path | None) -> str:
+    """Empty for none."""
+    from gateway.terminal.password import read_passphrase
+
+    if passphrase_file is not None:
+        return read_passphrase(passphrase_file)
+    if not sys.stdin.isatty():
+        return ""
+    question = "Passphrase for the private keys (Enter for none)"
+    return str(
+        click.prompt(question, default="", show_default=False, hide_input=True, confirmation_prompt=True)
+    )
+
+
+def opened(
+    repository: Path, keys: Sequence[Path], passphrase_file: Path | None
+) -> AbstractContextManager[Editor]:
+    """Locked for this command."""
+    ring = key_ring(keys, passphrase_file)
+    from gateway.fleet.repository.editor import editing
+
+    return editing(repository, ring, now_ms())
+
+
+def tell(editor: Editor, outcome: Outcome) -> None:
+    """What was published, what waits for whom, and what expires soon."""
+    from gateway.fleet.repository.editor import missing_signatures
+    from gateway.fleet.repository.overview import expiry_warnings
+    from gateway.fleet.repository.review import describe_waiting
+    from gateway.fleet.trust.client import expires_ms
+    from gateway.fleet.trust.layout import TIMESTAMP, day
+
+    state = editor.state
+    for change in outcome.waiting:
+        echo(f"Not yet in force: {describe_waiting(state, change)}.")
+        if missing_signatures(state, change):
+            echo(f"Next: gateway fleet approve {state.folder}   (its code is {change.code})")
+    if outcome.publication is not None and not outcome.waiting:
+        echo(
+            f"Publication {outcome.publication} is valid until "
+            f"{day(expires_ms(state.roles[TIMESTAMP].signed))}."
+        )
+    for warning in () if outcome.waiting else expiry_warnings(state, editor.now_ms):
+        echo(warning, err=True)

@@ -1,0 +1,203 @@
+"""Makes the configuration of each gateway from one folder and a table, checks it, and encrypts it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from gateway.config.files import MAIN_FILE
+from gateway.config.hidden_secrets import hide_secrets
+from gateway.config.scalars import did_you_mean
+from gateway.config.whole_file import read_whole
+from gateway.config.yaml_files import SUFFIXES
+from gateway.fleet.errors import FleetError
+from gateway.fleet.identity import Member
+from gateway.fleet.repository.configuration_check import ConfigurationChecker
+from gateway.fleet.repository.inputs import FAULTS_SHOWN, has_private_key, read_folder, refuse_faults
+from gateway.fleet.repository.template import FileTemplate
+from gateway.fleet.repository.value_table import GATEWAY, Row, ValueTable, read_value_table
+from gateway.fleet.trust.configurations import CREDENTIALS, pack_configuration
+
+OWN_FILES: Final = "gateways"  # gateways/NAME/… are only for that gateway
+EVERY_GATEWAY: Final = ""
+_NAMES_SHOWN: Final = 3
+_SPREADSHEETS: Final = (".csv", ".xlsx", ".xls", ".ods")
+
+
+class Built(msgspec.Struct, frozen=True):
+    """What is to be written as pieces."""
+
+    packed: dict[str, bytes]  # by gateway, or one for `EVERY_GATEWAY`
+    notes: list[str]
+
+
+def read_members(path: Path) -> list[Member]:
+    """A JSON list of `Member`, as the fleet server gives it. Raises `FleetError`."""
+    try:
+        data = read_whole(path)
+        text = data.decode("utf-16" if data.startswith((b"\xff\xfe", b"\xfe\xff")) else "utf-8-sig")
+        return msgspec.json.decode(text, type=list[Member])
+    except OSError as error:
+        raise FleetError(f"{path} cannot be read: {error.strerror}") from error
+    except (msgspec.DecodeError, UnicodeDecodeError) as error:
+        raise FleetError(f"{path}: expected what `gateway fleet members --json` prints: {error}") from None
+
+
+class ConfigurationFolder:
+    """What an engineer wrote. Methods raise `FleetError`, and `ConfigError` for its faults."""
+
+    def __init__(self, folder: Path, values: Path | None, checker: ConfigurationChecker) -> None:
+        self._folder = folder
+        self._checker = checker
+        if not (folder / MAIN_FILE).is_file():
+            raise FleetError(f"{folder}: found no {MAIN_FILE} in it, expected the folder of a configuration")
+        files = read_folder(folder)
+        self._table = ValueTable({}) if values is None else read_value_table(values)
+        if values is not None:  # nobody gets the values of all others, also not in a copy of the table
+            table, copies = values.read_bytes(), {values.stem + suffix for suffix in _SPREADSHEETS}
+            files = {
+                path: data for path, data in files.items() if data != table and Path(path).name not in copies
+            }
+        self._templates: dict[str, dict[str, FileTemplate]] = {EVERY_GATEWAY: {}}  # by gateway and path
+        for path, data in files.items():
+            top, *below = path.split("/", 2)
+            if top == OWN_FILES and len(below) != 2:
+                raise FleetError(
+                    f"{folder / path}: found a file in {OWN_FILES}/, expected a folder for each gateway"
+                )
+            gateway, name = below if top == OWN_FILES else (EVERY_GATEWAY, path)
+            self._templates.setdefault(gateway, {})[name] = FileTemplate(name, data, str(folder / path))
+        self._columns = {
+            column: place
+            for templates in self._templates.values()
+            for template in templates.values()
+            for column, place in template.columns.items()
+        }
+        self._check_columns()
+
+    @property
+    def needs_names(self) -> bool:
+        """It differs between gateways, and does not say which there are."""
+        return bool(self._columns) and not self._named()
+
+    def secret(self) -> str:
+        """Why it must be encrypted, or nothing."""
+        for row in self._named().values() or [Row("", {GATEWAY: GATEWAY})]:
+            files = self._files_of(row)
+            for path, data in files.items():
+                if path.startswith(f"{CREDENTIALS}/") or has_private_key(data) or _has_password(path, data):
+                    return f"{path} holds a secret"
+            if named := self._checker.secret_files(files):
+                return f"{named[0]} holds a secret"
+        return ""
+
+    def build(
+        self, members: Sequence[Member] | None, groups: Sequence[str], *, is_checked: bool = True
+    ) -> Built:
+        """With `members` it is encrypted: for the gateways that it names, or else for all in `groups`."""
+        rows = self._named() or _rows_of_groups(members, groups)
+        keys = {} if members is None else _keys_of(rows, members)
+        packed: dict[str, bytes] = {}
+        faults: dict[str, list[str]] = {}  # by line: the gateways that have it
+        notes: dict[str, list[str]] = {}
+        names: dict[str, list[str]] = {}  # by `gateway: name`
+        last, findings = None, None
+        for gateway, row in rows.items():
+            files = self._files_of(row)
+            if is_checked and files != last:
+                last, findings = files, self._checker.check(files)
+            if findings is not None:
+                for lines, found in (
+                    (faults, findings.faults),
+                    (notes, findings.notes),
+                    (names, [findings.name]),
+                ):
+                    for line in found:
+                        lines.setdefault(line, []).append(gateway)
+            if len(faults) > FAULTS_SHOWN:
+                break
+            packed[gateway] = pack_configuration(files, gateway=gateway, public_key=keys.get(gateway, ""))
+        refuse_faults(list(_with_gateways(faults, rows)))
+        for name, gateways in names.items():
+            if name and (len(gateways) > 1 or gateways == [EVERY_GATEWAY]):
+                notes[
+                    f"several gateways would be called {name} and share its topics: write name: "
+                    f"${{{GATEWAY}}}"
+                ] = gateways
+        return Built(packed, [*self._table.notes, *_with_gateways(notes, rows)][:FAULTS_SHOWN])
+
+    def _named(self) -> dict[str, Row]:
+        if self._table.rows:
+            return self._table.rows
+        own = (gateway for gateway in self._templates if gateway != EVERY_GATEWAY)
+        return {gateway: Row(str(self._folder / OWN_FILES / gateway), {GATEWAY: gateway}) for gateway in own}
+
+    def _files_of(self, row: Row) -> dict[str, bytes]:
+        templates = self._templates[EVERY_GATEWAY] | self._templates.get(row.cells[GATEWAY], {})
+        return {path: template.fill(row) for path, template in templates.items()}
+
+    def _check_columns(self) -> None:
+        rows = self._table.rows
+        known = list(next(iter(rows.values())).cells) if rows else [GATEWAY]
+        for column, place in self._columns.items():
+            if column not in known:
+                expected = (
+                    f"a column of the table: {', '.join(known)}"
+                    if rows
+                    else "a table with it: --values FILE.csv"
+                )
+                raise FleetError(f"{place}: found ${{{column}}}, expected {expected}")
+        for gateway in self._templates if rows else ():
+            if gateway != EVERY_GATEWAY and gateway not in rows:
+                raise FleetError(
+                    f"{self._folder / OWN_FILES / gateway}: found no row for it in the table, expected one"
+                )
+
+
+def _has_password(path: str, data: bytes) -> bool:
+    """Such as one in a URL."""
+    text = data.decode(errors="replace") if Path(path).suffix in SUFFIXES else ""
+    return hide_secrets(text, lambda _: "") != text
+
+
+def _rows_of_groups(members: Sequence[Member] | None, groups: Sequence[str]) -> dict[str, Row]:
+    if members is None:
+        return {EVERY_GATEWAY: Row("", {GATEWAY: EVERY_GATEWAY})}
+    if not groups:
+        raise FleetError("say which gateways may read this configuration: --for GROUP, or --values FILE.csv")
+    names = [member.gateway for member in members if member.group in groups and not member.is_shut_out]
+    if not names:
+        raise FleetError(f"found no gateway in {', '.join(groups)}, expected one: gateways must join first")
+    return {name: Row("", {GATEWAY: name}) for name in names}
+
+
+def _keys_of(rows: Mapping[str, Row], members: Sequence[Member]) -> dict[str, str]:
+    known = {member.gateway: member for member in members}
+    faults = []
+    for gateway, row in rows.items():
+        if gateway not in known:
+            faults.append(
+                f"{row.place}: found {gateway}, "
+                f"expected a gateway that has joined{did_you_mean(gateway, known)}"
+            )
+        elif known[gateway].is_shut_out:
+            faults.append(f"{row.place}: found {gateway}, which is shut out, expected a gateway of the fleet")
+        elif not known[gateway].encryption_key:
+            faults.append(f"{gateway} has no key for configurations: let it join again")
+        if len(faults) > FAULTS_SHOWN:
+            break
+    refuse_faults(faults)
+    return {gateway: known[gateway].encryption_key for gateway in rows}
+
+
+def _with_gateways(lines: Mapping[str, list[str]], rows: Mapping[str, Row]) -> Iterator[str]:
+    """A line that not all gateways have says which do."""
+    for line, gateways in lines.items():
+        shown = ", ".join(
+            f"{one} in {rows[one].place}" if rows[one].place else one for one in gateways[:_NAMES_SHOWN]
+        )
+        more = f" and {len(gateways) - _NAMES_SHOWN} more" if len(gateways) > _NAMES_SHOWN else ""
+        yield line if len(gateways) == len(rows) else f"{line} (for {shown}{more})"

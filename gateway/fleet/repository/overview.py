@@ -1,0 +1,83 @@
+"""What `gateway fleet list` prints: versions, groups, keys, and when signatures expire."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from gateway.fleet.manifest import KINDS
+from gateway.fleet.repository.editor import read_waiting
+from gateway.fleet.repository.keys import KeyRing, key_fingerprint
+from gateway.fleet.repository.review import describe_manifest, describe_waiting
+from gateway.fleet.repository.roles import due_roles
+from gateway.fleet.repository.state import TOP_ROLES, RepositoryState
+from gateway.fleet.trust.client import expires_ms, signed_ms
+from gateway.fleet.trust.layout import ROOT, TIMESTAMP, day, group_role, metadata_path
+from gateway.fleet.trust.verify import root_fingerprint
+from gateway.terminal.text import table
+
+
+def describe_repository(state: RepositoryState, keys: KeyRing, now_ms: int) -> Iterator[str]:
+    """Lines for people."""
+    root = state.roles[ROOT].signed
+    fingerprint = root_fingerprint((state.folder / metadata_path(ROOT, root.version)).read_bytes())
+    yield (
+        f"Publication {state.publication} of {day(signed_ms(state.roles[TIMESTAMP].signed))}. "
+        f"Root {root.version} has the fingerprint {fingerprint}."
+    )
+    versions = [
+        (one.kind, one.name, one.version, describe_manifest(one))
+        for kind in KINDS
+        for one in state.manifests(kind)
+    ]
+    yield from _section(("kind", "name", "version", ""), versions)
+    yield from _section(("group", "roll-out", "published", "what"), list(_plans(state)))
+    roles = [*TOP_ROLES, *KINDS, *map(group_role, state.groups)]
+    yield from _section(
+        ("role", "expires", "needs", "keys (* is on this machine)"),
+        [_role(state, role, keys, now_ms) for role in roles],
+    )
+    notes = [describe_waiting(state, change) for change in read_waiting(state)] + expiry_warnings(
+        state, now_ms
+    )
+    yield from ["", *notes] if notes else []
+
+
+def expiry_warnings(state: RepositoryState, now_ms: int) -> list[str]:
+    """Of the roles that would end a publication of today early."""
+    due = due_roles(state, now_ms)
+    if expires_ms(state.roles[TIMESTAMP].signed) <= now_ms:
+        due.append(TIMESTAMP)
+    if not due:
+        return []
+    first = min(due, key=lambda role: expires_ms(state.roles[role].signed))
+    end_ms = expires_ms(state.roles[first].signed)
+    ends = f"{'expires' if end_ms > now_ms else 'expired'} on {day(end_ms)}"
+    return [f"The signature of {first} {ends}, and gateways need it for updates. Run `gateway fleet renew`."]
+
+
+def _section(header: tuple[str, ...], rows: list[tuple[str, str, str, str]]) -> list[str]:
+    return ["", *table([header, *rows])] if rows else []
+
+
+def _plans(state: RepositoryState) -> Iterator[tuple[str, str, str, str]]:
+    for group in state.groups:
+        plan = state.plan(group)
+        yield from ((group, str(one.number), day(one.published_ms), one.title) for one in plan.rollouts)
+        yield from ((group, "", "", f"{gateway} has moved to {to}") for gateway, to in plan.moves.items())
+        if not plan.rollouts and not plan.moves:
+            yield group, "", "", "nothing yet"
+
+
+def _role(state: RepositoryState, role: str, keys: KeyRing, now_ms: int) -> tuple[str, str, str, str]:
+    end_ms, signing = expires_ms(state.roles[role].signed), state.keys_of(role)
+    names = (
+        f"{state.key_name(keyid)}{'*' if keys.at_hand([keyid]) else ''} "
+        f"({key_fingerprint(state.delegator(role).get_key(keyid))})"
+        for keyid in signing.keyids
+    )
+    return (
+        role,
+        day(end_ms) + (" expired" if end_ms <= now_ms else ""),
+        str(signing.threshold),
+        ", ".join(names),
+    )

@@ -1,0 +1,124 @@
+"""The rules of a roll-out as people type and read them."""
+
+from __future__ import annotations
+
+import re
+import time
+from datetime import UTC, datetime
+from typing import Final
+
+from gateway.fleet.rollout import MINUTES_A_DAY, Policy, Window
+
+STAGES_MAX: Final = 20
+DURATION_MAX_S: Final = 365 * 86_400
+_DAYS: Final = ("monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday")
+_TIME: Final = r"([0-9]{1,2})(?:[:.]([0-9]{2}))?"
+_WINDOW: Final = re.compile(rf"([a-z, -]*?) ?{_TIME} ?- ?{_TIME}")
+_STAGE: Final = re.compile(r"[1-9][0-9]{0,5}|[1-9][0-9]?%|all")
+
+
+def parse_stages(text: str) -> tuple[str, ...]:
+    """`5,10%,all`. A last stage `all` is added where it is missing. Raises `ValueError`."""
+    words = re.split(r"[,;\s]+", re.sub(r"\s+%", "%", text.lower()).strip(",; \t"))
+    stages = ["all" if word == "100%" else word for word in words]
+    if stages[-1] != "all":
+        stages.append("all")
+    if len(stages) > STAGES_MAX or not all(map(_STAGE.fullmatch, stages)):
+        raise ValueError(f"found {text[:80]!r}, expected at most {STAGES_MAX} stages such as 5,10%,all")
+    counts = [int(stage) for stage in stages if stage.isdigit()]
+    shares = [int(stage[:-1]) for stage in stages if stage.endswith("%")]
+    if "all" in stages[:-1] or any(one != sorted(set(one)) for one in (counts, shares)):
+        raise ValueError(f"found {text!r}, expected stages that grow: each includes those before it")
+    return tuple(stages)
+
+
+def parse_seconds(text: str) -> int:
+    """`90s`, `10m`, `1h`. Raises `ValueError`."""
+    from gateway.api.time_parsing import length_ns  # it loads pydantic, which `--help` does not need
+
+    seconds, rest_ns = divmod(length_ns(text.lower()), 1_000_000_000)
+    if rest_ns or seconds > DURATION_MAX_S:
+        raise ValueError(f"found {text!r}, expected whole seconds, and at most 365d")
+    return seconds
+
+
+def parse_moment_ms(text: str) -> int:
+    """A date and time; without a zone, in that of this machine. Raises `ValueError`."""
+    from gateway.api.time_parsing import moment_ns
+
+    return moment_ns(text, time.time_ns()) // 1_000_000
+
+
+def parse_window(text: str) -> Window:
+    """`Mon-Fri 22:00-05:00`, `Sat,Sun 0:00-24:00`; without days, every day. Raises `ValueError`."""
+    match = _WINDOW.fullmatch(" ".join(re.sub("[\u2010-\u2015]", "-", text[:200]).lower().split()))
+    if match is None:
+        raise ValueError(
+            f"found {text[:80]!r}, expected days and times of 24 hours such as 'Mon-Fri 22:00-05:00'"
+        )
+    start, end = _minute(match[2], match[3]), _minute(match[4], match[5])
+    if start in {end, MINUTES_A_DAY}:
+        raise ValueError(
+            f"found {text!r}, expected a start before 24:00 and another end; a day is 00:00-24:00"
+        )
+    days: set[int] = set()
+    for part in re.findall(r"[^, ]+", re.sub(" ?- ?", "-", match[1])) or ["mon-sun"]:
+        first, dash, last = part.partition("-")
+        begin = _day(first)
+        days.update((begin + ahead) % 7 for ahead in range((_day(last if dash else first) - begin) % 7 + 1))
+    return Window(days=tuple(sorted(days)), start_minute=start, end_minute=end)
+
+
+def _minute(hours: str, minutes: str | None) -> int:
+    minute = int(hours) * 60 + int(minutes or 0)
+    if int(minutes or 0) >= 60 or minute > MINUTES_A_DAY:
+        raise ValueError(f"found {hours}:{minutes or '00'}, expected a time from 00:00 to 24:00")
+    return minute
+
+
+def _day(word: str) -> int:
+    for number, name in enumerate(_DAYS):
+        if len(word) >= 2 and name.startswith(word):
+            return number
+    raise ValueError(f"found the day {word!r}, expected Mon, Tue, Wed, Thu, Fri, Sat or Sun")
+
+
+def describe_policy(policy: Policy) -> list[str]:
+    """Every field of it, in a few lines."""
+    when = " or ".join(map(_describe_window, policy.windows))
+    lines = [f"switches {when}, by the time of each site" if when else "switches at any time of day"]
+    if policy.not_before_ms:
+        lines.append(
+            f"not before {datetime.fromtimestamp(policy.not_before_ms // 1000, UTC):%Y-%m-%d %H:%M} UTC"
+        )
+    if policy.stages:
+        pause = f"a pause of {_seconds(policy.pause_s)}" if policy.pause_s else "no pause"
+        lines.append(
+            f"stages {', '.join(policy.stages)} with {pause}; "
+            f"stops at failure number {policy.failures_max + 1}"
+        )
+    else:
+        lines.append("no stages: all gateways at once")
+    lines.append(
+        f"kept after {_seconds(policy.watch_s)} of health; "
+        f"failed after {_seconds(policy.silent_s)} of silence"
+    )
+    lines.append(f"the fleet server may {'' if policy.may_return else 'not '}send gateways back")
+    return lines
+
+
+def _describe_window(window: Window) -> str:
+    numbers = sorted(set(window.days))
+    names = [_DAYS[day][:3].title() for day in numbers]
+    is_range = len(numbers) > 2 and numbers[-1] - numbers[0] == len(numbers) - 1
+    days = f"{names[0]}-{names[-1]}" if is_range else ",".join(names) or "on no day"
+    start, end = (
+        f"{minute // 60:02}:{minute % 60:02}" for minute in (window.start_minute, window.end_minute)
+    )
+    return f"{days} {start}-{end}"
+
+
+def _seconds(seconds: int) -> str:
+    from gateway.config.values import duration_text
+
+    return duration_text(seconds * 1_000_000_000) if seconds else "0s"

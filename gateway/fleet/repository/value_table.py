@@ -1,0 +1,153 @@
+"""The values of each gateway: a CSV table as spreadsheets save it."""
+
+from __future__ import annotations
+
+import csv
+import io
+import re
+import unicodedata
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from gateway.config.whole_file import read_whole
+from gateway.fleet.errors import FleetError
+from gateway.fleet.manifest import NAME_PATTERN
+
+GATEWAY: Final = "gateway"  # the column with the names
+GATEWAYS_MAX: Final = 10_000
+TABLE_BYTES_MAX: Final = 16_000_000
+_SEPARATORS: Final = ",;\t|"
+_TITLE_ROWS_MAX: Final = 20
+_INVISIBLE: Final = re.compile("[\u200b-\u200f\u2060\ufeff]")
+_KEPT_AS_TEXT: Final = re.compile(r'="(.*)"', re.DOTALL)  # ="007", by which people keep zeros
+_SPREADSHEET_ERROR: Final = re.compile(r"#(N/A|REF!|VALUE!|DIV/0!|NAME\?|NUM!|NULL!|NV|WERT!|BEZUG!)")
+
+
+class Row(msgspec.Struct, frozen=True):
+    """The values of one gateway."""
+
+    place: str  # FILE:LINE
+    cells: dict[str, str]  # by `column_name`
+    has_decimal_comma: bool = False  # it may have: 1.500 is then 1500
+
+
+class ValueTable(msgspec.Struct, frozen=True):
+    """By gateway."""
+
+    rows: dict[str, Row]
+    notes: tuple[str, ...] = ()
+
+
+def column_name(text: str) -> str:
+    """`Meter address` and `meter_address` are the same column."""
+    return re.sub(r"[\s_-]+", "_", unicodedata.normalize("NFC", text).strip().casefold())
+
+
+def read_value_table(path: Path) -> ValueTable:
+    """Raises `FleetError`. Messages show no cell but names of gateways: others may be secrets."""
+    try:
+        text, notes = _decode(read_whole(path, TABLE_BYTES_MAX), path)
+    except OSError as error:
+        raise FleetError(f"{path} cannot be read: {error.strerror}") from error
+    lines = io.StringIO(_INVISIBLE.sub("", text).removesuffix("\x1a"), newline=None).readlines()
+    header_line, separator, columns = _find_header(lines, path)
+    rows: dict[str, Row] = {}
+    reader = csv.reader(lines[header_line:], delimiter=separator, skipinitialspace=True, strict=True)
+    line = header_line + 1
+    try:
+        for found in reader:
+            place, line = f"{path}:{line}", header_line + reader.line_num + 1
+            cells = [_clean(cell) for cell in found]
+            if any(cells) and not cells[0].startswith("#"):
+                _add(rows, Row(place, _by_column(cells, columns, place), separator != ","))
+    except csv.Error as error:
+        raise FleetError(
+            f"{path}:{line}: found a quote that is not closed in its cell, or no CSV ({error})"
+        ) from None
+    if not rows:
+        raise FleetError(f"{path}: found no row below the header, expected one for each gateway")
+    return ValueTable(rows, notes)
+
+
+def _decode(data: bytes, path: Path) -> tuple[str, tuple[str, ...]]:
+    if data.startswith((b"PK\x03\x04", b"\xd0\xcf\x11\xe0")):
+        raise FleetError(f"{path}: found a workbook, expected a table: save it as CSV UTF-8")
+    encoding = "utf-8-sig"
+    if data.startswith((b"\xff\xfe", b"\xfe\xff")):
+        encoding = "utf-16"
+    elif b"\0" in data[:2]:
+        encoding = "utf-16-le" if data[0] else "utf-16-be"
+    try:
+        return data.decode(encoding), ()
+    except UnicodeDecodeError as error:
+        if encoding != "utf-8-sig" or re.search(rb"[\0\x81\x8d\x8f\x90\x9d]", data):
+            raise FleetError(
+                f"{path}: found bytes that are no text, expected a table: save it as CSV UTF-8"
+            ) from None
+        line = data.count(b"\n", 0, error.start) + 1
+        note = (
+            f"{path}:{line}: the text is not UTF-8 and is read as Windows-1252. If that is wrong, "
+            "save it as CSV UTF-8"
+        )
+        return data.decode("cp1252"), (note,)
+
+
+def _find_header(lines: list[str], path: Path) -> tuple[int, str, list[str]]:
+    """Its line, the separator and the columns. Titles may stand above it."""
+    headers = []
+    for number, line in enumerate(lines[:_TITLE_ROWS_MAX], 1):
+        for separator in _SEPARATORS:
+            try:
+                cells = next(csv.reader([line], delimiter=separator, skipinitialspace=True), [])
+            except csv.Error:  # too long for a header
+                continue
+            if GATEWAY in (columns := [column_name(cell) for cell in cells]):
+                headers.append((number, separator, columns))
+    if not headers:
+        raise FleetError(
+            f"{path}:1: found no column `{GATEWAY}`, expected a header such as gateway,address,site"
+        )
+    number, separator, columns = max(headers, key=lambda header: sum(map(bool, header[2])))
+    if twice := next((one for one in columns if one and columns.count(one) > 1), None):
+        raise FleetError(f"{path}:{number}: found the column {twice!r} twice, expected it once")
+    return number, separator, columns
+
+
+def _clean(cell: str) -> str:
+    kept = _KEPT_AS_TEXT.fullmatch(cell.strip())
+    return kept[1] if kept else cell.strip()
+
+
+def _by_column(cells: list[str], columns: list[str], place: str) -> dict[str, str]:
+    if any(cells[max(at for at, column in enumerate(columns) if column) + 1 :]):
+        raise FleetError(
+            f"{place}: found more cells than the header has columns. Put a value with a separator in quotes"
+        )
+    found = {
+        column: cell for column, cell in zip(columns, cells + [""] * len(columns), strict=False) if column
+    }
+    for column, cell in found.items():
+        if _SPREADSHEET_ERROR.fullmatch(cell):
+            raise FleetError(
+                f"{place}: found {cell} in the column {column}, expected a value: its formula failed"
+            )
+    return found
+
+
+def _add(rows: dict[str, Row], row: Row) -> None:
+    gateway = row.cells[GATEWAY]
+    if column_name(gateway) == GATEWAY:  # the header again, where two tables were joined
+        return
+    if not re.match(NAME_PATTERN, gateway):
+        raise FleetError(
+            f"{row.place}: found {gateway[:80]!r} as the gateway, expected the name with which it joined"
+        )
+    if gateway in rows:
+        raise FleetError(
+            f"{row.place}: found {gateway} again, expected it once (first: {rows[gateway].place})"
+        )
+    if len(rows) >= GATEWAYS_MAX:
+        raise FleetError(f"{row.place}: found more than {GATEWAYS_MAX:,} gateways, expected at most so many")
+    rows[gateway] = row
