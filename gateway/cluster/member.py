@@ -26,6 +26,7 @@ from gateway.cluster.wire.commands import (
     decode_request,
     encode_request,
     problem_of,
+    version_of,
 )
 from gateway.consensus.strategy import (
     NOBODY,
@@ -47,6 +48,7 @@ from gateway.consensus.strategy import (
     WantsSnapshot,
 )
 from gateway.core.bounded import Level
+from gateway.disk.written_formats import version_to_write
 
 JOIN_ENTRIES: Final = 1_000  # behind at most, to be given a vote
 JOIN_EVERY_NS: Final = 1_000_000_000
@@ -92,6 +94,7 @@ class Member:
         self.on_applied: Callable[[int], None] = _ignore
         self._log: Final = log
         self._io: Final = member_io
+        self._store_version: Final = version_to_write("store")
         self._requests: Final = Requests(first_id, self._reply)
         doubting = doubter(strategy)
         self.doubts: Final = (
@@ -169,13 +172,18 @@ class Member:
         serial: int = 0, settled: int = 0,
     ) -> None:  # fmt: skip
         """Change the store, here or at whoever leads; `answered` is called exactly once."""
-        if problem := problem_of(operation) or self._trouble():
+        if problem := problem_of(operation) or self._trouble() or self._too_new(operation):
             answered(Refusal(problem))
             return
         id_ = self._requests.take(answered, until_ns)
         if id_:
             request = Request(id_, operation, session, serial, settled)
             self._hand_in(encode_request(request), id_, now_ns)
+
+    def _too_new(self, operation: Operation) -> str:
+        if version_of(operation) > self._store_version:
+            return "this release is on trial, and the one before could not read this operation in the log"
+        return ""
 
     def _trouble(self) -> str:
         """Why nothing can be decided now, as far as is known here."""

@@ -27,6 +27,7 @@ from gateway.cluster.wire.sessions import (
 from gateway.consensus.strategy import NodeId
 from gateway.core.bounded import Bound, Level
 from gateway.core.clock import Clock
+from gateway.disk.written_formats import version_to_write
 
 _log = logging.getLogger("gateway.cluster")
 
@@ -64,7 +65,7 @@ class _Peer:
         lost: Callable[[NodeId], None],
         accepted: Callable[[], None],
     ) -> None:
-        self.session: Final = Sender(Hello(VERSION, identity.cluster, identity.node, node))
+        self.session: Final = Sender(_hello(identity, node))
         self.refusal = ""
         self._memory: Final = memory
         opener = TcpOpener(
@@ -216,7 +217,7 @@ class Peers:
         if peer is None:
             ended(False)
             return
-        hello = Hello(VERSION, identity.cluster, identity.node, to, group, term, len(data))
+        hello = _hello(identity, to, group, term, len(data))
         courier = _Courier(SnapshotSender(self._memory.greet(hello), data, self._clock.monotonic_ns()))
         place, name = peer.place, name_of(identity.cluster, to)
         opener = TcpOpener(place.host, place.port, tls=identity.client, server_name=name)
@@ -250,3 +251,8 @@ class Peers:
     def connected(self) -> set[NodeId]:
         """Members that hear us."""
         return {node for node, peer in self._peers.items() if peer.session.is_accepted}
+
+
+def _hello(identity: Identity, to: NodeId, group: int = 0, term: int = 0, size: int = 0) -> Hello:
+    newest = version_to_write("members")
+    return Hello(VERSION, identity.cluster, identity.node, to, group, term, size, newest=newest)

@@ -14,8 +14,9 @@ from gateway.core.errors import InvariantError, LocalProtocolError, StorageError
 from gateway.disk.filesystem import FileSystem
 from gateway.disk.record import BODY_BYTES_MAX, STARTS, VOID, Damage, Position, Record, encode, encode_all
 from gateway.disk.recovery import Recovered, Visit, recover, scan
-from gateway.disk.segment import FORMAT, HEADER_BYTES, Segment, encode_footer, encode_header, file_name
+from gateway.disk.segment import HEADER_BYTES, Segment, encode_footer, encode_header, file_name
 from gateway.disk.writer import Group, LogSettings, Notify, Roll, State, Writer
+from gateway.disk.written_formats import version_to_write
 
 
 def random_salt() -> int:
@@ -52,6 +53,7 @@ class Log:
         self._segments: list[Segment] = []
         self._active: Segment | None = None
         self._index = 0
+        self._format = version_to_write("log")
 
     def open(self, visit: Visit, *, index_min: int = 0) -> Recovered:
         """Find what is there, cut what is torn. Blocking. Raises `StorageError`.
@@ -142,7 +144,7 @@ class Log:
     def is_roll_due(self) -> bool:
         """Whether the segment is full, or there is none."""
         active = self._active
-        return active is None or active.size >= self._settings.segment_bytes or active.format != FORMAT
+        return active is None or active.size >= self._settings.segment_bytes or active.format != self._format
 
     def roll(self, note: bytes, settled: Callable[[Segment], bytes] | None = None) -> Segment:
         """Seal the segment with the owner's note on it, and begin the next.

@@ -22,13 +22,15 @@ from zlib import crc32
 import msgspec
 
 from gateway.core.errors import StorageError
+from gateway.core.formats import FORMATS
 from gateway.disk import record
 from gateway.disk.block import Unpacker
 from gateway.disk.filesystem import File
 from gateway.disk.record import Damage, Entry, Position
+from gateway.disk.written_formats import version_to_write
 
-FORMAT: Final = 2  # 1 had neither blocks nor flags
-FORMAT_MIN: Final = 1
+FORMAT: Final = FORMATS["log"].newest
+FORMAT_MIN: Final = FORMATS["log"].oldest
 _MAGIC: Final = b"EGWLOG\r\n"
 _HEADER: Final = struct.Struct("<8sHHIIIQq")
 HEADER_BYTES: Final = 64
@@ -56,7 +58,7 @@ class Segment(msgspec.Struct, kw_only=True):
     last_time_ns: int = 0
     sealed: bool = False
     note: bytes = b""  # the owner's, from the footer
-    format: int = FORMAT
+    format: int = msgspec.field(default_factory=lambda: version_to_write("log"))
     planned: int = HEADER_BYTES  # bytes accepted for it had nothing been packed: places are told by these
     packed: list[tuple[int, int]] = []  # (planned, physical) offset of some writes, rising
 
@@ -124,7 +126,7 @@ def parse_cover(name: str) -> Cover | None:
 def encode_header(segment: Segment, *, lane: int, created_ns: int) -> bytes:
     """The first 64 bytes of its file."""
     epoch, seq = segment.after
-    head = _HEADER.pack(_MAGIC, FORMAT, lane, segment.index, segment.salt, epoch, seq, created_ns)
+    head = _HEADER.pack(_MAGIC, segment.format, lane, segment.index, segment.salt, epoch, seq, created_ns)
     return (head + struct.pack("<I", crc32(head))).ljust(HEADER_BYTES, b"\0")
 
 

@@ -22,7 +22,7 @@ from gateway.cluster.peers import MemberAddress
 from gateway.cluster.service import ClusterMember
 from gateway.cluster.snapshots import encode_snapshot
 from gateway.cluster.store import Store
-from gateway.cluster.wire.commands import Put, Request
+from gateway.cluster.wire.commands import Put, Request, Transaction
 from gateway.cluster.wire.frames import (
     VERSION,
     Frame,
@@ -279,5 +279,23 @@ def test_clients_hear_what_is_wrong_with_what_they_ask(tmp_path: Path, certifica
             with pytest.raises(NoAnswer, match=r"found a certificate for broker, expected client\.plant"):
                 async with client_of(member, certificates, "broker"):
                     pass
+
+    asyncio.run(go())
+
+
+def test_a_release_on_trial_logs_nothing_that_the_one_before_cannot_read(
+    tmp_path: Path, certificates: Certificates, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("EDGE_GATEWAY_FORMATS", "log=2,store=1")
+
+    async def go() -> None:
+        async with a_member(tmp_path, certificates) as member:
+            answers: list[object] = []
+            own, now_ns = member.node.members[1], member._clock.monotonic_ns()
+            own.ask(
+                Transaction((), (Put(b"k", b"v"),) * 129), answers.append, now_ns, until_ns=now_ns + 10**10
+            )
+            assert len(answers) == 1
+            assert "this release is on trial" in str(answers[0])
 
     asyncio.run(go())

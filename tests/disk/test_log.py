@@ -339,7 +339,7 @@ def test_records_must_rise_and_fit() -> None:
 
 
 def test_a_newer_format_is_refused_and_left_alone(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("gateway.disk.segment.FORMAT", FORMAT + 1)
+    monkeypatch.setattr("gateway.disk.segment.version_to_write", lambda _: FORMAT + 1)
     disk = filled(1)
     monkeypatch.undo()
     content = bytes(disk.entries[max(disk.entries)].content)

@@ -163,8 +163,7 @@ def test_a_log_of_the_first_format_stays_readable_and_goes_on_in_a_new_segment(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     with monkeypatch.context() as older:
-        older.setattr("gateway.disk.segment.FORMAT", 1)
-        older.setattr("gateway.disk.log.FORMAT", 1)
+        older.setenv("EDGE_GATEWAY_FORMATS", "log=1")
         older.setattr("gateway.disk.log.STARTS", 0)
         disk = groups((5, 5), msgspec.structs.replace(PACKED, compression=Compression.NONE))
     assert only(disk).content[8] == 1

@@ -12,6 +12,7 @@ import msgspec
 KEY_BYTES_MAX: Final = 1024
 VALUE_BYTES_MAX: Final = 1 << 20
 OPERATIONS_MAX: Final = 512  # in one transaction
+_OPERATIONS_OF_1_MAX: Final = 128  # in version 1 of the format `store`
 
 
 class Put(msgspec.Struct, frozen=True, array_like=True, tag=1):
@@ -121,6 +122,14 @@ def encode_request(request: Request) -> bytes:
 def decode_request(data: bytes) -> Request:
     """The other way. Raises `msgspec.MsgspecError`."""
     return _REQUEST.decode(data)
+
+
+def version_of(operation: Operation) -> int:
+    """The oldest version of the format `store` that has this operation."""
+    if not isinstance(operation, Transaction):
+        return 1
+    count = max(len(operation.checks), len(operation.then), len(operation.otherwise))
+    return 2 if operation.then_needs or operation.otherwise_needs or count > _OPERATIONS_OF_1_MAX else 1
 
 
 def problem_of(operation: Operation) -> str:

@@ -15,8 +15,9 @@ from gateway.cluster.wire.commands import Operation, Outcome
 from gateway.cluster.wire.files import FileAsk
 from gateway.cluster.wire.runs import Run, Seen
 from gateway.core.errors import RemoteProtocolError
+from gateway.core.formats import FORMATS
 
-VERSION: Final = 1
+VERSION: Final = FORMATS["members"].oldest  # in a hello, so that each release can read the hello itself
 FRAME_BYTES_MAX: Final = 16 << 20  # ours: an entry of 1 MB, batched, with room for what is to come
 _LENGTH: Final = struct.Struct(">I")
 
@@ -34,6 +35,7 @@ class Hello(msgspec.Struct, frozen=True, array_like=True, tag=1):
     runs: tuple[Run, ...] = ()  # of the sender, newest last; none from a release without them
     records: int = 0  # of its log that are durable
     seen: Seen | None = None  # of the receiver
+    newest: int = 0  # the sender speaks the versions from `version` up to this one; 0: only `version`
 
 
 class Welcome(msgspec.Struct, frozen=True, array_like=True, tag=2):

@@ -12,7 +12,6 @@ import msgspec
 
 from gateway.cluster.wire.frames import (
     FRAME_BYTES_MAX,
-    VERSION,
     Ask,
     Asks,
     Condition,
@@ -29,6 +28,7 @@ from gateway.cluster.wire.frames import (
     encode_frame,
 )
 from gateway.core.errors import RemoteProtocolError
+from gateway.core.formats import FORMATS
 from gateway.core.session import Address
 
 QUEUE_BYTES_MAX: Final = 32 << 20  # messages that wait for one member; above it the newest are dropped
@@ -300,8 +300,13 @@ class Receiver(PlainSession):
         if self._is_refused or not isinstance(frame, Hello | Greeting):
             raise unexpected(frame, "nothing more" if self._is_refused else "a hello")
         reason = self._judge(frame)
-        if frame.version != VERSION:
-            reason = f"found version {frame.version} of the members' protocol, expected {VERSION}"
+        oldest, newest = FORMATS["members"]
+        if (
+            frame.version > newest
+            or max(frame.version, frame.newest if isinstance(frame, Hello) else 0) < oldest
+        ):
+            expected = oldest if oldest == newest else f"{oldest} to {newest}"
+            reason = f"found version {frame.version} of the members' protocol, expected {expected}"
         size = frame.size if isinstance(frame, Hello) else 0
         if not reason and not 0 <= size <= SNAPSHOT_BYTES_MAX:
             reason = f"found a snapshot of {size} bytes, expected at most {SNAPSHOT_BYTES_MAX}"
