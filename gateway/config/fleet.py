@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable
 from pathlib import Path
 from typing import Annotated, Final, Literal
@@ -9,6 +10,7 @@ from typing import Annotated, Final, Literal
 import msgspec
 from pydantic import Field
 
+from gateway.config.cluster import ClusterSection
 from gateway.config.faults import Collector, locate
 from gateway.config.links import with_files
 from gateway.config.model import Model, Name
@@ -17,13 +19,15 @@ from gateway.config.notify import MessageTopic
 from gateway.config.rules import Rules
 from gateway.config.scalars import choice, clip
 from gateway.config.slow_lines import DayHours
-from gateway.config.tree import Mapping, Node
+from gateway.config.tree import Mapping, Node, Sequence
 from gateway.config.values import Duration, FileRef, Host, HostPort, Size, Text
 from gateway.core.errors import Problem
 
 SERVER_PORT: Final = 7443
+STREAM_PORT: Final = 7444
 SHARE_PORT: Final = 7480
 NEIGHBOURS_MAX: Final = 200
+_WEB_ADDRESS: Final = re.compile(r"https?://([A-Za-z0-9._-]+|\[[0-9A-Fa-f:]+\])(:[0-9]{1,5})?([/?][!-~]*)?")
 
 
 class FleetProxy(Model):
@@ -63,6 +67,19 @@ class FleetShare(Model):
             yield Problem(("listen",), f"{self.listen.host}, which is every address", expected)
 
 
+class FleetWebhook(Model):
+    """A web server that is told of news, and of roll-outs that stop or end."""
+
+    url: Text = Field(description="Address to which messages are posted as JSON.")
+    secret_file: Annotated[str, FileRef(secret=True)] | None = Field(
+        None, description="File with the secret that signs them, or credential:NAME."
+    )
+
+    def problems(self) -> Iterable[Problem]:
+        if not _WEB_ADDRESS.fullmatch(self.url):
+            yield Problem(("url",), clip(self.url), "an address such as https://pager.example/fleet")
+
+
 class FleetServer(Model):
     """This gateway keeps the fleet."""
 
@@ -78,9 +95,21 @@ class FleetServer(Model):
     notify: MessageTopic | None = Field(
         None, description="Where it publishes that there is news: `{uplink: cloud, topic: fleet/news}`."
     )
-    webhooks: list[Text] = Field(
-        [], max_length=50, description="Addresses to which it posts that there is news."
+    stream: Annotated[HostPort, Host(default_port=STREAM_PORT, port_low=0)] | None = Field(
+        None,
+        description=f"Address on which it tells gateways of news by gRPC. Default port: {STREAM_PORT}.",
     )
+    webhooks: list[FleetWebhook] = Field(
+        [], max_length=50, description="Who is told of news, and of roll-outs that stop or end."
+    )
+    readers: Literal["members", "anybody"] = Field(
+        "members", description="Who may fetch the repository's files: paired gateways, or anybody."
+    )
+
+    def problems(self) -> Iterable[Problem]:
+        for number, webhook in enumerate(self.webhooks):
+            for one in webhook.problems():
+                yield Problem(("webhooks", number, *one.path), one.found, one.expected)
 
 
 class FleetSection(Model):
@@ -91,6 +120,9 @@ class FleetSection(Model):
     )
     notify: MessageTopic | None = Field(
         None, description="Any message there makes it ask at once: `{uplink: cloud, topic: fleet/news}`."
+    )
+    stream: Annotated[HostPort, Host(default_port=STREAM_PORT)] | None = Field(
+        None, description="The fleet server's `stream`: it hears of news there by gRPC, and asks at once."
     )
     speed: Annotated[int, Size("100B", "1GB")] | None = Field(
         None, description="Most data in a second that it fetches over the line. Default: no limit."
@@ -125,6 +157,7 @@ class FleetSpec(msgspec.Struct, frozen=True, kw_only=True):
 
     section: FleetSection
     gateway: GatewaySection
+    cluster: ClusterSection | None = None
 
 
 def fleet_spec(
@@ -164,4 +197,10 @@ def _server(server: FleetServer, node: Node, rules: Rules, faults: Collector) ->
     update: dict[str, object] = {"repository": str((beside / server.repository).absolute())}
     if server.notify is not None:
         update["notify"] = rules.fleet_news(server.notify, node.items["notify"], is_subscribed=False)
+    webhooks = node.items.get("webhooks")
+    if isinstance(webhooks, Sequence):
+        update["webhooks"] = [
+            with_files(webhook, item, item.place, faults)
+            for webhook, item in zip(server.webhooks, webhooks.items, strict=True)
+        ]
     return with_files(server, node, node.place, faults).model_copy(update=update)

@@ -233,7 +233,7 @@ def _assemble(
         openid = with_files(console.openid, node.items["openid"], node.places["openid"], faults)
         console = console.model_copy(update={"openid": openid})
     notify = _notify(root, rules, faults) if "notify" in root.items else None
-    fleet = _fleet(root, gateway, rules, faults) if "fleet" in root.items else None
+    fleet = _fleet(root, gateway, cluster, rules, faults) if "fleet" in root.items else None
     rules.history(None if journal is None else journal.history, root.items.get("journal"))
     if (
         gateway is None
@@ -390,14 +390,19 @@ def _notify(root: Mapping, rules: Rules, faults: Collector) -> NotifySpec | None
 
 
 def _fleet(
-    root: Mapping, gateway: GatewaySection | None, rules: Rules, faults: Collector
+    root: Mapping,
+    gateway: GatewaySection | None,
+    cluster: ClusterSection | None,
+    rules: Rules,
+    faults: Collector,
 ) -> FleetSpec | None:
     from gateway.config.fleet import FleetSection, fleet_spec  # for gateways of a fleet
 
     section = _single(FleetSection, "fleet", root, faults)
     if section is None or gateway is None:
         return None
-    return fleet_spec(section, gateway, root.items["fleet"], rules, faults)
+    spec = fleet_spec(section, gateway, root.items["fleet"], rules, faults)
+    return msgspec.structs.replace(spec, cluster=cluster)
 
 
 def _scans(root: Mapping, faults: Collector) -> dict[str, ScanClass]:

@@ -130,3 +130,8 @@ class Locations(msgspec.Struct, frozen=True, kw_only=True):
     def server_socket(self) -> Path:
         """As `agent_socket`."""
         return self.server / "socket"
+
+    @property
+    def server_store(self) -> Path:
+        """The socket at which the gateway offers its cluster's store to the fleet server."""
+        return self.server / "store"

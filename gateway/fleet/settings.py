@@ -55,6 +55,21 @@ class FleetSettings(msgspec.Struct, frozen=True, kw_only=True):
     proxy: ProxySettings | None = None
     share: ShareSettings | None = None
     stick: StickRule = "ask"
+    stream: Address | None = None  # of the fleet server
+
+
+class WebhookSettings(msgspec.Struct, frozen=True, kw_only=True):
+    """One of `fleet: server: webhooks`. Without a key its messages are not signed."""
+
+    url: str
+    key: bytes | None = None
+
+
+class ClusterSettings(msgspec.Struct, frozen=True, kw_only=True):
+    """The cluster in whose store the fleet is kept, and which member this gateway is."""
+
+    name: str
+    member: int
 
 
 class ServerSettings(msgspec.Struct, frozen=True, kw_only=True):
@@ -66,7 +81,10 @@ class ServerSettings(msgspec.Struct, frozen=True, kw_only=True):
     listen: Address
     repository: str  # absolute
     names: tuple[str, ...] = ()
-    webhooks: tuple[str, ...] = ()
+    stream: Address | None = None
+    webhooks: tuple[WebhookSettings, ...] = ()
+    serves_anybody: bool = False
+    cluster: ClusterSettings | None = None  # None: the fleet is kept in a file
 
 
 def read_settings(path: Path, kind: type[T]) -> T | None:

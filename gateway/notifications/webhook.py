@@ -20,6 +20,11 @@ _PREFIX: Final = "whsec_"
 
 
 def post(url: str, secret_file: Path | None, identity: str, body: bytes, *, now_s: int) -> None:
+    """As `post_with_key`; the key is read anew each time."""
+    post_with_key(url, None if secret_file is None else read_key(secret_file), identity, body, now_s=now_s)
+
+
+def post_with_key(url: str, key: bytes | None, identity: str, body: bytes, *, now_s: int) -> None:
     """Any 2xx is a yes. Raises `NotSent`."""
     headers = {
         "Content-Type": "application/json",
@@ -27,8 +32,8 @@ def post(url: str, secret_file: Path | None, identity: str, body: bytes, *, now_
         "webhook-id": identity,
         "webhook-timestamp": str(now_s),
     }
-    if secret_file is not None:
-        headers["webhook-signature"] = signature(_key(secret_file), identity, now_s, body)
+    if key is not None:
+        headers["webhook-signature"] = signature(key, identity, now_s, body)
     host = urlsplit(url).hostname
     try:
         reply = send("POST", url, body, headers, timeout_s=TIMEOUT_S, bytes_max=4096)
@@ -44,7 +49,8 @@ def signature(key: bytes, identity: str, now_s: int, body: bytes) -> str:
     return "v1," + base64.b64encode(hmac.new(key, signed, hashlib.sha256).digest()).decode()
 
 
-def _key(file: Path) -> bytes:
+def read_key(file: Path) -> bytes:
+    """Of a file with a secret in base64. Raises `NotSent`."""
     try:
         text = read_whole(file, SECRET_BYTES_MAX).decode().strip().removeprefix(_PREFIX)
         return base64.b64decode(text, validate=True)

@@ -7,12 +7,12 @@ import logging
 from collections.abc import Awaitable, Callable, Iterable
 from functools import partial
 from pathlib import Path
-from typing import Final, get_args
+from typing import Any, Final, get_args
 
 import msgspec
 
 from gateway.aio.supervisor import Supervisor
-from gateway.config.fleet import FleetProxy, FleetShare, FleetSpec
+from gateway.config.fleet import FleetProxy, FleetShare, FleetSpec, FleetWebhook
 from gateway.config.values import HostPort
 from gateway.core.clock import Clock
 from gateway.core.errors import LinkError
@@ -27,8 +27,17 @@ from gateway.fleet.errors import FleetError
 from gateway.fleet.local_socket import Question, ask
 from gateway.fleet.locations import Locations
 from gateway.fleet.report import Phase
-from gateway.fleet.settings import Address, FleetSettings, ProxySettings, ServerSettings, ShareSettings
+from gateway.fleet.settings import (
+    Address,
+    ClusterSettings,
+    FleetSettings,
+    ProxySettings,
+    ServerSettings,
+    ShareSettings,
+    WebhookSettings,
+)
 from gateway.flow.uplink import CommandMessage
+from gateway.runtime.fleet_store import StoreOffer
 
 _log = logging.getLogger("gateway.fleet")
 
@@ -51,14 +60,19 @@ class FleetService(Service[FleetSpec]):
         supervisor: Supervisor,
         run_in_thread: Callable[[Callable[[], None]], Awaitable[None]],
         publish: Callable[[str, bytes, bytes], Awaitable[str | None]],
+        member: Callable[[], Any],
     ) -> None:
-        """`publish(uplink, topic, payload)`: as `DocumentPublisher.publish_document`."""
+        """`publish(uplink, topic, payload)`: as `DocumentPublisher.publish_document`.
+
+        `member()`: the service `cluster`.
+        """
         self._locations: Final = Locations.of(state)
         self._filesystem: Final = filesystem
         self._clock: Final = clock
         self._supervisor: Final = supervisor
         self._run_in_thread: Final = run_in_thread
         self._publish: Final = publish
+        self._store: Final = StoreOffer(self._locations.server_store, member)
         self._spec: FleetSpec
         self._notified: Final = asyncio.Event()
         self._view: AgentView | None = None
@@ -74,6 +88,10 @@ class FleetService(Service[FleetSpec]):
         """Agent and fleet server notice new settings by themselves."""
         await self._run_in_thread(partial(self._write_settings, section))
         self._spec = section
+        if _cluster(section) is None:
+            self._store.close()
+        else:
+            await self._store.open()
         await self._supervisor.stop(_TASKS[1])
         server = section.section.server
         if server is not None and server.notify is not None:
@@ -84,6 +102,7 @@ class FleetService(Service[FleetSpec]):
 
     async def stop(self) -> None:
         """The settings stay: the agent works on without the gateway."""
+        self._store.close()
         for name in _TASKS:
             await self._supervisor.stop(name)
 
@@ -198,6 +217,7 @@ def agent_settings(spec: FleetSpec) -> FleetSettings:
         proxy=None if section.proxy is None else _proxy(section.proxy),
         share=None if section.share is None else _share(section.share),
         stick=section.stick,
+        stream=None if section.stream is None else _address(section.stream),
     )
 
 
@@ -213,8 +233,25 @@ def server_settings(spec: FleetSpec) -> ServerSettings | None:
         listen=_address(server.listen),
         repository=server.repository,
         names=tuple(server.names),
-        webhooks=tuple(server.webhooks),
+        stream=None if server.stream is None else _address(server.stream),
+        webhooks=tuple(map(_webhook, server.webhooks)),
+        serves_anybody=server.readers == "anybody",
+        cluster=_cluster(spec),
     )
+
+
+def _cluster(spec: FleetSpec) -> ClusterSettings | None:
+    """Members that do not trust each other do not share the key of the fleet's authority."""
+    if spec.section.server is None or spec.cluster is None or spec.cluster.algorithm == "pbft":
+        return None
+    return ClusterSettings(name=spec.cluster.name, member=spec.cluster.member)
+
+
+def _webhook(webhook: FleetWebhook) -> WebhookSettings:
+    from gateway.notifications.webhook import read_key
+
+    key = None if webhook.secret_file is None else read_key(Path(webhook.secret_file))
+    return WebhookSettings(url=webhook.url, key=key)
 
 
 def _proxy(proxy: FleetProxy) -> ProxySettings:

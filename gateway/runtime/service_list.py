@@ -274,6 +274,7 @@ def _fleet(ports: Ports) -> Service[Any]:
         supervisor=ports.supervisor,
         run_in_thread=ports.run_in_thread,
         publish=ports.publish_document,
+        member=ports.member,
     )
 
 

@@ -49,7 +49,7 @@ from gateway.config.cache import CacheSection
 from gateway.config.cluster import ClusterSection
 from gateway.config.console import ConsoleOpenId, ConsoleProxy, ConsoleSection
 from gateway.config.document_models import DestinationModel, DocumentRoute, DocumentsSection, SourceModel
-from gateway.config.fleet import FleetProxy, FleetSection, FleetServer, FleetShare
+from gateway.config.fleet import FleetProxy, FleetSection, FleetServer, FleetShare, FleetWebhook
 from gateway.config.journal import HistorySection, JournalSection
 from gateway.config.lines import Rs485Mode
 from gateway.config.model import Model
@@ -89,7 +89,7 @@ SHARED = (
 DOCUMENTS: dict[Path, tuple[type[Model], ...]] = {
     ROOT / "docs" / "configuration.md": (
         GatewaySection, HttpSection, HttpCaller, JournalSection, HistorySection, ClusterSection, CacheSection,
-        AnalyzeSection, FleetSection, FleetProxy, FleetShare, FleetServer,
+        AnalyzeSection, FleetSection, FleetProxy, FleetShare, FleetServer, FleetWebhook,
         DocumentsSection, SourceModel, DestinationModel, DocumentRoute,
         Link, Reconnect, Rs485Mode, ScanSection, Device, Demote, Tag, Write, HomeAssistantTag, VirtualTag,
         BrokerUplink, MqttUplink, SparkplugUplink, Backoff, Limits, HomeAssistant,
