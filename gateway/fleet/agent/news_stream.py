@@ -1,0 +1,67 @@
+"""Hears of news over the fleet server's gRPC stream. Imported only where `fleet: stream` is set."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import AsyncIterator, Callable
+from typing import Any, Final
+
+import grpc
+
+from gateway.aio.endpoint import Backoff
+from gateway.fleet.generated.news_service_pb2 import DESCRIPTOR, WatchRequest, WatchResponse
+from gateway.fleet.locations import Locations
+from gateway.fleet.settings import Address
+
+_log = logging.getLogger("gateway.fleet")
+
+RETRY_FIRST_S: Final = 2.0
+RETRY_LIMIT_S: Final = 600.0
+WATCH: Final = f"/{DESCRIPTOR.services_by_name['NewsService'].full_name}/Watch"
+_OPTIONS: Final = (
+    # Each fleet server's certificate has this name. The authority proves the server, not its address.
+    ("grpc.ssl_target_name_override", "localhost"),
+    ("grpc.enable_http_proxy", 0),
+    ("grpc.max_receive_message_length", 1024),
+    ("grpc.keepalive_time_ms", 240_000),  # routers forget a silent connection after five minutes
+    ("grpc.http2.max_pings_without_data", 0),
+)
+
+
+async def follow_news(locations: Locations, server: Address, notified: Callable[[], None]) -> None:
+    """Until cancelled. `notified()`: there is news, also such as came while the stream was down."""
+    backoff = Backoff(first_s=RETRY_FIRST_S, limit_s=RETRY_LIMIT_S)
+    seen: str | None = None
+    is_down = False
+    while True:
+        try:
+            async for mark in watch_news(locations, server):
+                if seen not in {None, mark}:
+                    notified()
+                seen, is_down = mark, False
+                backoff.reset()
+        except (grpc.aio.AioRpcError, OSError) as error:
+            if not is_down:
+                reason = error if isinstance(error, OSError) else error.details()
+                facts = {"server": str(server), "reason": str(reason)}
+                _log.warning("the stream of news is down: the agent asks at its usual times", extra=facts)
+            is_down = True
+        await asyncio.sleep(backoff.wait_s())
+
+
+async def watch_news(locations: Locations, server: Address) -> AsyncIterator[str]:
+    """The marks of one stream. Raises `grpc.aio.AioRpcError` and `OSError`."""
+    credentials = grpc.ssl_channel_credentials(
+        root_certificates=locations.authority.read_bytes(),
+        private_key=locations.signing_key.read_bytes(),
+        certificate_chain=locations.certificate.read_bytes(),
+    )
+    async with grpc.aio.secure_channel(str(server), credentials, _OPTIONS) as channel:
+        watch: Any = channel.unary_stream(
+            WATCH,
+            request_serializer=WatchRequest.SerializeToString,
+            response_deserializer=WatchResponse.FromString,
+        )
+        async for response in watch(WatchRequest()):
+            yield response.mark
