@@ -86,6 +86,7 @@ PEERS: Final[Mapping[str, Peer]] = MappingProxyType(
         "tshark": Peer("tshark", Source.DEBIAN, "tshark"),
         "text2pcap": Peer("text2pcap", Source.DEBIAN, "wireshark-common"),
         "xxd": Peer("xxd", Source.DEBIAN, "xxd"),
+        "curl": Peer("curl", Source.DEBIAN, "curl"),
         "socat": Peer("socat", Source.DEBIAN, "socat"),
         "chromium": Peer("chromium-headless-shell", Source.DEBIAN, "chromium-headless-shell"),
         "nginx": Peer("nginx", Source.DEBIAN, "nginx-light"),

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import re
 import shutil
 from collections.abc import Iterator
 from pathlib import Path
@@ -19,6 +20,8 @@ from gateway.disk.whole import UNFINISHED, replace_file
 from gateway.fleet.errors import FleetError
 from gateway.fleet.identity import Identity, Member
 from gateway.fleet.locations import Locations
+from gateway.fleet.manifest import NAME_PATTERN
+from gateway.fleet.trust.verify import begin_trust, require_tuf
 
 
 class GatewayKeys(msgspec.Struct, frozen=True, kw_only=True):
@@ -28,6 +31,16 @@ class GatewayKeys(msgspec.Struct, frozen=True, kw_only=True):
     private_decryption_key: bytes
     signing_key: str
     encryption_key: str
+
+
+def read_name(what: str, typed: str) -> str:
+    """The name of a gateway or a group, without blanks around it. Raises `FleetError`."""
+    if not re.match(NAME_PATTERN, typed.strip()):
+        raise FleetError(
+            f"found the {what} {typed[:80]!r}, expected up to 64 letters, digits and - _ . + ~, "
+            "with a letter or digit first"
+        )
+    return typed.strip()
 
 
 def read_identity(locations: Locations) -> Identity | None:
@@ -94,9 +107,10 @@ def join(
 
     `authority`: PEM, from which the server's certificate must come. `certificate`: PEM, for `keys`.
     """
-    from gateway.fleet.trust.verify import begin_trust, root_fingerprint
+    require_tuf()
+    from gateway.fleet.trust.client import version_of_root
 
-    root_fingerprint(root)  # what is no root is refused before anything changes
+    version_of_root(root)  # what is no root is refused before anything changes
     keys = keys or keys_for_joining(locations)
     identity = msgspec.structs.replace(identity, encryption_key=keys.encryption_key)
     check_can_join(locations)

@@ -30,7 +30,7 @@ class FolderSource:
     def read(self, path: str, bytes_max: int) -> bytes:
         """As `Source.read`."""
         try:
-            with open(self._open(path), "rb") as file:
+            with open(self.open_file(path), "rb") as file:
                 found = os.fstat(file.fileno())
                 if not stat.S_ISREG(found.st_mode):
                     raise UpdateRefused(f"{self.folder / path}: found no plain file, expected one")
@@ -45,7 +45,8 @@ class FolderSource:
             )
         return data
 
-    def _open(self, path: str) -> int:
+    def open_file(self, path: str) -> int:
+        """A descriptor, not always of a plain file. Raises `OSError` and `UpdateRefused`."""
         *folders, name = parts = path.split("/")
         if any(part in {"", ".", ".."} or "\0" in part for part in parts):
             raise UpdateRefused(f"found the path {path!r}, expected one inside the repository")

@@ -6,15 +6,14 @@ import contextlib
 import http.client
 import ssl
 from typing import Final
-from urllib.parse import urlsplit
 
 from gateway.fleet.errors import FleetError, SourceUnavailable
 from gateway.fleet.joining import read_identity, write_certificate
 from gateway.fleet.locations import Locations
+from gateway.fleet.pairing.connection import connection_to, reason_of
 from gateway.fleet.pairing.tls import CERTIFICATE_PATH, fleet_context
 
 ANSWER_BYTES_MAX: Final = 16_000
-ANSWER_S: Final = 60.0
 
 
 def client_context(locations: Locations) -> ssl.SSLContext:
@@ -50,17 +49,14 @@ def renew_certificate(locations: Locations, url: str = "") -> bool:
     if identity is None or not identity.is_paired:
         return False
     url = url or identity.url
-    server = urlsplit(url)
-    connection = http.client.HTTPSConnection(
-        server.netloc, timeout=ANSWER_S, context=client_context(locations)
-    )
+    connection = connection_to(url, client_context(locations), locations)
     try:
         with contextlib.closing(connection):
             connection.request("POST", CERTIFICATE_PATH, b"")
             with connection.getresponse() as response:
                 status, body = response.status, response.read(ANSWER_BYTES_MAX)
     except (OSError, http.client.HTTPException) as error:
-        raise SourceUnavailable(f"{url}: the certificate was not renewed: {error}") from error
+        raise SourceUnavailable(f"{url}: the certificate was not renewed: {reason_of(error)}") from error
     if status == http.client.NO_CONTENT:
         return False
     if status != http.client.OK:

@@ -16,3 +16,12 @@ class RecordStore(Protocol):
     async def write(self, records: Mapping[str, bytes | None]) -> None:
         """At most 100, all or none, durable when it returns. None removes one. Raises `GatewayError`."""
         ...
+
+
+class HeldRecords(RecordStore, Protocol):
+    """Records that one server at a time works with."""
+
+    @property
+    def is_held(self) -> bool:
+        """Whether it is certain that no other server has taken over."""
+        ...

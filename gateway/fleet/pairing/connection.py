@@ -1,0 +1,74 @@
+"""A blocking connection to a fleet server or a web server, for the few requests of joining and renewal."""
+
+from __future__ import annotations
+
+import base64
+import http.client
+import re
+import ssl
+from typing import Final
+from urllib.parse import urlsplit
+
+from gateway.fleet.errors import FleetError
+from gateway.fleet.locations import Locations
+from gateway.fleet.settings import FleetSettings, read_settings
+
+ANSWER_S: Final = 30.0
+SERVER_PORT: Final = 7443
+_URL: Final = re.compile(
+    r"(?:(?P<scheme>https?)://)?(?P<host>[a-z0-9_-]{1,63}(?:\.[a-z0-9_-]{1,63}){0,9}|\[[0-9a-f:]{2,39}\])"
+    r"(?::(?P<port>[0-9]{1,5}))?(?P<path>/[a-z0-9._~%+/-]{0,500})?",
+    re.IGNORECASE | re.ASCII,
+)
+
+
+def fleet_server_url(typed: str) -> str:
+    """`fleet.example` is `https://fleet.example:7443`. Raises `FleetError`."""
+    found = _URL.fullmatch(typed.strip())
+    if found is None or _is_unusable(found) or (found["scheme"] or "https").lower() != "https":
+        raise FleetError(f"found {typed[:200]!r}, expected an address such as https://fleet.example:7443")
+    if (found["path"] or "").strip("/"):
+        raise FleetError(f"found the path {found['path']}, expected only the fleet server's name and port")
+    return f"https://{found['host'].lower()}:{found['port'] or SERVER_PORT}"
+
+
+def web_server_url(typed: str) -> str:
+    """Of a repository's folder, without a slash at the end. Raises `FleetError`."""
+    found = _URL.fullmatch(typed.strip())
+    if found is None or _is_unusable(found) or not found["scheme"]:
+        raise FleetError(f"found {typed[:200]!r}, expected an address such as https://updates.example/fleet")
+    port = f":{found['port']}" if found["port"] else ""
+    return f"{found['scheme'].lower()}://{found['host'].lower()}{port}{(found['path'] or '').rstrip('/')}"
+
+
+def _is_unusable(url: re.Match[str]) -> bool:
+    try:
+        return urlsplit(f"//{url['host']}:{url['port'] or 1}").port == 0
+    except ValueError:
+        return True
+
+
+def connection_to(url: str, context: ssl.SSLContext, locations: Locations) -> http.client.HTTPConnection:
+    """Not open yet. It goes through the proxy of `fleet: proxy`. Raises `FleetError`."""
+    server = urlsplit(url)
+    proxy = (read_settings(locations.settings, FleetSettings) or FleetSettings()).proxy
+    first = server.netloc if proxy is None else str(proxy.address)
+    connection = (
+        http.client.HTTPSConnection(first, timeout=ANSWER_S, context=context)
+        if server.scheme == "https"
+        else http.client.HTTPConnection(first, timeout=ANSWER_S)
+    )
+    if proxy is not None:
+        login = base64.b64encode(f"{proxy.username}:{proxy.password}".encode()).decode()
+        fields = {"Proxy-Authorization": f"Basic {login}"} if proxy.username else {}
+        connection.set_tunnel(server.netloc, headers=fields)
+    return connection
+
+
+def reason_of(error: Exception) -> str:
+    """Why a request has failed, for people."""
+    if isinstance(error, ssl.SSLCertVerificationError):
+        return f"its certificate is not trusted ({error.verify_message})"
+    if isinstance(error, ssl.SSLError):
+        return f"TLS has failed ({(error.reason or str(error)).replace('_', ' ').lower()})"
+    return str(getattr(error, "strerror", None) or error)

@@ -1,0 +1,71 @@
+"""The roots of a repository on a stick or a plain web server. A person says which one the gateway trusts."""
+
+from __future__ import annotations
+
+import contextlib
+import http.client
+import re
+import ssl
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Final
+from urllib.parse import urlsplit
+
+from gateway.fleet.errors import FleetError, SourceUnavailable
+from gateway.fleet.locations import Locations
+from gateway.fleet.pairing.connection import connection_to, reason_of
+from gateway.fleet.stick.folder import StickSource, children, spelling, update_folder
+from gateway.fleet.trust.layout import ROOT, ROOT_BYTES_MAX, metadata_path
+from gateway.fleet.trust.verify import root_fingerprint
+
+ROOTS_MAX: Final = 256
+_ROOT_FILE: Final = re.compile(r"([0-9]{1,9})\.root\.json", re.IGNORECASE)
+_NOT_THERE: Final = frozenset({403, 404})  # S3 says 403 where it lists nothing
+
+
+def roots_in_folder(stick: Path) -> list[bytes]:
+    """Oldest first, at least one. Raises `FleetError`."""
+    folder = update_folder(stick)
+    names = (_ROOT_FILE.fullmatch(one.name) for one in children(folder / spelling(folder, "metadata")))
+    versions = sorted(int(name[1]) for name in names if name is not None)[-ROOTS_MAX:]
+    if not versions:
+        raise FleetError(f"{folder}: found no root in metadata, expected a complete export")
+    return [StickSource(folder).read(metadata_path(ROOT, one), ROOT_BYTES_MAX) for one in versions]
+
+
+def roots_at_url(url: str, authority: bytes, locations: Locations) -> list[bytes]:
+    """As `roots_in_folder`. `authority`: PEM; empty for those of the system."""
+    context = ssl.create_default_context(cadata=authority.decode() or None)
+    context.verify_flags &= ~ssl.VERIFY_X509_STRICT  # as in `client_context`
+    roots: list[bytes] = []
+    with contextlib.closing(connection_to(url, context, locations)) as connection:
+        while len(roots) < ROOTS_MAX:
+            path = metadata_path(ROOT, len(roots) + 1)
+            try:
+                connection.request("GET", f"{urlsplit(url).path}/{path}")
+                with connection.getresponse() as response:
+                    status, body = response.status, response.read(ROOT_BYTES_MAX + 1)
+            except (OSError, http.client.HTTPException) as error:
+                hint = "; name its authority with --ca" * isinstance(error, ssl.SSLCertVerificationError)
+                raise SourceUnavailable(f"{url} is not reached: {reason_of(error)}{hint}") from error
+            if status in _NOT_THERE and roots:
+                break
+            if status != http.client.OK or len(body) > ROOT_BYTES_MAX or not body.startswith(b"{"):
+                raise FleetError(
+                    f"{url}/{path}: found no root in the answer (status {status}), expected the address of "
+                    "a repository's folder. For a fleet server use `gateway fleet pair`"
+                )
+            roots.append(body)
+    return roots
+
+
+def root_with_fingerprint(roots: Sequence[bytes], typed: str) -> bytes:
+    """Capitals, blanks, colons and dashes do not matter. Raises `FleetError`."""
+    digits = re.sub(r"[\W_]", "", typed).lower().translate(str.maketrans("oil", "011"))
+    for root in roots:
+        if digits == root_fingerprint(root).replace("-", ""):
+            return root
+    raise FleetError(
+        f"found the root {root_fingerprint(roots[-1])}, expected {typed.strip()[:80]}. "
+        "Unless that is a typing error, this is not your repository"
+    )

@@ -1,0 +1,136 @@
+"""The gateway's end of pairing: it asks until a person has typed its code at the server. Blocking."""
+
+from __future__ import annotations
+
+import contextlib
+import hashlib
+import http.client
+import ssl
+import time
+from collections.abc import Callable
+from typing import Final, TypeVar
+
+import msgspec
+
+from gateway.fleet.errors import FleetError, SourceUnavailable
+from gateway.fleet.identity import Identity, Member
+from gateway.fleet.joining import check_can_join, join, keys_for_joining
+from gateway.fleet.locations import Locations
+from gateway.fleet.pairing.code import VALID_S, PairingCode, new_code
+from gateway.fleet.pairing.connection import connection_to, reason_of
+from gateway.fleet.pairing.exchange import (
+    CONFIRMATION_PATH,
+    HELLO_PATH,
+    Admission,
+    Challenge,
+    Confirmation,
+    GatewaySide,
+    NotProved,
+    Welcome,
+)
+
+ASK_S: Final = 2.0
+ANSWER_BYTES_MAX: Final = 2_000_000  # the root is in it
+
+T = TypeVar("T")
+
+
+class _Server:
+    """Its certificate cannot be checked yet. The proofs cover it instead."""
+
+    def __init__(self, url: str, locations: Locations) -> None:
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        context.minimum_version = ssl.TLSVersion.TLSv1_3
+        context.check_hostname = False
+        context.verify_mode = ssl.CERT_NONE
+        self.url: Final = url
+        self.connection: Final = connection_to(url, context, locations)
+        self.sha256 = b""  # of the certificate on the present connection
+
+    def post(self, path: str, message: object, answer: type[T]) -> T | None:
+        """None for an answer without content. Raises `SourceUnavailable` and `FleetError`."""
+        connection = self.connection
+        try:
+            connection.request(
+                "POST", path, msgspec.json.encode(message), {"Content-Type": "application/json"}
+            )
+            assert isinstance(connection.sock, ssl.SSLSocket)
+            self.sha256 = hashlib.sha256(connection.sock.getpeercert(binary_form=True) or b"").digest()
+            with connection.getresponse() as response:
+                status, body = response.status, response.read(ANSWER_BYTES_MAX)
+        except (OSError, http.client.HTTPException) as error:
+            connection.close()
+            raise SourceUnavailable(f"{self.url} is not reached: {reason_of(error)}") from error
+        if status == http.client.NO_CONTENT:
+            return None
+        if status in {http.client.FORBIDDEN, http.client.SERVICE_UNAVAILABLE}:
+            kind = FleetError if status == http.client.FORBIDDEN else SourceUnavailable
+            raise kind(f"{self.url} refuses: {body[:500].decode(errors='replace').strip()}")
+        try:
+            return msgspec.json.decode(body, type=answer)
+        except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+            raise FleetError(
+                f"{self.url} answers with the status {status}, and is no fleet server. "
+                "For a plain web server use `gateway fleet join`"
+            ) from None
+
+
+def pair(
+    locations: Locations,
+    url: str,
+    name: str,
+    *,
+    show: Callable[[PairingCode], None],
+    valid_s: float = VALID_S,
+    ask_s: float = ASK_S,
+) -> Member:
+    """Join the fleet of the server at `url`. Raises `FleetError`; then nothing has changed here.
+
+    `show(code)` is called once the server has answered.
+    """
+    check_can_join(locations)
+    keys, code = keys_for_joining(locations), new_code()
+    side = GatewaySide(code, gateway=name, signing_key=keys.signing_key, encryption_key=keys.encryption_key)
+    server = _Server(url, locations)
+    with contextlib.closing(server.connection):
+        challenge = server.post(HELLO_PATH, side.hello, Challenge)
+        show(code)
+        challenge = challenge or _await_challenge(server, side, valid_s, ask_s)
+        admission = _prove(server, side, challenge)
+    return join(
+        locations,
+        Identity(gateway=admission.gateway, group=admission.group, url=url, is_paired=True),
+        root=admission.root,
+        authority=admission.authority.encode(),
+        certificate=admission.certificate.encode(),
+        keys=keys,
+    )
+
+
+def _await_challenge(server: _Server, side: GatewaySide, valid_s: float, ask_s: float) -> Challenge:
+    until_s, trouble = time.monotonic() + valid_s, ""
+    while time.monotonic() + ask_s < until_s:
+        time.sleep(ask_s)
+        try:
+            challenge, trouble = server.post(HELLO_PATH, side.hello, Challenge), ""
+        except SourceUnavailable as error:
+            challenge, trouble = None, str(error)
+        if challenge is not None:
+            return challenge
+    why = trouble or "nobody has typed it at the fleet server"
+    raise FleetError(f"the code has ended: {why}. Run the command again for a new one")
+
+
+def _prove(server: _Server, side: GatewaySide, challenge: Challenge) -> Admission:
+    try:
+        welcome = server.post(CONFIRMATION_PATH, side.confirm(challenge, server.sha256), Welcome)
+        if welcome is None:
+            raise NotProved("it has sent no welcome")
+        return side.open(welcome)
+    except NotProved as error:
+        with contextlib.suppress(FleetError):  # it only spares the person there a wait
+            server.post(CONFIRMATION_PATH, Confirmation(code=side.hello.code), Welcome)
+        raise NotProved(
+            f"{server.url} has not proved that it knows the code. Another code was typed there, or somebody "
+            "stands between, such as a proxy that opens TLS. Run the command again for a new code"
+        ) from error

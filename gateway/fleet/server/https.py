@@ -1,0 +1,328 @@
+"""Connections of the fleet server: TLS, one request after the other, and a limit on everything.
+
+TLS runs here and not in asyncio's transport, so that a connection counts from its first byte on. A slow
+gateway holds one block of a file and nothing else: the next block is read when it has taken the last one.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import ssl
+from collections.abc import Callable, Coroutine, Iterator
+from email.utils import formatdate
+from typing import Any, Final, Protocol, cast
+
+import msgspec
+
+from gateway.fleet.report import REPORT_BYTES_MAX
+from gateway.fleet.server.http_messages import (
+    BadRequest,
+    FilePart,
+    Request,
+    RequestReader,
+    Response,
+    refusal,
+)
+
+BACKLOG: Final = 1024  # after a notification all gateways come at once
+BLOCK_BYTES: Final = 64 * 1024
+_RECORD_BYTES: Final = 16 * 1024  # RFC 8446 §5.1
+
+
+class Limits(msgspec.Struct, frozen=True, kw_only=True):
+    """A stranger is whoever has not shown the certificate of a member, or not yet."""
+
+    strangers: int = 1024  # above it, the address with the most connections loses its oldest
+    members: int = 4096  # above it, the gateway with the most connections loses its oldest
+    of_one_member: int = 8
+    stranger_body_bytes: int = 4096
+    handshake_s: float = 30.0
+    request_s: float = 120.0  # from its first byte to its last, however it trickles
+    idle_s: float = 75.0
+    stalled_s: float = 300.0  # for a peer that takes no more of its answer
+
+
+class Peer(msgspec.Struct, frozen=True):
+    """`certificate`: DER, signed by the fleet's authority; empty where it showed none."""
+
+    address: str
+    certificate: bytes = b""
+
+
+class Routes(Protocol):
+    """What the connections serve."""
+
+    def member_behind(self, peer: Peer) -> str:
+        """Its name; empty for a stranger."""
+        ...
+
+    def answer(self, peer: Peer, request: Request) -> Response | Coroutine[Any, Any, Response]:
+        """At once where that is possible."""
+        ...
+
+
+class _Pool:
+    """Connections by address or by gateway, oldest first."""
+
+    def __init__(self) -> None:
+        self._groups: Final[dict[str, dict[_Connection, None]]] = {}
+        self._count = 0
+
+    def __len__(self) -> int:
+        return self._count
+
+    def __iter__(self) -> Iterator[_Connection]:
+        return iter([one for group in self._groups.values() for one in group])
+
+    def add(self, key: str, connection: _Connection, *, total_max: int, group_max: int) -> None:
+        """Whoever has the most connections makes room."""
+        group = self._groups.setdefault(key, {})
+        group[connection] = None
+        self._count += 1
+        if len(group) > group_max:
+            next(iter(group)).abort()
+        elif self._count > total_max:
+            largest = max(self._groups.values(), key=len)
+            next(iter(largest)).abort()
+
+    def remove(self, key: str, connection: _Connection) -> None:
+        group = self._groups.get(key, {})
+        if connection in group:
+            del group[connection]
+            self._count -= 1
+            if not group:
+                del self._groups[key]
+
+
+class HttpsServer:
+    """`start` it, call `each_second`, and `close` it."""
+
+    def __init__(
+        self,
+        context: ssl.SSLContext,
+        routes: Routes,
+        launch: Callable[[str, Coroutine[Any, Any, None]], None],
+        limits: Limits,
+    ) -> None:
+        """`launch`: as `Supervisor.launch`."""
+        self.context: Final = context
+        self.routes: Final = routes
+        self.launch: Final = launch
+        self.limits: Final = limits
+        self.loop: Final = asyncio.get_running_loop()
+        self.strangers: Final = _Pool()
+        self.members: Final = _Pool()
+        self.date = formatdate(usegmt=True)
+        self._listener: asyncio.Server | None = None
+
+    async def start(self, host: str, port: int) -> int:
+        """The port. Raises `OSError`."""
+        self._listener = await self.loop.create_server(lambda: _Connection(self), host, port, backlog=BACKLOG)
+        return int(self._listener.sockets[0].getsockname()[1])
+
+    def each_second(self) -> None:
+        """End the connections whose time is over."""
+        self.date, now_s = formatdate(usegmt=True), self.loop.time()
+        for connection in (*self.strangers, *self.members):
+            if connection.until_s < now_s:
+                connection.abort()
+
+    def drop_former_members(self) -> None:
+        """End the connections of gateways that were shut out or replaced, also in the middle of a file."""
+        for connection in self.members:
+            if not self.routes.member_behind(connection.peer):
+                connection.abort()
+
+    def close(self) -> None:
+        """With all connections."""
+        if self._listener is not None:
+            self._listener.close()
+        for connection in (*self.strangers, *self.members):
+            connection.abort()
+
+
+class _Connection(asyncio.Protocol):
+    def __init__(self, server: HttpsServer) -> None:
+        self._server: Final = server
+        self._incoming: Final = ssl.MemoryBIO()
+        self._outgoing: Final = ssl.MemoryBIO()
+        self._tls: Final = server.context.wrap_bio(self._incoming, self._outgoing, server_side=True)
+        self._transport: asyncio.Transport
+        self._reader: RequestReader | None = None  # there once the handshake is done
+        self._member = ""
+        self._file: FilePart | None = None
+        self._is_answering = False
+        self._is_last = False
+        self._is_paused = False
+        self._is_ended = False
+        self.peer = Peer("")
+        self.until_s = server.loop.time() + server.limits.handshake_s
+
+    # asyncio.Protocol
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self._transport = cast("asyncio.Transport", transport)
+        self.peer = Peer((transport.get_extra_info("peername") or ("",))[0])
+        most = self._server.limits.strangers
+        self._server.strangers.add(self.peer.address, self, total_max=most, group_max=most)
+
+    def data_received(self, data: bytes) -> None:
+        self._incoming.write(data)
+        try:
+            self._decrypt()
+        except ssl.SSLWantReadError:
+            pass  # the rest of the record comes later
+        except ssl.SSLError:  # its alert tells the peer why
+            self._close()
+            return
+        self._serve()
+        if self._reader is not None and self._reader.is_overrun:
+            self.abort()
+
+    def pause_writing(self) -> None:
+        self._is_paused = True
+
+    def resume_writing(self) -> None:
+        self._is_paused = False
+        self._server.loop.call_soon(self._serve)
+
+    def connection_lost(self, _error: Exception | None) -> None:
+        self._forget()
+
+    def abort(self) -> None:
+        """Now, whatever was not taken."""
+        self._forget()
+        self._transport.abort()
+
+    # Reading
+
+    def _decrypt(self) -> None:
+        if self._reader is None:
+            self._tls.do_handshake()
+            self._reader = self._welcome()
+        while self._incoming.pending:
+            data = self._tls.read(_RECORD_BYTES)
+            if not data:
+                raise ssl.SSLZeroReturnError
+            if self._reader.is_empty and not self._is_answering:
+                self._allow(self._server.limits.request_s)
+            self._reader.add(data)
+
+    def _welcome(self) -> RequestReader:
+        server, limits = self._server, self._server.limits
+        self.peer = Peer(self.peer.address, self._tls.getpeercert(binary_form=True) or b"")
+        self._member = server.routes.member_behind(self.peer)
+        if not self._member:
+            # A gateway that is shut out may send its whole report, and then reads why it is refused.
+            return RequestReader(REPORT_BYTES_MAX if self.peer.certificate else limits.stranger_body_bytes)
+        server.strangers.remove(self.peer.address, self)
+        server.members.add(self._member, self, total_max=limits.members, group_max=limits.of_one_member)
+        return RequestReader(REPORT_BYTES_MAX)
+
+    # Answering
+
+    def _serve(self) -> None:
+        """One step: a block of a file, or a request. Other connections have their turn before the next."""
+        if self._is_ended:
+            return
+        if not self._is_paused:
+            if self._file is not None:
+                self._send_block(self._file, b"")
+            elif not self._is_answering and self._reader is not None:
+                self._take_request(self._reader)
+        self._flush()
+
+    def _take_request(self, reader: RequestReader) -> None:
+        try:
+            request = reader.next_request()
+        except BadRequest as error:
+            self._is_last = True
+            self._send(refusal(error.status, str(error)), "")
+            return
+        if request is None:
+            return
+        self._is_answering, self._is_last = True, request.is_last
+        answer = self._server.routes.answer(self.peer, request)
+        if isinstance(answer, Response):
+            self._send(answer, request.method)
+        else:
+            self._server.launch("answer to a gateway", self._send_later(answer, request.method))
+
+    async def _send_later(self, answer: Coroutine[Any, Any, Response], method: str) -> None:
+        try:
+            response = await answer
+        except BaseException:
+            self.abort()
+            raise
+        if not self._is_ended:
+            self._send(response, method)
+            self._flush()
+
+    def _send(self, response: Response, method: str) -> None:
+        head = response.head(self._server.date, is_last=self._is_last)
+        self._file = response.file
+        if self._file is not None and method != "HEAD":
+            self._send_block(self._file, head)
+        else:
+            self._tls.write(head if method == "HEAD" else head + response.body)
+            self._end_answer()
+
+    def _send_block(self, file: FilePart, head: bytes) -> None:
+        try:
+            block = os.pread(file.descriptor, min(file.length, BLOCK_BYTES), file.offset)
+        except OSError:
+            block = b""
+        if file.length and not block:  # cut or unreadable: the gateway sees too few bytes, and asks again
+            self.abort()
+            return
+        self._tls.write(head + block)
+        file.offset += len(block)
+        file.length -= len(block)
+        if file.length:
+            self._allow(self._server.limits.stalled_s)
+            self._server.loop.call_soon(self._serve)
+        else:
+            self._end_answer()
+
+    def _end_answer(self) -> None:
+        self._close_file()
+        self._is_answering = False
+        limits = self._server.limits
+        if self._is_last:
+            self._close()
+            return
+        self._flush()
+        self._allow(limits.stalled_s if self._transport.get_write_buffer_size() else limits.idle_s)
+        if self._reader is not None and not self._reader.is_empty:
+            self._server.loop.call_soon(self._serve)
+
+    def _flush(self) -> None:
+        if self._outgoing.pending and not self._transport.is_closing():
+            self._transport.write(self._outgoing.read())
+
+    def _allow(self, seconds: float) -> None:
+        self.until_s = self._server.loop.time() + seconds
+
+    # Ending
+
+    def _close(self) -> None:
+        """After what is written has gone out. It counts until then."""
+        self._is_ended = True
+        with contextlib.suppress(ssl.SSLError):  # nobody waits for the peer's close_notify
+            self._tls.unwrap()
+        self._flush()
+        self._allow(self._server.limits.stalled_s)
+        self._transport.close()
+
+    def _close_file(self) -> None:
+        if self._file is not None:
+            os.close(self._file.descriptor)
+            self._file = None
+
+    def _forget(self) -> None:
+        self._is_ended = True
+        self._close_file()
+        self._server.strangers.remove(self.peer.address, self)
+        self._server.members.remove(self._member, self)

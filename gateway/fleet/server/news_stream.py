@@ -1,0 +1,103 @@
+"""Tells gateways of news over a gRPC stream. Imported only where `fleet: server: stream` is set."""
+
+from __future__ import annotations
+
+import asyncio
+import ssl
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any, Final
+
+import grpc
+
+from gateway.fleet.errors import FleetError
+from gateway.fleet.generated.news_service_pb2 import DESCRIPTOR, WatchRequest, WatchResponse
+from gateway.fleet.local_socket import Question
+from gateway.fleet.news import ACTION, News
+from gateway.fleet.server.authority import Authority
+from gateway.fleet.server.https import Peer
+from gateway.fleet.settings import Address
+
+STREAMS_MAX: Final = 4096
+OF_ONE_GATEWAY_MAX: Final = 2  # above it the oldest ends: its line may be dead
+_OPTIONS: Final = (
+    ("grpc.so_reuseport", 0),
+    ("grpc.max_allowed_incoming_connections", STREAMS_MAX),
+    ("grpc.server_handshake_timeout_ms", 30_000),
+    ("grpc.max_connection_idle_ms", 60_000),
+    ("grpc.max_receive_message_length", 1024),
+    ("grpc.http2.min_ping_interval_without_data_ms", 60_000),  # what gateways may do
+)
+
+
+class NewsStream:
+    """`start` it, then `stop`."""
+
+    def __init__(self, news: News, authority: Authority, member_behind: Callable[[Peer], str]) -> None:
+        self._news: Final = news
+        self._authority: Final = authority
+        self._member_behind: Final = member_behind
+        self._streams: Final[dict[asyncio.Task[None], Peer]] = {}  # oldest first
+        self._server: Final = grpc.aio.server(options=_OPTIONS, maximum_concurrent_rpcs=STREAMS_MAX)
+        watch: Any = grpc.unary_stream_rpc_method_handler(
+            self._watch,
+            request_deserializer=WatchRequest.FromString,
+            response_serializer=WatchResponse.SerializeToString,
+        )
+        service = DESCRIPTOR.services_by_name["NewsService"].full_name
+        self._server.add_generic_rpc_handlers(
+            (grpc.method_handlers_generic_handler(service, {"Watch": watch}),)
+        )
+
+    async def start(self, address: Address) -> int:
+        """The port. Raises `FleetError`."""
+        credentials = grpc.dynamic_ssl_server_credentials(
+            self._certificates(), self._certificates, require_client_authentication=True
+        )
+        try:
+            port = self._server.add_secure_port(str(address), credentials)
+        except RuntimeError as error:
+            raise FleetError(f"stream: cannot listen on {address}: is the port taken?") from error
+        await self._server.start()
+        return port
+
+    async def stop(self) -> None:
+        """With all streams."""
+        await self._server.stop(0)
+
+    def drop_former_members(self) -> None:
+        """As `HttpsServer.drop_former_members`."""
+        for stream, peer in self._streams.items():
+            if not self._member_behind(peer):
+                stream.cancel()
+
+    def _certificates(self) -> grpc.ServerCertificateConfiguration:
+        """Asked for each connection, so that a renewed certificate is shown."""
+        server = self._authority.server
+        own = (Path(server.key_file).read_bytes(), Path(server.file).read_bytes())
+        return grpc.ssl_server_certificate_configuration([own], self._authority.certificate.encode())
+
+    async def _watch(self, _request: WatchRequest, context: grpc.aio.ServicerContext[Any, Any]) -> None:
+        (certificate,) = context.auth_context()["x509_pem_cert"]
+        peer = Peer(context.peer(), ssl.PEM_cert_to_DER_cert(certificate.decode()))
+        if self._member_behind(peer):
+            own = [stream for stream, other in self._streams.items() if other.certificate == peer.certificate]
+            if len(own) >= OF_ONE_GATEWAY_MAX:
+                own[0].cancel()
+            stream = asyncio.create_task(self._tell(context))
+            self._streams[stream] = peer
+            try:
+                await asyncio.wait([stream])
+            finally:
+                stream.cancel()
+                del self._streams[stream]
+        if not self._member_behind(peer):
+            await context.abort(grpc.StatusCode.PERMISSION_DENIED, "this gateway is no member of the fleet")
+
+    async def _tell(self, context: grpc.aio.ServicerContext[Any, Any]) -> None:
+        told = "nothing yet"
+        while True:
+            mark = await self._news.await_news(Question(action=ACTION, arguments={"seen": told}))
+            if mark != told:
+                await context.write(WatchResponse(mark=mark))
+                told = mark

@@ -1,0 +1,152 @@
+"""What the fleet server answers over HTTPS, and to whom. The registry decides at each request."""
+
+from __future__ import annotations
+
+import logging
+from collections import Counter
+from collections.abc import Coroutine
+from typing import Any, Final
+
+import msgspec
+
+from gateway.core.clock import Clock
+from gateway.core.errors import GatewayError
+from gateway.fleet.errors import FleetError
+from gateway.fleet.identity import Member
+from gateway.fleet.pairing.exchange import CONFIRMATION_PATH, HELLO_PATH, Confirmation, Hello
+from gateway.fleet.pairing.tls import CERTIFICATE_PATH
+from gateway.fleet.report import Report
+from gateway.fleet.server.authority import Authority, Holder, holder_of
+from gateway.fleet.server.coordinator import Coordinator
+from gateway.fleet.server.http_messages import JSON, Request, Response, refusal
+from gateway.fleet.server.https import Peer
+from gateway.fleet.server.pairings import Pairings
+from gateway.fleet.server.records import HeldRecords
+from gateway.fleet.server.repository_files import RepositoryFiles
+
+_log = logging.getLogger("gateway.fleet")
+
+CHECK_IN_PATH: Final = "/v1/check-in"
+POSTS_A_SECOND_MAX: Final = 20  # of one gateway: each may cost a write to the store
+HOLDERS_MAX: Final = 20_000  # certificates that are remembered as read
+_POSTED: Final = frozenset({CHECK_IN_PATH, CERTIFICATE_PATH, HELLO_PATH, CONFIRMATION_PATH})
+_RENEW: Final = "Renew-Certificate: yes\r\n"
+_LATER: Final = "Retry-After: 5\r\n"
+_REPORT: Final = msgspec.json.Decoder(Report)
+
+
+class FleetRoutes:
+    """A `Routes`."""
+
+    def __init__(
+        self,
+        *,
+        coordinator: Coordinator,
+        records: HeldRecords,
+        authority: Authority,
+        pairings: Pairings,
+        files: RepositoryFiles,
+        serves_anybody: bool,
+        clock: Clock,
+    ) -> None:
+        self._coordinator: Final = coordinator
+        self._records: Final = records
+        self._authority: Final = authority
+        self._pairings: Final = pairings
+        self._files: Final = files
+        self._serves_anybody: Final = serves_anybody
+        self._clock: Final = clock
+        self._holders: Final[dict[bytes, Holder]] = {}
+        self._posts: Final[Counter[str]] = Counter()
+
+    def each_second(self) -> None:
+        """Gateways may post again."""
+        self._posts.clear()
+
+    def member_behind(self, peer: Peer) -> str:
+        """As `Routes.member_behind`."""
+        member = self._member(peer)
+        return member.gateway if isinstance(member, Member) else ""
+
+    def answer(self, peer: Peer, request: Request) -> Response | Coroutine[Any, Any, Response]:
+        """As `Routes.answer`."""
+        allowed = ("POST",) if request.path in _POSTED else ("GET", "HEAD")
+        if request.method not in allowed:
+            return refusal(405, f"expected {' or '.join(allowed)}", f"Allow: {', '.join(allowed)}\r\n")
+        if not self._records.is_held:
+            return refusal(503, "this server has lost its store", _LATER)
+        if request.path in {HELLO_PATH, CONFIRMATION_PATH}:
+            return self._pair(peer, request)
+        if self._serves_anybody and request.method != "POST":
+            return self._files.answer(request)
+        member = self._member(peer)
+        if not isinstance(member, Member):
+            return refusal(403, member)
+        if request.method == "POST":
+            self._posts[member.gateway] += 1
+            if self._posts[member.gateway] > POSTS_A_SECOND_MAX:
+                return refusal(429, f"expected at most {POSTS_A_SECOND_MAX} reports a second", _LATER)
+        holder, now_s = self._holder(peer), self._clock.wall_ns() / 1e9
+        if request.path == CERTIFICATE_PATH:
+            return self._renew(member, now_s) if holder.is_due(now_s) else Response(204)
+        if holder.ends_s < now_s:
+            reason = f"the certificate of {member.gateway} has ended: it gets a new one at {CERTIFICATE_PATH}"
+            return refusal(401, reason, "WWW-Authenticate: Certificate\r\n" + _RENEW)
+        if request.path == CHECK_IN_PATH:
+            return self._check_in(member, request, _RENEW if holder.is_due(now_s) else "")
+        return self._files.answer(request)
+
+    def _member(self, peer: Peer) -> Member | str:
+        """Else why it is none."""
+        if not peer.certificate:
+            return "only gateways of this fleet are served: see `gateway fleet pair`"
+        holder = self._holder(peer)
+        member = self._coordinator.member(holder.gateway)
+        if member is None:
+            return f"{holder.gateway} is not in the registry of this fleet: pair it again"
+        if member.signing_key != holder.signing_key:
+            return f"another gateway has taken the place of {holder.gateway}"
+        return f"{holder.gateway} is shut out of this fleet" if member.is_shut_out else member
+
+    def _holder(self, peer: Peer) -> Holder:
+        holder = self._holders.get(peer.certificate)
+        if holder is None:
+            if len(self._holders) >= HOLDERS_MAX:
+                self._holders.clear()
+            holder = self._holders[peer.certificate] = holder_of(peer.certificate)
+        return holder
+
+    def _renew(self, member: Member, now_s: float) -> Response:
+        _log.info("a gateway's certificate is renewed", extra={"gateway": member.gateway})
+        certificate = self._authority.issue(member, now_s).encode()
+        return Response(200, certificate, "Content-Type: application/pem-certificate-chain\r\n")
+
+    async def _check_in(self, member: Member, request: Request, fields: str) -> Response:
+        try:
+            orders = await self._coordinator.check_in(member.gateway, _REPORT.decode(request.body))
+        except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
+            return refusal(400, f"found no report, expected one in JSON: {error}")
+        except GatewayError as error:
+            return _refusal_for(error)
+        return Response(200, msgspec.json.encode(orders), JSON + fields)
+
+    async def _pair(self, peer: Peer, request: Request) -> Response:
+        answer: object
+        try:
+            if request.path == HELLO_PATH:
+                hello = msgspec.json.decode(request.body, type=Hello)
+                answer = self._pairings.hello(hello, peer.address, self._authority.server_sha256)
+            else:
+                confirmation = msgspec.json.decode(request.body, type=Confirmation)
+                answer = await self._pairings.confirm(confirmation, peer.address)
+        except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
+            return refusal(400, f"found no message of pairing, expected one in JSON: {error}")
+        except GatewayError as error:
+            return _refusal_for(error)
+        return Response(204) if answer is None else Response(200, msgspec.json.encode(answer), JSON)
+
+
+def _refusal_for(error: GatewayError) -> Response:
+    if isinstance(error, FleetError):
+        return refusal(403, str(error))
+    return refusal(503, f"the fleet server's store does not answer: {error}", _LATER)

@@ -1,0 +1,245 @@
+"""The fleet server at work, for as long as it holds its records and its settings stay the same."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import AsyncExitStack, asynccontextmanager
+from pathlib import Path
+from typing import Final
+
+from gateway.aio.supervisor import Supervisor
+from gateway.core.clock import Clock
+from gateway.core.errors import GatewayError
+from gateway.fleet.errors import FleetError
+from gateway.fleet.identity import Member
+from gateway.fleet.joining import read_name
+from gateway.fleet.local_socket import Action, Question
+from gateway.fleet.news import News
+from gateway.fleet.pairing.code import read_code
+from gateway.fleet.pairing.exchange import Admission
+from gateway.fleet.repository.published import Published
+from gateway.fleet.server.admission import check_admission
+from gateway.fleet.server.announcements import Announcements
+from gateway.fleet.server.authority import Authority
+from gateway.fleet.server.coordinator import Coordinator
+from gateway.fleet.server.https import HttpsServer, Limits
+from gateway.fleet.server.pairings import Invitation, Pairings
+from gateway.fleet.server.publications import Publications
+from gateway.fleet.server.records import HeldRecords
+from gateway.fleet.server.repository_files import RepositoryFiles
+from gateway.fleet.server.routes import FleetRoutes
+from gateway.fleet.server.server_view import ServerView
+from gateway.fleet.settings import Address, ServerSettings
+
+_log = logging.getLogger("gateway.fleet")
+
+CERTIFICATE_LOOK_S: Final = 3600.0
+
+
+class FleetServer:
+    """`async with server.serving()`."""
+
+    def __init__(
+        self,
+        settings: ServerSettings,
+        records: HeldRecords,
+        authority: Authority,
+        announcements: Announcements,
+        *,
+        clock: Clock,
+        limits: Limits,
+        tick_s: float = 1.0,
+    ) -> None:
+        """`tick_s`: between two looks at the repository, the roll-outs and the connections."""
+        self._settings: Final = settings
+        self._authority: Final = authority
+        self._announcements: Final = announcements
+        self._clock: Final = clock
+        self._tick_s: Final = tick_s
+        self._tasks: Final = Supervisor()
+        self._coordinator: Final = Coordinator(records, clock, announcements.news, announcements.rollout)
+        self._publications: Final = Publications(Path(settings.repository), records)
+        self._pairings: Final = Pairings(clock, check=self._check_admission, admit=self._admit)
+        self._routes: Final = FleetRoutes(
+            coordinator=self._coordinator,
+            records=records,
+            authority=authority,
+            pairings=self._pairings,
+            files=RepositoryFiles(Path(settings.repository)),
+            serves_anybody=settings.serves_anybody,
+            clock=clock,
+        )
+        self._https: Final = HttpsServer(authority.context, self._routes, self._tasks.launch, limits)
+        self._droppers: Final[list[Callable[[], None]]] = [self._https.drop_former_members]
+        self._published: Published
+        self._troubles: Final[dict[str, str]] = {}  # by task
+        self._address = self._stream_address = ""
+
+    @asynccontextmanager
+    async def serving(self) -> AsyncIterator[None]:
+        """Raises `GatewayError` where store, repository or address cannot be used."""
+        await self._coordinator.load()
+        await self._take_publication()
+        async with AsyncExitStack() as at_end:
+            await self._tasks.__aenter__()
+            at_end.push_async_callback(self._tasks.__aexit__, None, None, None)  # errors pass as they are
+            at_end.callback(self._https.close)
+            if self._settings.stream is not None:
+                await self._start_stream(self._settings.stream, self._announcements.marks, at_end)
+            await self._listen(self._settings.listen)
+            self._repeat("connections", self._each_second, self._tick_s)
+            self._repeat("roll-outs", self._coordinator.each_second, self._tick_s)
+            self._repeat("repository", self._take_publication, self._tick_s)
+            self._repeat("certificate", self._renew_certificate, CERTIFICATE_LOOK_S)
+            yield
+
+    async def _listen(self, address: Address) -> None:
+        try:
+            port = await self._https.start(address.host, address.port)
+        except OSError as error:
+            raise FleetError(f"cannot listen on {address}: {error.strerror or error}") from error
+        self._address = str(Address(address.host, port))
+        _log.info("the fleet server listens", extra={"address": self._address})
+
+    async def _start_stream(self, address: Address, news: News, at_end: AsyncExitStack) -> None:
+        try:
+            from gateway.fleet.server.news_stream import NewsStream
+        except ImportError as error:
+            self._note("stream", f"stream: found no {error.name}: pip install 'edge-gateway[storage]'")
+            return
+        stream = NewsStream(news, self._authority, self._routes.member_behind)
+        at_end.push_async_callback(stream.stop)
+        self._stream_address = str(Address(address.host, await stream.start(address)))
+        self._droppers.append(stream.drop_former_members)
+
+    # By itself
+
+    def _repeat(self, name: str, work: Callable[[], Awaitable[None]], pause_s: float) -> None:
+        async def repeat() -> None:
+            while True:
+                await asyncio.sleep(pause_s)
+                try:
+                    await work()
+                except GatewayError as error:
+                    self._note(name, str(error))
+                else:
+                    self._troubles.pop(name, None)
+
+        self._tasks.spawn(name, repeat)
+
+    def _note(self, name: str, trouble: str) -> None:
+        if self._troubles.get(name) != trouble:
+            _log.warning("the fleet server has trouble", extra={"reason": trouble})
+        self._troubles[name] = trouble
+
+    async def _each_second(self) -> None:
+        self._https.each_second()
+        self._routes.each_second()
+        self._pairings.each_second()
+
+    async def _take_publication(self) -> None:
+        published = await self._publications.look()
+        if published is None:
+            return
+        self._published = published
+        try:
+            await self._coordinator.set_plans(
+                publication=published.publication,
+                expires_ms=published.expires_ms,
+                plans=published.plans,
+                awaiting=published.awaiting,
+            )
+        finally:  # the coordinator has the plans even where the store has failed
+            self._announcements.publication(published.publication)
+
+    async def _renew_certificate(self) -> None:
+        try:
+            self._authority.renew_server()
+        except OSError as error:
+            raise FleetError(f"the server's certificate cannot be renewed: {error}") from error
+
+    # For people
+
+    def view(self) -> ServerView:
+        """From memory."""
+        return ServerView(
+            address=self._address,
+            stream=self._stream_address,
+            publication=self._published.publication,
+            groups=tuple(sorted({*self._published.plans, *self._published.awaiting})),
+            connections=len(self._https.members) + len(self._https.strangers),
+            troubles=(*self._troubles.values(), *self._announcements.troubles()),
+        )
+
+    def actions(self) -> dict[str, Action]:
+        """For the server's socket."""
+        coordinator = self._coordinator
+        actions = coordinator.actions()
+        actions["shut-out"] = self._dropping(actions["shut-out"])
+        return actions | {
+            "admit": self._invite,
+            "hand-in": self._dropping(self._hand_in),
+            "pairings": _telling(self._pairings.waiting),
+            "members": _telling(coordinator.members),
+            "reports": _telling(coordinator.reports),
+        }
+
+    def _dropping(self, action: Action) -> Action:
+        """For an action after which a gateway may be no member any more."""
+
+        async def act(question: Question) -> object:
+            try:
+                return await action(question)
+            finally:
+                self._drop_former_members()
+
+        return act
+
+    def _drop_former_members(self) -> None:
+        for drop in self._droppers:
+            drop()
+
+    async def _hand_in(self, question: Question) -> object:
+        from gateway.fleet.stick.handing_in import hand_in
+
+        return await hand_in(self._coordinator, question, self._clock.wall_ns() // 1_000_000)
+
+    async def _invite(self, question: Question) -> Member:
+        """Arguments: `code`, `group`; optionally `name`, and `replace` as `yes`."""
+        group = read_name("group", question.argument("group"))
+        name = question.arguments.get("name", "").strip()
+        groups = self.view().groups
+        alike = [known for known in groups if known.lower() == group.lower()]
+        invitation = Invitation(
+            code=read_code(question.argument("code")),
+            group=alike[0] if alike and group not in groups else group,
+            by=question.by,
+            name=name and read_name("name", name),
+            may_replace=question.arguments.get("replace") == "yes",
+        )
+        return await self._pairings.invite(invitation)
+
+    def _check_admission(self, member: Member, invitation: Invitation) -> None:
+        check_admission(member, self._coordinator.members(), may_replace=invitation.may_replace)
+
+    async def _admit(self, member: Member) -> Admission:
+        try:
+            await self._coordinator.admit(member)
+        finally:
+            self._drop_former_members()
+        return Admission(
+            gateway=member.gateway,
+            group=member.group,
+            root=self._published.root,
+            authority=self._authority.certificate,
+            certificate=self._authority.issue(member, self._clock.wall_ns() / 1e9),
+        )
+
+
+def _telling(tell: Callable[[], object]) -> Action:
+    async def act(_: Question) -> object:
+        return tell()
+
+    return act

@@ -1,0 +1,197 @@
+"""A real fleet server on loopback, on a thread of the test, and gateways that pair with it.
+
+with closing(RunningServer(tmp_path)) as server:
+    gateway = server.pair("pump-7")            # its `Locations`
+    answer = server.request(gateway, "GET", "/metadata/timestamp.json")
+"""
+
+from __future__ import annotations
+
+import asyncio
+import http.client
+import queue
+import ssl
+import time
+from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import closing
+from pathlib import Path
+from typing import Any, NamedTuple
+
+import msgspec
+
+from gateway.aio.clock import SystemClock
+from gateway.fleet.identity import Member
+from gateway.fleet.joining import read_identity
+from gateway.fleet.local_socket import NotRunning, Question, ask
+from gateway.fleet.locations import Locations
+from gateway.fleet.pairing.code import PairingCode
+from gateway.fleet.pairing.pair import pair
+from gateway.fleet.pairing.renewal import client_context
+from gateway.fleet.report import Orders, Report
+from gateway.fleet.server.https import Limits
+from gateway.fleet.server.process import ServerProcess
+from gateway.fleet.server.server_view import ServerView
+from gateway.fleet.settings import Address, ServerSettings
+from tests.fleet.repositories import SignedRepository
+from tests.patience import patience
+from tests.system.waiting import LOOPBACK, Background, until
+
+TICK_S = 0.05
+
+
+class Answer(NamedTuple):
+    status: int
+    body: bytes
+    fields: http.client.HTTPMessage
+
+    @property
+    def text(self) -> str:
+        return self.body.decode()
+
+
+class ShiftedClock(SystemClock):
+    """The machine's, with a calendar that a test moves."""
+
+    shift_s = 0.0
+
+    def wall_ns(self) -> int:
+        return time.time_ns() + int(self.shift_s * 1e9)
+
+
+def stranger_context() -> ssl.SSLContext:
+    """Shows no certificate, and takes any."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname = False
+    context.verify_mode = ssl.CERT_NONE
+    return context
+
+
+def new_gateway(folder: Path) -> Locations:
+    folder.mkdir(parents=True, exist_ok=True)
+    return Locations.of(folder)
+
+
+class Pairing:
+    """`gateway fleet pair` that has shown its code, and waits."""
+
+    def __init__(self, locations: Locations, url: str, name: str, *, valid_s: float = 0.0) -> None:
+        self.locations = locations
+        shown: queue.Queue[PairingCode | None] = queue.Queue()
+        pool = ThreadPoolExecutor(1)
+        self.end: Future[Member] = pool.submit(
+            pair, locations, url, name, show=shown.put, ask_s=0.01, valid_s=valid_s or patience(10)
+        )
+        self.end.add_done_callback(lambda _: shown.put(None))
+        pool.shutdown(wait=False)
+        self.code = shown.get(timeout=patience(10)) or self.result()
+
+    def result(self) -> Member:
+        return self.end.result(patience(10))
+
+
+class ServerClient:
+    """Asks the fleet server with this state, wherever it runs."""
+
+    def __init__(self, locations: Locations, gateways: Path) -> None:
+        self.locations = locations
+        self._gateways = gateways
+
+    def ask(self, action: str, result: Any = Any, **arguments: str) -> Any:
+        question = Question(action=action, by="anna", arguments=arguments)
+        return asyncio.run(ask(self.locations.server_socket, question, result, within_s=patience(30)))
+
+    def view(self) -> ServerView:
+        try:
+            return self.ask("server", ServerView)
+        except NotRunning as error:
+            return ServerView(troubles=(str(error),))
+
+    def await_serving(self) -> None:
+        self.address = until(lambda: self.view().address, lambda: str(self.view()), within_s=30)
+        self.url = f"https://{self.address}"
+        self.port = int(self.address.rpartition(":")[2])
+
+    def await_trouble(self, words: str) -> None:
+        until(lambda: words in " ".join(self.view().troubles), lambda: str(self.view()))
+
+    def begin_pairing(self, name: str, *, folder: str = "", url: str = "", valid_s: float = 0.0) -> Pairing:
+        return Pairing(new_gateway(self._gateways / (folder or name)), url or self.url, name, valid_s=valid_s)
+
+    def admit(self, code: object, group: str = "plants", **arguments: str) -> Member:
+        return self.ask("admit", Member, code=str(code), group=group, **arguments)
+
+    def pair(self, name: str, group: str = "plants") -> Locations:
+        pairing = self.begin_pairing(name)
+        self.admit(pairing.code, group)
+        pairing.result()
+        return pairing.locations
+
+    def connect(self, gateway: Locations | None) -> http.client.HTTPSConnection:
+        context = stranger_context() if gateway is None else client_context(gateway)
+        return http.client.HTTPSConnection(self.address, context=context, timeout=patience(10))
+
+    def request(
+        self, gateway: Locations | None, method: str, path: str, body: bytes | None = None, **fields: str
+    ) -> Answer:
+        """`If_Range="…"` is the field If-Range."""
+        with closing(self.connect(gateway)) as connection:
+            connection.request(method, path, body, {k.replace("_", "-"): v for k, v in fields.items()})
+            with connection.getresponse() as response:
+                return Answer(response.status, response.read(), response.headers)
+
+    def report(self, gateway: Locations, **fields: Any) -> Answer:
+        identity = read_identity(gateway)
+        report = Report(**{"gateway": identity.gateway, "group": identity.group, **fields})
+        return self.request(gateway, "POST", "/v1/check-in", msgspec.json.encode(report))
+
+    def check_in(self, gateway: Locations, **fields: Any) -> Orders:
+        answer = self.report(gateway, **fields)
+        assert answer.status == 200, answer.text
+        return msgspec.json.decode(answer.body, type=Orders)
+
+
+class RunningServer(ServerClient):
+    """With a new repository, unless it is given one. `settings`: fields of `ServerSettings`."""
+
+    def __init__(
+        self,
+        folder: Path,
+        repository: SignedRepository | None = None,
+        *,
+        limits: Limits | None = None,
+        **settings: Any,
+    ) -> None:
+        super().__init__(Locations.of(folder / "keeper"), folder / "gateways")
+        self.repository = repository or SignedRepository(folder / "repository")
+        self.clock = ShiftedClock()
+        self._limits = limits
+        self._background = Background()
+        self.locations.server.mkdir(parents=True, exist_ok=True)
+        self.configure(**settings)
+        self.start()
+        self.await_serving()
+
+    def configure(self, **settings: Any) -> None:
+        """As the gateway does it."""
+        usual = {
+            "gateway": "keeper",
+            "listen": Address(LOOPBACK, 0),
+            "repository": str(self.repository.folder),
+        }
+        new = self.locations.server_settings.with_suffix(".new")
+        new.write_bytes(msgspec.json.encode(ServerSettings(**{**usual, **settings})))
+        new.replace(self.locations.server_settings)
+
+    def start(self) -> None:
+        self._process = ServerProcess(self.locations, clock=self.clock, limits=self._limits, tick_s=TICK_S)
+        self.end = self._background.launch(self._process.run())
+
+    def stop(self) -> None:
+        self._background.do(self._process.stop)
+        self.end.result(patience(10))
+
+    def close(self) -> None:
+        try:
+            self.stop()
+        finally:
+            self._background.close()

@@ -1,0 +1,174 @@
+"""`gateway fleet pair`, `admit`, `join` and `leave`, as people type them."""
+
+from __future__ import annotations
+
+import functools
+import http.server
+import os
+import re
+import ssl
+import subprocess
+import sys
+import tempfile
+import threading
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from click.testing import CliRunner
+
+from gateway.api import certificates
+from gateway.cli.fleet.group import fleet
+from gateway.fleet import joining
+from gateway.fleet.errors import FleetError
+from gateway.fleet.identity import Identity
+from gateway.fleet.locations import Locations
+from gateway.fleet.trust.verify import root_fingerprint, trusted_root
+from tests.fleet.repositories import SignedRepository
+from tests.fleet.server.servers import RunningServer, new_gateway
+from tests.system.waiting import LOOPBACK, ROOT
+
+NOBODY = 65534
+ROOT_ONLY = pytest.mark.skipif(os.geteuid() != 0, reason="needs root, to be two users")
+
+
+@pytest.fixture(scope="module")
+def repository(tmp_path_factory: pytest.TempPathFactory) -> SignedRepository:
+    """With two roots."""
+    made = SignedRepository(tmp_path_factory.mktemp("stick") / "edge-gateway-updates")
+    made.renew("root")
+    return made
+
+
+@pytest.fixture
+def well(tmp_path: Path) -> Locations:
+    return new_gateway(tmp_path / "well")
+
+
+def say(locations: Locations, *words: object) -> str:
+    command = [*map(str, words), "--state", str(locations.state)]
+    return CliRunner().invoke(fleet, command, catch_exceptions=False).output
+
+
+def join(locations: Locations, source: object, root: bytes, *words: object) -> str:
+    options = ("--group", "wells", "--name", "well-3", "--fingerprint", root_fingerprint(root).upper())
+    return say(locations, "join", source, *options, *words)
+
+
+def test_a_gateway_joins_by_stick_and_leaves(repository: SignedRepository, well: Locations) -> None:
+    stick = repository.folder.parent
+    assert "has joined the fleet as well-3, in the group wells" in join(well, stick, repository.root)
+    assert trusted_root(well.trust) == repository.root
+    member = joining.read_member(well)
+    assert {path.stat().st_mode & 0o777 for path in (well.signing_key, well.decryption_key)} == {0o600}
+
+    with pytest.raises(FleetError, match="in a fleet already, as well-3"):
+        join(well, stick, repository.root)
+    join(well, stick, repository.root, "--again")
+    assert joining.read_member(well) == member
+
+    with pytest.raises(FleetError, match="expected --yes"):
+        say(well, "leave")
+    assert "has left" in say(well, "leave", "--yes")
+    assert [path for path in well.state.rglob("*") if path.is_file()] == []
+    join(well, stick, repository.root)
+    assert joining.read_member(well).signing_key != member.signing_key
+
+
+def test_nothing_is_trusted_without_its_fingerprint(repository: SignedRepository, well: Locations) -> None:
+    with pytest.raises(FleetError, match="this is not your repository"):
+        join(well, repository.folder, b"another root")
+    with pytest.raises(FleetError, match="expected --fingerprint"):
+        say(well, "join", repository.folder, "--group", "wells", "--name", "a")
+    assert joining.read_identity(well) is None
+
+
+@pytest.mark.parametrize(("answer", "joins"), [("y\n", True), ("\n", False)])
+def test_a_person_confirms_the_newest_root(
+    repository: SignedRepository, well: Locations, monkeypatch: pytest.MonkeyPatch, answer: str, joins: bool
+) -> None:
+    monkeypatch.setattr("click.testing._NamedTextIOWrapper.isatty", lambda _: True)
+    words = ["join", str(repository.folder), "--group", "wells", "--name", "a", "--state", str(well.state)]
+    said = CliRunner().invoke(fleet, words, input=answer).output
+    assert root_fingerprint((repository.folder / "metadata/2.root.json").read_bytes()) in said
+    assert well.identity.exists() == joins
+
+
+def test_what_is_no_root_leaves_a_member_as_it_was(repository: SignedRepository, well: Locations) -> None:
+    member = joining.join(well, Identity(gateway="a", group="b"), root=repository.root)
+    with pytest.raises(FleetError):
+        joining.join(well, Identity(gateway="c", group="d"), root=b"{}")
+    assert (joining.read_member(well), trusted_root(well.trust)) == (member, repository.root)
+
+
+@pytest.fixture
+def web_server(repository: SignedRepository, tmp_path: Path) -> Iterator[str]:
+    own = certificates.prepare(tmp_path / "web", ())
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(own.file, own.key_file)
+    handler = functools.partial(http.server.SimpleHTTPRequestHandler, directory=repository.folder.parent)
+    with http.server.HTTPServer((LOOPBACK, 0), handler) as server:
+        server.socket = context.wrap_socket(server.socket, server_side=True)
+        thread = threading.Thread(target=server.serve_forever, args=(0.01,))
+        thread.start()
+        yield f"https://{LOOPBACK}:{server.server_port}"
+        server.shutdown()
+        thread.join()
+
+
+def test_a_gateway_joins_at_a_plain_web_server(
+    repository: SignedRepository, well: Locations, web_server: str, tmp_path: Path
+) -> None:
+    url, authority = f"{web_server}/{repository.folder.name}", tmp_path / "web" / certificates.AUTHORITY
+    newest = (repository.folder / "metadata/2.root.json").read_bytes()
+    saved = tmp_path / "saved on Windows.pem"
+    saved.write_bytes("\ufeffBüro Nord\r\n".encode() + authority.read_bytes().replace(b"\n", b"\r\n"))
+    with pytest.raises(FleetError, match="name its authority with --ca"):
+        join(well, url, newest)
+    with pytest.raises(FleetError, match="status 404"):
+        join(well, web_server, newest, "--ca", saved)
+
+    join(well, f"{url}/", newest, "--ca", saved)
+
+    identity = joining.read_identity(well)
+    assert (identity.url, identity.is_paired, trusted_root(well.trust)) == (url, False, newest)
+    assert well.authority.read_bytes() == authority.read_bytes()
+
+
+@ROOT_ONLY
+def test_root_follows_no_link_that_the_gateways_user_has_laid(repository: SignedRepository) -> None:
+    with tempfile.TemporaryDirectory() as name:
+        folder, identity = Path(name), Identity(gateway="a", group="b")
+        folder.chmod(0o755)
+        (folder / "etc").mkdir()
+        (folder / "etc/certificate.pem").write_text("of root")
+        locations = Locations(state=new_gateway(folder / "state").state, updates=folder / "updates")
+        os.chown(locations.state, NOBODY, NOBODY)
+        locations.agent.symlink_to(folder / "etc")
+        with pytest.raises(FleetError, match="Permission denied"):
+            joining.join(locations, identity, root=repository.root)
+        assert [path.name for path in (folder / "etc").iterdir()] == ["certificate.pem"]
+
+        locations.agent.unlink()
+        joining.join(locations, identity, root=repository.root)
+        owners = [path.stat().st_uid for path in (locations.signing_key, locations.decryption_key)]
+        assert (owners, os.geteuid()) == ([NOBODY, 0], 0)
+
+
+@pytest.mark.long
+def test_one_person_runs_pair_and_another_one_admit(server: RunningServer, well: Locations) -> None:
+    command = [sys.executable, "-m", "gateway.cli.main", "fleet", "pair", server.address, "--name", "well-3"]
+    with subprocess.Popen(
+        [*command, "--state", well.state], stdout=subprocess.PIPE, text=True, cwd=ROOT
+    ) as pair:
+        try:
+            code = next(line for line in pair.stdout if re.fullmatch(r" +\w{4}-\w{4}-\w{4}\n", line)).strip()
+            assert re.search(rf"well-3 +{LOOPBACK} +{code[:4]}", say(server.locations, "admit"))
+            admitted = say(server.locations, "admit", *code.lower().split("-"), "--group", "wells")
+            paired = pair.stdout.read()
+            assert pair.wait() == 0
+        finally:
+            pair.kill()
+    assert "well-3 is admitted to the group wells" in admitted
+    assert re.search("Its fingerprint is .*", admitted)[0] in paired
+    server.check_in(well)

@@ -1,0 +1,173 @@
+"""News by webhook and by gRPC stream."""
+
+from __future__ import annotations
+
+import asyncio
+import base64
+import http.server
+import json
+import subprocess
+import sys
+import threading
+from collections.abc import Iterator
+from contextlib import aclosing, closing
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from gateway.fleet.report import Update
+from gateway.fleet.rollout import Policy
+from gateway.fleet.server import webhooks
+from gateway.fleet.settings import Address, WebhookSettings
+from tests.fleet.server.servers import RunningServer, ShiftedClock
+from tests.patience import patience
+from tests.peers import require
+from tests.system.waiting import LOOPBACK, ROOT, Background, until
+
+KEY = bytes(range(32))
+MAPS = {"meter.yaml": "a"}
+
+
+class Receiver(http.server.ThreadingHTTPServer):
+    """Takes what is posted to /taken while `status` is 200, and never answers at /silent."""
+
+    def __init__(self) -> None:
+        self.posts: list[tuple[int, dict[str, str], bytes]] = []
+        self.status = 200
+        self.is_over = threading.Event()
+        receiver = self
+
+        class Handler(http.server.BaseHTTPRequestHandler):
+            def do_POST(self) -> None:
+                body, status = self.rfile.read(int(self.headers["Content-Length"])), receiver.status
+                if self.path == "/silent":
+                    receiver.is_over.wait()
+                    return
+                receiver.posts.append((status, dict(self.headers), body))
+                self.send_response(status)
+                self.end_headers()
+
+            def log_message(self, *_: object) -> None:
+                pass
+
+        super().__init__((LOOPBACK, 0), Handler)
+        self.url = f"http://{LOOPBACK}:{self.server_port}"
+
+    def taken(self) -> list[Any]:
+        return [json.loads(body) for status, _, body in self.posts if status == 200]
+
+
+@pytest.fixture
+def receiver(monkeypatch: pytest.MonkeyPatch) -> Iterator[Receiver]:
+    monkeypatch.setattr(webhooks, "RETRY_FIRST_S", 0.02)
+    monkeypatch.setattr(webhooks, "RETRY_LIMIT_S", 0.05)
+    with Receiver() as running:
+        thread = threading.Thread(target=running.serve_forever, args=(0.01,))
+        thread.start()
+        yield running
+        running.is_over.set()
+        running.shutdown()
+        thread.join()
+
+
+@pytest.mark.interop
+def test_a_webhook_hears_of_news_and_of_a_stop_as_standard_webhooks_verifies(
+    receiver: Receiver, tmp_path: Path
+) -> None:
+    require("standardwebhooks")
+    from standardwebhooks import Webhook
+
+    hooks = (
+        WebhookSettings(url=f"{receiver.url}/silent"),
+        WebhookSettings(url=f"{receiver.url}/taken", key=KEY),
+    )
+    with closing(RunningServer(tmp_path, webhooks=hooks)) as server:
+        gateway = server.pair("pump-7")
+        number = server.repository.roll_out("maps", "meters", "1", MAPS, policy=Policy(stages=("1",))).number
+        until(lambda: server.view().groups, "the publication")
+        until(lambda: server.view().publication in [one["publication"] for one in receiver.taken()], "news")
+
+        receiver.status = 503
+        server.check_in(gateway, updates=(Update(rollout=number, phase="ready"),))
+        server.check_in(
+            gateway, updates=(Update(rollout=number, phase="failed", attempt=1, reason="no values"),)
+        )
+        server.await_trouble("a webhook takes no messages: 127.0.0.1 answers 503")
+        receiver.status = 200
+        (stop,) = until(lambda: [one for one in receiver.taken() if one["event"] == "stopped"], "the stop")
+        until(lambda: not server.view().troubles, "no trouble")
+
+    assert (stop["server"], stop["rollout"], stop["title"]) == ("keeper", number, "maps meters 1")
+    assert "no values" in stop["reason"]
+    for _, fields, body in receiver.posts:
+        Webhook(base64.b64encode(KEY).decode()).verify(body, fields)
+    assert len({fields["webhook-id"] for _, fields, body in receiver.posts if b"stopped" in body}) == 1
+
+
+def test_of_the_news_that_waits_only_the_last_is_sent(receiver: Receiver) -> None:
+    async def deliver() -> None:
+        webhook = webhooks.Webhook(WebhookSettings(url=receiver.url), ShiftedClock())
+        for publication in range(1, 500):
+            webhook.send("keeper", publication)
+        await webhook.run()
+
+    with closing(Background()) as background:
+        background.launch(deliver())
+        assert until(receiver.taken, "a message")[0]["publication"] == 499
+    assert "webhook-signature" not in receiver.posts[0][1]
+
+
+def stream_of(server: RunningServer) -> Address:
+    return Address(LOOPBACK, int(server.view().stream.rpartition(":")[2]))
+
+
+def test_the_stream_tells_of_news_until_the_gateway_is_shut_out(tmp_path: Path) -> None:
+    import grpc
+
+    from gateway.fleet.agent.news_stream import follow_news, watch_news
+
+    with closing(RunningServer(tmp_path, stream=Address(LOOPBACK, 0))) as server:
+        gateway, address = server.pair("pump-7"), stream_of(server)
+        server.repository.add("maps", "meters", "1", MAPS)
+
+        async def listen() -> None:
+            notified = asyncio.Event()
+            following = asyncio.create_task(follow_news(gateway, address, notified.set))
+            async with asyncio.timeout(patience(10)), aclosing(watch_news(gateway, address)) as marks:
+                first = await anext(marks)
+                while not notified.is_set():  # the follower may still be connecting
+                    await asyncio.to_thread(server.repository.renew)
+                    assert await anext(marks) != first
+                following.cancel()
+                await asyncio.to_thread(server.ask, "shut-out", gateway="pump-7")
+                for stream in (marks, watch_news(gateway, address)):
+                    with pytest.raises(grpc.aio.AioRpcError, match="PERMISSION_DENIED"):
+                        _ = [mark async for mark in stream]
+
+        server._background.call(listen(), within_s=30)  # grpc.aio works on one loop of a process
+
+
+@pytest.mark.long
+@pytest.mark.interop
+def test_grpcurl_reads_the_stream_with_a_certificate_and_not_without(tmp_path: Path) -> None:
+    with closing(RunningServer(tmp_path, stream=Address(LOOPBACK, 0))) as server:
+        gateway = server.pair("pump-7")
+        command = [require("grpcurl"), "-max-time", patience(1), "-cacert", gateway.authority]
+        command += ["-import-path", ROOT / "proto", "-proto", "edgegateway/fleet/v1/news_service.proto"]
+
+        def watch(*own: object) -> str:
+            words = [*command, *own, stream_of(server), "edgegateway.fleet.v1.NewsService/Watch"]
+            return subprocess.run(list(map(str, words)), capture_output=True, text=True, check=False).stdout
+
+        mark = server.ask("await-news", seen="")
+        assert json.loads(watch("-cert", gateway.certificate, "-key", gateway.signing_key)) == {"mark": mark}
+        assert watch() == ""
+
+
+def test_the_server_loads_only_what_its_settings_need() -> None:
+    program = "import sys, gateway.fleet.server.main, gateway.fleet.server.process; print(*sys.modules)"
+    done = subprocess.run(
+        [sys.executable, "-c", program], capture_output=True, text=True, check=True, cwd=ROOT
+    )
+    assert not {"grpc", "tuf", "pydantic", "gateway.cluster.client", "smtplib"} & set(done.stdout.split())

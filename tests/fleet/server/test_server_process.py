@@ -1,0 +1,117 @@
+"""The server notices what changes around it: publications, settings, its own restart."""
+
+from __future__ import annotations
+
+import asyncio
+import shutil
+import socket
+from pathlib import Path
+
+import pytest
+
+from gateway.aio.clock import SystemClock
+from gateway.fleet import joining
+from gateway.fleet.errors import FleetError
+from gateway.fleet.identity import Identity
+from gateway.fleet.locations import Locations
+from gateway.fleet.report import Permit, Report, Update
+from gateway.fleet.rollout import Policy
+from gateway.fleet.server.process import ServerProcess
+from gateway.fleet.settings import Address
+from gateway.fleet.stick.reports import member_fingerprint, write_report
+from tests.fleet.server.servers import RunningServer, new_gateway
+from tests.patience import patience
+from tests.system.waiting import LOOPBACK, until
+
+MAPS = {"meter.yaml": "a"}
+ONE_FIRST = Policy(stages=("1", "all"))
+
+
+def test_a_publication_is_noticed_and_its_turns_outlast_a_restart(
+    server: RunningServer, gateway: Locations
+) -> None:
+    other, before = server.pair("pump-8"), server.check_in(gateway).publication
+    mark = server.ask("await-news", seen="")
+
+    number = server.repository.roll_out("maps", "meters", "1", MAPS, policy=ONE_FIRST).number
+
+    until(lambda: server.view().groups == ("plants",), "the publication")
+    assert server.ask("await-news", seen=mark) != mark
+    ready = (Update(rollout=number, phase="ready"),)
+    orders = server.check_in(gateway, updates=ready)
+    assert (orders.publication > before, orders.start) == (True, (Permit(rollout=number),))
+    server.stop()
+    server.start()
+    server.await_serving()
+    assert server.check_in(other, updates=ready).start == ()
+    assert server.check_in(gateway, updates=ready).start == (Permit(rollout=number),)
+
+
+def test_what_waits_for_approval_is_noticed(server: RunningServer) -> None:
+    server.repository.roll_out("maps", "meters", "1", MAPS)
+    server.repository.require_approval("plants")
+    server.repository.roll_out("maps", "meters", "2", MAPS)
+    until(lambda: "meters 2" in str(server.ask("status")), "the proposal")
+
+
+def test_an_older_or_half_copied_repository_changes_no_roll_out(
+    server: RunningServer, tmp_path: Path
+) -> None:
+    folder = server.repository.folder
+    timestamp = folder / "metadata/timestamp.json"
+    older = timestamp.read_bytes()
+    server.repository.roll_out("maps", "meters", "1", MAPS, policy=ONE_FIRST)
+    until(lambda: server.view().groups, "the publication")
+    newer, rollouts = timestamp.read_bytes(), server.ask("status")["rollouts"]
+
+    timestamp.write_bytes(newer[:100])
+    server.await_trouble("timestamp.json is damaged")
+    timestamp.write_bytes(older)
+    server.await_trouble("found publication 1, expected")
+    assert server.ask("status")["rollouts"] == rollouts
+
+    server.stop()
+    server.start()
+    server.await_trouble("copy the newest repository here")
+    with pytest.raises(FleetError, match=r"does not serve: .*found publication 1"):
+        server.ask("status")
+    timestamp.write_bytes(newer)
+    server.await_serving()
+    assert server.ask("status")["rollouts"] == rollouts
+    shutil.move(folder, tmp_path / "elsewhere")
+    server.await_trouble("No such file or directory. `fleet: server: repository` must name")
+
+
+def test_it_waits_for_its_port_and_ends_with_its_settings(server: RunningServer) -> None:
+    with socket.create_server((LOOPBACK, 0)) as taken:
+        port = taken.getsockname()[1]
+        server.configure(listen=Address(LOOPBACK, port))
+        server.await_trouble(f"cannot listen on {LOOPBACK}:{port}")
+    server.await_serving()
+    assert server.port == port
+    server.locations.server_settings.unlink()
+    server.end.result(patience(10))
+    assert not server.locations.server_socket.exists()
+
+
+def test_a_second_server_or_one_without_settings_says_why_it_ends(
+    server: RunningServer, tmp_path: Path
+) -> None:
+    for locations, why in (
+        (server.locations, "another fleet server runs"),
+        (Locations.of(tmp_path), "no fleet"),
+    ):
+        with pytest.raises(FleetError, match=why):
+            asyncio.run(ServerProcess(locations, clock=SystemClock()).run())
+    assert server.view().address
+
+
+def test_a_report_on_a_stick_admits_its_gateway_by_its_fingerprint(
+    server: RunningServer, tmp_path: Path
+) -> None:
+    locations = new_gateway(tmp_path / "well")
+    member = joining.join(locations, Identity(gateway="well", group="plants"), root=server.repository.root)
+    report = write_report(tmp_path, Report(gateway="well", group="plants", serial=1), locations).read_text()
+    assert server.ask("hand-in", report=report) == "unknown"
+    assert server.ask("hand-in", report=report, fingerprint=member_fingerprint(member)) == "admitted"
+    assert [one["gateway"] for one in server.ask("reports")] == ["well"]
