@@ -60,6 +60,29 @@ class LinkParts(msgspec.Struct, frozen=True):
         return next((one.firmware for one in models if isinstance(one, RtosDevice)), None)
 
     @property
+    def firmware_folder(self) -> str:
+        """As `FirmwareLink.firmware_folder`."""
+        keys = self.firmware_keys
+        return "" if keys is None else keys.folder
+
+    @property
+    def firmware_tag(self) -> str:
+        """As `FirmwareLink.firmware_tag`."""
+        return next((tag for (_, tag), target in self.targets.items() if target.address.is_image), "")
+
+    def firmware_version_in(self, folder: str) -> str:
+        """As `FirmwareLink.firmware_version_in`."""
+        from drivers.rtos.updating import ImageFolder
+
+        keys, model = self.firmware_keys, self.link.model
+        assert keys is not None
+        assert isinstance(model, RtosLink)
+        assert model.image_key is not None
+        if not self.firmware_tag:
+            raise ValueError('found no tag for its version, expected {at: "firmware:version", write: {}}')
+        return ImageFolder(keys.model_copy(update={"folder": folder}), model.image_key).only_version()
+
+    @property
     def fault_devices(self) -> Collection[str]:
         """As `FaultReportingLink.fault_devices`."""
         return (self.board_name,) if self.is_watched else ()

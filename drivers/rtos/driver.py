@@ -25,6 +25,7 @@ from gateway.core.bounded import Level
 from gateway.core.clock import Clock
 from gateway.core.driver import FindValue, LinkReport, LinkState, TakeTags
 from gateway.core.errors import GatewayError, RemoteProtocolError
+from gateway.core.firmware import FirmwareState
 from gateway.core.point import Layout, Value
 from gateway.core.ports import Sink
 
@@ -91,6 +92,13 @@ class RtosDriver:
         """As `ConditionalDriver.find_values_with`."""
         if self._updater is not None:
             self._updater.find_value = find_value
+
+    def firmware_state(self) -> FirmwareState:
+        """As `FirmwareDriver.firmware_state`."""
+        updater = self._updater
+        if updater is None:
+            return FirmwareState()
+        return FirmwareState(is_busy=updater.is_busy, progress=updater.state, fault=updater.fault)
 
     async def run(self) -> None:
         """As `LinkDriver.run`."""

@@ -51,6 +51,22 @@ class ImageFolder:
         """As `with_version`."""
         return self._find(lambda image: image.hash == wanted, "this hash")
 
+    def only_version(self) -> str:
+        """Of the images that are for this board. Raises `ImageFault` where there is none, or several."""
+        versions, faults = set(), []
+        for path, image in self._images():
+            try:
+                self._check(image)
+            except ImageFault as fault:
+                faults.append(f"{path.name}: {fault}")
+            else:
+                versions.add(image.version)
+        if len(versions) > 1:
+            raise ImageFault(f"found images of the versions {', '.join(sorted(versions))}, expected one")
+        if not versions:
+            raise ImageFault("; ".join(faults) or "found no image, expected NAME.bin, signed with imgtool")
+        return versions.pop()
+
     def _find(self, fits: Callable[[Image], bool], what: str) -> Image:
         faults = []
         for path, image in self._images():

@@ -8,7 +8,7 @@ from typing import Final
 
 from gateway.config.documents import DocumentMap, read_document_map
 from gateway.config.faults import Collector
-from gateway.config.maps import OWN_DIRECTORY
+from gateway.config.maps import FLEET_DIRECTORY, OWN_DIRECTORY
 from gateway.config.sources import Sources
 from gateway.config.tree import Mapping, Scalar
 from gateway.config.tree import Sequence as List
@@ -18,7 +18,7 @@ PATTERN: Final = "*/*.yaml"
 
 
 class DocumentMaps:
-    """The site's own, `maps/documents/*/NAME.yaml` beside its main file, and those of the gateway."""
+    """The site's own, `maps/documents/*/NAME.yaml` beside its main file, the fleet's, and the gateway's."""
 
     def __init__(self, home: Path, installed: Sequence[Path], sources: Sources | None = None) -> None:
         """`home`: the directory of the main file."""
@@ -26,8 +26,12 @@ class DocumentMaps:
         self._own: Final = home / OWN_DIRECTORY / DIRECTORY
         self.paths: Final[dict[str, Path]] = {}
         """The site's own go first."""
-        for directory in (self._own, *(one / DIRECTORY for one in installed)):
-            for path in self._sources.matches(directory, PATTERN):
+        for directory, pattern in (
+            (self._own, PATTERN),
+            (home / FLEET_DIRECTORY, f"*/{DIRECTORY}/{PATTERN}"),
+            *((one / DIRECTORY, PATTERN) for one in installed),
+        ):
+            for path in self._sources.matches(directory, pattern):
                 self.paths.setdefault(path.stem, path)
 
     def load(self, name: str, faults: Collector) -> DocumentMap | None:

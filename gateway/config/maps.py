@@ -30,6 +30,8 @@ from gateway.core.point import Value
 
 OWN_DIRECTORY: Final = "maps"
 """Of a site, beside its gateway.yaml."""
+FLEET_DIRECTORY: Final = "fleet-maps"
+"""Beside it: a link to a folder of maps for each name under which the fleet has sent some."""
 INSTALLED: Final = "translation_maps"
 SECTIONS: Final = ("map", "template", "cases")
 _NEAR_MAX: Final = 3  # names that a message suggests
@@ -181,11 +183,16 @@ def is_equal(found: Value, expected: Value) -> bool:
 
 
 class Maps:
-    """The maps that one configuration can use: its own first, then those that came with the gateway."""
+    """The maps that one configuration can use: its own first, then its fleet's, then the gateway's."""
 
-    def __init__(self, directories: Sequence[Path], sources: Sources | None = None) -> None:
-        """`sources` notes what is read."""
+    def __init__(
+        self, directories: Sequence[Path], sources: Sources | None = None, *, fleet: Path | None = None
+    ) -> None:
+        """`sources` notes what is read. `fleet`: has folders of maps, second after the first directory."""
         self._directories = directories
+        self._places = [(directory, "") for directory in directories]  # each with the start of a pattern
+        if fleet is not None:
+            self._places.insert(1, (fleet, "*/"))
         self._sources = Sources() if sources is None else sources
         self._paths: dict[str, Path] | None = None
         self.taken: dict[str, MapFile] = {}
@@ -193,16 +200,19 @@ class Maps:
     @classmethod
     def of_site(cls, main_file: Path, installed: Sequence[Path], sources: Sources | None = None) -> Maps:
         """Those of the site whose main file that is."""
-        return cls((main_file.parent / OWN_DIRECTORY, *installed), sources)
+        home = main_file.parent
+        return cls((home / OWN_DIRECTORY, *installed), sources, fleet=home / FLEET_DIRECTORY)
 
     @property
     def paths(self) -> dict[str, Path]:
         """Name → file, by name. The first directory that has a name wins."""
         if self._paths is None:
             found: dict[str, Path] = {}
-            for directory in self._directories:
-                matches = self._sources.matches
-                for path in sorted((*matches(directory, "*.yaml"), *matches(directory, "*/*.yaml"))):
+            for directory, start in self._places:
+                patterns = (f"{start}*.yaml", f"{start}*/*.yaml")
+                for path in sorted(
+                    path for one in patterns for path in self._sources.matches(directory, one)
+                ):
                     if is_name(path.stem):
                         found.setdefault(path.stem, path)
             self._paths = dict(sorted(found.items()))

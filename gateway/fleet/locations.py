@@ -42,12 +42,32 @@ class Locations(msgspec.Struct, frozen=True, kw_only=True):
             configuration=configuration or Path(),
         )
 
+    @property
+    def is_installed(self) -> bool:
+        """Whether it is the gateway that systemd runs as a service."""
+        return self.state.absolute() == INSTALLED_STATE
+
     # Written by root, read by all
 
     @property
     def store(self) -> Path:
         """Files by their hash."""
         return self.programs / "store"
+
+    @property
+    def unpacked(self) -> Path:
+        """Maps and firmware: a folder for each tree, with links into `store`."""
+        return self.programs / "unpacked"
+
+    @property
+    def firmware(self) -> Path:
+        """A link into `unpacked` for each name. Boards name it as their `firmware: folder`."""
+        return self.programs / "firmware"
+
+    @property
+    def installer(self) -> Path:
+        """What the installer keeps for itself. Only root reads it."""
+        return self.updates / "installer"
 
     @property
     def identity(self) -> Path:

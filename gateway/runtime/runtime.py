@@ -6,9 +6,9 @@ import asyncio
 import logging
 import signal
 from collections.abc import Callable, Mapping, Sequence
-from functools import partial
+from functools import cached_property, partial
 from pathlib import Path
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from gateway.aio.heap import growing
 from gateway.aio.memory import give_back
@@ -16,6 +16,7 @@ from gateway.aio.supervisor import Supervisor
 from gateway.aio.threads import Worker
 from gateway.api.answers import Pending, Response
 from gateway.api.cluster import ClusterSource
+from gateway.api.updates import PATH as UPDATES_PATH
 from gateway.commands.dispatcher import REFUSED_AT_ONCE_MAX
 from gateway.config.files import main_file
 from gateway.config.load import ConfigErrors, load
@@ -47,6 +48,9 @@ from gateway.status.history import HistoryService
 from gateway.status.own_alarms import OwnAlarms
 from gateway.status.recent_logs import keep_recent_logs
 from gateway.status.status import Status
+
+if TYPE_CHECKING:
+    from gateway.runtime.installer_requests import InstallerRequests
 
 _log = logging.getLogger("gateway")
 
@@ -365,7 +369,21 @@ class Gateway:
         return service if isinstance(service, ReportedAlarms) else None
 
     def _answer(self, method: bytes, path: str, query: str, who: str) -> Response | Pending | None:
+        if path.startswith(UPDATES_PATH):
+            return self._installer_requests.answer(method, path, query, who)
         return self.services.answer(method, path, query, who)  # as above
+
+    @cached_property
+    def _installer_requests(self) -> InstallerRequests:
+        from gateway.runtime.installer_requests import InstallerRequests  # for gateways of a fleet
+
+        return InstallerRequests(
+            links=self.links,
+            read=self._core.read,
+            commands=self.dispatcher,
+            launch=self._supervisor.launch,
+            restart=self._restart,
+        )
 
     # Reload
 

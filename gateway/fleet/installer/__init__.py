@@ -1,0 +1,1 @@
+"""The installer: verifies, checks, switches, watches, and keeps an update or goes back."""

@@ -1,0 +1,279 @@
+"""The installer: takes one request at a time, and first goes on with what a power cut has interrupted."""
+
+from __future__ import annotations
+
+import contextlib
+import logging
+import shutil
+from collections.abc import Iterator
+from typing import Final
+
+from gateway.core.errors import GatewayError, StorageError
+from gateway.disk.whole import WholeFile
+from gateway.fleet.errors import FleetError, SourceUnavailable, UpdateRefused
+from gateway.fleet.install_request import InstallerStatus, InstallRequest
+from gateway.fleet.installer.configuration_update import SNAPSHOTS, ConfigurationUpdate
+from gateway.fleet.installer.firmware_update import FirmwareUpdate
+from gateway.fleet.installer.kind import KindOfUpdate
+from gateway.fleet.installer.machine import Machine, make_public_folder
+from gateway.fleet.installer.maps_update import MapsUpdate
+from gateway.fleet.installer.preparing import Preparation
+from gateway.fleet.installer.progress import UNKNOWN_SLOT, Progress
+from gateway.fleet.installer.record import Job, Record, RecordFile, Version, slot_of
+from gateway.fleet.installer.release_update import ReleaseUpdate
+from gateway.fleet.installer.request_file import RequestFile
+from gateway.fleet.installer.rules import NotNow, is_settled
+from gateway.fleet.installer.steps import Steps, said
+from gateway.fleet.manifest import Kind
+from gateway.fleet.report import Phase, Update
+
+_log = logging.getLogger("gateway.fleet")
+
+INTERRUPTIONS_MAX: Final = 10  # of one update: then it may be their cause
+ORDER: Final = "go-back"  # root's file for an installer that watches: the number of the roll-out
+ORDER_S_MAX: Final = 600.0  # for that one to go back
+BY_SERVER: Final = "the fleet server"
+BY_ROOT: Final = "an administrator"
+
+
+class InstallerBusy(UpdateRefused):
+    """Another installer is at work."""
+
+
+class Installer:
+    """Public methods block, and raise `FleetError`."""
+
+    def __init__(self, machine: Machine) -> None:
+        self._machine: Final = machine
+        releases = ReleaseUpdate(machine)
+        self._kinds: Final[dict[Kind, KindOfUpdate]] = {
+            "release": releases,
+            "driver": releases,
+            "maps": MapsUpdate(machine),
+            "configuration": ConfigurationUpdate(machine),
+            "firmware": FirmwareUpdate(machine),
+        }
+        self._preparation: Final = Preparation(machine, self._kinds)
+        self._requests: Final = RequestFile(machine)
+        self._order: Final = WholeFile(machine.filesystem, machine.locations.installer / ORDER)
+        self._progress: Progress
+        self._steps: Steps
+
+    def run(self) -> InstallerStatus:
+        """Until nothing is left to do. An update that is refused or fails is told in the status."""
+        with self._working():
+            self._go_on()
+            while self._take_request():
+                self._go_on_with_request()
+            return self._progress.record.status()
+
+    def go_back(self, kind: Kind, name: str = "") -> Update:
+        """For root, whatever the policy says: from the version on trial, else from the one that was kept."""
+        try:
+            with self._working():
+                self._go_on(unless_it_is=(kind, name))
+                return self._undo_for_root(kind, name)
+        except InstallerBusy:
+            job = self._read_record().job
+            if job is None or not _is_meant(job.version, kind, name) or job.is_undoing:
+                raise
+            return self._order_back(job)
+
+    # Requests
+
+    def _take_request(self) -> bool:
+        """Whether there was one."""
+        try:
+            request = self._requests.read()
+        except FleetError as error:
+            self._progress.change(trouble=str(error))
+            self._requests.remove(None)
+            return False
+        if request is not None:
+            self._progress.change(request=request, interruptions=0, trouble="")
+            self._requests.remove(request)
+        return request is not None
+
+    def _go_on(self, unless_it_is: tuple[Kind, str] | None = None) -> None:
+        """With what was interrupted. `unless_it_is`: an update that root orders back."""
+        progress = self._progress
+        request, job = progress.record.request, progress.record.job
+        if request is None and job is None:
+            return
+        if request is not None:
+            self._requests.remove(request)
+        with contextlib.suppress(StorageError):  # the way back must not depend on this count
+            progress.change(interruptions=progress.record.interruptions + 1)
+        if job is not None and job.step in {"switch", "watch"} and not job.is_undoing:
+            if unless_it_is is not None and _is_meant(job.version, *unless_it_is):
+                self._steps.give_up(job, f"{BY_ROOT} said so", is_ordered=True)
+            elif progress.record.interruptions > INTERRUPTIONS_MAX:
+                self._steps.give_up(job, _INTERRUPTED)
+        self._go_on_with_request()
+
+    def _go_on_with_request(self) -> None:
+        request = self._progress.record.request
+        if request is not None:
+            {"install": self._install, "go_back": self._undo, "refresh": self._refresh}[request.action](
+                request
+            )
+            self._progress.change(request=None)
+        self._steps.finish()
+        self._collect()
+
+    def _install(self, request: InstallRequest) -> None:
+        progress, slot = self._progress, UNKNOWN_SLOT
+        if is_settled(progress.record, request):
+            return
+
+        def end(phase: Phase, reason: str) -> None:
+            trouble = reason if slot == UNKNOWN_SLOT and phase == "refused" else ""
+            progress.tell(
+                slot, request.rollout, request.attempt, phase, reason, request=None, trouble=trouble
+            )
+
+        try:
+            if progress.record.interruptions > INTERRUPTIONS_MAX:
+                raise UpdateRefused(_INTERRUPTED)
+            progress.tell(slot, request.rollout, request.attempt, "installing")
+            verified = self._preparation.verify()
+            offer = next((one for one in verified.offers if one.rollout.number == request.rollout), None)
+            if offer is None:
+                raise UpdateRefused(
+                    f"the signed plan of the group {verified.plan.group} has no roll-out {request.rollout}"
+                )
+            slot = slot_of(offer.rollout.kind, offer.rollout.name)
+            job = self._preparation.job_for(offer, verified, request, progress.record)
+        except (NotNow, SourceUnavailable) as error:
+            end("retrying", str(error))
+        except (GatewayError, OSError) as error:
+            end("refused", said(error))
+        else:
+            progress.tell(slot, request.rollout, request.attempt, "installing", request=None, job=job)
+
+    def _refresh(self, _request: InstallRequest) -> None:
+        try:
+            self._preparation.verify()
+        except SourceUnavailable as error:  # after a move: the agent has not fetched the new group's plan yet
+            _log.info("the inbox is not whole", extra={"reason": str(error)})
+        except (GatewayError, OSError) as error:
+            self._progress.change(trouble=said(error))
+
+    # Going back
+
+    def _undo(self, request: InstallRequest) -> None:
+        record = self._progress.record
+        kept = next((one for one in record.kept.values() if one.installed.rollout == request.rollout), None)
+        if kept is None:
+            return  # it never ran, or it is back already
+        if kept.policy.may_return:
+            self._begin_undoing(kept, request.by or BY_SERVER)
+        else:
+            self._tell_kept(kept, "kept", "it cannot go back: its signed policy does not allow that")
+
+    def _undo_for_root(self, kind: Kind, name: str) -> Update:
+        record = self._progress.record
+        found = [one for one in record.kept.values() if _is_meant(one, kind, name)]
+        if len(found) != 1:
+            titles = ", ".join(one.title for one in record.kept.values()) or "nothing"
+            raise FleetError(
+                f"found {f'{kind} {name}'.strip()}, expected one of what the fleet has installed: {titles}"
+            )
+        self._begin_undoing(found[0], BY_ROOT)
+        self._go_on_with_request()
+        return self._progress.record.updates[found[0].slot]
+
+    def _begin_undoing(self, kept: Version, by: str) -> None:
+        try:
+            job = self._preparation.job_for_undoing(kept, attempt=self._attempt_of(kept), by=by)
+        except (GatewayError, OSError) as error:
+            self._tell_kept(kept, "kept", f"it cannot go back: {said(error)}")
+        else:
+            self._tell_kept(kept, "installing", f"it goes back: {job.reason}", job)
+
+    def _tell_kept(self, kept: Version, phase: Phase, reason: str, job: Job | None = None) -> None:
+        self._progress.tell(
+            kept.slot, kept.installed.rollout, self._attempt_of(kept), phase, reason, request=None, job=job
+        )
+
+    def _attempt_of(self, kept: Version) -> int:
+        update = self._progress.record.updates.get(kept.slot)
+        return update.attempt if update is not None and update.rollout == kept.installed.rollout else 1
+
+    def _order_back(self, job: Job) -> Update:
+        """Tell the installer that watches, and wait for it."""
+        machine = self._machine
+        self._order.write(b"%d" % job.version.installed.rollout)
+        try:
+            deadline_s = machine.running_s() + ORDER_S_MAX
+            while (record := self._read_record()).job is not None and record.job.version == job.version:
+                if machine.running_s() > deadline_s:
+                    raise FleetError(
+                        f"{job.version.title} is not back after {ORDER_S_MAX:g} s: see the installer's log"
+                    )
+                machine.sleep(1)
+        finally:
+            self._order.path.unlink(missing_ok=True)
+        return record.updates[job.version.slot]
+
+    def _order_to_go_back(self, job: Job) -> str:
+        rollout, request = job.version.installed.rollout, self._requests.peek()
+        if self._order.read() == b"%d" % rollout:
+            return BY_ROOT
+        is_asked = request is not None and (request.action, request.rollout) == ("go_back", rollout)
+        return (
+            (request.by or BY_SERVER)
+            if request is not None and is_asked and job.version.policy.may_return
+            else ""
+        )
+
+    # Housekeeping
+
+    @contextlib.contextmanager
+    def _working(self) -> Iterator[None]:
+        machine, folder = self._machine, self._machine.locations.installer
+        try:
+            make_public_folder(machine.filesystem, folder.parent)
+            machine.filesystem.make_directory(folder)
+            folder.chmod(0o700)
+            try:
+                lock = machine.filesystem.lock(folder / "lock")
+            except StorageError:
+                job = self._read_record().job
+                what = "" if job is None else f": {job.version.title}"
+                raise InstallerBusy(f"another update is under way{what}; two at once are refused") from None
+            with contextlib.closing(lock):
+                self._order.path.unlink(missing_ok=True)
+                self._progress = Progress(machine)
+                self._steps = Steps(machine, self._progress, self._kinds, self._order_to_go_back)
+                yield
+        except (StorageError, OSError) as error:
+            hint = "; try it with sudo" if isinstance(error, PermissionError) else ""
+            raise FleetError(f"the installer cannot go on: {said(error)}{hint}") from error
+
+    def _read_record(self) -> Record:
+        return RecordFile(self._machine.filesystem, self._machine.locations).read()
+
+    def _collect(self) -> None:
+        """Remove what neither runs nor is a way back. Files that stay by mistake do no harm."""
+        machine, sides = self._machine, self._progress.record.sides()
+        trees = {tree for side in sides for tree in side.trees}
+        try:
+            for path in (machine.locations.installer / SNAPSHOTS).glob("*"):
+                if all(side.target != path.name for side in sides):
+                    path.unlink()
+            for path in machine.locations.unpacked.glob("*"):
+                if path.name not in trees:
+                    shutil.rmtree(path)
+            if machine.locations.store.is_dir():
+                machine.releases.collect()
+                machine.store.collect(trees | machine.releases.trees_in_use())
+        except (GatewayError, OSError) as error:
+            _log.warning("unused files stay", extra={"reason": said(error)})
+
+
+_INTERRUPTED: Final = f"the installer was interrupted more than {INTERRUPTIONS_MAX} times"
+
+
+def _is_meant(version: Version, kind: Kind, name: str) -> bool:
+    return version.installed.kind == kind and name in {"", version.installed.name}

@@ -1,0 +1,163 @@
+"""What the installer works with: the disk, the gateway's user and process, the store, the time."""
+
+from __future__ import annotations
+
+import os
+import sys
+import time
+from collections.abc import Callable, Sequence
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from gateway.aio.clock import SystemClock
+from gateway.config.files import main_file
+from gateway.core.clock import Clock
+from gateway.disk.filesystem import FileSystem, RealFileSystem
+from gateway.disk.room import FREE_BYTES_MIN
+from gateway.fleet.content.store import FileStore
+from gateway.fleet.content.tree import Tree
+from gateway.fleet.content.unpacking import room_needed, unpack
+from gateway.fleet.errors import FleetError, UpdateRefused
+from gateway.fleet.gateway_user import GatewayUser
+from gateway.fleet.installer.checker import Checker
+from gateway.fleet.installer.credentials import CredentialFolder
+from gateway.fleet.installer.running_gateway import RunningGateway
+from gateway.fleet.locations import Locations
+from gateway.fleet.manifest import Manifest
+from gateway.fleet.releases.releases import Releases
+from gateway.fleet.source import FolderSource
+
+SPARE_BYTES: Final = 4 << 20  # for the installer's own records
+
+
+class Inbox:
+    """A `Source`. The gateway's user writes it, so it is read with his rights."""
+
+    def __init__(self, folder: Path, user: GatewayUser) -> None:
+        self._source: Final = FolderSource(folder)
+        self._user: Final = user
+
+    def read(self, path: str, bytes_max: int) -> bytes:
+        """As `Source.read`."""
+        with self._user.acting():
+            return self._source.read(path, bytes_max)
+
+
+class Machine(msgspec.Struct, frozen=True, kw_only=True):
+    """Tests replace the file system, the gateway and the time."""
+
+    locations: Locations
+    home: Path  # the folder of the configuration
+    user: GatewayUser
+    filesystem: FileSystem
+    inbox: Inbox
+    store: FileStore
+    releases: Releases
+    credentials: CredentialFolder
+    checker: Checker
+    gateway: RunningGateway
+    clock: Clock
+    sleep: Callable[[float], None]
+
+    @classmethod
+    def of(
+        cls,
+        locations: Locations,
+        *,
+        restart_command: Sequence[str] = (),
+        filesystem: FileSystem | None = None,
+    ) -> Machine:
+        """This one. Raises `FleetError`."""
+        try:
+            user = GatewayUser.of(locations.state)
+        except OSError as error:
+            raise FleetError(f"{locations.state}: {error.strerror}; name the state with --state") from error
+        filesystem = filesystem or RealFileSystem()
+        home = main_file(locations.configuration).absolute().parent
+        credentials = CredentialFolder(filesystem, home, user)
+        return cls(
+            locations=locations,
+            home=home,
+            user=user,
+            filesystem=filesystem,
+            inbox=Inbox(locations.inbox, user),
+            store=FileStore(locations.store),
+            releases=Releases(locations),
+            credentials=credentials,
+            checker=Checker(locations, user, credentials),
+            gateway=RunningGateway(locations, user, restart_command),
+            clock=SystemClock(),
+            sleep=time.sleep,
+        )
+
+    def now_ms(self) -> int:
+        """By the gateway's clock, which may be wrong."""
+        return self.clock.wall_ns() // 1_000_000
+
+    def running_s(self) -> float:
+        """By a clock that nobody sets."""
+        return self.clock.monotonic_ns() / 1e9
+
+    def python(self) -> Path:
+        """The interpreter of the current release."""
+        current = self.releases.state().current
+        return Path(sys.executable) if current is None else self.releases.python_of(current)
+
+    def check_room(self, folder: Path, size_bytes: int, *, spare_bytes: int = SPARE_BYTES) -> None:
+        """Raises `UpdateRefused`, and `OSError`."""
+        free = self.filesystem.free_bytes(folder)
+        if free < size_bytes + spare_bytes:
+            raise UpdateRefused(
+                f"{folder}: the disk is full: found {free / 1e6:,.1f} MB free, expected "
+                f"{size_bytes / 1e6:,.1f} MB for the update and {spare_bytes / 1e6:,.0f} MB that stay free; "
+                "make room and try again"
+            )
+
+    def unpack(self, manifest: Manifest) -> Tree:
+        """Bring an update's files into the store. Raises `FleetError`, and `OSError`."""
+        if manifest.content is None:
+            raise UpdateRefused(f"found no files in the manifest {manifest.path}, expected some")
+        programs = self.locations.programs
+        make_public_folder(self.filesystem, programs)
+        has_journal = programs.stat().st_dev == self.locations.state.stat().st_dev
+        self.check_room(
+            programs,
+            room_needed(manifest.content, self.store, self.inbox),
+            spare_bytes=FREE_BYTES_MIN if has_journal else SPARE_BYTES,
+        )
+        return unpack(manifest.content, self.store, self.inbox)
+
+    def folder_of(self, tree: Tree) -> Path:
+        """A folder with the tree's files, read from the disk again. Raises `UpdateRefused`."""
+        folder = self.locations.unpacked.absolute() / tree.digest
+        if not folder.exists():
+            self.store.link(tree, folder)
+        self.store.verify(tree, folder)
+        return folder
+
+    def point_link(self, link: Path, target: str, *, by_way_of: Path) -> None:
+        """Durably, in one step. Without a target the link goes. Raises `OSError`."""
+        if target_of(link) == target:
+            return
+        if target:
+            make_public_folder(self.filesystem, link.parent)
+            by_way_of.unlink(missing_ok=True)
+            by_way_of.symlink_to(target)
+            self.filesystem.rename(by_way_of, link)
+        else:
+            self.filesystem.unlink(link)
+        self.filesystem.sync_directory(link.parent)
+
+
+def target_of(link: Path) -> str:
+    """Empty where it is no link."""
+    return os.fspath(link.readlink()) if link.is_symlink() else ""
+
+
+def make_public_folder(filesystem: FileSystem, folder: Path) -> None:
+    """Unless it is there. Everybody may read it, whatever the umask is."""
+    if not folder.is_dir():
+        filesystem.make_directory(folder)
+        folder.chmod(0o755)

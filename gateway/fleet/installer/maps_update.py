@@ -1,0 +1,83 @@
+"""Maps as an update: `fleet-maps/NAME` beside the configuration is a link to their folder."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable
+from pathlib import Path
+from typing import Final
+
+from gateway.config.maps import FLEET_DIRECTORY
+from gateway.disk.file_set import BY_HAND
+from gateway.fleet.errors import UpdateRefused
+from gateway.fleet.installer.checker import refuse_faults
+from gateway.fleet.installer.health import Look
+from gateway.fleet.installer.kind import KindOfUpdate, Present
+from gateway.fleet.installer.machine import Machine, make_public_folder, target_of
+from gateway.fleet.installer.record import Side, Switch, Version
+from gateway.fleet.installer.running_configuration import RunningConfiguration
+from gateway.fleet.manifest import Manifest
+
+
+class MapsUpdate(KindOfUpdate):
+    """A folder that stands in the link's place, as after a restore, moves to `fleet-maps.by-hand`."""
+
+    def __init__(self, machine: Machine) -> None:
+        self._machine: Final = machine
+        self._running: Final = RunningConfiguration(machine)
+
+    def prepare(self, manifest: Manifest, present: Present) -> Switch:
+        """As `KindOfUpdate.prepare`."""
+        tree = self._machine.unpack(manifest)
+        after = Side(target=str(self._machine.folder_of(tree)), trees=(tree.digest,))
+        return self._switch_to(manifest.name, after, present)
+
+    def prepare_undoing(self, kept: Version, present: Present) -> Switch:
+        """As `KindOfUpdate.prepare_undoing`."""
+        return self._switch_to(kept.installed.name, kept.switch.before, present)
+
+    def apply(self, name: str, switch: Switch, tell: Callable[[str], None]) -> None:  # noqa: ARG002 - as all kinds
+        """As `KindOfUpdate.apply`."""
+        machine, link = self._machine, self._link(name)
+        with machine.user.acting():
+            if _is_folder(link):
+                aside = self._place_aside(name)
+                make_public_folder(machine.filesystem, aside.parent)
+                machine.filesystem.rename(link, aside)
+                machine.filesystem.sync_directory(aside.parent)
+            machine.point_link(link, switch.after.target, by_way_of=machine.home / f".{FLEET_DIRECTORY}.new")
+        self._running.take_over(switch)
+
+    def absence(self, switch: Switch, look: Look | None) -> str:
+        """As `KindOfUpdate.absence`."""
+        return self._running.absence(switch, look)
+
+    def _switch_to(self, name: str, after: Side, present: Present) -> Switch:
+        machine, link, place = self._machine, self._link(name), f"{FLEET_DIRECTORY}/{name}"
+        with machine.user.acting():
+            folder = link.parent if link.parent.exists() else machine.home
+            if not os.access(folder, os.W_OK, effective_ids=True):
+                raise UpdateRefused(f"the gateway's user may not write {folder}, expected that he may")
+            before = str(self._place_aside(name)) if _is_folder(link) else target_of(link)
+        change = {place: Path(after.target) if after.target else None}
+        checked = machine.checker.check(machine.python(), change, maps=place if after.trees else "")
+        refuse_faults(checked, "with these maps the configuration", present=present.checked)
+        trees = () if present.kept is None else present.kept.switch.after.trees
+        return Switch(
+            before=Side(target=before, trees=trees, configuration=present.checked.version),
+            after=Side(target=after.target, trees=after.trees, configuration=checked.version),
+        )
+
+    def _link(self, name: str) -> Path:
+        return self._machine.home / FLEET_DIRECTORY / name
+
+    def _place_aside(self, name: str) -> Path:
+        folder = self._machine.home / f"{FLEET_DIRECTORY}{BY_HAND}"
+        count = 1
+        while os.path.lexists(folder / f"{name}-{count}"):
+            count += 1
+        return folder / f"{name}-{count}"
+
+
+def _is_folder(path: Path) -> bool:
+    return path.is_dir() and not path.is_symlink()

@@ -1,0 +1,191 @@
+"""The gateway's process, as the installer sees it: by the control socket, and by systemd."""
+
+from __future__ import annotations
+
+import http.client
+import os
+import signal
+import socket
+import struct
+import subprocess
+from collections.abc import Sequence
+from typing import Final, TypeVar
+from urllib.parse import urlencode
+
+import msgspec
+
+from gateway.api.answers import Refusal
+from gateway.api.control_socket import SOCKET
+from gateway.api.updates import FIRMWARE_PATH, RESTART_PATH
+from gateway.core.firmware import FirmwareState
+from gateway.fleet.errors import FleetError
+from gateway.fleet.gateway_user import GatewayUser
+from gateway.fleet.installer.health import Look, UplinkLook
+from gateway.fleet.locations import Locations
+from gateway.terminal.http_client import SocketConnection
+
+RESTART_SERVICE: Final = ("systemctl", "restart", "--no-block", "edge-gateway.service")
+ANSWER_S: Final = 10.0
+ANSWER_BYTES_MAX: Final = 256_000_000  # a million tags
+COMMAND_S: Final = 60.0
+_PEER: Final = struct.Struct("3i")  # unix(7), SO_PEERCRED: pid, uid, gid
+
+T = TypeVar("T")
+
+
+class NoAnswer(FleetError):
+    """The gateway does not run, hangs, or says no."""
+
+
+# Only what the installer needs of `/v1/status` and `/v1/points`: the gateway may be of another release.
+
+
+class _Uplink(msgspec.Struct):
+    name: str
+    state: str
+    reason: str
+    backlog: int
+    acknowledged_total: int
+    messages_per_s: float
+
+
+class _Member(msgspec.Struct):
+    number: int
+    role: str
+    is_connected: bool
+
+
+class _Cluster(msgspec.Struct):
+    name: str
+    state: str
+    reason: str
+    members: list[_Member]
+
+
+class _Health(msgspec.Struct):
+    reasons: list[str]
+
+
+class _Status(msgspec.Struct):
+    started: str
+    config_version: str
+    changes_per_s: float
+    uplinks: list[_Uplink]
+    cluster: _Cluster | None
+    health: _Health
+
+
+class _Point(msgspec.Struct):
+    name: str
+    quality: str
+
+
+class _Points(msgspec.Struct):
+    points: list[_Point]
+
+
+class RunningGateway:
+    """Questions raise `NoAnswer`."""
+
+    def __init__(self, locations: Locations, user: GatewayUser, restart_command: Sequence[str] = ()) -> None:
+        """`restart_command`: for a gateway that another supervisor than systemd runs."""
+        self._socket: Final = locations.state / SOCKET
+        self.restart_command: Final = restart_command or (RESTART_SERVICE if locations.is_installed else ())
+        self._user: Final = user
+        self._pid = 0  # of who answered last
+
+    def look(self) -> Look:
+        """How it is now."""
+        points = self._ask("GET", "/v1/points", _Points).points
+        status = self._ask("GET", "/v1/status", _Status)
+        return Look(
+            pid=self._pid,
+            started=status.started,
+            configuration=status.config_version,
+            tags=frozenset(point.name for point in points),
+            good=frozenset(point.name for point in points if point.quality.startswith("good")),
+            has_changes=status.changes_per_s > 0,
+            uplinks={
+                one.name: UplinkLook(
+                    trouble="" if one.state == "up" else one.reason or one.state,
+                    acknowledged=one.acknowledged_total,
+                    is_sending=one.messages_per_s > 0,
+                    backlog=one.backlog,
+                )
+                for one in status.uplinks
+            },
+            illness="; ".join(status.health.reasons),
+            cluster_trouble="" if status.cluster is None else _trouble_of(status.cluster),
+        )
+
+    def firmware(self, device: str) -> FirmwareState:
+        """What a board runs, and how far its update is."""
+        return self._ask("GET", f"{FIRMWARE_PATH}?{urlencode({'device': device})}", FirmwareState)
+
+    def send_firmware(self, device: str, version: str) -> None:
+        """Returns at once; `firmware` tells the rest."""
+        self._ask(
+            "PUT", f"{FIRMWARE_PATH}?{urlencode({'device': device, 'version': version})}", FirmwareState
+        )
+
+    def reload(self) -> None:
+        """Have it read its configuration again. One that does not answer is started anew."""
+        try:
+            self._ask("GET", "/v1/status", _Status)
+            os.kill(self._pid, signal.SIGHUP)
+        except (NoAnswer, ProcessLookupError):
+            self.restart()
+
+    def restart(self) -> None:
+        """Does not wait. A gateway that was started by hand and does not answer stays as it is.
+
+        Raises `FleetError` where the command for it fails.
+        """
+        if self.restart_command:
+            _run(self.restart_command)
+            return
+        try:
+            self._ask("POST", RESTART_PATH, dict)
+        except NoAnswer:
+            return  # whoever started it starts it again, or the watch says that it does not run
+
+    def _ask(self, method: str, target: str, result: type[T]) -> T:
+        connection = SocketConnection(self._socket, timeout_s=ANSWER_S)
+        try:
+            with self._user.acting():
+                connection.connect()
+            peer = connection.sock.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _PEER.size)
+            pid, uid, _ = _PEER.unpack(peer)
+            if uid != self._user.uid or pid <= 0:
+                raise NoAnswer(f"{self._socket}: found a process of user {uid}, expected the gateway")
+            connection.request(method, target)
+            response = connection.getresponse()
+            body = response.read(ANSWER_BYTES_MAX)
+            if response.status != 200:
+                raise NoAnswer(msgspec.json.decode(body, type=Refusal).error)
+            self._pid = pid
+            return msgspec.json.decode(body, type=result)
+        except (FileNotFoundError, ConnectionRefusedError):
+            raise NoAnswer("the gateway does not run") from None
+        except TimeoutError:
+            raise NoAnswer(f"the gateway does not answer within {ANSWER_S:g} s") from None
+        except (OSError, http.client.HTTPException, msgspec.DecodeError) as error:
+            raise NoAnswer(f"the gateway does not answer: {error}") from error
+        finally:
+            connection.close()
+
+
+def _trouble_of(cluster: _Cluster) -> str:
+    if cluster.state == "stopped":
+        return f"the gateway takes no part in the cluster {cluster.name}: {cluster.reason}"
+    away = [str(one.number) for one in cluster.members if not one.is_connected and one.role != "outside"]
+    return f"members of the cluster {cluster.name} are away: {', '.join(away)}" if away else ""
+
+
+def _run(command: Sequence[str]) -> None:
+    try:
+        done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=COMMAND_S)  # noqa: S603 - root's own
+    except (OSError, subprocess.TimeoutExpired) as error:
+        raise FleetError(f"{' '.join(command)}: {error}") from error
+    if done.returncode:
+        raise FleetError(f"{' '.join(command)}: {done.stderr.strip() or f'exit code {done.returncode}'}")

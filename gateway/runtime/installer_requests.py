@@ -1,0 +1,94 @@
+"""Answers the fleet's installer: starts the gateway anew, and passes firmware on to boards as commands."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Coroutine
+from typing import Any, Final
+from urllib.parse import parse_qsl
+
+import msgspec
+
+from gateway.api.answers import Response, refusal
+from gateway.api.updates import FIRMWARE_PATH, RESTART_PATH
+from gateway.commands.dispatcher import CommandDispatcher
+from gateway.core.command import Outcome
+from gateway.core.firmware import FirmwareDriver, FirmwareLink, FirmwareState
+from gateway.core.quality import LEVEL_MASK
+from gateway.flow.image import Reading
+from gateway.runtime.links import Links
+from gateway.translate.command import ParsedCommand
+
+ISSUER: Final = "fleet"  # as the audit has it
+
+
+class InstallerRequests:
+    """The routes of `gateway.api.updates`."""
+
+    def __init__(
+        self,
+        *,
+        links: Links,
+        read: Callable[[str, str], Reading | None],
+        commands: CommandDispatcher,
+        launch: Callable[[str, Coroutine[Any, Any, None]], None],
+        restart: Callable[[], None],
+    ) -> None:
+        self._links: Final = links
+        self._read: Final = read
+        self._commands: Final = commands
+        self._launch: Final = launch
+        self._restart: Final = restart
+        self._commanded: Final[set[str]] = set()  # devices whose command has no result yet
+        self._refusals: Final[dict[str, str]] = {}  # of the last command, by device
+
+    def answer(self, method: bytes, path: str, query: str, who: str) -> Response:
+        """As `Handler`."""
+        if not who:
+            return refusal(403, "the installer comes by the socket `control` in the state directory")
+        if (method, path) == (b"POST", RESTART_PATH):
+            asyncio.get_running_loop().call_soon(self._restart)
+            return Response(200, b"{}")
+        if path != FIRMWARE_PATH or method not in {b"GET", b"PUT"}:
+            return refusal(404, f"expected POST of {RESTART_PATH}, or GET or PUT of {FIRMWARE_PATH}")
+        fields = dict(parse_qsl(query))
+        device = fields.get("device", "")
+        driver, tag = self._links.driver_of(device), self._firmware_tag(device)
+        if not isinstance(driver, FirmwareDriver) or not tag:
+            return refusal(404, f"found the device {device!r}, expected a board that takes firmware")
+        if method == b"PUT" and device not in self._commanded:
+            self._commanded.add(device)
+            self._refusals.pop(device, None)
+            self._launch("firmware", self._command(device, tag, fields.get("version", "")))
+        return Response(200, msgspec.json.encode(self._state(device, tag, driver.firmware_state())))
+
+    def _firmware_tag(self, device: str) -> str:
+        links = (link.parts for link in self._links.running.values())
+        boards = (one for one in links if isinstance(one, FirmwareLink) and one.board_name == device)
+        return next((one.firmware_tag for one in boards), "")
+
+    def _state(self, device: str, tag: str, of_driver: FirmwareState) -> FirmwareState:
+        if of_driver.is_busy:  # whatever became of the command, the driver tells how the update ends
+            self._refusals.pop(device, None)
+        else:
+            self._links.read_now(device)  # the tag may be of a slow scan class
+        reading = self._read(device, tag)
+        is_good = reading is not None and not reading.quality & LEVEL_MASK
+        return msgspec.structs.replace(
+            of_driver,
+            version=str(reading.value) if reading is not None and is_good else "",
+            is_busy=of_driver.is_busy or device in self._commanded,
+            fault=self._refusals.get(device, of_driver.fault),
+        )
+
+    async def _command(self, device: str, tag: str, version: str) -> None:
+        """Like any other: it is audited, and refused where somebody has inhibited the tag."""
+        said = ParsedCommand(
+            device=device, tag=tag, value=version, id=None, issued_ns=None, ttl_ns=None, reply_topic=None
+        )
+        try:
+            result = await self._commands.carry_out(said, issuer=ISSUER)
+            if result.outcome in {Outcome.REJECTED, Outcome.EXPIRED}:
+                self._refusals[device] = result.reason
+        finally:
+            self._commanded.discard(device)

@@ -1,0 +1,336 @@
+"""The installer with a real gateway, a plant, a broker and a simulated board."""
+
+from __future__ import annotations
+
+import json
+import os
+import shutil
+import site as python_site
+import subprocess
+import sys
+import tempfile
+import threading
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from gateway.fleet.installer import health
+from gateway.fleet.installer.installer import Installer
+from gateway.fleet.installer.machine import Machine
+from gateway.fleet.locations import Locations
+from gateway.fleet.releases import launcher
+from gateway.fleet.releases.releases import Releases
+from gateway.fleet.rollout import Policy
+from tests.firmware_bridge.simulator_command import simulated_board
+from tests.fleet.installer.sites import MAP, ImageMaker, JoinedSite
+from tests.fleet.releases.packages import SERIES, write_release
+from tests.fleet.repositories import SignedRepository
+from tests.patience import patience
+from tests.peers import mosquitto
+from tests.system.conftest import background, make_gateway, plant  # noqa: F401 - fixtures
+from tests.system.plant import Plant
+from tests.system.process import Gateway
+from tests.system.test_life import site as configuration_of
+from tests.system.waiting import ROOT, until
+
+pytestmark = pytest.mark.kills
+
+BRIEF = Policy(watch_s=1)
+NOBODY = 65534
+
+
+@pytest.fixture
+def config(plant: Plant, tmp_path: Path) -> Iterator[dict[str, Any]]:  # noqa: F811
+    (tmp_path / "broker").mkdir()
+    with mosquitto(tmp_path / "broker") as broker:
+        yield configuration_of({"press": plant}, broker.port, scan={"fast": "100ms"})
+
+
+@pytest.fixture
+def gateway(make_gateway: Any, config: dict[str, Any]) -> Gateway:  # noqa: F811
+    return make_gateway(config)
+
+
+@pytest.fixture
+def site(gateway: Gateway, tmp_path: Path) -> JoinedSite:
+    return JoinedSite(
+        Locations.of(gateway.state, gateway.config_dir), SignedRepository(tmp_path / "repository")
+    )
+
+
+def start(gateway: Gateway) -> None:
+    gateway.start()
+    until(lambda: gateway.uplink()["messages_per_s"], "values reach the broker")
+
+
+def command(site: JoinedSite, *words: str) -> list[str]:
+    return [
+        sys.executable,
+        "-m",
+        *words,
+        f"--state={site.locations.state}",
+        f"--config={site.locations.configuration}",
+    ]
+
+
+def run(site: JoinedSite, *words: str) -> subprocess.CompletedProcess[str]:
+    words = command(site, "gateway.cli.main", "fleet", *words)
+    return subprocess.run(words, capture_output=True, text=True, check=False, timeout=patience(120), cwd=ROOT)
+
+
+def install(site: JoinedSite, *restart: str) -> None:
+    Installer(Machine.of(site.locations, restart_command=restart)).run()
+
+
+@pytest.mark.long
+def test_maps_and_a_configuration_come_by_reload_and_root_takes_them_back(
+    gateway: Gateway, site: JoinedSite, config: dict[str, Any]
+) -> None:
+    start(gateway)
+    started = gateway.status()["started"]
+    maps = site.offer("maps", "acme", "1", {"meters/acme-meter.yaml": MAP.format(address=100)}, BRIEF)
+    said = run(site, "install")
+    assert (said.returncode, site.update(maps).phase) == (0, "kept"), said.stderr
+    config["devices"] = {"press": {**config["devices"]["press"], "use": "acme-meter"}}
+    number = site.offer("configuration", "plant", "2", {"gateway.yaml": json.dumps(config)}, BRIEF)
+    install(site)
+    assert site.update(number).phase == "kept", site.update(number)
+    assert gateway.points()["press/power"]["quality"] == "good"
+    assert gateway.status()["started"] == started
+
+    said = run(site, "go-back", "maps")
+    assert said.returncode == 1
+    assert "found no template or map 'acme-meter'" in said.stderr
+    assert run(site, "go-back", "configuration").stdout == f"roll-out {number} is taken back\n"
+    assert "press/power" not in gateway.points()
+    assert site.installed() == ["maps acme 1"]
+
+
+@pytest.mark.long
+def test_a_killed_installer_goes_on_and_a_second_one_is_refused(
+    gateway: Gateway, site: JoinedSite, config: dict[str, Any]
+) -> None:
+    start(gateway)
+    started = gateway.status()["started"]
+    config["journal"]["commit"] = "30ms"  # a reload does not take it over
+    number = site.offer(
+        "configuration", "plant", "2", {"gateway.yaml": json.dumps(config)}, Policy(watch_s=3600)
+    )
+    for _ in range(2):
+        with subprocess.Popen(
+            command(site, "gateway.fleet.installer"), cwd=ROOT, stderr=subprocess.DEVNULL
+        ) as first:
+            try:
+                until(
+                    lambda: [one.phase for one in site.status().updates] == ["watching"],
+                    "it watches",
+                    within_s=60,
+                )
+                until(lambda: gateway.log.count("gateway runs") == 2, "the gateway starts anew", within_s=60)
+                until(lambda: f" {first.pid} " in Path("/proc/locks").read_text(), "it has the lock")
+                assert "another update is under way: configuration plant 2" in run(site, "install").stderr
+            finally:
+                first.kill()
+    with subprocess.Popen(
+        command(site, "gateway.fleet.installer"), cwd=ROOT, stderr=subprocess.DEVNULL
+    ) as third:
+        try:
+            until(lambda: f" {third.pid} " in Path("/proc/locks").read_text(), "it has the lock")
+            assert run(site, "go-back", "configuration").returncode == 0
+            assert third.wait(patience(30)) == 0
+        finally:
+            third.kill()
+    assert (site.update(number).phase, site.update(number).reason) == ("returned", "an administrator said so")
+    assert '"20ms"' in (gateway.config_dir / "gateway.yaml").read_text()
+    assert gateway.log.count("gateway runs") == 3, started
+
+
+@pytest.mark.long
+def test_a_configuration_that_delivers_nothing_goes_back(
+    gateway: Gateway, site: JoinedSite, config: dict[str, Any], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(health, "PATIENCE_S_MIN", patience(6))
+    start(gateway)
+    version = gateway.status()["config_version"]
+    number = site.offer(
+        "configuration",
+        "plant",
+        "2",
+        {"gateway.yaml": json.dumps({**config, "publish": []})},
+        Policy(watch_s=3),
+    )
+    install(site)
+    assert (site.update(number).phase, site.update(number).reason) == (
+        "failed",
+        "uplink broker delivers no values",
+    )
+    assert gateway.status()["config_version"] == version
+
+
+@pytest.mark.long
+def test_firmware_reaches_the_simulated_board_and_goes_back(
+    gateway: Gateway, site: JoinedSite, config: dict[str, Any], tmp_path: Path
+) -> None:
+    maker = ImageMaker(tmp_path / "maker")
+    (gateway.config_dir / "maker.pem").write_bytes(maker.public)
+    with simulated_board() as (_, port):
+        config["links"]["board"] = {"driver": "rtos", "host": f"127.0.0.1:{port}", "image_key": "maker.pem"}
+        config["devices"]["boiler"] = {
+            "link": "board",
+            "firmware": {"folder": str(site.locations.firmware / "boiler"), "trial": "1s"},
+            "tags": {"firmware": {"at": "firmware:version", "write": {}}},
+        }
+        gateway.configure(config)
+        start(gateway)
+        until(lambda: gateway.points()["boiler/firmware"]["quality"] == "good", "the board answers")
+        foreign = site.offer(
+            "firmware", "boiler", "x", {"a.bin": ImageMaker(tmp_path / "other").image("9.0.0")}, BRIEF
+        )
+        install(site)
+        assert "device boiler: a.bin: it is not signed with the key" in site.update(foreign).reason
+        for version in ("1.4.0", "1.5.0"):
+            number = site.offer("firmware", "boiler", version, {"boiler.bin": maker.image(version)}, BRIEF)
+            install(site)
+            assert site.update(number).phase == "kept", site.update(number)
+            assert gateway.points()["boiler/firmware"]["value"] == version
+        site.ask("go_back", number)
+        install(site)
+        assert gateway.points()["boiler/firmware"]["value"] == "1.4.0"
+    assert site.installed() == ["firmware boiler 1.4.0"]
+    assert {line["issuer"] for line in gateway.audit() if "issuer" in line} == {"fleet"}
+
+
+def real_release(folder: Path, version: str, start: str = "") -> Path:
+    """This checkout with its libraries. `start`: a line of Python that runs before the gateway does."""
+    shutil.rmtree(write_release(folder, version) / "gateway")
+    lines = [
+        str(ROOT),
+        *python_site.getsitepackages(),
+        f"import os, sys; 'run' in sys.orig_argv and ({start or 0})",
+    ]
+    (folder / "checkout.pth").write_text("\n".join(lines) + "\n")
+    return folder
+
+
+class Supervisor(threading.Thread):
+    """Starts the gateway through the launcher again and again, as systemd does."""
+
+    def __init__(self, locations: Locations) -> None:
+        super().__init__()
+        self._locations = locations
+        self._pid_file = locations.state.with_name("pid")
+        self._is_ending = threading.Event()
+        self.restart = ("sh", "-c", f'kill "$(cat {self._pid_file})" || true')
+
+    def run(self) -> None:
+        launch = [sys.executable, "-I", "-S", str(self._locations.programs / "launcher.py")]
+        words = ["run", "run", str(self._locations.configuration), "--state", str(self._locations.state)]
+        while not self._is_ending.is_set():
+            subprocess.run([*launch, "count"], check=True, stderr=subprocess.DEVNULL)
+            with subprocess.Popen([*launch, *words], stderr=subprocess.DEVNULL) as process:
+                self._pid_file.write_text(str(process.pid))
+                while process.poll() is None and not self._is_ending.wait(0.05):
+                    pass
+                self._pid_file.write_text("")
+                process.kill()
+
+    def end(self) -> None:
+        self._is_ending.set()
+        self.join()
+
+
+@pytest.mark.long
+def test_a_release_that_runs_is_kept_and_one_that_crashes_is_not(site: JoinedSite, tmp_path: Path) -> None:
+    locations, releases = site.locations, Releases(site.locations)
+    real_release(locations.programs / f"lib/python{SERIES}/site-packages", "1")
+    shutil.copy(launcher.__file__, locations.programs)
+    releases.begin()
+    supervisor, gateway = Supervisor(locations), Machine.of(locations).gateway
+
+    def running() -> str:
+        return releases.describe(releases.release_of(gateway.look().pid)).version
+
+    supervisor.start()
+    try:
+        until((locations.state / "control").exists, "the gateway starts", within_s=60)
+        until(lambda: gateway.look().uplinks["broker"].is_sending, "values reach the broker")
+        good = site.offer("release", "gateway", "2", real_release(tmp_path / "2", "2"), BRIEF)
+        install(site, *supervisor.restart)
+        assert (site.update(good).phase, running()) == ("kept", "2"), site.update(good)
+        bad = site.offer("release", "gateway", "3", real_release(tmp_path / "3", "3", "os._exit(1)"), BRIEF)
+        install(site, *supervisor.restart)
+        assert (site.update(bad).phase, running()) == ("failed", "2")
+        assert site.update(bad).reason == "the gateway was started 3 times and did not keep running"
+        site.ask("go_back", good)
+        install(site, *supervisor.restart)
+        assert (site.update(good).phase, running(), releases.state().is_on_trial) == ("returned", "1", False)
+    finally:
+        supervisor.end()
+
+
+@pytest.mark.long
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can be another user")
+def test_root_works_in_the_folders_of_the_gateway_as_its_user(config: dict[str, Any]) -> None:
+    with tempfile.TemporaryDirectory() as name:
+        top = Path(name)
+        top.chmod(0o755)
+        home, state, private = top / "config", top / "state", top / "private"
+        for folder, mode, owner in (
+            (home, 0o775, 0),
+            (home / "credentials", 0o700, 0),
+            (state, 0o700, NOBODY),
+            (private, 0o700, 0),
+        ):
+            folder.mkdir()
+            os.chown(folder, owner, NOBODY if folder in {home, state} else 0)
+            folder.chmod(mode)
+        (home / "gateway.yaml").write_text("version: 1\n")
+        locations = Locations(
+            programs=top / "programs", updates=top / "updates", state=state, configuration=home
+        )
+        site = JoinedSite(locations, SignedRepository(top / "repository"))
+        config["uplinks"]["broker"] |= {"username": "gw", "password_file": "credential:broker"}
+        files = {"gateway.yaml": json.dumps(config), "credentials/broker": "secret"}
+
+        (home / "devices").symlink_to(private)
+        number = site.offer("configuration", "plant", "1", {**files, "devices/a.yaml": "devices: {}"}, BRIEF)
+        install(site)
+        assert "devices: found a link" in site.update(number).reason
+        (home / "credentials").rename(home / "moved")
+        (home / "credentials").symlink_to(private)
+        number = site.offer("configuration", "plant", "2", files, BRIEF)
+        install(site)
+        assert "credentials: Permission denied" in site.update(number).reason
+        (home / "credentials").unlink()
+        (home / "moved").rename(home / "credentials")
+        locations.inbox.rename(private / "inbox")
+        locations.inbox.symlink_to(private / "inbox")
+        site.ask("install", number, attempt=2)
+        install(site)
+        assert "Permission denied" in site.update(number).reason
+        locations.inbox.unlink()
+        (private / "inbox").rename(locations.inbox)
+        assert list(private.iterdir()) == []
+
+        handed = top / "handed"  # as systemd hands credentials over
+        handed.mkdir(0o755)
+        (handed / "gateway_broker").write_text("secret")
+        words = f"--reuid={NOBODY} --regid={NOBODY} --clear-groups {sys.executable}"
+        words += f" -B -m gateway.cli.main run {home} --state {state}"
+        script = f"cd /; CREDENTIALS_DIRECTORY={handed} setpriv {words} >/dev/null 2>&1 & echo $! > {top}/pid"
+        site.ask("install", number, attempt=3)
+        try:
+            install(site, "sh", "-c", script)
+        finally:
+            if (top / "pid").exists():
+                os.kill(int((top / "pid").read_text()), 9)
+        assert site.update(number).phase == "kept", site.update(number)
+        secret, main = (home / "credentials/broker").stat(), (home / "gateway.yaml").stat()
+        assert (secret.st_uid, secret.st_mode & 0o777, main.st_uid) == (0, 0o600, NOBODY)
+        assert [
+            path
+            for path in state.rglob("*")
+            if path.lstat().st_uid == 0 and locations.inbox not in (path, *path.parents)
+        ] == []
