@@ -35,7 +35,7 @@ from tests.system.process import Gateway
 from tests.system.test_life import site as configuration_of
 from tests.system.waiting import ROOT, until
 
-pytestmark = pytest.mark.kills
+pytestmark = [pytest.mark.kills, pytest.mark.interop]
 
 BRIEF = Policy(watch_s=1)
 NOBODY = 65534
