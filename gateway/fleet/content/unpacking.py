@@ -18,6 +18,8 @@ from gateway.fleet.source import Source
 __all__ = ["needed_pieces", "pieces_for_trees", "read_piece", "room_needed", "unpack"]
 
 _BLOCK_BYTES: Final = 4096
+_OTHER_FOLDERS: Final = 5  # of an empty store, and the linked one
+_NAMES_BYTES: Final = 256  # of one file, in the folders that list it
 _NO_TREE: Final = Tree(())
 
 
@@ -55,7 +57,9 @@ def room_needed(content: Content, store: FileStore, source: Source) -> int:
     plan.work_out()
     folders = {folder for entry in plan.tree.entries for folder in folders_of(entry.path)}
     sizes = [*(entry.size_bytes for entry in plan.missing.values()), len(plan.tree.listing())]
-    return (sum(size // _BLOCK_BYTES + 1 for size in sizes) + len(folders)) * _BLOCK_BYTES
+    blocks = sum(size // _BLOCK_BYTES + 1 for size in sizes) + len(folders)
+    blocks += len({sha256[:2] for sha256 in plan.missing}) + _OTHER_FOLDERS
+    return blocks * _BLOCK_BYTES + len(plan.tree.entries) * _NAMES_BYTES
 
 
 def unpack(content: Content, store: FileStore, source: Source) -> Tree:

@@ -1,8 +1,16 @@
 """What is packed comes out the same, and an update costs little more than what changed."""
 
 import pytest
+from hypothesis import HealthCheck, given, settings
+from hypothesis import strategies as st
+from msgspec.structs import replace
 
-from gateway.fleet.content.packing import pack
+from gateway.fleet.content import bundling
+from gateway.fleet.content.packing import all_pieces, pack
+from gateway.fleet.content.unpacking import needed_pieces, room_needed
+from gateway.fleet.errors import UpdateRefused
+from gateway.fleet.manifest import Manifest, Piece
+from gateway.fleet.source import FolderSource
 from tests.fleet.content.trees import Gateway, files_in, make_folder, noise
 
 OLD = {
@@ -40,3 +48,109 @@ def test_an_update_comes_as_patches_and_gives_the_same_files(tmp_path, repositor
     assert gateway.install(new, "new") < 1000
     assert files_in(gateway.folder / "old") == OLD
     assert files_in(gateway.folder / "new") == NEW
+
+
+def test_a_gateway_without_the_older_tree_gets_the_whole(tmp_path, repository, gateway):
+    old = pack(make_folder(tmp_path / "old", OLD), repository)
+    new = pack(make_folder(tmp_path / "new", NEW), repository, [old])
+    fetched = gateway.fetch(new)
+    assert new.recipe in fetched
+    assert new.deltas[old.tree] not in fetched
+    gateway.install(new, "new")
+    assert files_in(gateway.folder / "new") == NEW
+    assert gateway.install(new, "again") == 0
+
+
+def test_a_folder_that_was_adopted_is_a_base_for_patches(tmp_path, repository, gateway):
+    folder = make_folder(tmp_path / "old", OLD)
+    new = pack(make_folder(tmp_path / "new", NEW), repository, [pack(folder, repository)])
+    gateway.store.adopt(folder)
+    assert gateway.install(new, "new") < 1000
+
+
+@pytest.fixture
+def small_bundles(monkeypatch):
+    monkeypatch.setattr(bundling, "BUNDLE_BYTES_MAX", 32_000)
+    monkeypatch.setattr(bundling, "BASE_BYTES_MAX", 64_000)
+    monkeypatch.setattr(bundling, "BUNDLE_BYTES_USUAL", 8000)
+
+
+@pytest.mark.parametrize("damaged", ["lib/changed.so", "lib/same.so"])
+def test_a_damaged_file_of_the_older_tree_comes_whole_and_only_that(
+    tmp_path, repository, gateway, small_bundles, damaged
+):
+    old = pack(make_folder(tmp_path / "old", OLD), repository)
+    new = pack(make_folder(tmp_path / "new", NEW), repository, [old])
+    gateway.install(old, "old")
+    (gateway.folder / "old" / damaged).write_bytes(bytes(50_000))
+    assert 50_000 < gateway.install(new, "new") < 53_000
+    assert files_in(gateway.folder / "new") == NEW
+
+
+def test_a_damaged_list_of_the_older_tree_leads_to_the_whole_recipe(tmp_path, repository, gateway):
+    old = pack(make_folder(tmp_path / "old", OLD), repository)
+    new = pack(make_folder(tmp_path / "new", NEW), repository, [old])
+    gateway.install(old, "old")
+    (gateway.store.path / "trees" / old.tree).write_bytes(b"[]")
+    assert new.recipe in gateway.fetch(new)
+    gateway.install(new, "new")
+    assert files_in(gateway.folder / "new") == NEW
+
+
+def test_a_file_larger_than_a_base_is_patched_chunk_by_chunk(tmp_path, repository, gateway, small_bundles):
+    data = noise(5, 400_000)
+    changed = {
+        "moved/libssl-5f3c9a1b.so.3": data[:1000] + noise(6, 5000) + data[1000:300_000] + data[303_000:]
+    }
+    old = pack(make_folder(tmp_path / "old", {"moved/libssl-0a77d2e4.so.3": data}), repository)
+    new = pack(make_folder(tmp_path / "new", changed), repository, [old])
+    gateway.install(old, "old")
+    assert gateway.install(new, "new") < 8000
+    assert files_in(gateway.folder / "new") == changed
+
+
+def test_small_files_share_pieces_and_large_ones_are_cut(tmp_path, repository, gateway):
+    files = {f"maps/{number}.yaml": noise(number, 100) for number in range(300)} | {"z": noise(0, 2_500_000)}
+    content = pack(make_folder(tmp_path / "new", files), repository)
+    fetched = gateway.fetch(content)
+    assert len(fetched) <= 6
+    assert max(piece.size_bytes for piece in fetched) == 1 << 20
+    assert set(fetched) == set(all_pieces(content, FolderSource(repository)))
+    assert {piece.path for piece in fetched} == set(files_in(repository))
+    assert 2_530_000 < room_needed(content, gateway.store, gateway.source) < 4_000_000
+
+
+def test_versions_share_the_pieces_of_what_did_not_change(tmp_path, repository, small_bundles):
+    files = {f"lib/{number}.py": noise(number, 2000) for number in range(100)}
+    first = pack(make_folder(tmp_path / "first", files), repository)
+    assert pack(make_folder(tmp_path / "same", dict(reversed(files.items()))), tmp_path / "other") == first
+    second = pack(make_folder(tmp_path / "second", files | {"lib/0a.py": noise(200, 900)}), repository)
+    before, after = (set(all_pieces(one, FolderSource(repository))) for one in (first, second))
+    assert len(before) > 15
+    assert len(after - before) <= 4  # recipe, list of files, and one bundle that may be cut in two
+
+
+NAMES = st.sampled_from(["a", "b/a", "b/c-1.0/a", "b/c-1.1/a", "bin/a", "bin/b", "d e"])
+BYTES = st.builds(noise, st.integers(0, 2), st.sampled_from([0, 1, 500, 32_000, 70_000]))
+
+
+@settings(max_examples=15, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
+@given(st.lists(st.dictionaries(NAMES, BYTES, max_size=5), min_size=2, max_size=3))
+def test_any_tree_follows_any_other(tmp_path_factory, small_bundles, versions):
+    work = tmp_path_factory.mktemp("versions")
+    gateway, packed = Gateway(work / "gateway", work / "repository"), []
+    for number, files in enumerate(versions):
+        packed.append(pack(make_folder(work / str(number), files), gateway.repository, packed))
+        gateway.install(packed[-1], str(number))
+        assert files_in(gateway.folder / str(number)) == files
+
+
+def test_a_configuration_needs_the_gateways_own_piece(gateway):
+    own, common = Piece.of(b"own"), Piece.of(b"common")
+    manifest = Manifest(kind="configuration", name="site", version="1", configurations={"pump-1": own})
+    assert needed_pieces(manifest, "pump-1", gateway.store, gateway.source) == (own,)
+    with pytest.raises(UpdateRefused, match="configuration site 1 has nothing for the gateway pump-2"):
+        needed_pieces(manifest, "pump-2", gateway.store, gateway.source)
+    assert needed_pieces(
+        replace(manifest, configuration=common), "pump-2", gateway.store, gateway.source
+    ) == (common,)

@@ -144,7 +144,7 @@ def test_a_stick_goes_through_a_real_fat_file_system(tmp_path, repository, gatew
         pytest.skip("needs mtools")
     repository.roll_out("maps", "AUX", "2.", OLD)
     repository.roll_out("maps", "Meters", "1", OLD)
-    repository.roll_out("maps", "meters", "1", NEW)
+    repository.roll_out("maps", "meters", "2", NEW)
     image, back = str(tmp_path / "fat.img"), tmp_path / "back"
     back.mkdir()
     for command in (

@@ -1,0 +1,212 @@
+"""The store: files are shared, stay as they were signed, and go when nothing needs them."""
+
+import contextlib
+import errno
+import os
+import shutil
+import stat
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from gateway.fleet.content import store as stores
+from gateway.fleet.content.packing import pack
+from gateway.fleet.content.store import FileStore
+from gateway.fleet.content.unpacking import needed_pieces, room_needed, unpack
+from gateway.fleet.errors import NotPublished, UpdateRefused
+from gateway.fleet.source import FolderSource
+from tests.fleet.content.trees import Gateway, files_in, make_folder, manifest_of, noise
+
+OLD = {"bin/python": "/usr/bin/python3.11", "bin/run": b"run", "same": noise(1, 9000), "own": noise(2, 9000)}
+NEW = OLD | {"own": noise(3, 9000)}
+
+
+@pytest.fixture
+def gateway(tmp_path):
+    return Gateway(tmp_path / "gateway", tmp_path / "repository")
+
+
+@pytest.fixture
+def old(tmp_path, gateway):
+    content = pack(make_folder(tmp_path / "old", OLD), gateway.repository)
+    gateway.install(content, "old")
+    return content
+
+
+@pytest.fixture
+def new(tmp_path, gateway, old):
+    return pack(make_folder(tmp_path / "new", NEW), gateway.repository, [old])
+
+
+def test_releases_share_equal_files_and_only_the_owner_writes_whatever_the_umask(gateway, new):
+    umask = os.umask(0o070)
+    try:
+        gateway.install(new, "new")
+    finally:
+        os.umask(umask)
+    assert (gateway.folder / "old/same").samefile(gateway.folder / "new/same")
+    paths = [*gateway.store.path.rglob("*"), gateway.folder / "new", *(gateway.folder / "new").rglob("*")]
+    for path in (path for path in paths if not path.is_symlink()):
+        is_executable = path.is_dir() or path.name == "run" or path.suffix == ".x"
+        assert stat.S_IMODE(path.stat().st_mode) == (0o755 if is_executable else 0o644), path
+
+
+def test_adopting_links_what_only_the_owner_can_write_and_copies_the_rest(tmp_path, gateway):
+    folder = make_folder(tmp_path / "old", OLD)
+    (folder / "own").chmod(0o666)
+    gateway.store.link(gateway.store.adopt(folder), tmp_path / "linked")
+    assert (folder / "same").samefile(tmp_path / "linked/same")
+    assert not (folder / "own").samefile(tmp_path / "linked/own")
+    assert files_in(tmp_path / "linked") == OLD
+
+
+def test_a_tree_is_named_only_after_its_files_are_synced_with_few_calls(gateway, new, monkeypatch):
+    at_syncs = []
+    monkeypatch.setattr(stores, "sync_file_system", lambda _: at_syncs.append(files_in(gateway.folder)))
+    gateway.install(new, "new")
+    written, named, linked, renamed = at_syncs
+    assert NEW["own"] in written.values()
+    assert f"store/trees/{new.tree}" in named.keys() - written.keys()
+    assert linked[".new.new/own"] == renamed["new/own"] == NEW["own"]
+
+
+@pytest.mark.parametrize("call", ["link", "replace", "rename", "chmod", "mkdir"])
+def test_a_power_cut_at_any_step_is_mended_by_the_next_try(tmp_path, gateway, new, monkeypatch, call):
+    real, images = getattr(os, call), []
+    gateway.fetch(new)
+
+    def keep_image(*arguments, **options):
+        images.append(files_in(gateway.folder))
+        return real(*arguments, **options)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(os, call, keep_image)
+        gateway.install(new, "new")
+    assert images
+    for number, image in enumerate(images):
+        after = Gateway(tmp_path / f"cut-{number}", gateway.repository)
+        shutil.rmtree(after.folder)
+        make_folder(after.folder, image)
+        assert files_in(after.folder / "old") == OLD
+        assert files_in(after.folder / "new") in ({}, NEW)
+        after.install(new, "new")
+        assert files_in(after.folder / "new") == NEW
+        assert {path.name for path in after.folder.iterdir()} == {"inbox", "store", "old", "new"}
+
+
+def test_a_sync_that_finds_the_disk_full_changes_nothing(gateway, new, monkeypatch):
+    def full(folder):
+        raise OSError(errno.ENOSPC, "No space left on device")
+
+    gateway.fetch(new)
+    before = files_in(gateway.folder)
+    monkeypatch.setattr(stores, "sync_file_system", full)
+    with pytest.raises(UpdateRefused, match="store: the disk is full"):
+        unpack(new, gateway.store, gateway.source)
+    with pytest.raises(UpdateRefused, match="copy: the disk is full"):
+        gateway.store.link(gateway.store.tree(*new.deltas), gateway.folder / "copy")
+    assert files_in(gateway.folder) == before
+
+
+@pytest.mark.parametrize(
+    ("spoil", "words"),
+    [
+        (lambda folder: (folder / "own").write_bytes(bytes(9000)), "own has other bytes on the disk"),
+        (lambda folder: (folder / "own").unlink(), "own is missing"),
+        (lambda folder: (folder / "own").chmod(0o666), "own has the mode -rw-rw-rw-, expected -rw-r--r--"),
+        (lambda folder: (folder / "extra.pth").touch(), "'extra.pth' does not belong there"),
+        (lambda folder: (folder / "bin/run").replace(folder / "bin/python"), r"no link to .* \(and 1 more\)"),
+    ],
+)
+def test_what_is_not_as_signed_is_noticed_and_mended_at_the_next_try(gateway, old, spoil, words):
+    spoil(gateway.folder / "old")
+    with pytest.raises(UpdateRefused, match=words):
+        gateway.store.verify(gateway.store.tree(old.tree), gateway.folder / "old")
+    gateway.install(old, "again")
+    assert files_in(gateway.folder / "again") == OLD
+
+
+def test_a_reader_learns_of_damage_that_the_writer_found(gateway, old):
+    reader = gateway.store
+    assert needed_pieces(manifest_of(old), "pump-1", reader, gateway.source) == ()
+    path = gateway.folder / "old/own"
+    times = path.stat()
+    path.write_bytes(bytes(9000))
+    os.utime(path, ns=(times.st_atime_ns, times.st_mtime_ns))  # as a failing card does it
+    with pytest.raises(NotPublished):
+        unpack(old, gateway.store, gateway.source)
+    assert needed_pieces(manifest_of(old), "pump-1", reader, gateway.source) == (old.recipe,)
+
+
+def test_unused_files_go_and_those_to_keep_never(gateway, old, new):
+    gateway.install(new, "new")
+    shutil.rmtree(gateway.folder / "new")
+    gateway.store.collect({new.tree})
+    assert gateway.store.trees() == {new.tree}
+    assert OLD["own"] in files_in(gateway.store.path).values()  # a folder still links to it
+    shutil.rmtree(gateway.folder / "old")
+    gateway.store.collect({new.tree, "0" * 64})
+    assert OLD["own"] not in files_in(gateway.store.path).values()
+    assert gateway.install(new, "new") == 0
+    shutil.rmtree(gateway.folder / "new")
+    gateway.store.collect(())
+    assert not files_in(gateway.store.path)
+
+
+def test_a_folder_that_is_there_is_not_written_into(gateway, old):
+    taken = make_folder(gateway.folder / "taken", {"bin": "../elsewhere"})
+    with pytest.raises(UpdateRefused, match="taken cannot be written"):
+        gateway.store.link(gateway.store.tree(old.tree), taken)
+    assert files_in(taken) == {"bin": "../elsewhere"}
+
+
+@contextlib.contextmanager
+def disk(folder: Path):
+    """A real ext4 of 8 MB in a file. Yields the file and where it is mounted."""
+    image, mounted = folder / "disk.img", folder / "disk"
+    mounted.mkdir()
+    if os.geteuid() != 0 or not Path("/dev/loop-control").exists():
+        pytest.skip("needs root and loop devices")
+    subprocess.run(["mkfs.ext4", "-q", "-b", "4096", "-O", "^has_journal", image, "8M"], check=True)
+    subprocess.run(["mount", "-o", "loop", image, mounted], check=True)
+    try:
+        yield image, mounted
+    finally:
+        subprocess.run(["umount", mounted], check=True)
+
+
+@pytest.mark.long
+def test_what_a_real_disk_keeps_wrongly_is_noticed_although_the_cache_has_it_right(tmp_path, gateway, old):
+    with disk(tmp_path) as (image, mounted):
+        store, source = FileStore(mounted / "store"), FolderSource(gateway.repository)
+        tree = unpack(old, store, source)
+        store.link(tree, mounted / "release")
+        with image.open("r+b") as file:
+            file.seek(file.read().index(OLD["own"][:100]))
+            file.write(b"wrong")
+        assert files_in(mounted / "release") == OLD
+        with pytest.raises(UpdateRefused, match="own has other bytes on the disk"):
+            store.verify(tree, mounted / "release")
+        store.link(unpack(old, store, source), mounted / "again")
+        store.verify(tree, mounted / "again")
+        store.link(tree, tmp_path / "on-another-disk")
+        store.verify(tree, tmp_path / "on-another-disk")
+
+
+@pytest.mark.long
+def test_a_real_disk_that_is_full_changes_nothing_and_the_estimate_is_enough(tmp_path, gateway, old):
+    files = OLD | {f"lib/{number}/a": noise(number, 40_000) for number in range(50)}
+    large = pack(make_folder(tmp_path / "large", files), gateway.repository, [old])
+    with disk(tmp_path) as (_, mounted):
+        store, source = FileStore(mounted / "store"), FolderSource(gateway.repository)
+        unpack(old, store, source)
+        before, filler = files_in(store.path), mounted / "filler"
+        filler.write_bytes(bytes(shutil.disk_usage(mounted).free - 500_000))
+        with pytest.raises(UpdateRefused, match="the disk is full"):
+            unpack(large, store, source)
+        assert files_in(store.path) == before
+        filler.unlink()
+        used, estimate = shutil.disk_usage(mounted).used, room_needed(large, store, source)
+        store.link(unpack(large, store, source), mounted / "release")
+        assert 0.7 * estimate < shutil.disk_usage(mounted).used - used <= estimate
