@@ -89,6 +89,8 @@ PEERS: Final[Mapping[str, Peer]] = MappingProxyType(
         "curl": Peer("curl", Source.DEBIAN, "curl"),
         "socat": Peer("socat", Source.DEBIAN, "socat"),
         "chromium": Peer("chromium-headless-shell", Source.DEBIAN, "chromium-headless-shell"),
+        "mtools": Peer("mcopy", Source.DEBIAN, "mtools"),
+        "exfat-fuse": Peer("mount.exfat-fuse", Source.DEBIAN, "exfat-fuse exfatprogs"),
         "nginx": Peer("nginx", Source.DEBIAN, "nginx-light"),
         "playwright": Peer("playwright", Source.PYPI, "playwright"),
         "oidc_provider_mock": Peer("oidc_provider_mock", Source.PYPI, "oidc-provider-mock"),

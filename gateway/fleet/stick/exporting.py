@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import shutil
 import tempfile
 from collections.abc import Collection, Iterable, Sequence
@@ -29,6 +28,7 @@ from gateway.fleet.stick.folder import (
     check_readable,
     make_place,
     portable,
+    repository_parts,
     spelling,
     update_folders,
     write_durably,
@@ -45,7 +45,6 @@ NOTE_TEXT: Final = (
     b"At the gateway, plug the stick in and run:   sudo gateway fleet import\r\n"
     b"Back at the fleet server, run:               sudo gateway fleet hand-in STICK\r\n"
 )
-_PARTS: Final = ("metadata", "targets", "pieces")
 
 
 class Cargo(msgspec.Struct, frozen=True):
@@ -96,7 +95,6 @@ def export(
         cargo = [one for group in everything if group in chosen for one in everything[group]]
         cargo += [one for report in reports for one in offers.lacked_by(report)]
     paths = {*offers.paths, *(metadata_path(ROOT, version) for version in root_versions(repository))}
-    _check_capitals(paths)
     pieces = dict.fromkeys(piece for one in cargo for piece in one.pieces)
     useful = {piece.path for group in everything.values() for one in group for piece in one.pieces}
     try:
@@ -176,7 +174,7 @@ def _folder_on(stick: Path) -> Path:
     if len(earlier) == 1:
         return earlier[0]
     folder = stick if stick.name.lower() == FOLDER_NAME else stick / spelling(stick, FOLDER_NAME)
-    if not _is_ours(folder) and any(os.path.lexists(folder / spelling(folder, part)) for part in _PARTS):
+    if not _is_ours(folder) and repository_parts(folder):
         raise FleetError(
             f"{folder} was not made by `gateway fleet export`: move it away, or name another stick"
         )
@@ -188,16 +186,6 @@ def _is_ours(folder: Path) -> bool:
         return FolderSource(folder).read(spelling(folder, NOTE), 4096)[:32] == NOTE_TEXT[:32]
     except FleetError:
         return False
-
-
-def _check_capitals(paths: Iterable[str]) -> None:
-    seen: dict[str, str] = {}
-    for path in sorted(paths):
-        if seen.setdefault(path.lower(), path) != path:
-            raise FleetError(
-                f"found {seen[path.lower()]} and {path}, expected names that differ in more than capitals: "
-                "a stick takes them for one file"
-            )
 
 
 def _write(source: FolderSource, folder: Path, pieces: Iterable[Piece], paths: set[str]) -> None:
@@ -231,12 +219,11 @@ def _remove_others(folder: Path, paths: Iterable[str]) -> int:
     """Returns the bytes that stay."""
     wanted = {portable(path).lower() for path in paths}
     size_bytes = 0
-    for part in _PARTS:
-        place = folder / spelling(folder, part)
-        for path, status in list(walk(place)) if place.is_dir() and not place.is_symlink() else ():
-            if f"{part}/{path.lower()}" in wanted:
+    for part in repository_parts(folder):
+        for path, status in list(walk(part)):
+            if f"{part.name}/{path}".lower() in wanted:
                 size_bytes += status.st_size
             else:
-                (place / path).unlink()
+                (part / path).unlink()
     sync_file_system(folder)
     return size_bytes

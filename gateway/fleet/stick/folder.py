@@ -21,6 +21,7 @@ DEPTH_MAX: Final = 4  # of the folder on the stick
 FOLDERS_MAX: Final = 2000  # looked into in one search
 NAMES_MAX: Final = 65_536  # read of one folder; FAT32 holds no more
 
+_PARTS: Final = ("metadata", "targets", "pieces")
 _OF_SYSTEMS: Final = frozenset({"system volume information", "$recycle.bin", "__macosx", "lost+found"})
 _DEVICE_OF_WINDOWS: Final = re.compile(r"(con|prn|aux|nul|com[0-9]|lpt[0-9])(\..*)?", re.IGNORECASE)
 
@@ -74,6 +75,15 @@ def children(folder: Path) -> list[os.DirEntry[str]]:
 def has_updates(folder: Path) -> bool:
     """Whether this very folder is a repository."""
     return os.path.lexists(folder / spelling(folder, TIMESTAMP))
+
+
+def repository_parts(folder: Path) -> list[Path]:
+    """Those of `metadata`, `targets` and `pieces` that a folder has."""
+    return [
+        Path(one.path)
+        for one in children(folder)
+        if one.name.lower() in _PARTS and one.is_dir(follow_symlinks=False)
+    ]
 
 
 def update_folders(stick: Path) -> list[Path]:
@@ -137,7 +147,7 @@ def make_place(folder: Path, path: str) -> Path:
 def write_durably(folder: Path, path: str, data: bytes) -> Path:
     """Replace a file on a stick, which may be pulled out at once afterwards. Raises `OSError`."""
     place = make_place(folder, path)
-    new = place.with_name(place.name + UNFINISHED)
+    new = place.with_name(f"{place.name}.{os.getpid()}{UNFINISHED}")  # agent and command may both write
     new.unlink(missing_ok=True)
     with new.open("xb") as file:
         file.write(data)

@@ -2,16 +2,14 @@
 
 from __future__ import annotations
 
-import re
 from typing import Literal
 
 import msgspec
 
 from gateway.fleet.errors import FleetError
-from gateway.fleet.identity import Member
 from gateway.fleet.local_socket import Question
 from gateway.fleet.server.coordinator import Coordinator
-from gateway.fleet.stick.reports import member_fingerprint, open_report
+from gateway.fleet.stick.reports import is_fingerprint_of, open_report
 
 Outcome = Literal[
     "taken",
@@ -48,8 +46,3 @@ async def hand_in(coordinator: Coordinator, question: Question, now_ms: int) -> 
     if serials and signed.report.serial <= serials[0]:
         return "old"
     return "taken" if is_known else "admitted"
-
-
-def is_fingerprint_of(member: Member, typed: str) -> bool:
-    """Capitals, blanks, colons and dashes do not matter."""
-    return re.sub(r"[\W_]", "", typed).lower() == member_fingerprint(member).replace("-", "")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+import re
 from pathlib import Path
 from typing import Final
 
@@ -56,6 +57,11 @@ def member_fingerprint(member: Member) -> str:
     words = (member.gateway, member.group, member.signing_key, member.encryption_key)
     digits = hashlib.sha256(msgspec.json.encode(words)).hexdigest()
     return "-".join(digits[start : start + 4] for start in range(0, 32, 4))
+
+
+def is_fingerprint_of(member: Member, typed: str) -> bool:
+    """Capitals, blanks, colons and dashes do not matter."""
+    return re.sub(r"[\W_]", "", typed).lower() == member_fingerprint(member).replace("-", "")
 
 
 def write_report(folder: Path, report: Report, locations: Locations) -> Path:

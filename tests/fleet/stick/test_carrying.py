@@ -18,6 +18,7 @@ from gateway.fleet.stick.importing import import_stick
 from tests.fleet.content.trees import files_in, noise
 from tests.fleet.repositories import SignedRepository
 from tests.fleet.stick.sticks import OfflineGateway
+from tests.peers import require
 
 OLD = {"meter.yaml": noise(1, 60_000), "valve.yaml": noise(2, 60_000)}
 NEW = OLD | {"meter.yaml": OLD["meter.yaml"] + b"scale: 10\n"}
@@ -140,8 +141,7 @@ def test_names_that_windows_and_fat_cannot_hold_get_others(repository, gateway, 
 @pytest.mark.interop
 @pytest.mark.long
 def test_a_stick_goes_through_a_real_fat_file_system(tmp_path, repository, gateway, stick):
-    if not shutil.which("mcopy"):
-        pytest.skip("needs mtools")
+    require("mtools")
     repository.roll_out("maps", "AUX", "2.", OLD)
     repository.roll_out("maps", "Meters", "1", OLD)
     repository.roll_out("maps", "meters", "2", NEW)
