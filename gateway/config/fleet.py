@@ -124,7 +124,7 @@ class FleetSection(Model):
     stream: Annotated[HostPort, Host(default_port=STREAM_PORT)] | None = Field(
         None, description="The fleet server's `stream`: it hears of news there by gRPC, and asks at once."
     )
-    speed: Annotated[int, Size("100B", "1GB")] | None = Field(
+    speed: Annotated[int, Size("1kB", "1GB")] | None = Field(
         None, description="Most data in a second that it fetches over the line. Default: no limit."
     )
     line: Name | None = Field(

@@ -4,16 +4,31 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
 from typing import Annotated, Any, ClassVar, Literal
+from zoneinfo import ZoneInfo
 
-from pydantic import Field
+from pydantic import BeforeValidator, Field
 
 from gateway.config.alarms import DeviceAlarm
 from gateway.config.model import Attributes, Model, Name, TopicText, defaults
 from gateway.config.publish import Binary, Buffer, Patterns, Report
+from gateway.config.scalars import shown
 from gateway.config.slow_lines import Budget
-from gateway.config.values import Duration, FileRef, Host, HostPort, Text
-from gateway.config.zones import TimeZone
+from gateway.config.values import Duration, FileRef, Host, HostPort, Text, fault
 from gateway.core.errors import Problem
+
+
+def _zone_name(value: object) -> str:
+    text = value if isinstance(value, str) else ""
+    try:
+        ZoneInfo(text)
+    except (OSError, ValueError):  # ZoneInfoNotFoundError is a KeyError
+        raise fault(shown(value), "a time zone such as Europe/Berlin") from None
+    except KeyError:
+        raise fault(shown(value), "a time zone such as Europe/Berlin, which this machine knows") from None
+    return text
+
+
+TimeZone = Annotated[str, BeforeValidator(_zone_name)]
 
 
 class GatewaySection(Model):

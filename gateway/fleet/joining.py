@@ -162,9 +162,10 @@ def _forget_fleet(locations: Locations) -> None:
         RealFileSystem().sync_directory(locations.updates)
     _remove_folder(locations.trust)
     with _as_gateway_user(locations):
-        for path in (locations.authority, locations.certificate, locations.request):
+        for path in (locations.authority, locations.certificate, locations.request, locations.agent_memory):
             path.unlink(missing_ok=True)
         _remove_folder(locations.inbox)
+        _remove_folder(locations.agent_trust)
 
 
 def _member(identity: Identity, signing_key: str) -> Member:

@@ -107,6 +107,16 @@ class Locations(msgspec.Struct, frozen=True, kw_only=True):
         return self.agent / "inbox"
 
     @property
+    def agent_trust(self) -> Path:
+        """The TUF metadata that the agent has verified. It begins with the installer's root."""
+        return self.agent / "trust"
+
+    @property
+    def agent_memory(self) -> Path:
+        """See `gateway.fleet.agent.memory`."""
+        return self.agent / "memory.json"
+
+    @property
     def request(self) -> Path:
         """`InstallRequest`, as JSON. The installer starts when it is there, and removes it."""
         return self.agent / "request.json"

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Annotated, Final, Literal, TypeAlias
 
 import msgspec
+from msgspec.structs import replace
 
 from gateway.fleet.manifest import Count, Kind, Name, Sha256
 
@@ -77,6 +78,16 @@ class Report(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     trouble: Reason = ""  # not about one roll-out: an expired repository, a wrong clock
 
 
+def has_news(last: Report | None, report: Report) -> bool:
+    """Whether more has changed than dates and counts of bytes."""
+
+    def gist(one: Report) -> Report:
+        updates = tuple(replace(each, since_ms=0, fetched_bytes=0, total_bytes=0) for each in one.updates)
+        return replace(one, written_ms=0, serial=0, updates=updates)
+
+    return last is None or gist(last) != gist(report)
+
+
 class Permit(msgspec.Struct, frozen=True, kw_only=True):
     """It is a gateway's turn. A higher attempt lets it try again what has failed."""
 
@@ -92,3 +103,4 @@ class Orders(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     go_back: tuple[Count, ...] = ()  # roll-outs
     neighbours: tuple[Short, ...] = ()  # `shares_at` of all gateways of its site, in the same order for all
     ask_again_s: Count = 0  # 0: at the usual time
+    turn_in_s: dict[Count, Count] = {}  # by roll-out: its turn comes no sooner, so fetching can wait

@@ -11,7 +11,7 @@ from urllib.parse import urlsplit
 
 from gateway.fleet.errors import FleetError
 from gateway.fleet.locations import Locations
-from gateway.fleet.settings import FleetSettings, read_settings
+from gateway.fleet.settings import FleetSettings, ProxySettings, read_settings
 
 ANSWER_S: Final = 30.0
 SERVER_PORT: Final = 7443
@@ -59,10 +59,14 @@ def connection_to(url: str, context: ssl.SSLContext, locations: Locations) -> ht
         else http.client.HTTPConnection(first, timeout=ANSWER_S)
     )
     if proxy is not None:
-        login = base64.b64encode(f"{proxy.username}:{proxy.password}".encode()).decode()
-        fields = {"Proxy-Authorization": f"Basic {login}"} if proxy.username else {}
-        connection.set_tunnel(server.netloc, headers=fields)
+        connection.set_tunnel(server.netloc, headers=proxy_login(proxy))
     return connection
+
+
+def proxy_login(proxy: ProxySettings) -> dict[str, str]:
+    """The header field of RFC 7617; none for a proxy that wants no user name."""
+    credentials = base64.b64encode(f"{proxy.username}:{proxy.password}".encode()).decode()
+    return {"Proxy-Authorization": f"Basic {credentials}"} if proxy.username else {}
 
 
 def reason_of(error: Exception) -> str:

@@ -137,7 +137,20 @@ class FleetState:
             go_back=tuple(go_back),
             neighbours=self.registry.neighbours(report),
             ask_again_s=min(waits_s, default=0),
+            turn_in_s=self._later_turns(report, now),
         )
+
+    def _later_turns(self, report: Report, now: Now) -> dict[int, int]:
+        """Of roll-outs that a gateway has yet to fetch, and whose stage has no room for it."""
+        turns: dict[int, int] = {}
+        for progress, update in self.updates_of(report):
+            rollout = progress.record.rollout
+            if (update is None or update.phase in {"fetching", "waiting"}) and not progress.has_room(
+                self.size(progress)
+            ):
+                left_s = progress.pause_left_s(now)
+                turns[rollout.number] = rollout.policy.pause_s if left_s is None else int(left_s)
+        return turns
 
     def obstacle(self, report: Report) -> str:
         """Why a gateway may not begin now, whatever the stage; empty where it may."""

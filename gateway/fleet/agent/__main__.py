@@ -1,0 +1,32 @@
+"""`python -m gateway.fleet.agent`: the agent without the rest of the command line, which takes memory."""
+
+from __future__ import annotations
+
+import argparse
+import asyncio
+import sys
+from pathlib import Path
+
+from gateway.fleet.agent.process import run_agent
+from gateway.fleet.errors import FleetError
+from gateway.fleet.locations import Locations
+from gateway.status.logs import set_up_logs
+from gateway.terminal.http_client import usual_state
+
+
+def main() -> None:
+    """Exits with 1 where the agent cannot run."""
+    parser = argparse.ArgumentParser(
+        prog="python -m gateway.fleet.agent", description="Run the fleet's agent."
+    )
+    parser.add_argument("--state", type=Path, metavar="DIR", help="state directory of the gateway")
+    state = parser.parse_args().state or usual_state()
+    set_up_logs()
+    try:
+        asyncio.run(run_agent(Locations.of(state.absolute())))
+    except FleetError as error:
+        sys.exit(f"gateway: {error}")
+
+
+if __name__ == "__main__":
+    main()

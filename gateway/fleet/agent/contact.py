@@ -1,0 +1,135 @@
+"""A gateway's questions to its server: check-ins with a fleet server, looks at a plain web server."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import hashlib
+import logging
+import random
+from collections.abc import Awaitable, Callable
+from functools import partial
+from typing import Final
+
+from gateway.aio.blocking_call import BlockingCall
+from gateway.core.clock import Clock
+from gateway.fleet.agent.asking import AskingTimes
+from gateway.fleet.agent.jobs import Gateway
+from gateway.fleet.agent.memory import Memory
+from gateway.fleet.agent.upstream import Upstream
+from gateway.fleet.errors import FleetError
+from gateway.fleet.report import UNDER_WAY, Orders, Report, has_news
+from gateway.fleet.trust.layout import TIMESTAMP_BYTES_MAX, TIMESTAMP_PATH
+
+_log = logging.getLogger("gateway.fleet")
+
+
+class Contact:
+    """`run` asks at the times of `AskingTimes`."""
+
+    def __init__(
+        self,
+        gateway: Gateway,
+        memory: Memory,
+        clock: Clock,
+        *,
+        first_s_max: float,
+        report: Callable[[], Awaitable[Report]],
+        ended: Callable[[Report, str | None, Orders | None], None],
+    ) -> None:
+        """`report()`: the gateway's, as of now. `first_s_max`: as for `AskingTimes`.
+
+        `ended(report, mark, orders)` follows each question. `mark` names the server's newest publication,
+        and is None where the server did not answer. Only a fleet server gives `orders`.
+        """
+        self._gateway: Final = gateway
+        self._memory: Final = memory
+        self._clock: Final = clock
+        self._report: Final = report
+        self._ended: Final = ended
+        self._upstream: Final = Upstream(gateway.locations, gateway.identity, gateway.settings, clock)
+        self._times: Final = AskingTimes(self._now_s(), gateway.settings.ask_s, first_s_max, random.uniform)
+        self._wake: Final = asyncio.Event()
+        self._waiters: list[asyncio.Future[None]] = []
+        self._asked_s = self._now_s()
+        self._told: Report | None = None  # the last report that the server has answered
+        self.trouble = ""  # why the last question failed
+
+    @property
+    def next_question_s(self) -> float:
+        """0 while one is under way."""
+        left_s = self._times.due_s - self._now_s()
+        return round(left_s, 1) if 0 < left_s < float("inf") else 0.0
+
+    def changed(self) -> None:
+        """The report says something new."""
+        if self._gateway.identity.is_paired:
+            self._times.changed(self._now_s())
+            self._wake.set()
+
+    def notified(self) -> None:
+        """Somebody says that there is news."""
+        self._times.notified(self._now_s())
+        self._wake.set()
+
+    async def ask_now(self) -> None:
+        """Returns when a question that began after this call has ended."""
+        waiter = asyncio.get_running_loop().create_future()
+        self._waiters.append(waiter)
+        self._times.demanded(self._now_s())
+        self._wake.set()
+        await waiter
+
+    async def run(self) -> None:
+        """Until cancelled."""
+        while True:
+            while (left_s := self._times.due_s - self._now_s()) > 0:
+                self._wake.clear()
+                with contextlib.suppress(TimeoutError):
+                    await asyncio.wait_for(self._wake.wait(), left_s)
+            waiters, self._waiters = self._waiters, []
+            await self._ask()
+            for waiter in waiters:
+                if not waiter.done():
+                    waiter.set_result(None)
+
+    def close(self) -> None:
+        """After `run`."""
+        self._upstream.close()
+
+    async def _ask(self) -> None:
+        report = await self._report()
+        before_s, self._asked_s = self._asked_s, self._now_s()
+        self._times.begin(self._asked_s)
+        try:
+            mark, orders = await BlockingCall("server", partial(self._question, report)).result()
+        except FleetError as error:
+            if not self.trouble:
+                _log.warning("the server is not reached", extra={"reason": str(error)})
+            self._memory.unreached_s += self._now_s() - (before_s if self.trouble else self._asked_s)
+            self._asked_s, self.trouble = self._now_s(), str(error)
+            self._times.failed(self._now_s(), is_hurried=self._is_awaited(report))
+            self._ended(report, None, None)
+            return
+        if self.trouble:
+            _log.info("the server is reached again")
+        self.trouble, self._told = "", report
+        self._memory.unreached_s, self._memory.contact_ms = 0.0, max(0, self._clock.wall_ns() // 1_000_000)
+        self._times.answered(self._now_s(), 0 if orders is None else orders.ask_again_s)
+        self._ended(report, mark, orders)
+
+    def _is_awaited(self, report: Report) -> bool:
+        """Whether the fleet server may count this gateway's silence as a failure."""
+        is_active = any(one.phase in UNDER_WAY or one.phase == "ready" for one in report.updates)
+        return self._gateway.identity.is_paired and (is_active or has_news(self._told, report))
+
+    def _question(self, report: Report) -> tuple[str, Orders | None]:
+        """Blocks."""
+        if self._gateway.identity.is_paired:
+            orders = self._upstream.check_in(report)
+            return str(orders.publication), orders
+        with contextlib.closing(self._upstream):
+            return hashlib.sha256(self._upstream.read(TIMESTAMP_PATH, TIMESTAMP_BYTES_MAX)).hexdigest(), None
+
+    def _now_s(self) -> float:
+        return self._clock.monotonic_ns() / 1e9

@@ -1,0 +1,201 @@
+"""What a gateway says of each roll-out, and what it asks of its installer next. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from datetime import tzinfo
+from functools import lru_cache
+from typing import Final
+
+import msgspec
+from msgspec.structs import replace
+
+from gateway.fleet.agent.memory import Notes
+from gateway.fleet.errors import UpdateRefused
+from gateway.fleet.install_request import InstallerStatus, InstallRequest
+from gateway.fleet.installer.rules import check_needs
+from gateway.fleet.manifest import KINDS, Needs
+from gateway.fleet.report import REASON_CHARACTERS_MAX, UNDER_WAY, Orders, Phase, Update
+from gateway.fleet.rollout import Policy
+from gateway.fleet.schedule import is_open, waiting_reason
+from gateway.fleet.trust.verified import Offer
+
+RETRY_S_MIN: Final = 5
+RETRY_S_MAX: Final = 86_400
+SWITCH_S: Final = 300  # that a member of a cluster is given to switch, besides its watch
+BEGIN_S: Final = 60  # of its share of the time, in which it may begin
+_ENDED: Final[frozenset[Phase]] = frozenset({"refused", "failed", "returned"})
+_OWN: Final[frozenset[Phase]] = frozenset({"fetching", "waiting", "ready"})
+
+
+class ClusterSeat(msgspec.Struct, frozen=True, kw_only=True):
+    """This gateway among the members of its cluster."""
+
+    position: int = 0  # from 0, in the order of their numbers
+    members: int = 1
+    away: tuple[int, ...] = ()
+
+
+class Situation(msgspec.Struct, frozen=True, kw_only=True):
+    """All that the decisions depend on."""
+
+    now_ms: int
+    zone: tzinfo
+    is_paired: bool
+    offers: tuple[Offer, ...]
+    notes: Mapping[int, Notes]  # for each offer
+    installer: InstallerStatus
+    release: str  # the version that runs
+    expires_ms: int = 0  # of the repository's signatures
+    postponed: Mapping[int, str] = {}  # roll-outs that are not fetched now, and why
+    cluster: ClusterSeat | None = None
+
+
+def updates_of(situation: Situation) -> tuple[Update, ...]:
+    """In the order of installation. One that the plan no longer has is listed while it is under way."""
+    found: list[tuple[Offer, Update]] = []
+    for offer in sorted(
+        situation.offers, key=lambda one: (KINDS.index(one.rollout.kind), one.rollout.number)
+    ):
+        update = _said_by_installer(situation, offer) or _before_installing(situation, offer, found)
+        found.append((offer, replace(update, reason=update.reason[:REASON_CHARACTERS_MAX])))
+    planned = {offer.rollout.number for offer in situation.offers}
+    others = [one for one in situation.installer.updates if one.rollout not in planned]
+    return (*(one for one in others if one.phase in UNDER_WAY), *(update for _, update in found))
+
+
+def is_open_update(update: Update) -> bool:
+    """Whether it is still to be installed, so that its pieces are needed."""
+    return update.phase in _OWN or (update.phase == "refused" and not update.attempt)
+
+
+def next_request(
+    situation: Situation, updates: tuple[Update, ...], orders: Orders | None, *, is_unreached: bool
+) -> InstallRequest | None:
+    """`orders`: only directly after they came. `is_unreached`: the last check-in has failed."""
+    for update in updates:
+        if orders is not None and update.rollout in orders.go_back and update.phase in {"watching", "kept"}:
+            return InstallRequest(action="go_back", rollout=update.rollout, attempt=max(1, update.attempt))
+    if any(update.phase in UNDER_WAY for update in updates):
+        return None
+    permitted = set() if orders is None else {permit.rollout for permit in orders.start}
+    policies = {offer.rollout.number: offer.rollout.policy for offer in situation.offers}
+    for update in updates:
+        if update.phase != "ready":
+            continue
+        notes = situation.notes[update.rollout]
+        is_free = not (policies[update.rollout].stages or notes.needs_permit or situation.cluster)
+        if update.rollout in permitted or not _needs_server(situation, notes) or (is_free and is_unreached):
+            return InstallRequest(
+                action="install", rollout=update.rollout, attempt=max(1, notes.attempt), by=notes.demanded_by
+            )
+    return None
+
+
+def note_orders(notes: Mapping[int, Notes], reported: tuple[Update, ...], orders: Orders) -> None:
+    """Remember what outlasts the answer to a report: higher attempts, and what the server holds back."""
+    attempts = {permit.rollout: permit.attempt for permit in orders.start}
+    for update in reported:
+        known = notes.get(update.rollout)
+        if known is None:
+            continue
+        if attempts.get(update.rollout, 0) > known.attempt:
+            known.attempt, known.requests = attempts[update.rollout], 0
+        elif update.phase == "ready" and update.rollout not in attempts:
+            known.needs_permit = True
+
+
+def _needs_server(situation: Situation, notes: Notes) -> bool:
+    return situation.is_paired and not notes.is_imported and not notes.demanded_by
+
+
+def _said_by_installer(situation: Situation, offer: Offer) -> Update | None:
+    """None where the installer has nothing to say, or where it is time for another try."""
+    number, installer = offer.rollout.number, situation.installer
+    notes = situation.notes[number]
+    said = next((one for one in installer.updates if one.rollout == number), None)
+    if said is None:
+        kept = next((one for one in installer.installed if one.rollout == number), None)
+        return None if kept is None else Update(rollout=number, phase="kept", since_ms=kept.since_ms)
+    if said.phase in UNDER_WAY or said.phase == "kept":
+        return said
+    if notes.demanded_by or notes.attempt > said.attempt:
+        return None
+    if said.phase in _ENDED:
+        return said
+    # Each try may restart the gateway twice, so the pauses grow. A clock that was set back ends one.
+    pause_s = max(RETRY_S_MIN, offer.rollout.policy.watch_s) * 2 ** min(max(notes.requests - 1, 0), 20)
+    return said if 0 <= situation.now_ms - said.since_ms < 1000 * min(pause_s, RETRY_S_MAX) else None
+
+
+def _before_installing(situation: Situation, offer: Offer, earlier: list[tuple[Offer, Update]]) -> Update:
+    number = offer.rollout.number
+    stock = situation.notes[number].stock
+    phase: Phase
+    if offer.manifest is None:
+        phase, reason = "refused", offer.unfit
+    elif stock is not None and stock.is_complete:
+        reason = _obstacle(situation, offer, earlier)
+        phase = "waiting" if reason else "ready"
+    elif stock is not None and stock.trouble:
+        phase, reason = "refused" if stock.is_refused else "waiting", stock.trouble
+    else:
+        reason = situation.postponed.get(number, "")
+        phase = "waiting" if reason else "fetching"
+    return Update(
+        rollout=number,
+        phase=phase,
+        reason=reason,
+        fetched_bytes=0 if stock is None else stock.fetched_bytes,
+        total_bytes=0 if stock is None else stock.total_bytes,
+    )
+
+
+def _obstacle(situation: Situation, offer: Offer, earlier: list[tuple[Offer, Update]]) -> str:
+    """Why a roll-out that is all there cannot begin; empty where it can."""
+    policy, notes = offer.rollout.policy, situation.notes[offer.rollout.number]
+    if 0 < situation.expires_ms <= situation.now_ms:
+        return "the repository's signatures have expired"
+    if notes.demanded_by:
+        policy = replace(policy, windows=())
+    if not is_open(policy, situation.now_ms, situation.zone):
+        return _waiting_reason(policy, situation.now_ms // 60_000 * 60_000, situation.zone)
+    for other, update in earlier:
+        if update.phase not in {*_ENDED, "kept"} and _builds_on(situation, offer, other):
+            return f"{other.rollout.title} comes first"
+    if situation.cluster is not None and not notes.demanded_by and not _needs_server(situation, notes):
+        return _cluster_obstacle(situation.cluster, policy, situation.now_ms)
+    return ""
+
+
+def _builds_on(situation: Situation, offer: Offer, other: Offer) -> bool:
+    """Nothing else waits: a release for next Sunday must not hold up a configuration for today."""
+    if other.rollout.kind == "release":
+        return not _runs_on(offer, situation.release)
+    is_older = other.rollout.number < offer.rollout.number
+    return offer.rollout.kind == "configuration" and other.rollout.kind in {"driver", "maps"} and is_older
+
+
+def _runs_on(offer: Offer, release: str) -> bool:
+    """Whether this release is new enough for it."""
+    try:
+        check_needs(Needs(release_min=offer.manifest.needs.release_min if offer.manifest else ""), release)
+    except UpdateRefused:
+        return False
+    return True
+
+
+def _cluster_obstacle(seat: ClusterSeat, policy: Policy, now_ms: int) -> str:
+    """Without a server that gives turns, members take turns by the clock."""
+    if seat.away:
+        return f"member {', '.join(map(str, seat.away))} of its cluster is away"
+    turn, elapsed_s = divmod(now_ms // 1000, policy.watch_s + SWITCH_S)
+    if seat.members > 1 and (turn % seat.members != seat.position or elapsed_s >= BEGIN_S):
+        return "the members of its cluster take turns"
+    return ""
+
+
+@lru_cache(maxsize=64)
+def _waiting_reason(policy: Policy, minute_ms: int, zone: tzinfo) -> str:
+    """The search for the next window takes milliseconds, and the agent decides every second."""
+    return waiting_reason(policy, minute_ms, zone)

@@ -1,0 +1,130 @@
+"""Brings the pieces of one manifest into the inbox: from neighbours first, else over the line. Blocks."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Sequence
+from typing import Final
+
+from msgspec.structs import replace
+
+from gateway.core.errors import StorageFull
+from gateway.disk.filesystem import RealFileSystem
+from gateway.disk.room import check_room
+from gateway.fleet.agent.inbox import Inbox, PartialPiece
+from gateway.fleet.agent.jobs import Fetch, Gateway, JobState
+from gateway.fleet.agent.memory import Stock
+from gateway.fleet.agent.swarm import Swarm
+from gateway.fleet.agent.upstream import Upstream
+from gateway.fleet.content.pieces import AlteredPiece
+from gateway.fleet.content.store import FileStore
+from gateway.fleet.content.unpacking import needed_pieces, room_needed
+from gateway.fleet.errors import FleetError, NotPublished, SourceUnavailable, UpdateRefused
+from gateway.fleet.manifest import Piece
+from gateway.fleet.source import FolderSource
+
+TELL_S: Final = 1.0  # between two lines about its progress
+
+
+class Fetcher:
+    """Keeps `state` up to date, and calls `tell` when the agent should hear of it."""
+
+    def __init__(
+        self, gateway: Gateway, task: Fetch, upstream: Upstream, state: JobState, tell: Callable[[], None]
+    ) -> None:
+        self._gateway: Final = gateway
+        self._task: Final = task
+        self._upstream: Final = upstream
+        self._state: Final = state
+        self._tell: Final = tell
+        self._inbox: Final = Inbox(gateway.locations.inbox)
+        self._source: Final = FolderSource(gateway.locations.inbox)
+        self._store: Final = FileStore(gateway.locations.store)
+        # A configuration is small and may be private: its hash stays off the site's network.
+        is_shared = gateway.shares_at and task.manifest.kind != "configuration"
+        self._swarm: Final = Swarm(gateway.shares_at, task.neighbours if is_shared else ())
+        self._stock = Stock()
+        self._told_s = 0.0
+
+    def fetch(self) -> None:
+        """Recipes come first and tell what else is needed. Raises `FleetError`; what has come stays."""
+        self._upstream.prefer_newer_protocols()
+        while missing := self._take_stock():
+            missing_bytes = self._stock.total_bytes - self._stock.fetched_bytes
+            bytes_max = self._task.missing_bytes_max
+            if not self._gateway.identity.url:
+                raise SourceUnavailable("a part of it is missing: import the stick again")
+            if bytes_max is not None and missing_bytes > bytes_max and self._has_recipes():
+                return
+            self._check_room(missing_bytes)
+            for piece in missing:
+                self._fetch_piece(piece)
+
+    def _take_stock(self) -> Sequence[Piece]:
+        """Returns what is missing."""
+        name = self._gateway.identity.gateway
+        needed = needed_pieces(self._task.manifest, name, self._store, self._source)
+        missing = [piece for piece in needed if not self._inbox.has(piece)]
+        total_bytes = sum(piece.size_bytes for piece in needed)
+        self._stock = self._state.stock = Stock(
+            pieces=tuple(piece.sha256 for piece in needed),
+            fetched_bytes=total_bytes - sum(one.size_bytes - self._inbox.begun_bytes(one) for one in missing),
+            total_bytes=total_bytes,
+            is_complete=not missing,
+        )
+        return missing
+
+    def _has_recipes(self) -> bool:
+        content = self._task.manifest.content
+        try:
+            if content is not None:
+                room_needed(content, self._store, self._source)
+        except (NotPublished, AlteredPiece):
+            return False
+        return True
+
+    def _check_room(self, size_bytes: int) -> None:
+        try:
+            check_room(RealFileSystem(), self._gateway.locations.agent, size_bytes)
+        except (StorageFull, OSError) as error:
+            raise FleetError(f"there is no room for it: {error}") from error
+
+    def _fetch_piece(self, piece: Piece) -> None:
+        with self._inbox.receiving(piece) as partial:
+            others_bytes = self._stock.fetched_bytes - min(partial.size_bytes, piece.size_bytes)
+
+            def take(offset: int, data: bytes) -> None:
+                partial.write(offset, data)
+                self._count(others_bytes + offset + len(data))
+
+            if partial.size_bytes >= piece.size_bytes and partial.finish():
+                return
+            data = self._swarm.fetch(piece)
+            if data is not None:
+                take(0, data)
+                if partial.finish():
+                    return
+            had_beginning = partial.size_bytes > 0  # a power cut may have spoiled it
+            if not (self._download(partial, take) or (had_beginning and self._download(partial, take))):
+                raise UpdateRefused(
+                    f"{self._gateway.identity.url}: {piece.path} is altered: it is not what was signed"
+                )
+
+    def _download(self, partial: PartialPiece, take: Callable[[int, bytes], None]) -> bool:
+        """Whether it is whole and sound now."""
+        piece, began_s = partial.piece, time.monotonic()
+        try:
+            self._upstream.download(piece.path, take, offset=partial.size_bytes, bytes_max=piece.size_bytes)
+        finally:
+            self._state.line_s += time.monotonic() - began_s
+            self._count(self._stock.fetched_bytes)
+        return partial.finish()
+
+    def _count(self, fetched_bytes: int) -> None:
+        state = self._state
+        self._stock = state.stock = replace(self._stock, fetched_bytes=fetched_bytes)
+        state.line_bytes, state.neighbour_bytes = self._upstream.received_bytes, self._swarm.received_bytes
+        state.protocol = self._upstream.protocol
+        if time.monotonic() - self._told_s >= TELL_S:
+            self._told_s = time.monotonic()
+            self._tell()

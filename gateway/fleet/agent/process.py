@@ -1,0 +1,160 @@
+"""The agent's process: its socket, and a new `Agent` whenever identity or settings change."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+import os
+import signal
+import sys
+from pathlib import Path
+from typing import Final
+
+from gateway.aio.clock import SystemClock
+from gateway.core.clock import Clock
+from gateway.core.errors import StorageError
+from gateway.disk.filesystem import RealFileSystem
+from gateway.fleet.agent.agent import Agent
+from gateway.fleet.agent.jobs import Gateway
+from gateway.fleet.agent.reporting import NOT_JOINED
+from gateway.fleet.agent.views import AgentView
+from gateway.fleet.errors import FleetError
+from gateway.fleet.joining import read_identity
+from gateway.fleet.local_socket import Action, Question, serve
+from gateway.fleet.locations import Locations
+from gateway.fleet.releases.launcher import CURRENT, linked
+from gateway.fleet.settings import FleetSettings, read_settings
+
+_log = logging.getLogger("gateway.fleet")
+
+LOOK_S: Final = 1.0  # at identity, settings and the current release
+ASK_NOW_S: Final = 25.0  # a slower question goes on after `ask-now` has answered
+
+
+class AgentProcess:
+    """`run` returns where the gateway has nothing to do with a fleet, or runs another release."""
+
+    def __init__(self, locations: Locations, clock: Clock) -> None:
+        self._locations: Final = locations
+        self._clock: Final = clock
+        self._agent: Agent | None = None
+        self._absence = NOT_JOINED  # why there is none
+
+    async def run(self) -> None:
+        """Raises `FleetError` where another agent runs, or this user may not write the state."""
+        locations = self._locations
+        with contextlib.ExitStack() as stack:
+            try:
+                locations.agent.mkdir(mode=0o700, exist_ok=True)
+                stack.callback(RealFileSystem().lock(locations.agent / "lock").close)
+                stack.callback((await serve(locations.agent_socket, self._actions())).close)
+            except StorageError as error:
+                raise FleetError(f"another agent runs with the state {locations.state}") from error
+            except OSError as error:
+                raise FleetError(f"the agent cannot use {locations.agent}: {error.strerror}") from error
+            stack.callback(locations.agent_socket.unlink, missing_ok=True)
+            is_first = True
+            while not (reason := self._reason_to_end()):
+                await self._run_agent(is_prompt=not is_first)
+                is_first = False
+            _log.info("the agent ends", extra={"reason": reason})
+
+    async def _run_agent(self, *, is_prompt: bool) -> None:
+        """Until its files change. Joining anew removes its memory, even where the identity stays the same."""
+        seen = self._file_marks()
+        async with asyncio.TaskGroup() as group:
+            agent = self._agent = self._make_agent(is_prompt=is_prompt)
+            task = None if agent is None else group.create_task(agent.run())
+            while self._file_marks() == seen and not self._reason_to_end():  # noqa: ASYNC110 - others write them
+                await asyncio.sleep(LOOK_S)
+            if task is not None:
+                task.cancel()
+
+    def _make_agent(self, *, is_prompt: bool) -> Agent | None:
+        try:
+            identity = read_identity(self._locations)
+            if identity is None:
+                raise FleetError(NOT_JOINED)
+            settings = read_settings(self._locations.settings, FleetSettings) or FleetSettings()
+            gateway = Gateway(locations=self._locations, identity=identity, settings=settings)
+            agent = Agent(gateway, self._clock, is_prompt=is_prompt)
+        except FleetError as error:
+            self._absence = str(error)
+            _log.warning("the agent waits", extra={"reason": self._absence})
+            return None
+        facts = {"gateway": identity.gateway, "group": identity.group, "server": identity.url or "none"}
+        _log.info("the agent runs", extra=facts)
+        return agent
+
+    def _file_marks(self) -> list[tuple[int, int] | None]:
+        marks: list[tuple[int, int] | None] = []
+        for path in (self._locations.identity, self._locations.settings):
+            try:
+                found = path.stat()
+            except OSError:  # reading it tells why
+                marks.append(None)
+            else:
+                marks.append((found.st_ino, found.st_mtime_ns))
+        return marks
+
+    def _reason_to_end(self) -> str:
+        """Not for a release on trial: the agent of the last good one is to report its failure."""
+        if not any(self._file_marks()):
+            return "the gateway has joined no fleet, and its configuration has no section `fleet`"
+        programs, own = self._locations.programs, Path(sys.prefix)
+        if not own.is_relative_to(programs) or (self._agent is not None and self._agent.is_installing):
+            return ""
+        current = linked(str(programs), CURRENT)
+        return "" if current in {None, own.resolve().name} else "it starts again from the current release"
+
+    def _actions(self) -> dict[str, Action]:
+        """Each answers with the view."""
+
+        async def status(_: Question) -> AgentView:
+            if self._agent is None and self._absence != NOT_JOINED:
+                raise FleetError(self._absence)
+            return AgentView() if self._agent is None else self._agent.view()
+
+        async def notified(question: Question) -> AgentView:
+            if self._agent is not None:
+                self._agent.notified()
+            return await status(question)
+
+        async def ask_now(question: Question) -> AgentView:
+            with contextlib.suppress(TimeoutError):
+                await asyncio.wait_for(self._joined().ask_now(), ASK_NOW_S)
+            return await status(question)
+
+        async def import_folder(question: Question) -> AgentView:
+            folder = question.argument("folder")
+            if not os.path.isabs(folder) or "\0" in folder:  # noqa: PTH117 - any text
+                raise FleetError(f"found the folder {folder!r:.200}, expected an absolute path")
+            await self._joined().sticks.import_folder(folder)
+            return await status(question)
+
+        async def install(question: Question) -> AgentView:
+            self._joined().demand(question.argument("rollout"), question.by)
+            return await status(question)
+
+        return {
+            "status": status,
+            "notified": notified,
+            "ask-now": ask_now,
+            "import": import_folder,
+            "install": install,
+        }
+
+    def _joined(self) -> Agent:
+        if self._agent is None:
+            raise FleetError(self._absence)
+        return self._agent
+
+
+async def run_agent(locations: Locations) -> None:
+    """Until SIGTERM or SIGINT, or until it ends by itself. Raises `FleetError`."""
+    task = asyncio.create_task(AgentProcess(locations, SystemClock()).run())
+    for number in (signal.SIGTERM, signal.SIGINT):
+        asyncio.get_running_loop().add_signal_handler(number, task.cancel)
+    with contextlib.suppress(asyncio.CancelledError):
+        await task

@@ -1,0 +1,114 @@
+"""A gateway's report and the agent's view, from the files alone: also where the agent does not run."""
+
+from __future__ import annotations
+
+import platform
+import sys
+import time
+from typing import Final
+
+import msgspec
+from msgspec.structs import replace
+
+from gateway.fleet.agent.memory import Memory, read_memory, read_record
+from gateway.fleet.agent.views import AgentView, OfferView
+from gateway.fleet.errors import FleetError
+from gateway.fleet.identity import Identity
+from gateway.fleet.install_request import InstallerStatus
+from gateway.fleet.joining import read_identity
+from gateway.fleet.locations import Locations
+from gateway.fleet.report import Installed, Report, Update
+from gateway.fleet.settings import FleetSettings, read_settings
+from gateway.status.own_version import own_version
+
+MACHINE: Final = platform.machine()
+PYTHON: Final = f"{sys.version_info.major}.{sys.version_info.minor}"
+RELEASE: Final = Installed(kind="release", name="edge-gateway", version=own_version())
+NOT_JOINED: Final = "this gateway has joined no fleet: see `gateway fleet pair` and `gateway fleet join`"
+
+
+def read_installer_status(locations: Locations) -> InstallerStatus:
+    """An empty one before the first update. Raises `FleetError`."""
+    try:
+        return read_record(locations.installer_status, InstallerStatus) or InstallerStatus()
+    except msgspec.DecodeError as error:
+        raise FleetError(f"{locations.installer_status} is damaged: {error}") from error
+
+
+def report_without_updates(identity: Identity, settings: FleetSettings, installer: InstallerStatus) -> Report:
+    """Until a release has come by a roll-out, it lists the one that this code belongs to."""
+    has_release = any(one.kind == "release" for one in installer.installed)
+    return Report(
+        gateway=identity.gateway,
+        group=identity.group,
+        site=settings.site,
+        machine=MACHINE,
+        python=PYTHON,
+        installed=installer.installed if has_release else (RELEASE, *installer.installed),
+    )
+
+
+def following(last: Report | None, report: Report, now_ms: int) -> Report:
+    """The report with its date and serial, and with the time since which each phase holds."""
+    before = {} if last is None else {one.rollout: one for one in last.updates}
+
+    def dated(update: Update) -> Update:
+        known = before.get(update.rollout)
+        since_ms = known.since_ms if known is not None and known.phase == update.phase else now_ms
+        return replace(update, since_ms=update.since_ms or since_ms)
+
+    # The clock carries the serial on where the agent's memory was lost.
+    serial = max(0 if last is None else last.serial + 1, now_ms)
+    return replace(report, updates=tuple(map(dated, report.updates)), written_ms=now_ms, serial=serial)
+
+
+def current_report(locations: Locations) -> Report:
+    """The agent's last report, with what the installer has done since. Raises `FleetError`."""
+    identity = read_identity(locations)
+    if identity is None:
+        raise FleetError(NOT_JOINED)
+    return _report_of(locations, identity, read_memory(locations))
+
+
+def current_view(locations: Locations) -> AgentView:
+    """What the files tell of an agent that does not run. Raises `FleetError`."""
+    identity = read_identity(locations)
+    if identity is None:
+        return AgentView(is_running=False)
+    memory, settings = read_memory(locations), read_settings(locations.settings, FleetSettings)
+    view = view_of(identity, settings or FleetSettings(), memory)
+    return replace(view, is_running=False, report=_report_of(locations, identity, memory), unreached_s=0.0)
+
+
+def view_of(identity: Identity, settings: FleetSettings, memory: Memory) -> AgentView:
+    """The part of the view that is in the agent's memory."""
+    verified = memory.verified
+    return AgentView(
+        identity=identity,
+        report=memory.report,
+        offers=tuple(
+            OfferView(
+                rollout=one.rollout.number,
+                kind=one.rollout.kind,
+                name=one.rollout.name,
+                version=one.rollout.version,
+                notes="" if one.manifest is None else one.manifest.notes,
+            )
+            for one in (() if verified is None else verified.offers)
+        ),
+        publication=0 if verified is None else verified.publication,
+        repository_expires_ms=0 if verified is None else verified.expires_ms,
+        contact_ms=memory.contact_ms,
+        unreached_s=round(memory.unreached_s, 1),
+        ask_s=settings.ask_s,
+        stick_rule=settings.stick,
+    )
+
+
+def _report_of(locations: Locations, identity: Identity, memory: Memory) -> Report:
+    installer, settings = read_installer_status(locations), read_settings(locations.settings, FleetSettings)
+    report = report_without_updates(identity, settings or FleetSettings(), installer)
+    last = memory.report or report
+    updates = {one.rollout: one for one in (*last.updates, *installer.updates)}
+    report = replace(report, updates=tuple(updates.values()), cluster=last.cluster, trouble=last.trouble)
+    return following(memory.report, report, max(0, time.time_ns() // 1_000_000))

@@ -1,0 +1,141 @@
+"""What a gateway offers its site over HTTP: pieces by their hash, claims on them, and a webhook for news.
+
+Nothing is listed, so only who knows a piece's hash gets the piece. Nobody can make the gateway fetch one.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+import re
+from collections.abc import Callable
+from http import HTTPStatus
+from typing import Final
+
+import h11
+import msgspec
+
+from gateway.fleet.agent.inbox import Inbox
+from gateway.fleet.agent.swarm import CLAIM_BYTES_MAX, SOON, Claim, Claims
+from gateway.fleet.agent.web import CHUNK_BYTES, Throttle
+from gateway.fleet.settings import ShareSettings
+
+_log = logging.getLogger("gateway.fleet")
+
+CONNECTIONS_MAX: Final = 256
+SENDING_MAX: Final = 4  # pieces at once; further neighbours are told to come again
+REQUEST_BYTES_MAX: Final = 16_384
+SILENT_S: Final = 10.0
+_PIECE: Final = re.compile(rb"/pieces/[0-9a-f]{2}/([0-9a-f]{64})")
+_CLAIM: Final = re.compile(rb"/claims/([0-9a-f]{64})")
+
+
+class ShareServer:
+    """One request on each connection."""
+
+    def __init__(self, settings: ShareSettings, inbox: Inbox, notified: Callable[[], None]) -> None:
+        """`notified()`: somebody has posted to `/notify`."""
+        self.settings: Final = settings
+        self.url: Final = f"http://{settings.listen}"
+        self.sent_bytes = 0
+        self._inbox: Final = inbox
+        self._notified: Final = notified
+        self._claims: Final = Claims()
+        self._throttle: Final = Throttle(settings.bytes_per_s)
+        self._chunk_bytes: Final = min(CHUNK_BYTES, settings.bytes_per_s // SENDING_MAX)
+        self._server: asyncio.Server | None = None
+        self._writers: Final[set[asyncio.StreamWriter]] = set()
+        self._sending = 0
+
+    async def start(self) -> None:
+        """Raises `OSError`."""
+        listen = self.settings.listen
+        self._server = await asyncio.start_server(self._converse, listen.host, listen.port)
+
+    def close(self) -> None:
+        """Also the transfers that are under way."""
+        if self._server is not None:
+            self._server.close()
+        for writer in self._writers:
+            writer.transport.abort()
+
+    async def _converse(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        self._writers.add(writer)
+        try:
+            if len(self._writers) <= CONNECTIONS_MAX:
+                async with asyncio.timeout(SILENT_S):
+                    request, body = await _read_request(reader)
+                await self._answer(request, body, writer)
+            writer.close()
+            async with asyncio.timeout(SILENT_S):
+                await writer.wait_closed()
+        except (OSError, h11.RemoteProtocolError) as error:
+            _log.debug("a neighbour's request is dropped", extra={"reason": repr(error)})
+        finally:
+            self._writers.discard(writer)
+            writer.transport.abort()
+
+    async def _answer(self, request: h11.Request, body: bytes, writer: asyncio.StreamWriter) -> None:
+        if request.method == b"GET" and (found := _PIECE.fullmatch(request.target)):
+            await self._send_piece(found[1].decode(), writer)
+        elif request.method == b"POST" and (found := _CLAIM.fullmatch(request.target)):
+            writer.write(self._arbitrate(found[1].decode(), body))
+        elif request.method == b"POST" and request.target == b"/notify":
+            self._notified()
+            writer.write(_head(HTTPStatus.ACCEPTED))
+        else:
+            writer.write(_head(HTTPStatus.NOT_FOUND))
+
+    def _arbitrate(self, sha256: str, body: bytes) -> bytes:
+        try:
+            claim = msgspec.json.decode(body[:CLAIM_BYTES_MAX], type=Claim)
+        except (msgspec.DecodeError, UnicodeError):
+            return _head(HTTPStatus.BAD_REQUEST)
+        has_it = self.url not in {claim.by, claim.instead_of} and self._inbox.path_of(sha256).exists()
+        holder = (self.url if has_it else self._claims.holder(sha256, claim)).encode()
+        return _head(HTTPStatus.OK, len(holder)) + holder
+
+    async def _send_piece(self, sha256: str, writer: asyncio.StreamWriter) -> None:
+        path = self._inbox.path_of(sha256)
+        # In this order: a piece that is finished between the two looks is found by the second.
+        if self._inbox.is_receiving(sha256) or (self._sending >= SENDING_MAX and path.exists()):
+            writer.write(_head(SOON))
+            return
+        self._sending += 1
+        try:
+            with contextlib.suppress(FileNotFoundError), path.open("rb") as file:
+                writer.write(_head(HTTPStatus.OK, path.stat().st_size))
+                while data := file.read(self._chunk_bytes):
+                    writer.write(data)
+                    self.sent_bytes += len(data)
+                    async with asyncio.timeout(SILENT_S):
+                        await writer.drain()
+                    await asyncio.sleep(self._throttle.wait_s(len(data), asyncio.get_running_loop().time()))
+                return
+            writer.write(_head(HTTPStatus.NOT_FOUND))
+        finally:
+            self._sending -= 1
+
+
+async def _read_request(reader: asyncio.StreamReader) -> tuple[h11.Request, bytes]:
+    connection, request, body, size_bytes = h11.Connection(h11.SERVER), None, b"", 0
+    while True:
+        event = connection.next_event()
+        if event is h11.NEED_DATA and size_bytes < REQUEST_BYTES_MAX:
+            data = await reader.read(REQUEST_BYTES_MAX - size_bytes)
+            size_bytes += len(data)
+            connection.receive_data(data)
+        elif isinstance(event, h11.Request):
+            request = event
+        elif isinstance(event, h11.Data):
+            body += event.data
+        elif isinstance(event, h11.EndOfMessage) and request is not None:
+            return request, body
+        else:
+            raise ConnectionError("the request is cut short, or too long")
+
+
+def _head(status: int, size_bytes: int = 0) -> bytes:
+    first = f"HTTP/1.1 {status:d} {HTTPStatus(status).phrase}"
+    return f"{first}\r\nContent-Length: {size_bytes}\r\nConnection: close\r\n\r\n".encode()

@@ -1,0 +1,239 @@
+"""Keeps the inbox as the plan needs it: verifies, fetches and cleans, one job at a time."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable, Coroutine, Mapping, Sequence
+from functools import partial
+from typing import Any, Final
+
+from msgspec.structs import replace
+
+from gateway.aio.blocking_call import BlockingCall
+from gateway.core.clock import Clock
+from gateway.fleet.agent.inbox import Inbox
+from gateway.fleet.agent.jobs import Fetch, Gateway, Import, Job, JobState, Verify, run_job
+from gateway.fleet.agent.memory import Memory, Notes, Stock
+from gateway.fleet.agent.staging import SMALL_BYTES
+from gateway.fleet.errors import FleetError
+from gateway.fleet.trust.layout import TIMESTAMP_PATH
+
+_log = logging.getLogger("gateway.fleet")
+
+VERIFY_AGAIN_S: Final = 86_400  # also without news: a root may have changed, or files be lost
+RETRY_S: Final = 5.0  # after the first failure of a job; it doubles up to `ask`
+SHARED_S: Final = 7 * 86_400  # so long pieces stay for neighbours, from when they came
+MEASURED_BYTES_MIN: Final = 200_000  # less says nothing about the speed of a line
+_VERIFYING: Final = -1  # stands among the numbers of roll-outs for the job that verifies
+
+
+class Supply:
+    """`steer` says what is wanted now. `changed()` is called where a job has come further."""
+
+    def __init__(
+        self,
+        gateway: Gateway,
+        memory: Memory,
+        clock: Clock,
+        *,
+        launch: Callable[[Coroutine[Any, Any, None]], asyncio.Task[None]],
+        changed: Callable[[], None],
+    ) -> None:
+        self._gateway: Final = gateway
+        self._memory: Final = memory
+        self._clock: Final = clock
+        self._launch: Final = launch
+        self._changed: Final = changed
+        self._inbox: Final = Inbox(gateway.locations.inbox)
+        self._lock: Final = asyncio.Lock()  # of the inbox
+        self._task: asyncio.Task[None] | None = None
+        self._fetched: tuple[int, bool] | None = None  # where it fetches: the roll-out, and `_is_sizing`
+        self._imports = 0  # under way, or waiting for the inbox
+        self._mark: str | None = None  # of a publication that is to be verified
+        self._verified: Final = asyncio.Event()
+        self._verified_s = self._now_s()
+        self._pauses: Final[dict[int, tuple[int, float]]] = {}  # after failures: how many, and until when
+        self._is_untidy = True
+        self.checked: Final[set[int]] = set()  # roll-outs whose stock holds for the store as it is now
+        self.trouble = ""  # why the newest publication is not taken
+        self.protocol = ""
+        self.line_bytes = self.neighbour_bytes = 0
+
+    @property
+    def is_changing_plan(self) -> bool:
+        """Whether the installer had better not read the inbox now."""
+        is_working = self._task is not None and not self._task.done() and self._fetched is None
+        return is_working or self._imports > 0 or self._is_verification_due()
+
+    def announced(self, mark: str) -> None:
+        """The server has answered, and names its newest publication so."""
+        verified = self._memory.verified
+        if (
+            mark != self._memory.mark
+            or verified is None
+            or verified.plan.group != self._gateway.identity.group
+            or self._now_s() - self._verified_s > VERIFY_AGAIN_S
+            or not (self._inbox.folder / TIMESTAMP_PATH).exists()
+        ):
+            if mark != self._mark:
+                self._pauses.pop(_VERIFYING, None)
+            self._mark = mark
+
+    async def verification_ended(self) -> None:
+        """Returns once no publication waits to be verified."""
+        while self._is_verification_due():
+            self._verified.clear()
+            await self._verified.wait()
+
+    def end_pauses(self) -> None:
+        """What has failed is tried again now."""
+        self._pauses.clear()
+
+    def store_changed(self) -> None:
+        """Other patches may fit now, and pieces may no longer be needed."""
+        self.checked.clear()
+        self._is_untidy = True
+
+    def steer(self, fetches: Mapping[int, Fetch], kept: Sequence[int], *, is_installing: bool) -> None:
+        """`fetches`: the most urgent first. `kept`: the roll-outs whose pieces must stay."""
+        now_s = self._now_s()
+        due = [
+            (number, _is_sizing(task))
+            for number, task in fetches.items()
+            if self._pauses.get(number, (0, 0.0))[1] <= now_s
+        ]
+        must_verify = self._is_verification_due() and not is_installing
+        if self._task is not None and not self._task.done():
+            if self._fetched is not None and (must_verify or self._imports or due[:1] != [self._fetched]):
+                self._fetched = None
+                self._task.cancel()
+        elif self._imports:
+            return
+        elif must_verify:
+            self._start(self._verify)
+        elif due:
+            number = due[0][0]
+            self._start(partial(self._fetch, number, fetches[number]), due[0])
+        elif self._is_untidy and not is_installing and self._memory.verified is not None:
+            self._start(partial(self._clean, kept))
+
+    async def import_stick(self, folder: str) -> None:
+        """What it offers needs no permit of the server. Raises `FleetError`."""
+        self._imports += 1
+        self._changed()
+        try:
+            async with self._lock:
+                state = await run_job(Job(self._gateway, Import(folder)))
+                if state.trouble:
+                    raise FleetError(state.trouble)
+                self._take_plan(state)
+                for notes in self._memory.notes.values():
+                    notes.is_imported = True
+                    if notes.stock is not None and not notes.stock.is_complete:
+                        notes.stock = None
+        finally:
+            self._imports -= 1
+            self._changed()
+
+    def _is_verification_due(self) -> bool:
+        return self._mark is not None and self._pauses.get(_VERIFYING, (0, 0.0))[1] <= self._now_s()
+
+    def _start(
+        self, work: Callable[[], Coroutine[Any, Any, None]], fetched: tuple[int, bool] | None = None
+    ) -> None:
+        async def alone() -> None:
+            async with self._lock:
+                await work()
+
+        self._task, self._fetched = self._launch(alone()), fetched
+        self._task.add_done_callback(lambda _: self._changed())
+
+    async def _verify(self) -> None:
+        mark = self._mark
+        state = await run_job(Job(self._gateway, Verify()))
+        self._verified.set()
+        self.line_bytes += state.line_bytes
+        if state.trouble:
+            if state.trouble != self.trouble:
+                _log.warning("the repository is not taken", extra={"reason": state.trouble})
+            self.trouble = state.trouble
+            self._pause(_VERIFYING, is_long=state.is_refused)
+            return
+        self._take_plan(state)
+        self._memory.mark = mark or ""
+        if self._mark == mark:
+            self._mark = None
+
+    def _take_plan(self, state: JobState) -> None:
+        memory, verified = self._memory, state.verified
+        assert verified is not None  # the job has not failed
+        before = set() if memory.verified is None else {one.rollout for one in memory.verified.offers}
+        memory.notes = {
+            one.rollout.number: memory.notes[one.rollout.number] if one.rollout in before else Notes()
+            for one in verified.offers
+        }
+        if memory.verified is None or verified.publication != memory.verified.publication:
+            _log.info("a publication is verified", extra={"publication": verified.publication})
+        memory.verified, memory.has_new_keys = verified, state.has_new_keys
+        self.trouble, self._verified_s = "", self._now_s()
+        self.end_pauses()
+        self.store_changed()
+
+    async def _fetch(self, number: int, task: Fetch) -> None:
+        notes, line_bytes, neighbour_bytes = self._memory.notes[number], self.line_bytes, self.neighbour_bytes
+        before = notes.stock or Stock()
+
+        def progressed(state: JobState) -> None:
+            self.line_bytes = line_bytes + state.line_bytes
+            self.neighbour_bytes = neighbour_bytes + state.neighbour_bytes
+            self.protocol = state.protocol or self.protocol
+            stock = state.stock
+            if stock is None or stock.is_complete or state.trouble:  # the result will tell
+                return
+            if not before.trouble or (stock.fetched_bytes > before.fetched_bytes and not before.is_refused):
+                notes.stock = stock
+
+        state = await run_job(Job(self._gateway, task), progressed)
+        stock = state.stock or replace(before, is_complete=False)
+        notes.stock = replace(stock, trouble=state.trouble, is_refused=state.is_refused)
+        if state.line_bytes >= MEASURED_BYTES_MIN and state.line_s:
+            self._memory.line_bytes_per_s = state.line_bytes / state.line_s
+        if not state.trouble or stock.fetched_bytes > before.fetched_bytes:
+            self._pauses.pop(number, None)
+        if state.trouble:
+            self._pause(number, is_long=state.is_refused)
+        else:
+            self.checked.add(number)
+
+    async def _clean(self, kept: Sequence[int]) -> None:
+        self._is_untidy = False
+        verified, stocks = self._memory.verified, [self._memory.notes[number].stock for number in kept]
+        assert verified is not None  # see `steer`
+        clean = partial(
+            self._inbox.clean,
+            pieces={sha256 for stock in stocks if stock is not None for sha256 in stock.pieces},
+            files=verified.files,
+            spared_s=0 if self._gateway.settings.share is None else SHARED_S,
+            now_s=self._clock.wall_ns() / 1e9,
+        )
+        try:
+            await BlockingCall("inbox", clean).result()
+        except FleetError as error:
+            _log.warning("the inbox is not cleaned", extra={"reason": str(error)})
+
+    def _pause(self, key: int, *, is_long: bool) -> None:
+        """What was refused would most likely come the same way again, and cost its bytes again."""
+        failures, usual_s = self._pauses.get(key, (0, 0.0))[0], self._gateway.settings.ask_s
+        pause_s = (
+            min(usual_s * 2**failures, VERIFY_AGAIN_S) if is_long else min(RETRY_S * 2**failures, usual_s)
+        )
+        self._pauses[key] = (min(failures + 1, 20), self._now_s() + pause_s)
+
+    def _now_s(self) -> float:
+        return self._clock.monotonic_ns() / 1e9
+
+
+def _is_sizing(task: Fetch) -> bool:
+    """Whether it is of a roll-out that waits for a better hour."""
+    return task.missing_bytes_max == SMALL_BYTES

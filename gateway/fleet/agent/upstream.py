@@ -1,0 +1,176 @@
+"""The server that a gateway gets its updates from: its fleet server, or a plain web server. Blocks."""
+
+from __future__ import annotations
+
+import http.client
+import importlib.util
+import logging
+import re
+import ssl
+from datetime import datetime
+from typing import Final
+
+import msgspec
+
+from gateway.core.clock import Clock
+from gateway.fleet.agent.web import Downloader, Reply, Sink, WebClient
+from gateway.fleet.errors import FleetError, NotPublished, SourceUnavailable
+from gateway.fleet.identity import Identity
+from gateway.fleet.locations import Locations
+from gateway.fleet.pairing.renewal import client_context, renew_certificate
+from gateway.fleet.pairing.tls import NO_CHECK_TIME
+from gateway.fleet.report import Orders, Report
+from gateway.fleet.settings import FleetSettings
+
+_log = logging.getLogger("gateway.fleet")
+
+CHECK_IN_PATH: Final = "v1/check-in"
+ORDERS_BYTES_MAX: Final = 256_000
+# RFC 5280 §4.1.2.5: a sequence of two times, each a UTCTime or a GeneralizedTime.
+_VALIDITY: Final = re.compile(rb"\x30[\x1e\x20\x22](?:(?:\x17\x0d|\x18\x0f)(\d{12,14})Z){2}")
+_WRONG_DATES: Final = frozenset({9, 10})  # X509_V_ERR_CERT_NOT_YET_VALID, X509_V_ERR_CERT_HAS_EXPIRED
+_SUCCESS: Final = frozenset({http.client.OK, http.client.PARTIAL_CONTENT})
+
+
+class Upstream:
+    """Implements `Source`. Every method raises `SourceUnavailable`, and `FleetError` for unusable keys."""
+
+    def __init__(
+        self, locations: Locations, identity: Identity, settings: FleetSettings, clock: Clock
+    ) -> None:
+        self._locations: Final = locations
+        self._identity: Final = identity
+        self._settings: Final = settings
+        self._clock: Final = clock
+        self._proxy: Final = settings.proxy
+        self._web: WebClient | None = None
+        self._curl: Downloader | None = None
+        self._ignores_dates = False
+        self._earlier_bytes = 0  # of connections that are closed
+        self.protocol = ""
+
+    @property
+    def received_bytes(self) -> int:
+        """Of all answers, with their headers."""
+        return self._earlier_bytes + sum(one.received_bytes for one in (self._web, self._curl) if one)
+
+    def prefer_newer_protocols(self) -> None:
+        """Use HTTP/2 and HTTP/3 where libcurl is installed and the server has them.
+
+        The fleet server has only HTTP/1.1. A set speed needs it too: there TCP holds the sender back.
+        """
+        is_of_use = self._identity.url.startswith("https:") and not self._identity.is_paired
+        if is_of_use and not self._settings.bytes_per_s and importlib.util.find_spec("pycurl"):
+            from gateway.fleet.agent.curl import CurlClient
+
+            authority = self._locations.authority if self._locations.authority.exists() else None
+            self._curl = CurlClient(self._identity.url, authority=authority, proxy=self._proxy)
+
+    def read(self, path: str, bytes_max: int) -> bytes:
+        """As `Source.read`."""
+        data = bytearray()
+
+        def take(offset: int, chunk: bytes) -> None:
+            data[offset:] = chunk
+
+        self.download(path, take, offset=0, bytes_max=bytes_max)
+        return bytes(data)
+
+    def download(self, path: str, sink: Sink, *, offset: int, bytes_max: int) -> None:
+        """As `Downloader.download`. Raises `NotPublished` too."""
+        client = self._curl or self._client()
+        try:
+            reply = client.download(path, sink, offset=offset, bytes_max=bytes_max)
+        except SourceUnavailable as error:
+            if not self._change_way(error):
+                raise
+            self.download(path, sink, offset=offset, bytes_max=bytes_max)
+            return
+        self.protocol = client.protocol
+        # Stores of objects answer 403 for what they do not have.
+        is_forbidden = reply.status == http.client.FORBIDDEN and not self._identity.is_paired
+        if reply.status == http.client.NOT_FOUND or is_forbidden:
+            raise NotPublished(f"{client.url} has no file {path} (status {reply.status})")
+        if reply.status not in _SUCCESS:
+            raise SourceUnavailable(f"{client.url}/{path}: {_refusal(reply)}")
+
+    def check_in(self, report: Report) -> Orders:
+        """Renews the gateway's certificate where the fleet server says that it is time."""
+        body = msgspec.json.encode(report)
+        reply = self._client().post(CHECK_IN_PATH, body, bytes_max=ORDERS_BYTES_MAX)
+        if reply.status == http.client.UNAUTHORIZED and self._renew():
+            reply = self._client().post(CHECK_IN_PATH, body, bytes_max=ORDERS_BYTES_MAX)
+        elif "renew-certificate" in reply.fields:
+            try:
+                self._renew()
+            except FleetError as error:  # the orders hold all the same, and the server will say it again
+                _log.warning("the certificate is not renewed", extra={"reason": str(error)})
+        if reply.status != http.client.OK:
+            raise SourceUnavailable(f"{self._identity.url}: {_refusal(reply)}")
+        try:
+            return msgspec.json.decode(reply.body, type=Orders)
+        except (msgspec.DecodeError, UnicodeError) as error:
+            raise SourceUnavailable(
+                f"{self._identity.url}: found no orders in its answer: {error}"
+            ) from error
+
+    def close(self) -> None:
+        """The next request connects again, with the certificates as they are then."""
+        self._earlier_bytes = self.received_bytes
+        for client in (self._web, self._curl):
+            if client is not None:
+                client.close()
+        self._web = self._curl = None
+
+    def _renew(self) -> bool:
+        """Whether there is a new certificate. The server's clock decides that."""
+        if not renew_certificate(self._locations):
+            return False
+        self.close()
+        _log.info("the gateway's certificate is renewed")
+        return True
+
+    def _client(self) -> WebClient:
+        if self._web is None:
+            context = client_context(self._locations) if self._identity.url.startswith("https:") else None
+            if context is not None and self._ignores_dates:
+                context.verify_flags |= NO_CHECK_TIME
+            self._web = WebClient(
+                self._identity.url, context=context, proxy=self._proxy, bytes_per_s=self._settings.bytes_per_s
+            )
+        return self._web
+
+    def _change_way(self, error: SourceUnavailable) -> bool:
+        """Whether there is another way to try after this error.
+
+        A clock that follows no reference cannot judge the dates of a certificate. Its authority and its
+        name still count, and what comes is verified by its own signatures.
+        """
+        cause = error.__cause__
+        is_of_dates = isinstance(cause, ssl.SSLCertVerificationError) and cause.verify_code in _WRONG_DATES
+        if is_of_dates and not self._ignores_dates and not self._clock.is_synchronised():
+            self._ignores_dates = True
+        elif self._curl is None or self._curl.protocol:  # libcurl is given up only where it never got through
+            return False
+        self.close()
+        return True
+
+
+def certificate_end_ms(locations: Locations) -> int:
+    """0 where the gateway has no readable certificate. A library for X.509 would take a fifth more memory."""
+    try:
+        found = _VALIDITY.search(ssl.PEM_cert_to_DER_cert(locations.certificate.read_text()))
+        digits = "" if found is None else found[1].decode()
+        year = "%Y" if len(digits) == len("YYYYMMDDHHMMSS") else "%y"
+        return int(datetime.strptime(f"{digits}Z", f"{year}%m%d%H%M%S%z").timestamp()) * 1000
+    except (OSError, ValueError):  # connecting tells what is wrong with it
+        return 0
+
+
+def _refusal(reply: Reply) -> str:
+    """With the server's own words where they are plain text."""
+    if "location" in reply.fields:
+        return f"it has moved to {reply.fields['location']:.200}: join again with the new address"
+    is_text = reply.fields.get("content-type", "").startswith("text/plain")
+    words = " ".join(reply.body.decode(errors="replace").split()) if is_text else ""
+    return f"{words or http.client.responses.get(reply.status, 'refused'):.500} (status {reply.status})"

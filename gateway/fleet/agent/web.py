@@ -1,0 +1,261 @@
+"""HTTP/1.1 to one server or neighbour, bounded in size, in speed and against trickling. Blocks."""
+
+from __future__ import annotations
+
+import http.client
+import io
+import socket
+import ssl
+import time
+from collections.abc import Callable, Mapping
+from typing import Any, Final, NamedTuple, Protocol, TypeAlias
+from urllib.parse import SplitResult, quote, urlsplit
+
+import msgspec
+
+from gateway.core.figures import size
+from gateway.fleet.errors import SourceUnavailable, UpdateRefused
+from gateway.fleet.pairing.connection import proxy_login, reason_of
+from gateway.fleet.settings import ProxySettings
+
+CHUNK_BYTES: Final = 16_384
+HEADER_BYTES_MAX: Final = 32_768
+EXPLANATION_BYTES_MAX: Final = 2000  # of the body of an answer that is no success
+_RECEIVE_BUFFER_BYTES_MIN: Final = 8192
+
+Sink: TypeAlias = Callable[[int, bytes], None]
+"""(offset in the file, bytes). A server that knows no ranges begins at 0, whatever was asked for."""
+
+
+class Patience(msgspec.Struct, frozen=True, kw_only=True):
+    """When a sender counts as gone."""
+
+    silent_s: float = 60.0
+    bytes_per_s_min: float = 50.0  # it may fall behind this speed by `silent_s`
+
+
+class Reply(NamedTuple):
+    """What a server said."""
+
+    status: int
+    body: bytes = b""  # empty where it went to a `Sink`
+    fields: Mapping[str, str] = {}  # names in lower case
+
+
+class Downloader(Protocol):
+    """A connection to a repository."""
+
+    url: str
+    protocol: str  # of the last answer: HTTP/1.1
+    received_bytes: int
+
+    def download(self, path: str, sink: Sink, *, offset: int, bytes_max: int) -> Reply:
+        """A file from `offset` on. Raises `SourceUnavailable`, and `UpdateRefused` beyond `bytes_max`."""
+        ...
+
+    def close(self) -> None:
+        """The next request connects again."""
+        ...
+
+
+class Throttle:
+    """Keeps the mean speed of a stream of bytes. Time is an argument."""
+
+    def __init__(self, bytes_per_s: float) -> None:
+        """0: no limit."""
+        self.bytes_per_s: Final = bytes_per_s
+        self._free_s = 0.0  # when all that was counted has had its time
+
+    def wait_s(self, size_bytes: int, now_s: float) -> float:
+        """Count these bytes. Returns how long to wait before the next ones."""
+        if not self.bytes_per_s:
+            return 0.0
+        self._free_s = max(self._free_s, now_s) + size_bytes / self.bytes_per_s
+        return self._free_s - now_s
+
+
+def too_long(url: str, bytes_max: int) -> UpdateRefused:
+    """For a file that does not end where it should."""
+    return UpdateRefused(f"{url}: found more than {bytes_max:,} bytes, expected no more")
+
+
+def first_byte(reply: Reply, url: str, offset: int) -> int:
+    """Where the body of a success begins in the file (RFC 9110 §14.4). Raises `SourceUnavailable`."""
+    if reply.status == http.client.OK:
+        return 0
+    found = reply.fields.get("content-range", "")
+    if not found.lower().startswith(f"bytes {offset}-"):
+        raise SourceUnavailable(f"{url}: found the range {found!r:.60}, expected one from byte {offset}")
+    return offset
+
+
+class WebClient:
+    """Keeps its connection between requests. Implements `Downloader`."""
+
+    def __init__(
+        self,
+        url: str,
+        *,
+        context: ssl.SSLContext | None = None,
+        proxy: ProxySettings | None = None,
+        bytes_per_s: int = 0,
+        patience: Patience = Patience(),  # noqa: B008 - it is frozen
+    ) -> None:
+        """`url`: paths are relative to it. `context`: for https."""
+        self.url = url.rstrip("/")
+        self.protocol = "HTTP/1.1"
+        self.received_bytes = 0
+        self._context: Final = context
+        self._proxy: Final = proxy
+        self._throttle: Final = Throttle(bytes_per_s)
+        self._patience: Final = patience
+        self._connection: http.client.HTTPConnection | None = None
+        self._bytes_left = 0  # of this answer, with its header
+        self._seconds_left = 0.0
+
+    def download(self, path: str, sink: Sink, *, offset: int, bytes_max: int) -> Reply:
+        """As `Downloader.download`."""
+        fields = {"Range": f"bytes={offset}-"} if offset else {}
+        return self._exchange("GET", path, None, fields, sink=sink, offset=offset, bytes_max=bytes_max)
+
+    def post(self, path: str, body: bytes, *, bytes_max: int) -> Reply:
+        """Only for what may arrive twice. Raises as `download`."""
+        answer = bytearray()
+        reply = self._exchange(
+            "POST",
+            path,
+            body,
+            {"Content-Type": "application/json"},
+            sink=lambda _offset, data: answer.extend(data),
+            offset=0,
+            bytes_max=bytes_max,
+        )
+        return reply._replace(body=reply.body or bytes(answer))
+
+    def close(self) -> None:
+        """As `Downloader.close`."""
+        if self._connection is not None:
+            self._connection.close()
+            self._connection = None
+
+    def _exchange(
+        self,
+        method: str,
+        path: str,
+        body: bytes | None,
+        fields: Mapping[str, str],
+        *,
+        sink: Sink,
+        offset: int,
+        bytes_max: int,
+    ) -> Reply:
+        url = f"{self.url}/{path}"
+        self._bytes_left = 2 * bytes_max + HEADER_BYTES_MAX  # chunks have headers of their own
+        self._seconds_left = self._patience.silent_s
+        try:
+            with self._send(method, path, body, fields) as response:
+                reply = Reply(response.status, b"", {k.lower(): v for k, v in response.getheaders()})
+                if reply.status not in {http.client.OK, http.client.PARTIAL_CONTENT}:
+                    reply = reply._replace(body=response.read(EXPLANATION_BYTES_MAX))
+                    if not response.isclosed():
+                        self.close()
+                    return reply
+                position = first_byte(reply, url, offset)
+                while data := response.read1(CHUNK_BYTES):
+                    if position + len(data) > bytes_max:
+                        raise too_long(url, bytes_max)
+                    sink(position, data)
+                    position += len(data)
+                if response.length:
+                    raise SourceUnavailable(f"{url}: the connection ended after {size(position)}")
+                return reply
+        except BaseException as error:
+            self.close()
+            if isinstance(error, OSError | http.client.HTTPException | ValueError):
+                way = "" if self._proxy is None else f" through the proxy {self._proxy.address}"
+                raise SourceUnavailable(f"{self.url}{way}: {self._in_words(error)}") from error
+            raise
+
+    def _in_words(self, error: Exception) -> str:
+        if isinstance(error, TimeoutError):
+            return f"nothing, or next to nothing, came for {self._patience.silent_s:g} s"
+        if isinstance(error, http.client.BadStatusLine) and not isinstance(error, ConnectionError):
+            return "found an answer that is no HTTP"
+        return reason_of(error)[:300]
+
+    def _send(
+        self, method: str, path: str, body: bytes | None, fields: Mapping[str, str]
+    ) -> http.client.HTTPResponse:
+        """Once more on a new connection where the kept one has ended meanwhile."""
+        server = urlsplit(self.url)
+        target = f"{server.path}/{quote(path)}"
+        if self._proxy is not None and server.scheme == "http":
+            target, fields = f"http://{server.netloc}{target}", {**fields, **proxy_login(self._proxy)}
+        while True:
+            is_kept = self._connection is not None and self._connection.sock is not None
+            connection = self._connection if is_kept and self._connection else self._connect(server)
+            try:
+                connection.request(method, target, body, dict(fields))
+                return connection.getresponse()
+            except (ConnectionError, ssl.SSLEOFError):
+                self.close()
+                if not is_kept:
+                    raise
+
+    def _connect(self, server: SplitResult) -> http.client.HTTPConnection:
+        is_secure, timeout_s = server.scheme == "https", self._patience.silent_s
+        host, port = server.hostname or "", server.port or (443 if is_secure else 80)
+        first = (host, port) if self._proxy is None else (self._proxy.address.host, self._proxy.address.port)
+        connection: http.client.HTTPConnection
+        if is_secure:
+            connection = http.client.HTTPSConnection(*first, timeout=timeout_s, context=self._context)
+            if self._proxy is not None:
+                connection.set_tunnel(host, port, proxy_login(self._proxy))
+        else:
+            connection = http.client.HTTPConnection(*first, timeout=timeout_s)
+        connection.response_class = self._guarded_response  # type: ignore[assignment]  # it is only called
+        self._connection = connection
+        connection.connect()
+        if self._throttle.bytes_per_s:  # or the kernel would take megabytes at full speed
+            buffer_bytes = max(_RECEIVE_BUFFER_BYTES_MIN, int(self._throttle.bytes_per_s))
+            connection.sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, buffer_bytes)
+        return connection
+
+    def _guarded_response(self, sock: socket.socket, *, method: str) -> http.client.HTTPResponse:
+        return http.client.HTTPResponse(_GuardedStream(sock, self._count), method=method)  # type: ignore[arg-type]  # it only calls makefile
+
+    def _count(self, size_bytes: int, waited_s: float) -> None:
+        """Each read from the socket, also those of the header."""
+        self.received_bytes += size_bytes
+        self._bytes_left -= size_bytes
+        earned_s = size_bytes / self._patience.bytes_per_s_min
+        self._seconds_left = min(self._patience.silent_s, self._seconds_left - waited_s + earned_s)
+        if self._seconds_left < 0:
+            raise TimeoutError
+        if self._bytes_left < 0:
+            raise http.client.HTTPException("found an answer without end")
+        time.sleep(self._throttle.wait_s(size_bytes, time.monotonic() - waited_s))
+
+
+class _GuardedStream(io.RawIOBase):
+    """Stands for a socket before `HTTPResponse`, and tells of each read."""
+
+    def __init__(self, sock: socket.socket, count: Callable[[int, float], None]) -> None:
+        self._stream: Final = sock.makefile("rb", buffering=0)
+        self._count: Final = count
+
+    def makefile(self, _mode: str) -> io.BufferedReader:
+        return io.BufferedReader(self, CHUNK_BYTES)
+
+    def readable(self) -> bool:
+        return True
+
+    def readinto(self, buffer: Any) -> int:
+        began_s = time.monotonic()
+        size_bytes = self._stream.readinto(buffer) or 0
+        self._count(size_bytes, time.monotonic() - began_s)
+        return size_bytes
+
+    def close(self) -> None:
+        self._stream.close()
+        super().close()

@@ -1,0 +1,99 @@
+"""The process that does one job of the agent: see `gateway.fleet.agent.jobs`."""
+
+from __future__ import annotations
+
+import contextlib
+import logging
+import sys
+import time
+from pathlib import Path
+
+import msgspec
+from msgspec.structs import replace
+
+from gateway.aio.clock import SystemClock
+from gateway.fleet.agent.jobs import Fetch, Gateway, Import, Job, JobState, Verify, WriteReport, decode_job
+from gateway.fleet.agent.reporting import MACHINE, PYTHON
+from gateway.fleet.agent.upstream import Upstream
+from gateway.fleet.errors import FleetError, UpdateRefused
+from gateway.fleet.source import FolderSource, Source
+from gateway.fleet.trust.layout import root_versions
+from gateway.fleet.trust.verified import Offer
+from gateway.fleet.trust.verify import begin_trust, trusted_root, verify
+from gateway.status.logs import set_up_logs
+
+
+def do_job(job: Job, state: JobState) -> None:
+    """Each kind loads only what it needs. Raises `FleetError`."""
+    gateway = job.gateway
+    upstream = Upstream(gateway.locations, gateway.identity, gateway.settings, SystemClock())
+    with contextlib.closing(upstream):
+        match job.task:
+            case Verify():
+                try:
+                    _verify(gateway, upstream, state)
+                finally:
+                    state.line_bytes = upstream.received_bytes
+            case Fetch() as task:
+                from gateway.fleet.agent.fetching import Fetcher
+
+                Fetcher(gateway, task, upstream, state, lambda: _tell(state)).fetch()
+            case Import(folder):
+                from gateway.fleet.stick.importing import import_stick
+
+                import_stick(Path(folder), gateway.locations)
+                # So the agent's own trust learns of it, and a server that is behind cannot undo it.
+                _verify(gateway, FolderSource(gateway.locations.inbox), state)
+            case WriteReport(folder, report):
+                from gateway.fleet.stick.folder import update_folder
+                from gateway.fleet.stick.reports import write_report
+
+                write_report(update_folder(Path(folder)), report, gateway.locations)
+
+
+def _verify(gateway: Gateway, source: Source, state: JobState) -> None:
+    locations = gateway.locations
+    if root_versions(locations.agent_trust)[-1:] < root_versions(locations.trust)[-1:]:
+        begin_trust(locations.agent_trust, trusted_root(locations.trust))
+    verified = verify(
+        source,
+        locations.agent_trust,
+        group=gateway.identity.group,
+        machine=MACHINE,
+        python=PYTHON,
+        now_ms=time.time_ns() // 1_000_000,
+        mirror=locations.inbox,
+    )
+    offers = tuple(_own_part(offer, gateway.identity.gateway) for offer in verified.offers)
+    state.verified = replace(verified, offers=offers)
+    state.has_new_keys = trusted_root(locations.agent_trust) != trusted_root(locations.trust)
+
+
+def _own_part(offer: Offer, gateway: str) -> Offer:
+    """Without what is for other gateways: the agent keeps it in memory."""
+    manifest = offer.manifest
+    if manifest is not None:
+        own = {name: piece for name, piece in manifest.configurations.items() if name == gateway}
+        manifest = replace(manifest, configurations=own)
+    return replace(offer, manifest=manifest, manifests=())
+
+
+def _tell(state: JobState) -> None:
+    sys.stdout.buffer.write(msgspec.json.encode(state) + b"\n")
+    sys.stdout.buffer.flush()
+
+
+def main() -> None:
+    """One job from standard input."""
+    set_up_logs()
+    state = JobState()
+    try:
+        do_job(decode_job(sys.stdin.buffer.read()), state)
+    except FleetError as error:
+        state.trouble, state.is_refused = str(error), isinstance(error, UpdateRefused)
+    _tell(state)
+    logging.shutdown()
+
+
+if __name__ == "__main__":
+    main()

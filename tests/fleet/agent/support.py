@@ -1,0 +1,244 @@
+"""A web server that can misbehave, and gateways that have joined a real signed repository."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import random
+import re
+import ssl
+import subprocess
+import sys
+import threading
+from collections.abc import Callable, Iterator
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+from typing import Any, Self
+
+import msgspec
+
+from gateway.aio.clock import SystemClock
+from gateway.core.clock import Clock
+from gateway.fleet.agent.fetching import Fetcher
+from gateway.fleet.agent.jobs import Fetch, Gateway, JobState
+from gateway.fleet.agent.memory import read_record, write_record
+from gateway.fleet.agent.upstream import Upstream
+from gateway.fleet.agent.views import AgentView
+from gateway.fleet.identity import Identity
+from gateway.fleet.install_request import InstallerStatus, InstallRequest
+from gateway.fleet.joining import join, read_identity
+from gateway.fleet.local_socket import NotRunning, Question, ask
+from gateway.fleet.locations import Locations
+from gateway.fleet.manifest import Manifest
+from gateway.fleet.report import Installed, Phase, Update
+from gateway.fleet.rollout import Rollout
+from gateway.fleet.settings import FleetSettings
+from tests.fleet.repositories import SignedRepository
+from tests.patience import patience
+from tests.system.waiting import until
+
+Fault = Callable[[BaseHTTPRequestHandler, bytes], bool]
+"""(request, the file) → whether it has answered."""
+
+
+def noise(size_bytes: int, seed: int = 1) -> bytes:
+    """Bytes that no compression shrinks."""
+    return random.Random(seed).randbytes(size_bytes)
+
+
+class WebServer(ThreadingHTTPServer):
+    """Serves a folder on the loopback, with ranges. `fault` sees each request first."""
+
+    def __init__(self, folder: Path, certificate: tuple[Path, Path] | None = None) -> None:
+        super().__init__(("127.0.0.1", 0), _Handler)
+        self.folder = folder
+        self.fault: Fault = lambda _request, _data: False
+        self.requests: list[tuple[str, int]] = []  # path and first byte
+        self.url = f"http{'s' * bool(certificate)}://127.0.0.1:{self.server_port}"
+        if certificate:
+            context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+            context.load_cert_chain(*certificate)
+            self.socket = context.wrap_socket(self.socket, server_side=True)
+
+    def __enter__(self) -> Self:
+        threading.Thread(target=self.serve_forever, args=(0.01,), daemon=True).start()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.shutdown()
+        self.server_close()
+
+    def handle_error(self, request: Any, client_address: Any) -> None:
+        if not isinstance(sys.exception(), OSError):  # else the client has hung up, as it may
+            super().handle_error(request, client_address)
+
+    @property
+    def pieces(self) -> list[tuple[str, int]]:
+        return [one for one in self.requests if one[0].startswith("/pieces/")]
+
+
+class _Handler(BaseHTTPRequestHandler):
+    protocol_version = "HTTP/1.1"
+    disable_nagle_algorithm = True
+    server: WebServer
+
+    def do_GET(self) -> None:
+        path = self.server.folder / self.path.lstrip("/")
+        data = path.read_bytes() if path.is_file() else b""
+        found = re.fullmatch(r"bytes=(\d+)-", self.headers.get("Range", ""))
+        first = int(found[1]) if found else 0
+        self.server.requests.append((self.path, first))
+        if self.server.fault(self, data):
+            return
+        if not path.is_file():
+            answer(self, 404)
+        elif found:
+            answer(self, 206, data[first:], f"Content-Range: bytes {first}-{len(data) - 1}/{len(data)}")
+        else:
+            answer(self, 200, data)
+
+    def do_POST(self) -> None:
+        if not self.server.fault(self, self.rfile.read(int(self.headers["Content-Length"]))):
+            answer(self, 405)
+
+    def log_message(self, *_: Any) -> None:
+        pass
+
+
+def answer(request: BaseHTTPRequestHandler, status: int, body: bytes = b"", *fields: str) -> bool:
+    lines = [f"HTTP/1.1 {status} Test", f"Content-Length: {len(body)}", *fields, "", ""]
+    request.wfile.write("\r\n".join(lines).encode() + body)
+    return True
+
+
+def cut_after(size_bytes: int) -> Fault:
+    """Each connection ends after so much of a file, as a bad radio line does."""
+
+    def fault(request: BaseHTTPRequestHandler, data: bytes) -> bool:
+        first = int(request.headers.get("Range", "bytes=0-")[6:-1])
+        if len(data) - first <= size_bytes:
+            return False
+        head = f"HTTP/1.1 206 Test\r\nContent-Length: {len(data) - first}\r\nContent-Range: bytes {first}-"
+        request.wfile.write(f"{head}{len(data) - 1}/*\r\n\r\n".encode() + data[first : first + size_bytes])
+        request.close_connection = True
+        return True
+
+    return fault
+
+
+class JoinedGateway:
+    """The files of a gateway that has joined, and its agent as a process."""
+
+    def __init__(
+        self,
+        state: Path,
+        repository: SignedRepository,
+        url: str = "",
+        authority: bytes = b"",
+        **settings: Any,
+    ) -> None:
+        state.mkdir(parents=True, exist_ok=True)
+        self.locations = Locations.of(state)
+        identity = Identity(gateway=state.name, group="plants", url=url)
+        join(self.locations, identity, root=repository.root, authority=authority)
+        self.log_path = state / "agent.log"
+        self.process: subprocess.Popen[bytes] | None = None
+        self.configure(**settings)
+
+    def configure(self, **settings: Any) -> None:
+        self.settings = FleetSettings(**{"site": "north", "time_zone": "UTC", **settings})
+        write_record(self.locations.settings, self.settings)
+
+    @property
+    def gateway(self) -> Gateway:
+        identity = read_identity(self.locations)
+        assert identity is not None
+        return Gateway(locations=self.locations, identity=identity, settings=self.settings)
+
+    @contextlib.contextmanager
+    def upstream(self, clock: Clock | None = None) -> Iterator[Upstream]:
+        upstream = Upstream(self.locations, self.gateway.identity, self.settings, clock or SystemClock())
+        with contextlib.closing(upstream):
+            yield upstream
+
+    def fetch(self, manifest: Manifest, **task: Any) -> JobState:
+        """What the agent's process does for it, in this one."""
+        state = JobState()
+        with self.upstream() as upstream:
+            Fetcher(self.gateway, Fetch(manifest=manifest, **task), upstream, state, lambda: None).fetch()
+        return state
+
+    @contextlib.contextmanager
+    def running(self, *program: str) -> Iterator[JoinedGateway]:
+        """It must end in order, and without a trace in its log."""
+        words = [*(program or ("-m", "gateway.fleet.agent")), "--state", str(self.locations.state)]
+        with self.log_path.open("ab") as log:
+            process = self.process = subprocess.Popen([sys.executable, *words], stdout=log, stderr=log)
+        try:
+            until(self._answers, lambda: f"the agent answers\n{self.log}")
+            yield self
+        finally:
+            process.terminate()
+            try:
+                process.wait(patience(10))
+            finally:
+                process.kill()
+                process.wait()
+        assert process.returncode in {0, -9}, self.log
+        assert "Traceback" not in self.log, self.log
+
+    @property
+    def log(self) -> str:
+        return self.log_path.read_text()
+
+    def ask(self, action: str = "status", **arguments: str) -> AgentView:
+        question = Question(action=action, by="anna", arguments=arguments)
+        return asyncio.run(ask(self.locations.agent_socket, question, AgentView, within_s=patience(30)))
+
+    def update(self, rollout: Rollout) -> Update | None:
+        report = self.ask().report
+        return (
+            next((one for one in report.updates if one.rollout == rollout.number), None) if report else None
+        )
+
+    def await_update(self, rollout: Rollout, phase: Phase, reason: str = "") -> Update:
+        def found() -> Update | None:
+            update = self.update(rollout)
+            return update if update and update.phase == phase and reason in update.reason else None
+
+        update = until(
+            found, lambda: f"{phase} {reason}: found {self.update(rollout)}\n{self.log}", within_s=30
+        )
+        assert update is not None
+        return update
+
+    def take_request(self) -> InstallRequest:
+        """As the installer does."""
+        path = self.locations.request
+        request = until(
+            lambda: read_record(path, InstallRequest), lambda: f"a request\n{self.log}", within_s=30
+        )
+        path.unlink()
+        assert request is not None
+        return request
+
+    def installer_says(self, rollout: Rollout, phase: Phase, reason: str = "", attempt: int = 1) -> None:
+        """Stands for the installer, which needs a running gateway."""
+        kept = Installed(
+            kind=rollout.kind, name=rollout.name, version=rollout.version, rollout=rollout.number
+        )
+        update = Update(rollout=rollout.number, phase=phase, reason=reason, attempt=attempt)
+        status = InstallerStatus(installed=(kept,) if phase == "kept" else (), updates=(update,))
+        write_record(self.locations.installer_status, status)
+
+    def inbox_pieces(self) -> set[str]:
+        return {path.name for path in self.locations.inbox.glob("pieces/*/*")}
+
+    def _answers(self) -> bool:
+        with contextlib.suppress(NotRunning):
+            return self.ask().report is not None
+        return False
+
+
+def as_json(record: object) -> Any:
+    return msgspec.json.decode(msgspec.json.encode(record))

@@ -1,0 +1,246 @@
+"""The agent as a process, with a real signed repository on a plain web server or a stick."""
+
+from __future__ import annotations
+
+import json
+import shutil
+import subprocess
+import sys
+import time
+from datetime import UTC, datetime
+from pathlib import Path
+
+import pytest
+from click.testing import CliRunner, Result
+
+from gateway.cli.fleet.group import fleet
+from gateway.fleet.agent.reporting import MACHINE, PYTHON, current_report
+from gateway.fleet.content.store import FileStore
+from gateway.fleet.content.unpacking import unpack
+from gateway.fleet.errors import FleetError
+from gateway.fleet.install_request import InstallRequest
+from gateway.fleet.joining import leave
+from gateway.fleet.manifest import Needs
+from gateway.fleet.rollout import Policy, Window
+from gateway.fleet.source import FolderSource
+from gateway.fleet.stick.reports import read_reports
+from gateway.fleet.trust.verified import Verified
+from gateway.fleet.trust.verify import verify
+from tests.fleet.agent.support import JoinedGateway, WebServer, answer, cut_after, noise
+from tests.fleet.repositories import SignedRepository
+from tests.system.waiting import until
+
+MAPS = {"meter.yaml": b"tags: {}"}
+
+
+def command(gateway: JoinedGateway, *words: str) -> Result:
+    return CliRunner().invoke(
+        fleet, [*words, "--state", str(gateway.locations.state)], catch_exceptions=False
+    )
+
+
+def verify_as_installer(gateway: JoinedGateway) -> Verified:
+    inbox, trust = FolderSource(gateway.locations.inbox), gateway.locations.trust
+    return verify(
+        inbox, trust, group="plants", machine=MACHINE, python=PYTHON, now_ms=time.time_ns() // 10**6
+    )
+
+
+def closed_window() -> tuple[Window, ...]:
+    """Opens in three days."""
+    return (Window(days=((datetime.now(UTC).weekday() + 3) % 7,), start_minute=600, end_minute=660),)
+
+
+def test_an_update_goes_from_a_web_server_to_the_installer_and_leaves_a_clean_inbox(
+    tmp_path: Path, repository: SignedRepository, server: WebServer
+) -> None:
+    rollout = repository.roll_out("maps", "meters", "1.4", MAPS, policy=Policy(stages=("5", "all")))
+    gateway = JoinedGateway(tmp_path / "pump-1", repository, server.url)
+    with gateway.running():
+        gateway.ask("ask-now")
+        # A plain web server gives no turns, so stages do not hold it back.
+        assert gateway.take_request() == InstallRequest(action="install", rollout=rollout.number)
+        inbox, found = FolderSource(gateway.locations.inbox), verify_as_installer(gateway)
+        assert found.offers[0].manifest
+        assert found.offers[0].manifest.content
+        tree = unpack(found.offers[0].manifest.content, FileStore(gateway.locations.store), inbox)
+        assert [entry.path for entry in tree.entries] == ["meter.yaml"]
+
+        gateway.installer_says(rollout, "watching")
+        gateway.await_update(rollout, "watching")
+        assert gateway.inbox_pieces()
+        assert f"{rollout.number}         maps meters 1.4  watching" in command(gateway, "local").output
+        gateway.installer_says(rollout, "kept")
+        until(lambda: not gateway.inbox_pieces(), "the inbox is cleaned")
+        shown = command(gateway, "local")
+        assert (shown.exit_code, shown.output.splitlines()[-1]) == (0, "no update waits")
+        assert not gateway.locations.request.exists()
+
+    gateway.installer_says(rollout, "failed", "no values reach the broker")
+    assert [one.phase for one in current_report(gateway.locations).updates] == ["failed"]
+    shown = command(gateway, "local")
+    assert shown.exit_code == 1
+    assert "warning: the agent does not run" in shown.output
+    assert "warning: maps meters 1.4 has failed: no values reach the broker" in shown.output
+    assert json.loads(command(gateway, "local", "--json").output)["is_running"] is False
+    with pytest.raises(FleetError, match="the agent does not answer"):
+        command(gateway, "ask-now")
+
+
+def test_a_gateway_outside_any_fleet_is_told_so(tmp_path: Path) -> None:
+    for words in (["local"], ["ask-now"], ["update-now", "1"]):
+        with pytest.raises(FleetError, match="has joined no fleet"):
+            CliRunner().invoke(fleet, [*words, "--state", str(tmp_path)], catch_exceptions=False)
+
+
+def test_the_agent_loads_nothing_large() -> None:
+    code = "import sys, gateway.fleet.agent.__main__; print(*{name.split('.')[0] for name in sys.modules})"
+    loaded = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True).stdout
+    assert not {"pydantic", "tuf", "cryptography", "pycurl", "grpc", "zstandard", "yaml"} & {*loaded.split()}
+
+
+@pytest.mark.long
+def test_a_fetch_goes_on_where_it_was_after_cuts_and_a_kill(
+    tmp_path: Path, repository: SignedRepository, server: WebServer
+) -> None:
+    """balena-os/balena-supervisor#140."""
+    rollout = repository.roll_out("firmware", "board", "2", {"image.bin": noise(900_000)})
+    server.fault = cut_after(400_000)
+    gateway = JoinedGateway(tmp_path / "pump-1", repository, server.url)
+    with gateway.running():
+        gateway.ask("ask-now")
+        update = gateway.await_update(rollout, "waiting", "the connection ended after 400.0 kB")
+        assert 400_000 <= update.fetched_bytes < update.total_bytes
+        assert gateway.process
+        gateway.process.kill()
+    with gateway.running():
+        assert gateway.take_request().rollout == rollout.number
+    large = server.pieces[-1][0]
+    assert [first for path, first in server.pieces if path == large] == [0, 400_000, 800_000]
+
+
+@pytest.mark.long
+def test_what_waits_for_its_window_is_fetched_in_cheap_hours_unless_a_person_wants_it(
+    tmp_path: Path, repository: SignedRepository, server: WebServer
+) -> None:
+    image = {"image.bin": noise(300_000)}
+    rollout = repository.roll_out("firmware", "board", "2", image, policy=Policy(windows=closed_window()))
+    small = repository.roll_out("maps", "meters", "1.4", MAPS, policy=Policy(windows=closed_window()))
+    begin = (datetime.now(UTC).hour + 6) % 24 * 60
+    gateway = JoinedGateway(tmp_path / "pump-1", repository, server.url, cheap_minutes=(begin, begin + 60))
+    with gateway.running():
+        gateway.ask("ask-now")
+        gateway.await_update(small, "waiting", "its window opens on")
+        until(lambda: (one := gateway.update(rollout)) and one.total_bytes > 300_000, "it is sized up")
+        assert gateway.await_update(rollout, "waiting", f" {begin // 60:02}:00, when").fetched_bytes < 5000
+        assert not gateway.locations.request.exists()
+        with pytest.raises(FleetError, match=f"found the roll-out '77', expected .*{rollout.number}"):
+            gateway.ask("install", rollout="77")
+
+        gateway.ask("install", rollout=str(rollout.number))
+        assert gateway.take_request() == InstallRequest(action="install", rollout=rollout.number, by="anna")
+        gateway.installer_says(rollout, "failed", "the board is silent")
+        gateway.await_update(rollout, "failed")
+        assert "ready" in command(gateway, "update-now", str(rollout.number)).output
+        assert gateway.take_request().by
+
+
+@pytest.mark.long
+def test_bad_input_is_refused_by_name_and_the_good_that_follows_is_taken(
+    tmp_path: Path, repository: SignedRepository, server: WebServer
+) -> None:
+    unfit = repository.roll_out("firmware", "board", "2", MAPS, needs=Needs(machine="riscv64"))
+    rollout = repository.roll_out("maps", "meters", "1.4", MAPS)
+    gateway = JoinedGateway(tmp_path / "pump-1", repository, server.url)
+    with gateway.running():
+        server.fault = lambda request, data: "timestamp" in request.path and answer(request, 200, data[:-9])
+        report = gateway.ask("ask-now").report
+        assert report
+        assert "metadata/timestamp.json is damaged" in report.trouble
+
+        server.fault = lambda request, data: "pieces" in request.path and answer(request, 200, data[::-1])
+        gateway.ask("ask-now")
+        gateway.await_update(unfit, "refused", "is made for riscv64")
+        gateway.await_update(rollout, "refused", "is altered")
+        assert not gateway.inbox_pieces()
+
+        server.fault = lambda request, _: answer(request, 503)
+        shown = command(gateway, "ask-now")
+        assert shown.exit_code == 1
+        assert "the last try failed" in shown.output
+
+        server.fault = lambda *_: False
+        assert not gateway.ask("ask-now").contact_trouble
+        assert gateway.take_request().rollout == rollout.number
+
+
+@pytest.mark.long
+def test_new_keys_and_a_move_are_passed_to_the_installer(
+    tmp_path: Path, repository: SignedRepository, server: WebServer
+) -> None:
+    gateway = JoinedGateway(tmp_path / "pump-1", repository, server.url)
+    repository.renew("root")
+    with gateway.running():
+        gateway.ask("ask-now")
+        assert gateway.take_request().action == "refresh"
+        verify_as_installer(gateway)
+    repository.roll_out("maps", "meters", "1.4", MAPS)
+    repository.move("pump-1", source="plants", destination="labs")
+    of_labs = repository.roll_out("maps", "meters", "2.0", MAPS, to="labs")
+    with gateway.running():
+        gateway.ask("ask-now")
+        assert gateway.take_request().action == "refresh"  # and nothing of the group that it leaves
+        identity = gateway.locations.identity
+        identity.write_text(identity.read_text().replace("plants", "labs"))
+        assert gateway.take_request().rollout == of_labs.number
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("rule", ["ask", "automatic", "never"])
+def test_a_stick_is_taken_by_its_rule_and_gets_the_reports(
+    tmp_path: Path, repository: SignedRepository, rule: str
+) -> None:
+    rollout = repository.roll_out("maps", "meters", "1.4", MAPS, policy=Policy(stages=("1", "all")))
+    gateway = JoinedGateway(tmp_path / "pump-1", repository, stick=rule)
+    folder = gateway.locations.sticks / "sda1" / "edge-gateway-updates"
+    shutil.copytree(repository.folder, folder)
+    with gateway.running():
+        if rule == "never":
+            with pytest.raises(FleetError, match="takes no sticks"):
+                gateway.ask("import", folder=str(folder))
+            assert not gateway.ask().sticks
+            return
+        if rule == "ask":
+            (stick,) = until(lambda: gateway.ask().sticks, "the stick is seen")
+            assert (stick.folder, stick.is_imported, gateway.update(rollout)) == (str(folder), False, None)
+            with pytest.raises(FleetError, match="found no updates"):
+                gateway.ask("import", folder=str(repository.keys))
+            assert gateway.ask("import", folder=stick.folder).sticks[0].is_imported
+        assert gateway.take_request() == InstallRequest(action="install", rollout=rollout.number)
+        gateway.installer_says(rollout, "kept")
+
+        def phases() -> list[str]:
+            return [one.phase for signed in read_reports(folder).reports for one in signed.report.updates]
+
+        until(lambda: phases() == ["kept"], "the stick has the last report")
+        shutil.rmtree(folder.parent)
+        until(lambda: not gateway.ask().sticks, "the stick is gone")
+
+
+@pytest.mark.long
+def test_one_agent_runs_and_it_ends_when_the_gateway_has_left(
+    tmp_path: Path, repository: SignedRepository, server: WebServer
+) -> None:
+    gateway = JoinedGateway(tmp_path / "pump-1", repository, server.url)
+    gateway.locations.agent_memory.write_bytes(b"\xff{")
+    with gateway.running("-m", "gateway.cli.main", "fleet", "agent"):
+        words = [sys.executable, "-m", "gateway.fleet.agent", "--state", str(gateway.locations.state)]
+        second = subprocess.run(words, capture_output=True, text=True, check=False)
+        assert (second.returncode, "another agent runs" in second.stderr) == (1, True)
+        gateway.configure(site="south")
+        until(lambda: (report := gateway.ask().report) and report.site == "south", "new settings are taken")
+        leave(gateway.locations)
+        until(lambda: gateway.ask().identity is None, "it has left")
+        gateway.locations.settings.unlink()
+        assert gateway.process
+        until(lambda: gateway.process and gateway.process.poll() == 0, "it ends")
