@@ -104,6 +104,7 @@ PEERS: Final[Mapping[str, Peer]] = MappingProxyType(
         "dcmtk": Peer("storescp", Source.DEBIAN, "dcmtk"),
         "Orthanc": Peer("Orthanc", Source.DEBIAN, "orthanc"),
         "openssl": Peer("openssl", Source.DEBIAN, "openssl"),
+        "softhsm": Peer("softhsm2-util", Source.DEBIAN, "softhsm2"),
         "etcd": Peer("etcd", Source.DEBIAN, "etcd-server"),
         "iptables": Peer("iptables", Source.DEBIAN, "iptables"),
         "ip": Peer("ip", Source.DEBIAN, "iproute2"),

@@ -11,6 +11,8 @@ Nothing that is added is checked, so a test can publish what `gateway fleet add`
 
 from __future__ import annotations
 
+import copy
+import shutil
 import tempfile
 import time
 from collections.abc import Mapping, Sequence
@@ -41,13 +43,24 @@ class SignedRepository:
     """Its keys lie beside it. `now_ms` is the date of what it signs next: a test may set it."""
 
     def __init__(self, folder: Path, *, now_ms: int | None = None) -> None:
+        self._place_at(folder)
+        self.now_ms = time.time_ns() // 1_000_000 if now_ms is None else now_ms
+        roles.create_repository(folder, self.keys, now_ms=self.now_ms)
+        self.root = (folder / "metadata/1.root.json").read_bytes()
+
+    def _place_at(self, folder: Path) -> None:
         self.folder = folder
         self.keys = folder.with_name(f"{folder.name}-keys")
         self.approver_keys = folder.with_name(f"{folder.name}-approver")
-        self.now_ms = time.time_ns() // 1_000_000 if now_ms is None else now_ms
         self.source = FolderSource(folder)
-        roles.create_repository(folder, self.keys, now_ms=self.now_ms)
-        self.root = (folder / "metadata/1.root.json").read_bytes()
+
+    def copy(self, folder: Path) -> SignedRepository:
+        """With the same keys, but for the approver's. Quicker than a new one."""
+        other = copy.copy(self)
+        other._place_at(folder)
+        shutil.copytree(self.folder, other.folder)
+        shutil.copytree(self.keys, other.keys)
+        return other
 
     def editing(self, *keys: Path) -> AbstractContextManager[Editor]:
         """For all that has no method here."""

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import click
 
-from gateway.cli.fleet.repository_add import add
+from gateway.cli.fleet.repository_add import add, members
 from gateway.cli.fleet.repository_keys import ALGORITHM, group, key, move, renew
 from gateway.cli.fleet.repository_options import (
     FOLDER,
@@ -341,4 +341,5 @@ COMMANDS: Final[tuple[click.Command, ...]] = (
     group,
     move,
     key,
+    members,
 )

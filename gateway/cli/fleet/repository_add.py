@@ -16,7 +16,7 @@ from gateway.fleet.errors import FleetError
 from gateway.fleet.manifest import Kind, Manifest, Needs
 from gateway.terminal.control_options import state_option
 from gateway.terminal.options import FILE
-from gateway.terminal.text import echo
+from gateway.terminal.text import echo, write_out
 
 if TYPE_CHECKING:
     from gateway.fleet.identity import Member
@@ -168,8 +168,8 @@ def _add_configuration(
         reason = "you asked for it"
     else:
         reason = folder.secret() or ("it needs the names of the gateways" if folder.needs_names else "")
-    members = _members(options, reason) if reason else None
-    built = folder.build(members, manifest.groups, is_checked=not options.no_check)
+    recipients = _members(options, reason) if reason else None
+    built = folder.build(recipients, manifest.groups, is_checked=not options.no_check)
     for note in built.notes:
         echo(f"{note} (warning)", err=True)
     added = add_configuration(editor, manifest, built.packed)
@@ -182,21 +182,34 @@ def _add_configuration(
 
 
 def _members(options: _ConfigurationOptions, reason: str) -> list[Member]:
-    import asyncio
-
-    from gateway.fleet.identity import Member
-    from gateway.fleet.local_socket import NotRunning, Question, ask
-    from gateway.fleet.locations import Locations
+    from gateway.fleet.local_socket import NotRunning
     from gateway.fleet.repository.configurations import read_members
-    from gateway.terminal.http_client import usual_state
 
     if options.members is not None:
         return read_members(options.members)
-    socket = Locations.of(options.state or usual_state()).server_socket
     try:
-        return asyncio.run(ask(socket, Question(action="members"), list[Member]))
+        return _ask_for_members(options.state)
     except NotRunning as error:
         raise FleetError(
             f"the configuration is encrypted, as {reason}, and no fleet server here tells the gateways' keys "
-            f"({error}). Save `gateway fleet members --json` of the server, and name the file with --members"
+            f"({error}). Run `gateway fleet members > FILE` where it runs, and name the file with --members"
         ) from error
+
+
+@click.command(short_help="Print the gateways of the fleet with their public keys.")
+@state_option()
+def members(state: Path | None) -> None:
+    """Print the gateways that the fleet server here knows, as JSON for `gateway fleet add --members`."""
+    write_out(msgspec.json.format(msgspec.json.encode(_ask_for_members(state))).decode())
+
+
+def _ask_for_members(state: Path | None) -> list[Member]:
+    import asyncio
+
+    from gateway.fleet.identity import Member
+    from gateway.fleet.local_socket import Question, ask
+    from gateway.fleet.locations import Locations
+    from gateway.terminal.http_client import usual_state
+
+    socket = Locations.of(state or usual_state()).server_socket
+    return asyncio.run(ask(socket, Question(action="members"), list[Member]))

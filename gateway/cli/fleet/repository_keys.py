@@ -85,7 +85,8 @@ def change_key(
 ) -> None:
     """Add and revoke keys of ROLE: root, targets, snapshot, timestamp, publisher, or a kind such as maps.
 
-    Where a key that must sign the change is on another machine, the change waits for `gateway fleet approve`.
+    Commas name several roles. Where a key that must sign the change is on another machine, the change waits
+    for `gateway fleet approve`.
     """
     if not add and not revoke and threshold is None:
         raise click.UsageError("say what changes: --add, --revoke or --threshold")
@@ -94,7 +95,12 @@ def change_key(
         from gateway.fleet.repository.roles import change_keys
 
         added = [read_public(path) for path in add]
-        tell(editor, change_keys(editor, role.lower(), add=added, revoke=listed(revoke), threshold=threshold))
+        tell(
+            editor,
+            change_keys(
+                editor, listed([role.lower()]), add=added, revoke=listed(revoke), threshold=threshold
+            ),
+        )
 
 
 @click.command(short_help="Make a group, or say who approves for it.")

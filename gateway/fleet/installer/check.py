@@ -9,7 +9,6 @@ from __future__ import annotations
 import hashlib
 import os
 import sys
-from collections.abc import Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -55,6 +54,7 @@ class Checked(msgspec.Struct, frozen=True, kw_only=True):
 def answer(question: Question) -> Checked:
     """Opens no connection and writes nothing."""
     from gateway.config.load import ConfigErrors, check
+    from gateway.maps.folder import faults_of_maps
     from gateway.plan.compiled import compile_site
     from gateway.plan.kinds import kinds
     from gateway.status.own_version import own_version
@@ -62,7 +62,7 @@ def answer(question: Question) -> Checked:
     report = check(Path(question.configuration), kinds(state=Path(question.state)))
     errors = list(report.errors)
     if question.maps:
-        errors += [fault for fault in _faults_of_maps(Path(question.maps)) if fault not in errors]
+        errors += [fault for fault in faults_of_maps(Path(question.maps)) if fault not in errors]
     site, boards = report.site, ()
     try:
         if site is not None:
@@ -92,27 +92,6 @@ def _at_start(site: Site) -> str:
     for copy in (str(site.directory), os.environ.get("CREDENTIALS_DIRECTORY", "")):  # others for each check
         text = text.replace(copy, "")
     return hashlib.sha256(text.encode()).hexdigest()
-
-
-def _faults_of_maps(folder: Path) -> Iterator[str]:
-    from gateway.config.document_maps import DIRECTORY, PATTERN
-    from gateway.config.maps import Maps, load_map
-    from gateway.core.errors import ConfigError
-    from gateway.maps.document_cases import faults_of_cases
-    from gateway.maps.trial import run_cases, try_map
-
-    of_devices = Maps((folder,)).paths.values()
-    of_documents = sorted((folder / DIRECTORY).glob(PATTERN))
-    if not of_devices and not of_documents:
-        yield f"{folder}: found no map, expected NAME.yaml, */NAME.yaml or {DIRECTORY}/*/NAME.yaml"
-    for path in (*of_devices, *of_documents):
-        try:
-            if path in of_documents:
-                yield from faults_of_cases(path)[1]
-            else:
-                yield from map(str, run_cases(try_map(load_map(path))))
-        except ConfigError as error:
-            yield from str(error).splitlines()
 
 
 def _boards(compiled: Compiled, question: Question) -> tuple[Board, ...]:

@@ -43,7 +43,7 @@ def read_members(path: Path) -> list[Member]:
     except OSError as error:
         raise FleetError(f"{path} cannot be read: {error.strerror}") from error
     except (msgspec.DecodeError, UnicodeDecodeError) as error:
-        raise FleetError(f"{path}: expected what `gateway fleet members --json` prints: {error}") from None
+        raise FleetError(f"{path}: expected what `gateway fleet members` prints: {error}") from None
 
 
 class ConfigurationFolder:

@@ -132,28 +132,44 @@ def set_group(editor: Editor, group: str, approvers: Sequence[PublicKey] | None 
 
 
 def change_keys(
-    editor: Editor, use: str, *, add: Sequence[PublicKey], revoke: Sequence[str], threshold: int | None = None
+    editor: Editor,
+    uses: Sequence[str],
+    *,
+    add: Sequence[PublicKey],
+    revoke: Sequence[str],
+    threshold: int | None = None,
 ) -> Outcome:
-    """Add and revoke keys of one of `KEY_USES`. `revoke`: their names. What they sign is signed anew."""
+    """Add and revoke keys of some of `KEY_USES`, in one change. `revoke`: their names."""
     state, change = editor.state, Change()
-    if use not in KEY_USES:
-        raise FleetError(
-            f"found the role {use!r}, expected one of {', '.join(KEY_USES)}. "
-            "`gateway fleet group` changes approvers"
-        )
-    delegator = ROOT if use in TOP_ROLES else TARGETS
-    kept = _known(state, delegator, _keyids(state, use))
-    for name in revoke:
-        if all(one.name != name for one in kept):
-            raise FleetError(f"found the key {name!r}, expected one of {', '.join(one.name for one in kept)}")
-        kept = [one for one in kept if one.name != name]
-    new = [*kept, *add]
-    needed = threshold or (1 if use == PUBLISHER else state.keys_of(use).threshold)
-    if threshold is not None and use in {SNAPSHOT, TIMESTAMP, PUBLISHER}:
+    for use in uses or [""]:
+        if use not in KEY_USES:
+            raise FleetError(
+                f"found the role {use!r}, expected one of {', '.join(KEY_USES)}. "
+                "`gateway fleet group` changes approvers"
+            )
+    known = {use: _known(state, _delegator_of(use), _keyids(state, use)) for use in uses}
+    names = [one.name for keys in known.values() for one in keys]
+    if unknown := [name for name in revoke if name not in names]:
+        raise FleetError(f"found the key {unknown[0]!r}, expected one of {', '.join(names)}")
+    approving = {keyid for group in state.groups for keyid in state.keys_of(group_role(group)).keyids}
+    for one in add:
+        if one.key.keyid in approving and one.key.keyid not in publishers(state):
+            raise FleetError(f"{one.name} is the key of an approver, and must sign nothing else")
+    for use, old in known.items():
+        _replace_keys(editor, change, use, [*(one for one in old if one.name not in revoke), *add], threshold)
+    return editor.submit(change)
+
+
+def _replace_keys(
+    editor: Editor, change: Change, use: str, new: Sequence[PublicKey], threshold: int | None
+) -> None:
+    """What they sign is signed anew."""
+    needed = threshold or (1 if use == PUBLISHER else editor.state.keys_of(use).threshold)
+    if needed > 1 and use in {SNAPSHOT, TIMESTAMP, PUBLISHER}:
         raise FleetError(f"one key signs for {use}: a threshold cannot be set")
     if len(new) < needed:
-        raise FleetError(f"{use} would have {len(new)} keys, and needs {needed}: add one with --add")
-    signed = editor.edit(change, delegator)
+        raise FleetError(f"{use} needs {needed} of its keys and would have {len(new)}: add one with --add")
+    signed = editor.edit(change, _delegator_of(use))
     if use == PUBLISHER:
         _replace_publishers(editor, change, new)
     else:
@@ -161,7 +177,10 @@ def change_keys(
         if use not in {ROOT, SNAPSHOT, TIMESTAMP}:
             editor.edit(change, use)
     _set_keys(signed, use, new)
-    return editor.submit(change)
+
+
+def _delegator_of(use: str) -> str:
+    return ROOT if use in TOP_ROLES else TARGETS
 
 
 def _replace_publishers(editor: Editor, change: Change, new: Sequence[PublicKey]) -> None:

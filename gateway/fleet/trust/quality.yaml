@@ -1,0 +1,21 @@
+# What a gateway verifies, and what proves it. done: proven by the tests named; todo: missing;
+# exempt: left out on purpose, with the reason. The documentation claims nothing beyond `done`.
+protocol: The Update Framework 1.0, client with consistent snapshots; HPKE (RFC 9180) for configurations
+stack: {status: done, how: "python-tuf and cryptography, see docs/development/fleet-trust.md"}
+
+verifying:
+  each attack of the specification, by server and by stick: {status: done, proof: [tests/fleet/trust/test_attacks.py]}
+  another processor is refused by name: {status: done, proof: [tests/fleet/trust/test_verify.py::test_each_processor_gets_its_own_manifest_and_another_is_refused_by_name]}
+  only the timestamp is fetched when nothing is new: {status: done, proof: [tests/fleet/trust/test_verify.py::test_when_nothing_is_new_only_the_timestamp_is_fetched_and_nothing_written]}
+  a repository that go-tuf made: {status: done, proof: [tests/fleet/trust/test_other_clients.py::test_we_read_a_repository_that_go_tuf_made]}
+  delegations of several steps: {status: exempt, why: "our repositories have one step"}
+
+time:
+  a clock in 1970: {status: done, proof: [tests/fleet/trust/test_verify.py::test_a_clock_in_1970_takes_what_is_not_older, tests/fleet/trust/test_verify.py::test_a_clock_in_1970_does_not_take_what_expired_before_the_newest_date]}
+  a clock that is years ahead: {status: done, proof: [tests/fleet/trust/test_verify.py::test_a_clock_that_is_years_ahead_is_named_and_leaves_no_trace]}
+  an expired root is renewed in steps: {status: done, proof: [tests/fleet/trust/test_verify.py::test_an_expired_root_is_renewed_in_steps]}
+  a freeze is noticed with a clock that is behind: {status: exempt, why: "such a gateway has nothing to compare the expiry with"}
+
+configurations:
+  only its gateway opens one: {status: done, proof: [tests/fleet/trust/test_configurations.py::test_only_its_gateway_opens_an_encrypted_configuration]}
+  paths and sizes are bounded: {status: done, proof: [tests/fleet/trust/test_configurations.py::test_a_configuration_that_writes_elsewhere_is_refused, tests/fleet/trust/test_configurations.py::test_a_configuration_that_unpacks_to_too_much_is_refused]}
