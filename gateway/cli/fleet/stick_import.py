@@ -24,6 +24,7 @@ from gateway.terminal.text import echo
 IMPORT_S: Final = 1800.0
 LOOK_S: Final = 0.5
 SETTLE_S: Final = 3.0  # the agent decides each second: what stays so long is no step between two others
+MOVE_S: Final = 20.0  # a gateway that is to leave its group has no updates until the installer has moved it
 PATIENCE_S: Final = 180.0  # for an agent that restarts with a new release, and for the installer to begin
 
 _GOES_ON: Final[frozenset[Phase]] = UNDER_WAY | {"fetching", "ready"}
@@ -51,23 +52,13 @@ def import_and_follow(stick: Path | None, locations: Locations, *, is_now: bool)
         raise FleetError("this gateway takes no sticks: its configuration says `fleet: stick: never`")
     folder = update_folder(stick.absolute()) if stick else _plugged_in(locations)
     echo(f"Reading {folder} …")
-    try:
-        agent.take(folder)
-    except FleetError:  # the next stick is made from the report
-        _leave_report(folder, before, locations)
-        raise
-    if is_now:
-        agent.demand_all()
-    try:
-        view = _follow(agent)
-    except KeyboardInterrupt:
-        echo("\nThe update goes on. Run this again later, so that the stick gets the report.", err=True)
-        raise
+    view = _install(agent, folder, before, is_now=is_now)
+    if _report_of(view).group != _report_of(before).group:
+        echo(f"This gateway has moved to the group {_report_of(view).group}.")
+        view = _install(agent, folder, view, is_now=is_now)
     updates = _report_of(view).updates
     if not updates:
         echo(f"The stick has nothing for the group {_report_of(view).group}.")
-    if _report_of(view).group != _report_of(before).group:
-        echo(f"This gateway has moved to the group {_report_of(view).group}. Run this again for its updates.")
     if not is_now and any(update.phase == "waiting" for update in updates):
         echo("What waits is installed later, without the stick. With --now it does not wait for its window.")
     return _leave_report(folder, view, locations) and not any(update.phase in FAILURES for update in updates)
@@ -75,13 +66,13 @@ def import_and_follow(stick: Path | None, locations: Locations, *, is_now: bool)
 
 class _Agent:
     def __init__(self, locations: Locations) -> None:
-        self._locations = locations
+        self.locations: Final = locations
 
     def view(self, patience_s: float = 0.0) -> AgentView:
         give_up_s = time.monotonic() + patience_s
         while True:
             try:
-                return asyncio.run(ask(self._locations.agent_socket, Question(action="status"), AgentView))
+                return asyncio.run(ask(self.locations.agent_socket, Question(action="status"), AgentView))
             except NotRunning as error:
                 if time.monotonic() >= give_up_s:
                     raise FleetError(
@@ -90,7 +81,7 @@ class _Agent:
             time.sleep(LOOK_S)
 
     def take(self, folder: Path) -> None:
-        with readable_by_agent(folder, self._locations) as readable:
+        with readable_by_agent(folder, self.locations) as readable:
             try:
                 self._tell("import", folder=str(readable))
             except FleetError as error:
@@ -108,7 +99,7 @@ class _Agent:
 
     def _tell(self, action: str, **arguments: str) -> None:
         question = Question(action=action, by=who(), arguments=arguments)
-        asyncio.run(ask(self._locations.agent_socket, question, object, within_s=IMPORT_S))
+        asyncio.run(ask(self.locations.agent_socket, question, object, within_s=IMPORT_S))
 
 
 def _plugged_in(locations: Locations) -> Path:
@@ -123,7 +114,23 @@ def _plugged_in(locations: Locations) -> Path:
     return found[0]
 
 
-def _follow(agent: _Agent) -> AgentView:
+def _install(agent: _Agent, folder: Path, before: AgentView, *, is_now: bool) -> AgentView:
+    try:
+        agent.take(folder)
+    except FleetError:  # the next stick is made from the report
+        _leave_report(folder, before, agent.locations)
+        raise
+    if is_now:
+        agent.demand_all()
+    try:
+        return _follow(agent, _report_of(before).group)
+    except KeyboardInterrupt:
+        echo("\nThe update goes on. Run this again later, so that the stick gets the report.", err=True)
+        raise
+
+
+def _follow(agent: _Agent, group: str) -> AgentView:
+    """Until nothing goes on any more, or the gateway has left `group`."""
     told: dict[int, str] = {}
     changed_s = time.monotonic()
     while True:
@@ -131,12 +138,12 @@ def _follow(agent: _Agent) -> AgentView:
         for line in _news(view, told):
             echo(line)
             changed_s = time.monotonic()
-        going_on = {update.phase for update in _report_of(view).updates} & _GOES_ON
-        still_s = time.monotonic() - changed_s
-        if not going_on and still_s >= SETTLE_S:
+        report, still_s = _report_of(view), time.monotonic() - changed_s
+        going_on = {update.phase for update in report.updates} & _GOES_ON
+        if report.group != group or (not going_on and still_s >= (SETTLE_S if report.updates else MOVE_S)):
             return view
         if going_on == {"ready"} and still_s >= PATIENCE_S:
-            why = _report_of(view).trouble or "see `systemctl status edge-gateway-installer`"
+            why = report.trouble or "see `systemctl status edge-gateway-installer`"
             raise FleetError(f"the installer has not begun within {PATIENCE_S:g} s: {why}")
         time.sleep(LOOK_S)
 
@@ -150,7 +157,7 @@ def _news(view: AgentView, told: dict[int, str]) -> Iterator[str]:
 
 
 def _line_of(view: AgentView, update: Update) -> str:
-    reason = f": {update.reason}" if update.reason else ""
+    reason = f": {update.reason}".replace("\n", "\n  ") if update.reason else ""
     return f"{view.title_of(update.rollout)} {_WORDS[update.phase]}{reason}"
 
 

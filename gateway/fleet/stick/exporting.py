@@ -34,7 +34,14 @@ from gateway.fleet.stick.folder import (
     write_durably,
 )
 from gateway.fleet.stick.importing import has_part_for, is_installed
-from gateway.fleet.trust.layout import METADATA_BYTES_MAX, ROOT, TIMESTAMP_PATH, metadata_path, root_versions
+from gateway.fleet.trust.layout import (
+    METADATA_BYTES_MAX,
+    ROOT,
+    ROOT_BYTES_MAX,
+    TIMESTAMP_PATH,
+    metadata_path,
+    root_versions,
+)
 from gateway.fleet.trust.verified import Verified
 from gateway.fleet.trust.verify import begin_trust, verify
 
@@ -81,6 +88,7 @@ def export(
     """
     folder = _folder_on(stick)
     published = read_published(repository)
+    _check_same_fleet(repository, folder)
     if not published.plans:
         raise FleetError(f"{repository}: found nothing published; see `gateway fleet publish`")
     if unknown := sorted(set(groups) - set(published.plans)):
@@ -186,6 +194,18 @@ def _is_ours(folder: Path) -> bool:
         return FolderSource(folder).read(spelling(folder, NOTE), 4096)[:32] == NOTE_TEXT[:32]
     except FleetError:
         return False
+
+
+def _check_same_fleet(repository: Path, folder: Path) -> None:
+    first = metadata_path(ROOT, root_versions(repository)[0])
+    try:
+        found = StickSource(folder).read(first, ROOT_BYTES_MAX)
+    except FleetError:  # there was no export, or it did not come to its end
+        return
+    if found != FolderSource(repository).read(first, ROOT_BYTES_MAX):
+        raise FleetError(
+            f"{folder} has updates of another repository: remove it, or export into a new folder"
+        )
 
 
 def _write(source: FolderSource, folder: Path, pieces: Iterable[Piece], paths: set[str]) -> None:

@@ -56,7 +56,7 @@ def import_stick(folder: Path, locations: Locations, *, now_ms: int | None = Non
             for path in sorted(verified.files, key=lambda path: path == TIMESTAMP_PATH):
                 write_durably(locations.inbox / path, Path(work, path).read_bytes())
     except OSError as error:
-        raise UpdateRefused(f"{locations.inbox} cannot be written: {error.strerror or error}") from error
+        raise UpdateRefused(f"{stick.folder} cannot be taken into {locations.inbox}: {error}") from error
     return verified
 
 

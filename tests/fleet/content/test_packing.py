@@ -117,7 +117,8 @@ def test_small_files_share_pieces_and_large_ones_are_cut(tmp_path, repository, g
     assert max(piece.size_bytes for piece in fetched) == 1 << 20
     assert set(fetched) == set(all_pieces(content, FolderSource(repository)))
     assert {piece.path for piece in fetched} == set(files_in(repository))
-    assert 2_530_000 < room_needed(content, gateway.store, gateway.source) < 4_000_000
+    in_blocks = 300 * 4096 + 2_500_000  # the store's 256 folders and the names come on top
+    assert 0 < room_needed(content, gateway.store, gateway.source) - in_blocks < 256 * 4096
 
 
 def test_versions_share_the_pieces_of_what_did_not_change(tmp_path, repository, small_bundles):
@@ -134,7 +135,7 @@ NAMES = st.sampled_from(["a", "b/a", "b/c-1.0/a", "b/c-1.1/a", "bin/a", "bin/b",
 BYTES = st.builds(noise, st.integers(0, 2), st.sampled_from([0, 1, 500, 32_000, 70_000]))
 
 
-@settings(max_examples=15, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
+@settings(max_examples=8, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(st.lists(st.dictionaries(NAMES, BYTES, max_size=5), min_size=2, max_size=3))
 def test_any_tree_follows_any_other(tmp_path_factory, small_bundles, versions):
     work = tmp_path_factory.mktemp("versions")

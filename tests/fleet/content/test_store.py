@@ -72,7 +72,7 @@ def test_a_tree_is_named_only_after_its_files_are_synced_with_few_calls(gateway,
 
 
 @pytest.mark.parametrize("call", ["link", "replace", "rename", "chmod", "mkdir"])
-def test_a_power_cut_at_any_step_is_mended_by_the_next_try(tmp_path, gateway, new, monkeypatch, call):
+def test_an_end_at_any_step_is_mended_by_the_next_try(tmp_path, gateway, new, monkeypatch, call):
     real, images = getattr(os, call), []
     gateway.fetch(new)
 

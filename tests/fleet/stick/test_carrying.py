@@ -4,17 +4,21 @@ import os
 import re
 import shutil
 import subprocess
+import tempfile
+from pathlib import Path
 
 import pytest
 
 from gateway.disk.filesystem import RealFileSystem
 from gateway.fleet.errors import FleetError, SourceUnavailable, UpdateRefused
+from gateway.fleet.locations import Locations
 from gateway.fleet.manifest import Needs
 from gateway.fleet.source import FolderSource
 from gateway.fleet.stick import exporting
 from gateway.fleet.stick.exporting import export
 from gateway.fleet.stick.folder import FOLDER_NAME, find_sticks
 from gateway.fleet.stick.importing import import_stick
+from gateway.fleet.stick.relay import readable_by_agent
 from tests.fleet.content.trees import files_in, noise
 from tests.fleet.repositories import SignedRepository
 from tests.fleet.stick.sticks import OfflineGateway
@@ -236,6 +240,8 @@ def test_a_stick_of_another_fleet_is_refused(tmp_path, gateway, stick):
     with pytest.raises(UpdateRefused, match="wrong or too few signatures"):
         import_stick(stick, gateway.locations)
     assert not files_in(gateway.locations.inbox)
+    with pytest.raises(FleetError, match="has updates of another repository"):
+        make(gateway.repository, stick)
 
 
 def test_a_gateway_without_a_clock_and_with_an_old_root_takes_a_stick(repository, gateway, stick):
@@ -284,3 +290,21 @@ def test_export_removes_nothing_from_a_folder_that_it_did_not_make(repository, s
     with pytest.raises(FleetError, match="was not made by `gateway fleet export`"):
         make(repository, stick)
     assert files_in(copy) == before
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root acts as another user")
+def test_a_folder_that_only_root_reads_is_copied_for_the_agents_user(loaded):
+    loaded.chmod(0o700)
+    (loaded / "pieces" / "link").symlink_to(loaded / "README.txt")
+    with tempfile.TemporaryDirectory() as state:
+        locations = Locations.of(Path(state))
+        locations.agent.mkdir()
+        for folder in (state, locations.agent):
+            os.chown(folder, 65534, 65534)
+        with readable_by_agent(loaded, locations) as copy:
+            assert files_in(loaded).items() - files_in(copy).items() == {
+                ("README.txt", exporting.NOTE_TEXT),
+                ("pieces/link", str(loaded / "README.txt")),
+            }
+            assert {path.stat().st_uid for path in copy.rglob("*")} == {65534}
+        assert not list(locations.agent.iterdir())

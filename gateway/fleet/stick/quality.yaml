@@ -1,0 +1,23 @@
+# What updates on a stick can do, and what proves it. done: proven by the tests named; todo: missing;
+# exempt: left out on purpose, with the reason. The documentation claims nothing beyond `done`.
+protocol: "a TUF repository as plain files on FAT or exFAT; reports signed with ECDSA P-256"
+stack: {status: done, how: "own; see docs/development/fleet-content.md"}
+
+updates:
+  complete, or against a report: {status: done, proof: [tests/fleet/stick/test_carrying.py]}
+  import by command, and by itself: {status: done, proof: [tests/fleet/stick/test_import_command.py]}
+  a stick that is pulled out changes nothing: {status: done, proof: [tests/fleet/stick/test_carrying.py::test_a_stick_pulled_out_at_any_read_changes_nothing]}
+  subfolders, other capitals, files of Windows and macOS: {status: done, proof: [tests/fleet/stick/test_carrying.py::test_a_stick_as_people_copy_it]}
+  FAT: {status: done, proof: [tests/fleet/stick/test_carrying.py::test_a_stick_goes_through_a_real_fat_file_system]}
+  ZIP archives: {status: exempt, why: "named, with the advice to unpack them"}
+
+reports:
+  signed, and taken only with the known key: {status: done, proof: [tests/fleet/stick/test_reports.py]}
+  a new gateway is admitted by its fingerprint: {status: done, proof: [tests/fleet/stick/test_reports.py::test_a_gateway_that_joined_by_stick_is_admitted_by_its_fingerprint]}
+
+mounting:
+  only sticks with updates, with nosuid, nodev and noexec: {status: done, proof: [tests/fleet/stick/test_mounting.py]}
+  tried with USB hardware, under udev and systemd: {status: todo, why: "the tests mount exFAT from a loop device through FUSE, and only let systemd read the unit"}
+  NTFS and ext4 by themselves: {status: exempt, why: "root would parse more of a stranger's bytes; mount them by hand"}
+  in `gateway service install`: {status: todo, why: "only the Debian package has the rule; name the stick's folder"}
+  a sign for a person without a screen that the stick may be pulled: {status: todo, why: "not written yet; wait for the length of the trial"}
