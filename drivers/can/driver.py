@@ -376,7 +376,7 @@ class CanDriver(DeviceCommands[Writable, None]):
         if not target.read_back_ns:
             return None
         return ReadBack(
-            batcher=target.readings,
+            watches=target.readings.watches,
             column=target.shown_in,
             expected=target.as_sent(value),
             within_ns=target.read_back_ns,

@@ -12,7 +12,7 @@ from typing import Final
 
 from drivers.can.protocol import NEVER_NS
 from gateway.client.device_health import DeviceHealth
-from gateway.client.event_batcher import Tell
+from gateway.client.watches import Watches
 from gateway.core import quality as q
 from gateway.core.batch import Batch, Cause, Kind
 from gateway.core.clock import Clock
@@ -27,7 +27,6 @@ FIRST_NS: Final = 1_500_000_000  # how long the first scan waits for messages: m
 SOON_NS: Final = 100_000_000  # how soon a class is handed over once one of its values is lost or is back
 BLOCKED_NS: Final = 200_000_000  # how soon to look again whether storage takes values
 BLOCKS_MIN: Final = 16
-WATCHES_MAX: Final = 256  # commands that wait for what they wrote to show
 
 
 class ScannedTags:
@@ -109,7 +108,7 @@ class DeviceReadings:
         self._blocks: dict[int, _Block] = {}  # by identity of their columns
         self._newest_ns = 0  # wall clock: of the last frame; 0 if we found out something by ourselves since
         self._opened_ns = 0
-        self._watches: dict[int, list[Tell]] = {}
+        self.watches: Final = Watches()
 
     # Readings
 
@@ -138,8 +137,10 @@ class DeviceReadings:
             block.is_good = block.is_row and quality.__class__ is int and not quality
         if not self.health.is_there:
             self._heard(self)
-        if self._watches:
-            self._tell(columns, values, (quality,) * len(values) if isinstance(quality, int) else quality)
+        if self.watches:
+            self.watches.tell(
+                columns, values, (quality,) * len(values) if isinstance(quality, int) else quality
+            )
         if is_due:
             self._due()
 
@@ -193,8 +194,8 @@ class DeviceReadings:
             self._values[column], self._quality[column] = values[row], each[row]
         if not self.health.is_there:
             self._heard(self)
-        if self._watches:
-            self._tell(columns, values, each)
+        if self.watches:
+            self.watches.tell(columns, values, each)
         for scan, chosen in rows.items():
             batch = Batch(
                 layout=scan.layout,
@@ -249,8 +250,8 @@ class DeviceReadings:
         self._quality[:] = [COMM_LOST] * len(self._quality)
         for scan in self.scans:
             scan.is_new, scan.due_ns = False, NEVER_NS
-        if self._watches:
-            self._tell(range(len(self._values)), self._values, self._quality)
+        if self.watches:
+            self.watches.tell(range(len(self._values)), self._values, self._quality)
 
     def resume(self) -> None:
         """The device says something again: tell of each class what is still lost, in case nobody did yet."""
@@ -315,23 +316,3 @@ class DeviceReadings:
             monotonic_ns=now_ns,
         )
         self._sink.put(batch)
-
-    # Read-back
-
-    def watch(self, column: int, tell: Tell) -> bool:
-        """Have each new value of a tag told; False where too many wait for one already."""
-        if sum(map(len, self._watches.values())) >= WATCHES_MAX:
-            return False
-        self._watches.setdefault(column, []).append(tell)
-        return True
-
-    def unwatch(self, column: int, tell: Tell) -> None:
-        """No more."""
-        self._watches[column].remove(tell)
-        if not self._watches[column]:
-            del self._watches[column]
-
-    def _tell(self, columns: Collection[int], values: Sequence[Value], quality: Sequence[Quality]) -> None:
-        for column, value, one in zip(columns, values, quality, strict=False):
-            for tell in tuple(self._watches.get(column, ())):
-                tell(value, one)

@@ -145,7 +145,7 @@ class OutstationCommands(DeviceCommands[Target, _Asked]):
         if shown is None:
             return None
         return ReadBack(
-            batcher=self._ways[target.device].intake.gathered,
+            watches=self._ways[target.device].intake.gathered.watches,
             column=shown.column,
             expected=(2 if value else 1) if shown.is_double else value,
             within_ns=shown.within_ns,

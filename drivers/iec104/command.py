@@ -214,7 +214,7 @@ class StationCommands(DeviceCommands[Target, bool]):
         if target.column is None or not target.verify_within_ns:
             return None
         return ReadBack(
-            batcher=self._intakes[target.common_address].gathered,
+            watches=self._intakes[target.common_address].gathered.watches,
             column=target.column,
             expected=value,
             within_ns=target.verify_within_ns,

@@ -37,6 +37,13 @@ class LocalLink:
         self.traffic: Final = Traffic()
 
 
+def raise_if_cancelled() -> None:
+    """After a call into a library: Python 3.11's `wait_for` loses a cancellation that meets its result."""
+    task = asyncio.current_task()
+    if task is not None and task.cancelling():
+        raise asyncio.CancelledError
+
+
 async def _until_lost(_client: object) -> None:
     await asyncio.get_running_loop().create_future()
 
@@ -118,6 +125,7 @@ class ClientConnection(Generic[ClientT]):
                 was_up, self._client, self.state = self.state is LinkState.UP, None, LinkState.DOWN
                 if was_up and faults:
                     lost()  # not where we close it: that says nothing about the devices
+            raise_if_cancelled()
             if was_up:
                 lost()
                 if self._clock.monotonic_ns() - opened_ns > STABLE_NS:
@@ -135,6 +143,7 @@ class ClientConnection(Generic[ClientT]):
                 return f"no connection within {self._open_timeout_s:g} s"
             raise
         try:
+            raise_if_cancelled()
             self.traffic.connects += 1
             self._client, self.state = client, LinkState.UP
             self._log.up()

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-from itertools import chain
-from typing import Final, TypeAlias, TypeVar
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from itertools import repeat
+from typing import Final, TypeVar
 
+from gateway.client.watches import Watches
 from gateway.core import quality as q
 from gateway.core.batch import Batch, Cause, Kind
 from gateway.core.limit import Limit, judged
@@ -13,10 +14,8 @@ from gateway.core.point import Layout, Value
 from gateway.core.quality import Quality
 
 T = TypeVar("T")
-Tell: TypeAlias = Callable[[Value, Quality], None]
 
 COMM_LOST: Final[Quality] = q.BAD | q.COMM_LOST
-WATCHES_MAX: Final = 256  # commands that wait for what they wrote to show
 
 
 class EventBatcher:
@@ -40,7 +39,7 @@ class EventBatcher:
         self._deadbands: Final = tuple(deadbands) or (0.0,) * len(layout)
         self._mortal: Final = tuple([one for one in range(len(layout)) if one not in lasting])
         self._latest: Final[list[tuple[Value, Quality, int] | None]] = [None] * len(layout)  # and native bits
-        self._watches: dict[int, list[Tell]] = {}  # at most WATCHES_MAX
+        self.watches: Final = Watches()
         self._cause: Cause | None = None
         self._rows: list[int] = []
         self._values: list[Value] = []
@@ -49,19 +48,6 @@ class EventBatcher:
         self._times: list[int | None] = []
         self._doubts: list[Quality] = []
         self._done: list[Batch] = []
-
-    def watch(self, column: int, tell: Tell) -> bool:
-        """Have each new value of a point told; False where too many wait for one already."""
-        if sum(map(len, self._watches.values())) >= WATCHES_MAX:
-            return False
-        self._watches.setdefault(column, []).append(tell)
-        return True
-
-    def unwatch(self, column: int, tell: Tell) -> None:
-        """No more."""
-        self._watches[column].remove(tell)
-        if not self._watches[column]:
-            del self._watches[column]
 
     def begin(self, cause: Cause, *, received_ns: int, monotonic_ns: int) -> None:
         """What follows has this cause. What a device recorded says nothing of what it has now."""
@@ -139,8 +125,7 @@ class EventBatcher:
     def lost(self, *, received_ns: int, monotonic_ns: int) -> Batch:
         """Nothing is known of any point any more: no old value is shown."""
         self._latest[:] = [None] * len(self._latest)
-        for tell in chain.from_iterable(self._watches.values()):
-            tell(None, COMM_LOST)
+        self.watches.tell(tuple(self.watches), repeat(None), repeat(COMM_LOST))
         return Batch(
             layout=self.layout,
             values=(None,) * len(self._mortal),
@@ -158,8 +143,8 @@ class EventBatcher:
             return
         if self._limits:
             self._judge()
-        if self._watches and self._cause is not Cause.HISTORY:
-            self._tell()
+        if self.watches and self._cause is not Cause.HISTORY:
+            self.watches.tell(self._rows, self._values, self._quality)
         assert self._cause is not None  # `begin` came first
         self.values_taken += len(rows)
         self._done.append(
@@ -185,11 +170,6 @@ class EventBatcher:
             limit = self._limits.get(column)
             if limit is not None:
                 self._values[row], self._quality[row] = judged(self._values[row], self._quality[row], limit)
-
-    def _tell(self) -> None:
-        for column, value, quality in zip(self._rows, self._values, self._quality, strict=True):
-            for tell in self._watches.get(column, ()):
-                tell(value, quality)
 
 
 def each(one: int | Sequence[int], count: int) -> Sequence[int]:

@@ -12,6 +12,7 @@ import msgspec
 
 from gateway.aio.link_report import ReportedLink, link_report
 from gateway.aio.pump import explain
+from gateway.client.connection import raise_if_cancelled
 from gateway.client.device_health import DeviceHealth
 from gateway.client.lost_values import LOOK_NS, Losable, LostValues
 from gateway.core import quality as q
@@ -162,6 +163,7 @@ class Polling:
                 again_ns = self._clock.monotonic_ns() + LOOK_NS
             else:
                 self._take(scan, found)
+        raise_if_cancelled()
         defer_ns = max(CONTINUOUS_NS, self._sink.pause_ns())
         now_ns = self._clock.monotonic_ns()
         self._start(self._schedule.done(scan, now_ns, defer_ns=defer_ns, again_ns=again_ns))

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from typing import Final, Protocol
+from typing import Final
 
 import msgspec
 
-from gateway.client.event_batcher import Tell
+from gateway.client.watches import Watches
 from gateway.core.command import Command, CommandResult, Outcome
 from gateway.core.point import Value
 from gateway.core.quality import Quality
@@ -17,22 +17,10 @@ READS: Final = 2  # that a read-back asks for, besides waiting for a report
 _SINGLE: Final = 1e-6  # what a float loses on its way through 32 bits, and some
 
 
-class WatchedValues(Protocol):
-    """Tells of new values by column: an `EventBatcher`, or a driver's own."""
-
-    def watch(self, column: int, tell: Tell) -> bool:
-        """Have each new value told; False where too many wait for one already."""
-        ...
-
-    def unwatch(self, column: int, tell: Tell) -> None:
-        """No more."""
-        ...
-
-
 class ReadBack(msgspec.Struct, frozen=True, kw_only=True):
     """Where it shows that a command was carried out, and how to have the device say it."""
 
-    batcher: WatchedValues
+    watches: Watches
     column: int
     expected: Value
     within_ns: int
@@ -50,11 +38,11 @@ class Verification:
 
     def begin(self) -> bool:
         """False where too many commands wait for their read-back already."""
-        return self._back.batcher.watch(self._back.column, self._take)
+        return self._back.watches.watch(self._back.column, self._take)
 
     def end(self) -> None:
         """It is over, however it went."""
-        self._back.batcher.unwatch(self._back.column, self._take)
+        self._back.watches.unwatch(self._back.column, self._take)
 
     async def result(self, command: Command, *, peer: str) -> CommandResult:
         """VERIFIED, or UNKNOWN when the point did not show it in time. `peer`: what a device is called."""

@@ -62,7 +62,9 @@ class Device(DeviceCommands[Target, int]):
     def read_back(self, target: Target, value: Value) -> ReadBack | None:
         if target != "read back":
             return None
-        return ReadBack(batcher=self.batcher, column=0, expected=value, within_ns=4 * S, ask=self._say)
+        return ReadBack(
+            watches=self.batcher.watches, column=0, expected=value, within_ns=4 * S, ask=self._say
+        )
 
     def _say(self) -> None:
         self.done.append(("read",))
@@ -217,6 +219,6 @@ def test_a_command_is_verified_by_what_the_point_shows() -> None:
         assert (await task).outcome is Outcome.VERIFIED
         device.refusal = "no"
         assert (await executor.execute(command("r", 44.0), nothing)).reason == "no"
-        assert not device.batcher._watches, "nobody listens any more"
+        assert not device.batcher.watches, "nobody listens any more"
 
     driven(script)

@@ -87,14 +87,14 @@ def test_a_lost_device_has_no_values_but_what_stays_true() -> None:
     def tell(value: Value, quality: int) -> None:
         told.append((value, quality))
 
-    assert batcher.watch(0, tell)
+    assert batcher.watches.watch(0, tell)
     begin(batcher, Cause.EVENT)
     add(batcher, [0, 1], [1.0, 2.0])
     done(batcher)
     lost = batcher.lost(received_ns=1, monotonic_ns=2)
     assert (lost.columns, lost.values, lost.quality) == ((0, 2), (None, None), LOST)
     assert told == [(1.0, q.GOOD), (None, LOST)]
-    batcher.unwatch(0, tell)
+    batcher.watches.unwatch(0, tell)
     assert not batcher.is_known(0)
     assert batcher.is_news(0, 1.0, q.GOOD)
 
@@ -102,7 +102,7 @@ def test_a_lost_device_has_no_values_but_what_stays_true() -> None:
 def test_what_a_device_recorded_is_no_answer_to_a_command_and_no_last_value() -> None:
     batcher = EventBatcher(LAYOUT)
     told: list[Value] = []
-    assert batcher.watch(0, lambda value, _quality: told.append(value))
+    assert batcher.watches.watch(0, lambda value, _quality: told.append(value))
     begin(batcher, Cause.EVENT)
     add(batcher, [0], [1])
     begin(batcher, Cause.HISTORY)

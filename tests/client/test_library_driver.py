@@ -159,7 +159,7 @@ class ValveDriver(DeviceCommands[str, None]):
         return None
 
     def read_back(self, target: str, value: Value) -> ReadBack | None:
-        return ReadBack(batcher=self.events, column=0, expected=value, within_ns=S, ask=lambda: None)
+        return ReadBack(watches=self.events.watches, column=0, expected=value, within_ns=S, ask=lambda: None)
 
     def report(self, now_ns: int) -> LinkReport:
         return self.polling.report(self.connection)
@@ -289,5 +289,26 @@ def test_only_what_the_library_calls_a_loss_is_one(*, is_grouped: bool) -> None:
             await connection.keep(work)
         assert connection.reason_down == "found -1"
         assert connection.traffic.connects == 2
+
+    run(main())
+
+
+@pytest.mark.parametrize("is_there", [True, False])
+def test_a_link_ends_although_its_library_loses_the_cancellation(is_there: bool) -> None:
+    @asynccontextmanager
+    async def careless() -> AsyncIterator[None]:
+        try:
+            await asyncio.sleep(2)
+        except asyncio.CancelledError:
+            if not is_there:
+                raise ConnectionRefusedError(111, "refused") from None
+        yield
+
+    async def main() -> None:
+        task = asyncio.create_task(ClientConnection("line", "plant", careless, clock=LoopClock()).keep())
+        await asyncio.sleep(1)
+        task.cancel()
+        await asyncio.wait([task], timeout=60)
+        assert task.cancelled()
 
     run(main())

@@ -313,7 +313,7 @@ class OpcUaClient(DeviceCommands[Item, None]):
         if within_ns is None:
             return None
         return ReadBack(
-            batcher=target.station.batcher,
+            watches=target.station.batcher.watches,
             column=target.column,
             expected=value,
             within_ns=within_ns,
