@@ -12,6 +12,7 @@ from drivers.rtos.config import FirmwareKeys, RtosDevice, RtosLink, RtosTag
 from drivers.rtos.key import read_key
 from drivers.rtos.writing import Target
 from firmware_bridge.agent_client import KEY_BYTES
+from gateway.client.layouts import layouts_by_scan
 from gateway.config.site import DeviceSpec, LinkSpec, ScanClass
 from gateway.core.clock import Clock
 from gateway.core.errors import Problem
@@ -103,15 +104,9 @@ def compile_link(link: LinkSpec, devices: Sequence[DeviceSpec], scans: Mapping[s
     addresses: dict[Layout, tuple[Address, ...]] = {}
     periods_ns: dict[Layout, int] = {}
     for device in devices:
-        by_scan: dict[str, list[str]] = {}
-        for name, tag in device.tags.items():
-            by_scan.setdefault(tag.model.scan, []).append(name)
-        for scan, names in by_scan.items():
-            tags = [device.tags[name] for name in names]
-            points = [tag.point for tag in tags]
-            layout = Layout(device=device.name, scan=scan, points=points, attributes=device.attributes)
+        for layout, tags in layouts_by_scan(device):
             addresses[layout] = tuple(tag.model.at for tag in tags if isinstance(tag.model, RtosTag))
-            periods_ns[layout] = scans[scan].every_ns
+            periods_ns[layout] = scans[layout.scan].every_ns
     problems = [
         Problem((*device.path, "link"), f"a second board on {link.name}", "a link for each board")
         for device in devices[1:]
