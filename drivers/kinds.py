@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import Final
 
-SHIPPED_DRIVERS: Final = ("modbus", "iec104", "dnp3", "opcua", "can", "rtos")
+SHIPPED_DRIVERS: Final = ("modbus", "iec104", "dnp3", "opcua", "can", "s7", "rtos")
 """As people see them. Links of one whose folder is missing are left out, and that is said."""
 
 DEFAULT_DRIVER: Final = "modbus"

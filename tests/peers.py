@@ -143,6 +143,7 @@ PEERS: Final[Mapping[str, Peer]] = MappingProxyType(
         "moto": Peer(".venv-peers", Source.OWN, "moto"),
         "pycrdt": Peer(".venv-peers", Source.OWN, "pycrdt"),
         "pysparkplug": Peer(".venv-peers", Source.OWN, "pysparkplug"),
+        "snap7": Peer(".venv-peers", Source.OWN, "python-snap7 2, with Snap7 in C++"),
         "statsmodels": Peer(".venv-peers", Source.OWN, "statsmodels"),
         "sparkplug-payload": Peer("tests/uplink/sparkplug/peer", Source.NPM, "sparkplug-payload"),
     }

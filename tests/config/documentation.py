@@ -33,6 +33,7 @@ from drivers.opcua.client.link import OpcUaDevice, OpcUaLink, OpcUaTag
 from drivers.opcua.methods.method_model import MethodModel
 from drivers.opcua.server_link import OpcUaExposed, OpcUaExposure, OpcUaServerLink
 from drivers.rtos.config import FirmwareKeys, RtosDevice, RtosLink, RtosTag
+from drivers.s7.models import S7Link, S7Tag
 from gateway.config.alarms import (
     AlarmCommands,
     AlarmCondition,
@@ -114,6 +115,7 @@ DOCUMENTS: dict[Path, tuple[type[Model], ...]] = {
         Dnp3OutstationLink, KnownMaster, Dnp3Exposure, Dnp3Exposed,
     ),
     ROOT / "drivers" / "can" / "README.md": (CanLink, CanDevice, MessageKeys, CanTag, CanWrite),
+    ROOT / "drivers" / "s7" / "README.md": (S7Link, S7Tag),
     ROOT / "drivers" / "rtos" / "README.md": (RtosLink, RtosDevice, FirmwareKeys, RtosTag),
     ROOT / "docs" / "patients.md": (PatientsSection,),
     ROOT / "drivers" / "fhir" / "README.md": (FhirSource, FhirDestination),

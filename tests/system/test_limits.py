@@ -60,6 +60,7 @@ def everything(plant: Plant) -> dict[str, object]:
         "mes": {"driver": "opcua", "role": "server", "listen": f"{LOOPBACK}:0"},
         "truck": {"driver": "can", "interface": "virtual", "channel": "limits", "address": 0x80},
         "press": {"driver": "opcua", "url": f"opc.tcp://{LOOPBACK}:{free_port()}"},
+        "mixer": {"driver": "s7", "host": f"{LOOPBACK}:{free_port()}"},
         "board": {"driver": "rtos", "host": f"{LOOPBACK}:{free_port()}"},
     }
     found["devices"] |= {
@@ -70,6 +71,7 @@ def everything(plant: Plant) -> dict[str, object]:
             "source": 0,
             "tags": {"speed": {"at": "spn:190", "alarm": {"high": 2000}}},
         },
+        "mixer-1": {"link": "mixer", "tags": {"runs": {"at": "M0.0"}}},
         "boiler": {"link": "board", "tags": {"uptime": {"at": "board:uptime"}}},
         "press-1": {
             "link": "press",

@@ -1,0 +1,214 @@
+"""Reads and writes one S7 controller."""
+
+from __future__ import annotations
+
+import asyncio
+from itertools import count, repeat
+from typing import Final
+
+from drivers.s7.assemble import LinkParts, Target
+from drivers.s7.blocks import Block, plan_blocks
+from drivers.s7.client import Refusal, S7Client, connected
+from drivers.s7.models import S7Link
+from gateway.client.commands import CommandExecutor, DeviceCommands, command_bounds
+from gateway.client.connection import ClientConnection
+from gateway.client.device_health import DeviceHealth
+from gateway.client.link_keys import backoff_of
+from gateway.client.polling import Polling, Reading
+from gateway.client.read_back import ReadBack
+from gateway.client.watches import Watches
+from gateway.core import quality as q
+from gateway.core.clock import Clock
+from gateway.core.command import Command, CommandResult, Outcome, RefusalCause
+from gateway.core.driver import LinkReport, LinkState
+from gateway.core.errors import LinkError
+from gateway.core.limit import judged
+from gateway.core.point import Layout, Value
+from gateway.core.ports import Sink
+
+COMMANDS, SELECTIONS = command_bounds("s7", "controllers")
+COMMANDS_AT_ONCE: Final = 16
+MODE_NS: Final = 1_000_000_000  # so long the mode of the CPU is believed
+REFUSED_NS: Final = 10_000_000_000  # so long a refused variable is not asked for again
+
+
+class _Expired(Exception):
+    """A command's time ran out while it waited for the connection."""
+
+
+class S7Driver(DeviceCommands[Target, None]):
+    """A `LinkDriver`."""
+
+    frames: Final = None
+
+    def __init__(self, parts: LinkParts, *, sink: Sink, clock: Clock) -> None:
+        link = parts.link.model
+        assert isinstance(link, S7Link)
+        self._parts: Final = parts
+        self._clock: Final = clock
+        self._connection: Final = ClientConnection(
+            parts.link.name,
+            link.peer(),
+            lambda: connected(link),
+            clock=clock,
+            backoff=backoff_of(link.reconnect),
+        )
+        devices = {one.name: DeviceHealth(one.name, demote=one.model.demote) for one in parts.devices}
+        self._polling: Final = Polling(parts.periods_ns, self._read, sink=sink, clock=clock, devices=devices)
+        self._blocks: dict[Layout, list[Block]] = {}
+        self._watches: Final = {layout: Watches() for layout in parts.layouts}
+        self._mode = ""
+        self._mode_asked_ns: int | None = 0  # None: this CPU does not tell it
+        at_once = dict.fromkeys(devices, COMMANDS_AT_ONCE)
+        commands = CommandExecutor(
+            self, parts.targets, at_once=at_once, bounds=(COMMANDS, SELECTIONS), clock=clock
+        )
+        self.execute, self.levels, self.value_objection = (
+            commands.execute,
+            commands.levels,
+            commands.value_objection,
+        )
+        self.read_now = self._polling.read_now
+
+    async def run(self) -> None:
+        """As `LinkDriver.run`."""
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(self._connection.keep(self._begin))
+            tasks.create_task(self._polling.run())
+
+    async def _begin(self, client: S7Client) -> None:
+        """Another program may have been loaded meanwhile: nothing of the last connection is believed."""
+        variables = self._parts.variables
+        self._blocks = {layout: plan_blocks(variables[layout], client.read_bytes_max) for layout in variables}
+        self._mode, self._mode_asked_ns = "", 0
+        self._polling.read_now()
+        await asyncio.Event().wait()
+
+    def report(self, now_ns: int) -> LinkReport:  # noqa: ARG002 - as the contract has it
+        """As `LinkDriver.report`."""
+        return self._polling.report(self._connection)
+
+    def offline_reason(self, device: str) -> str:  # noqa: ARG002 - all are one controller
+        """As `LinkDriver.offline_reason`."""
+        return "" if self._connection.state is LinkState.UP else self._connection.reason_down
+
+    # Reading
+
+    async def _read(self, layout: Layout) -> Reading:
+        client = self._connection.client
+        if layout not in self._blocks:
+            raise LinkError("its link is not open yet")
+        values: list[Value] = [None] * len(layout)
+        blocks = self._blocks[layout]
+        try:
+            await self._read_blocks(client, blocks, values)
+            await self._ask_mode(client)
+        except LinkError as error:
+            self._connection.drop(str(error))
+            raise
+        reading = self._judged(layout, blocks, values)
+        if watches := self._watches[layout]:
+            quality = reading.quality
+            watches.tell(count(), reading.values, quality if isinstance(quality, tuple) else repeat(quality))
+        return reading
+
+    async def _read_blocks(self, client: S7Client, blocks: list[Block], values: list[Value]) -> None:
+        """A block that is refused is halved, until the refused variables stand alone."""
+        place = 0
+        while place < len(blocks):
+            block, now_ns = blocks[place], self._clock.monotonic_ns()
+            try:
+                if now_ns >= block.asked_again_ns:
+                    found = block.decode(await client.read(block.first, block.size))
+                    block.refusal = ""
+                    for column, value in zip(block.columns, found, strict=True):
+                        values[column] = value
+            except Refusal as refusal:
+                if refusal.is_address and len(block.members) > 1:
+                    blocks[place : place + 1] = block.halves()
+                    continue
+                advice = "; is its data block that long, and not optimized?" * bool(block.first.db)
+                block.refusal = f"{block.first}: {refusal}{advice * refusal.is_address}"
+                block.refused_quality = q.BAD | (q.NO_SUCH_ADDRESS if refusal.is_address else q.CONFIG_FAULT)
+                block.asked_again_ns = now_ns + REFUSED_NS
+            place += 1
+
+    async def _ask_mode(self, client: S7Client) -> None:
+        now_ns = self._clock.monotonic_ns()
+        if self._mode_asked_ns is not None and now_ns - self._mode_asked_ns >= MODE_NS:
+            try:
+                self._mode = await client.halted_mode()
+            except Refusal:
+                self._mode, self._mode_asked_ns = "", None
+            else:
+                self._mode_asked_ns = now_ns
+
+    def _judged(self, layout: Layout, blocks: list[Block], values: list[Value]) -> Reading:
+        """A CPU in STOP still answers, with what its program wrote last."""
+        usual = q.UNCERTAIN | q.STALE if self._mode else q.GOOD
+        reason = f"the CPU is in {self._mode}" if self._mode else ""
+        limits = self._parts.limits[layout]
+        if not limits and None not in values:
+            return Reading(values=tuple(values), quality=usual, reason=reason)
+        qualities = [q.BAD | q.INVALID if value is None else usual for value in values]
+        for block in blocks:
+            for column in block.columns if block.refusal else ():
+                qualities[column], reason = block.refused_quality, reason or block.refusal
+        for column, limit in limits.items():
+            values[column], qualities[column] = judged(values[column], qualities[column], limit)
+        return Reading(values=tuple(values), quality=tuple(qualities), reason=reason)
+
+    # Writing
+
+    def objection(self, target: Target, value: Value) -> str:
+        """As `DeviceCommands.objection`."""
+        try:
+            target.variable.encode(value)
+        except ValueError as error:
+            return str(error)
+        return ""
+
+    def waits(self, target: Target) -> bool:
+        """As `DeviceCommands.waits`."""
+        return target.variable.type != "bool"
+
+    async def operate(self, command: Command, target: Target, selection: None) -> CommandResult | None:  # noqa: ARG002 - S7 has none
+        """As `DeviceCommands.operate`."""
+        variable, data = target.variable, target.variable.encode(command.value)
+        is_sent = False
+
+        def sending() -> None:
+            nonlocal is_sent
+            if self._clock.monotonic_ns() > command.deadline_monotonic_ns:
+                raise _Expired
+            is_sent = True
+
+        try:
+            client = self._connection.client
+            if variable.type == "string":  # a longer one would overwrite what lies behind it
+                declared = (await client.read(variable, 1))[0]
+                if declared != variable.characters:
+                    raise Refusal(f"found String[{declared}], expected String[{variable.characters}]")
+            await client.write(variable, data, sending)
+        except _Expired:
+            return command.result(Outcome.EXPIRED, "its time ran out while other requests were answered")
+        except Refusal as refusal:
+            return command.result(Outcome.REJECTED, f"{variable}: {refusal}", cause=RefusalCause.DEVICE)
+        except LinkError as error:
+            self._connection.drop(str(error))
+            if is_sent:
+                return command.result(Outcome.UNKNOWN, str(error))
+            return command.result(Outcome.REJECTED, str(error), cause=RefusalCause.OFFLINE)
+        return None
+
+    def read_back(self, target: Target, value: Value) -> ReadBack | None:
+        """As `DeviceCommands.read_back`."""
+        if target.write.verify != "readback":
+            return None
+        return ReadBack(
+            watches=self._watches[target.layout],
+            column=target.column,
+            expected=value,
+            within_ns=target.write.within_ns,
+            ask=lambda: self._polling.read_now(target.layout.device),
+        )

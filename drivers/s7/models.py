@@ -1,0 +1,147 @@
+"""What users write for Siemens S7 controllers."""
+
+from __future__ import annotations
+
+import re
+import sys
+from collections.abc import Iterable
+from importlib.util import find_spec
+from typing import Annotated, Final, Literal
+
+from pydantic import Field, PlainValidator, WithJsonSchema
+
+from drivers.s7.variable import CHARACTERS_MAX, CODES, Address, Area, Variable, parse_address
+from gateway.config.kinds import DriverModels
+from gateway.config.model import defaults
+from gateway.config.models import Device, Link
+from gateway.config.reconnect import Reconnect
+from gateway.config.scalars import choice, shown
+from gateway.config.tag import Tag
+from gateway.config.values import Duration, Host, HostPort, fault
+from gateway.core.errors import Problem
+from gateway.core.point import ValueType
+
+PORT: Final = 102  # ISO on TCP, RFC 1006
+PACKAGE: Final = "python-snap7>=3.3,<3.4"  # as in pyproject.toml
+_WIDTHS: Final = {"B": 1, "W": 2, "D": 4}
+_OF_OTHER_DRIVERS: Final = {
+    "int8": "sint",
+    "int16": "int",
+    "int32": "dint",
+    "int64": "lint",
+    "float32": "real",
+    "uint8": "usint",
+    "uint16": "uint",
+    "uint32": "udint",
+    "uint64": "ulint",
+    "float64": "lreal",
+}
+
+
+def _address(value: object) -> Address:
+    found = parse_address(value) if isinstance(value, str) else None
+    if found is None:
+        raise fault(shown(value), "an address such as DB10.DBD4, DB10.DBX0.3, DB10.4.0, MW20 or I0.1")
+    return found
+
+
+def _type(value: object) -> tuple[str, int]:
+    text = "".join(str(value).lower().split())
+    if text.startswith("string"):
+        length = re.fullmatch(r"string\[([0-9]{1,3})\]", text)
+        if length is None or not 1 <= int(length[1]) <= CHARACTERS_MAX:
+            raise fault(shown(value), f'"string[20]", with its declared length from 1 to {CHARACTERS_MAX}')
+        return "string", int(length[1])
+    name = _OF_OTHER_DRIVERS.get(text, text)
+    if name not in CODES:
+        raise fault(shown(value), choice(text, CODES))
+    return name, 0
+
+
+class S7Link(Link):
+    """A connection to one controller."""
+
+    driver: Literal["s7"] = Field(description="The protocol of the link.")
+    host: Annotated[HostPort, Host(default_port=PORT)] = Field(
+        description=f"Address of the controller; without a port {PORT}."
+    )
+    rack: int = Field(0, ge=0, le=7, description="Rack of the CPU.")
+    slot: int = Field(1, ge=0, le=31, description="Slot of the CPU: 1 for S7-1200 and -1500, 2 for S7-300.")
+    timeout_ns: Annotated[int, Duration("50ms", "60s")] = Field(
+        "2s", validate_default=True, alias="timeout", description="Longest wait for an answer."
+    )
+    reconnect: Reconnect = Field(
+        default_factory=defaults(Reconnect), description="Waits between attempts to connect."
+    )
+
+    def wire(self) -> str:
+        return f"tcp {self.host} rack {self.rack} slot {self.slot}"
+
+    def peer(self) -> str:
+        return str(self.host)
+
+    def lacks(self) -> tuple[str, str] | None:
+        if find_spec("snap7") is not None:
+            return None
+        found = "a link to an S7 controller, without the package python-snap7"
+        return found, f"that it is installed: pip --python {sys.executable} install '{PACKAGE}'"
+
+    def problems(self) -> Iterable[Problem]:
+        return self.reconnect.problems()
+
+
+class S7Tag(Tag):
+    """A variable of the controller."""
+
+    at: Annotated[Address, PlainValidator(_address), WithJsonSchema({"type": "string"})] = Field(
+        description="`DB10.DBD4`, `DB10.DBX0.3`, `MW20`, `I0.1`, `QB2`; or a data block and the offset that "
+        "TIA Portal shows, `DB10.4.0`."
+    )
+    type: Annotated[tuple[str, int], PlainValidator(_type), WithJsonSchema({"type": "string"})] | None = (
+        Field(
+            None,
+            description="As it is declared: `Bool`, `Byte`, `Word`, `DWord`, `SInt`, `USInt`, `Int`, `UInt`, "
+            "`DInt`, `UDInt`, `LInt`, `ULInt`, `Real`, `LReal`, `Time` (in ms), `String[20]`. Default: Bool "
+            "for a bit, Byte for a byte.",
+        )
+    )
+
+    def variable(self) -> Variable:
+        """Where and what it is."""
+        at = self.at
+        return Variable(
+            at.area, at.db, at.byte, at.bit, *(self.type or ("byte" if at.width == "B" else "bool", 0))
+        )
+
+    def value_type(self) -> ValueType:
+        return self.variable().value_type
+
+    def place(self) -> str:
+        variable = self.variable()
+        return f"{variable} {variable.type}"
+
+    def address(self) -> str:
+        return str(self.variable())
+
+    def problems(self) -> Iterable[Problem]:
+        yield from super().problems()
+        at, variable = self.at, self.variable()
+        is_offset = not at.width and at.area is Area.DATA_BLOCK
+        if self.type is None and (at.width in {"W", "D"} or is_offset):
+            yield Problem(("at",), "an address without type", "type: beside it, as the variable is declared")
+        elif variable.type == "bool" and at.width in _WIDTHS:
+            yield Problem(("type",), "bool at an address without a bit", "an address such as DB10.DBX0.3")
+        elif variable.type != "bool" and at.bit:
+            yield Problem(
+                ("type",), f"{variable.type} at bit {at.bit}", "bool, or an address that ends in .0"
+            )
+        elif at.width in {"W", "D"} and variable.size != _WIDTHS[at.width] and variable.size <= 4:
+            found = f"{variable.type} of {variable.size} bytes"
+            yield Problem(("type",), found, f"a type of {_WIDTHS[at.width]} bytes, as the address says")
+        if self.write is not None and at.area is Area.INPUTS:
+            yield Problem(
+                ("write",), "write: of an input", "no write: the controller overwrites it each cycle"
+            )
+
+
+MODELS: Final = DriverModels(link=S7Link, device=Device, tag=S7Tag)

@@ -1,0 +1,37 @@
+"""The parts of the driver for Siemens S7 controllers, each imported when it is needed."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from gateway.core.driver import CompileLink
+from gateway.core.plugin import DriverPlugin
+
+if TYPE_CHECKING:
+    import click
+
+    from gateway.config.kinds import DriverModels
+
+
+class S7Plugin(DriverPlugin):
+    """See `gateway.core.plugin`."""
+
+    contract = 1
+
+    def models(self) -> DriverModels:
+        from drivers.s7.models import MODELS
+
+        return MODELS
+
+    def client(self) -> CompileLink:
+        from drivers.s7.assemble import LinkParts
+
+        return LinkParts
+
+    def simulate(self) -> click.Command:
+        from drivers.s7.tools.commands import simulate
+
+        return simulate
+
+
+PLUGIN: Final = S7Plugin()

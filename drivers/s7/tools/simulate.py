@@ -1,0 +1,109 @@
+"""Simulated controllers: python-snap7's server, with the memory that a configuration expects."""
+
+from __future__ import annotations
+
+import contextlib
+import signal
+import socket
+import threading
+import time
+from pathlib import Path
+from typing import Any, Final
+
+from drivers.s7.assemble import LinkParts
+from drivers.s7.models import PACKAGE, S7Link
+from drivers.s7.variable import Area, Variable
+from gateway.client.simulated_values import Room, Shape, motion_of, whole
+from gateway.config.load import load
+from gateway.core.errors import ConfigError, GatewayError, LinkError
+from gateway.core.point import Value, ValueType
+from gateway.plan.kinds import kinds
+from gateway.simulate.screen import say
+
+try:
+    from snap7.datatypes import S7Area, S7WordLen
+    from snap7.error import S7Error
+    from snap7.server import Server
+    from snap7.type import SrvArea
+except ImportError:
+    raise GatewayError(f"this needs another package: pip install '{PACKAGE}'") from None
+
+TICK_S: Final = 0.2
+_AREAS: Final = {Area.INPUTS: SrvArea.PE, Area.OUTPUTS: SrvArea.PA, Area.FLAGS: SrvArea.MK}
+
+
+class SimulatedController(Server):
+    """The library's server takes a bit for a whole byte, so bits are written here."""
+
+    def __init__(self, parts: LinkParts) -> None:
+        super().__init__(log=False)
+        self._moving = []
+        sizes: dict[tuple[Area, int], int] = {}
+        for one in (variable for variables in parts.variables.values() for variable in variables):
+            sizes[one.area, one.db] = max(sizes.get((one.area, one.db), 0), one.byte + one.size)
+        for (area, db), size in sizes.items():
+            self.register_area(_AREAS.get(area, SrvArea.DB), db, bytearray(size))
+        for layout, variables in parts.variables.items():
+            for point, variable in zip(layout.points, variables, strict=True):
+                motion = motion_of(point, _room(variable), seed=0, start_ns=0)
+                self._set(variable, motion(0))
+                if not point.writable:
+                    self._moving.append((variable, motion))
+
+    def move(self, second: float) -> None:
+        """Give all that cannot be written its value of this moment."""
+        for variable, motion in self._moving:
+            self._set(variable, motion(second))
+
+    def _set(self, variable: Variable, value: Value) -> None:
+        key = S7Area(variable.area), variable.db
+        with self.area_locks[key]:
+            memory, data = self.memory_areas[key], variable.encode(value)
+            if variable.type == "bool":
+                data = bytes([memory[variable.byte] & ~(1 << variable.bit) | data[0] << variable.bit])
+            memory[variable.byte : variable.byte + len(data)] = data
+
+    def _parse_address_specification(self, addr_spec: bytes) -> dict[str, Any]:
+        return {**super()._parse_address_specification(addr_spec), "bit": addr_spec[-1] & 7}
+
+    def _parse_write_address(self, request: dict[str, Any]) -> Any:
+        found, item = super()._parse_write_address(request), request["parameters"].get("address_spec", {})
+        if found is None or item.get("word_len") != S7WordLen.BIT:
+            return found
+        area, db, byte, _, data = found
+        with contextlib.suppress(LookupError):  # outside its memory: the library refuses that
+            self._set(Variable(Area(area), db, byte, item["bit"], "bool"), bool(data[0]))
+        return area, db, byte, 0, bytearray()
+
+
+def _room(variable: Variable) -> Room:
+    if variable.type == "string":
+        return Room(shape=Shape.TEXT, characters=variable.characters)
+    if variable.value_type is ValueType.INT:
+        return whole(8 * variable.size, is_signed=variable.code.islower())
+    return Room(shape=Shape.SWITCH if variable.type == "bool" else Shape.NUMBER)
+
+
+def run_controllers(directory: Path, *, for_s: float | None) -> None:
+    """Until Ctrl-C, or for so long. Raises `ConfigError` and `LinkError`."""
+    site, stop = load(directory, kinds()), threading.Event()
+    for number in (signal.SIGINT, signal.SIGTERM):
+        signal.signal(number, lambda *_: stop.set())
+    controllers = []
+    with contextlib.ExitStack() as ending:
+        for name, spec in site.links.items():
+            if isinstance(spec.model, S7Link):
+                host = spec.model.host
+                controllers.append(SimulatedController(LinkParts(spec, site.devices_of(name), site.scans)))
+                try:
+                    controllers[-1].start_to(socket.gethostbyname(host.host), host.port)
+                except (OSError, S7Error) as error:
+                    raise LinkError(f"{name}: {error}; try `host: 127.0.0.1:1102` at this link") from error
+                ending.callback(controllers[-1].stop)
+                say(f"{name}: listening on {host}")
+        if not controllers:
+            raise ConfigError(f"{site.directory}: found no link with `driver: s7`, expected one")
+        began_s = time.monotonic()
+        while not stop.wait(TICK_S) and (for_s is None or time.monotonic() < began_s + for_s):
+            for controller in controllers:
+                controller.move(time.monotonic() - began_s)

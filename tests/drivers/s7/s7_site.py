@@ -1,0 +1,73 @@
+"""The driver of one link, running, with what it has shown."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import json
+import time
+
+from drivers.s7.assemble import LinkParts
+from gateway.aio.clock import SystemClock
+from gateway.config.load import load
+from gateway.core.command import Command
+from gateway.plan.kinds import kinds
+from tests.client.shown import Shown
+from tests.patience import patience
+
+
+def parts_of(folder, tags, port=102, timeout="30s"):
+    link = {"driver": "s7", "host": f"127.0.0.1:{port}", "slot": 2, "timeout": timeout}
+    config = {
+        "version": 1,
+        "gateway": {"name": "gw1"},
+        "scan": {"normal": "50ms"},
+        "links": {"plc": link},
+        "devices": {"mixer": {"link": "plc", "demote": {"retry": "100ms"}, "tags": tags}},
+    }
+    (folder / "gateway.yaml").write_text(json.dumps(config, indent=1))
+    site = load(folder, kinds())
+    return LinkParts(site.links["plc"], site.devices_of("plc"), site.scans)
+
+
+class RunningDriver:
+    def __init__(self, parts):
+        self.shown = Shown()
+        self.driver = parts.make_driver(sink=self.shown, clock=SystemClock())
+
+    async def shows(self, **expected):
+        """A value stands for itself with good quality, a pair for value and quality."""
+        wanted = {
+            f"mixer/{tag}": one if isinstance(one, tuple) else (one, "good") for tag, one in expected.items()
+        }
+        give_up = time.monotonic() + patience(10)
+        while (found := {name: self.shown.points.get(name) for name in wanted}) != wanted:
+            assert time.monotonic() < give_up, found
+            await asyncio.sleep(0.01)
+
+    async def write(self, tag, value, within_s=60):
+        command = Command(
+            id="c1",
+            device="mixer",
+            tag=tag,
+            value=value,
+            issuer="test",
+            received_ns=0,
+            deadline_monotonic_ns=time.monotonic_ns() + within_s * 10**9,
+        )
+        result = await self.driver.execute(command, lambda: None)
+        return f"{result.outcome.value} {result.reason}".strip()
+
+    @property
+    def reason(self):
+        [device] = self.driver.report(0).devices
+        return device.reason
+
+
+@contextlib.asynccontextmanager
+async def running(parts):
+    site = RunningDriver(parts)
+    async with asyncio.TaskGroup() as tasks:
+        task = tasks.create_task(site.driver.run())
+        yield site
+        task.cancel()

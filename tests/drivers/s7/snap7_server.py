@@ -1,0 +1,37 @@
+"""Snap7's server in C++, on 127.0.0.1 and the port that is named. Runs with python-snap7 2, as a `LinePeer`.
+
+`set AREA OFFSET HEX`, `get AREA OFFSET SIZE`, `add AREA SIZE` and `mode NUMBER`; areas are I, Q, M, DB10 ….
+"""
+
+import ctypes
+import json
+import sys
+
+from snap7.server import Server
+from snap7.type import SrvArea
+
+server, memory = Server(log=False), {}
+
+
+def add(area, size):
+    memory[area] = (ctypes.c_uint8 * size)()
+    kind = {"I": SrvArea.PE, "Q": SrvArea.PA, "M": SrvArea.MK}.get(area, SrvArea.DB)
+    server.register_area(kind, int(area[2:] or 0), memory[area])
+
+
+for name, size in (("I", 16), ("Q", 16), ("M", 64), ("DB10", 2000)):
+    add(name, size)
+server.start_to("127.0.0.1", int(sys.argv[1]))
+for line in sys.stdin:
+    verb, area, *words = line.split()
+    answer = None
+    if verb == "set":
+        data = bytes.fromhex("".join(words[1:]))
+        memory[area][int(words[0]) : int(words[0]) + len(data)] = data
+    elif verb == "get":
+        answer = bytes(memory[area][int(words[0]) : int(words[0]) + int(words[1])]).hex()
+    elif verb == "add":
+        add(area, int(words[0]))
+    else:
+        server.set_cpu_status(int(area))
+    print(json.dumps(answer), flush=True)

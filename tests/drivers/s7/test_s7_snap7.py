@@ -1,0 +1,213 @@
+"""The driver against Snap7's server in C++, and behind a proxy that spoils its answers."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import functools
+from pathlib import Path
+
+import pytest
+
+from drivers.s7 import driver
+from gateway.demo.ports import free_port
+from tests.drivers.s7.s7_site import parts_of, running
+from tests.line_peer import LinePeer, line_peer
+from tests.patience import patience
+from tests.peers import require
+
+pytestmark = pytest.mark.interop
+
+WRITE = {"write": {"verify": "readback", "within": "30s"}}
+LOST = (None, "bad/comm-lost")
+# Type, value, and its bytes as IEC 61131-3 types lie in an S7
+VALUES = [
+    ("SInt", -2, "fe"),
+    ("Byte", 200, "c8"),
+    ("Int", -1500, "fa24"),
+    ("Word", 0xBEEF, "beef"),
+    ("DInt", -100_000, "fffe7960"),
+    ("UDInt", 4_000_000_000, "ee6b2800"),
+    ("Time", 90_000, "00015f90"),
+    ("LInt", -(2**53) - 1, "ffdfffffffffffff"),
+    ("Real", 21.46, "41abae14"),
+    ("LReal", 0.1, "3fb999999999999a"),
+    ("String[8]", "Größe", "08054772f6df65"),
+]
+
+
+def in_a_loop(test):
+    @functools.wraps(test)
+    def run(*arguments, **named):
+        asyncio.run(test(*arguments, **named))
+
+    return run
+
+
+@pytest.fixture(scope="module")
+def plc():
+    port = free_port()
+    with line_peer(
+        LinePeer, [require("snap7"), str(Path(__file__).with_name("snap7_server.py")), str(port)]
+    ) as peer:
+        peer.port = port
+        peer.ask("mode 8")
+        yield peer
+
+
+@contextlib.asynccontextmanager
+async def proxy(port, spoil):
+    """`spoil(request, answer)`: what the gateway gets instead; empty for nothing."""
+
+    async def frame(reader):
+        head = await reader.readexactly(4)
+        return head + await reader.readexactly(int.from_bytes(head[2:]) - 4)
+
+    async def converse(reader, writer):
+        tasks.add(asyncio.current_task())
+        with contextlib.closing(writer), contextlib.suppress(OSError, EOFError, asyncio.CancelledError):
+            from_plc, to_plc = await asyncio.open_connection("127.0.0.1", port)
+            with contextlib.closing(to_plc):
+                while True:
+                    to_plc.write(request := await frame(reader))
+                    writer.write(spoil(request, await frame(from_plc)))
+
+    tasks = set()
+    async with await asyncio.start_server(converse, "127.0.0.1", 0) as server:
+        yield server.sockets[0].getsockname()[1]
+        for task in tasks:
+            task.cancel()
+        await asyncio.wait(tasks)
+
+
+def function_of(request):
+    return request[17] if request[7:9] == b"\x32\x01" else None
+
+
+@in_a_loop
+async def test_each_type_is_read_and_written_with_the_right_bytes(plc, tmp_path):
+    tags = {
+        f"t{n}": {"at": f"DB10.{10 * n}.0", "type": kind, **WRITE} for n, (kind, _, _) in enumerate(VALUES)
+    }
+    for number, (_, _, data) in enumerate(VALUES):
+        plc.ask(f"set DB10 {10 * number} {data}")
+    async with running(parts_of(tmp_path, tags, plc.port)) as site:
+        await site.shows(**{f"t{number}": value for number, (_, value, _) in enumerate(VALUES)})
+        plc.ask(f"set DB10 0 {'00' * 100}0800")
+        await site.shows(t0=0)
+        for number, (_, value, data) in enumerate(VALUES):
+            assert await site.write(f"t{number}", value) == "verified"
+            assert plc.ask(f"get DB10 {10 * number} {len(data) // 2}") == data
+
+
+@in_a_loop
+async def test_inputs_outputs_and_flags_and_a_bit_is_written_alone(plc, tmp_path):
+    tags = {
+        "lid": {"at": "%E 0.3"},
+        "valve": {"at": "Q1.5", **WRITE},
+        "count": {"at": "MD20", "type": "dint", "range": [0, 5]},
+    }
+    for line in ("set I 0 08", "set Q 1 c3", "set M 20 00000007"):
+        plc.ask(line)
+    requests = []
+    async with proxy(plc.port, lambda request, answer: requests.append(request) or answer) as port:  # noqa: SIM117
+        async with running(parts_of(tmp_path, tags, port)) as site:
+            await site.shows(lid=True, valve=False, count=(7, "uncertain/out-of-range"))
+            assert await site.write("valve", True) == "verified"
+    assert plc.ask("get Q 1 1") == "e3"
+    [write] = [request for request in requests if function_of(request) == 5]
+    assert (
+        write[19:].hex() == "120a10010001000082" + "00000d" + "0003000101"
+    )  # one bit, at bit 13 of the outputs
+
+
+@in_a_loop
+async def test_a_missing_address_costs_only_its_tag_and_comes_when_it_is_loaded(plc, tmp_path, monkeypatch):
+    monkeypatch.setattr(driver, "REFUSED_NS", 10**8)
+    tags = {
+        "last": {"at": "DB10.DBW1998", "type": "int"},
+        "beyond": {"at": "DB10.DBW2000", "type": "int", **WRITE},
+        "later": {"at": "DB11.DBB0"},
+        "nan": {"at": "DB10.DBD1990", "type": "real"},
+        "text": {"at": "DB10.1980.0", "type": "string[4]", **WRITE},
+    }
+    plc.ask("set DB10 1980 0203414243 0000000000 7fc00000 00000000 002a")
+    missing, invalid = (None, "bad/no-such-address"), (None, "bad/invalid")
+    async with running(parts_of(tmp_path, tags, plc.port)) as site:
+        await site.shows(last=42, beyond=missing, later=missing, nan=invalid, text=invalid)
+        assert site.reason == "DB10.2000.0: invalid address; is its data block that long, and not optimized?"
+        assert await site.write("beyond", 1) == "rejected DB10.2000.0: invalid address"
+        assert await site.write("text", "ABCD") == "rejected DB10.1980.0: found String[2], expected String[4]"
+        assert await site.write("beyond", 40_000) == "rejected found 40000, which the type int cannot hold"
+        assert (await site.write("beyond", 1, within_s=-1)).startswith("expired")
+        plc.ask("add DB11 2")
+        await site.shows(later=0)
+
+
+@in_a_loop
+async def test_values_of_a_cpu_in_stop_are_not_good(plc, tmp_path, monkeypatch):
+    monkeypatch.setattr(driver, "MODE_NS", 0)
+    plc.ask("set M 0 05")
+    async with running(parts_of(tmp_path, {"step": {"at": "MB0"}}, plc.port)) as site:
+        await site.shows(step=5)
+        plc.ask("mode 4")
+        await site.shows(step=(5, "uncertain/stale"))
+        assert site.reason == "the CPU is in STOP"
+        plc.ask("mode 8")
+        await site.shows(step=5)
+
+
+@in_a_loop
+async def test_a_cpu_that_does_not_allow_put_and_get_says_what_to_set(plc, tmp_path):
+    def refuse(request, answer):
+        refusal = b"\x03\x00\x00\x13" + answer[4:13] + bytes.fromhex("000000008104")
+        return refusal if function_of(request) == 4 else answer
+
+    async with (
+        proxy(plc.port, refuse) as port,
+        running(parts_of(tmp_path, {"step": {"at": "MB0"}}, port)) as site,
+    ):
+        await site.shows(step=(None, "bad/config-fault"))
+        assert "allow PUT/GET access" in site.reason
+
+
+@pytest.mark.parametrize(
+    "spoil",
+    [
+        pytest.param(lambda _: b"", id="silent"),
+        pytest.param(lambda _: b"HTTP/1.1 400 Bad Request\r\n\r\n", id="another protocol"),
+        pytest.param(lambda answer: b"\x03\x00\x00\x13" + answer[4:13] + bytes(6), id="empty"),
+        pytest.param(lambda answer: answer[:23] + b"\x00\x10" + answer[25:], id="wrong length"),
+    ],
+)
+@in_a_loop
+async def test_a_controller_that_answers_wrongly_is_lost_and_comes_back(plc, tmp_path, spoil):
+    plc.ask("set M 0 05")
+    is_spoiled = False
+
+    def change(request, answer):
+        return spoil(answer) if is_spoiled and function_of(request) == 4 else answer
+
+    tags, timeout = {"step": {"at": "MB0"}}, f"{patience(0.2):.1f}s"
+    async with proxy(plc.port, change) as port, running(parts_of(tmp_path, tags, port, timeout)) as site:
+        await site.shows(step=5)
+        is_spoiled = True
+        await site.shows(step=LOST)
+        is_spoiled = False
+        await site.shows(step=5)
+
+
+@in_a_loop
+async def test_a_write_without_an_answer_is_unknown_and_is_not_repeated(plc, tmp_path):
+    writes = []
+
+    def swallow(request, answer):
+        return writes.append(request) or b"" if function_of(request) == 5 else answer
+
+    plc.ask("set M 1 00")
+    tags, timeout = {"step": {"at": "MB1", **WRITE}}, f"{patience(0.5):.1f}s"
+    async with proxy(plc.port, swallow) as port, running(parts_of(tmp_path, tags, port, timeout)) as site:
+        await site.shows(step=0)
+        assert (await site.write("step", 9)).startswith("unknown no answer within")
+        await site.shows(step=9)
+    assert len(writes) == 1
