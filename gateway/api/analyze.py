@@ -12,6 +12,7 @@ from gateway.api.answers import Pending, Response, refusal
 from gateway.api.time_parsing import length_ns
 
 PATH: Final = "/v1/analyze"
+SERIES_PATH: Final = "/analyze/series"  # at the management socket, for the storage platform alone
 _KEYS: Final = frozenset({"tag", "ahead"})
 
 
@@ -27,6 +28,26 @@ class Advice(msgspec.Struct, frozen=True, kw_only=True):
     unit: str = ""
     by: str  # who says so
     clamped: bool = False  # it said more than the tag can show
+
+
+class SeriesQuestion(msgspec.Struct, frozen=True, kw_only=True):
+    """What will the next value of a figure be that is no tag, and which of `choices` is the best then?"""
+
+    name: str
+    unit: str
+    every_s: float
+    values: list[float]  # the newest last
+    choices: list[str]
+    within_s: float
+
+
+class SeriesAdvice(msgspec.Struct, frozen=True, kw_only=True):
+    """As an analyst said it: whoever asked cuts it to what he allows."""
+
+    value: float
+    confidence: float
+    choice: str = ""
+    by: str
 
 
 class Analyst(Protocol):

@@ -79,7 +79,7 @@ def explain(key: str, state: Path | None, *, as_json: bool) -> Iterator[str]:
         return
     found = msgspec.json.decode(said, type=Explained)
     yield f"{key}: rule {found.rule}"
-    yield from (f"{one.says}; {_figures(one)}" for one in found.lead)
+    yield from ("; ".join(filter(None, [one.says, _figures(one)])) for one in found.lead)
     for one in found.sites:
         yield ""
         yield f"{one.site}: {_becomes(one)}"

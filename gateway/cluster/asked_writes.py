@@ -15,6 +15,7 @@ from gateway.cluster.wire.commands import Check, Delete, Put, Transaction
 
 WRITES: Final = b"\x00sites/writes/"  # and a name that nobody else has
 WRITTEN: Final = b"\x00sites/written/"  # and the same name: the answer
+PASSED: Final = b"passed/"  # begins the names of writes that another site has passed on
 COMMANDS: Final = b"\x00sites/commands"  # is there where only the site that leads may command devices
 AGENT_WRITES: Final = "only the agent of this site writes it"  # begins what the guards of such keys say
 ANSWER_S: Final = 25.0  # that people and programs wait
@@ -35,6 +36,7 @@ class AskedWrite(msgspec.Struct, frozen=True, array_like=True):
 
     operation: Transaction
     written: WriteAnswer | None = None  # it is done here, and waits until another site has it too
+    passed_to: str = ""  # the site that leads its keys, once it may be on its way there
 
 
 encode: Final = msgspec.msgpack.Encoder().encode

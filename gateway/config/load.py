@@ -366,6 +366,12 @@ def _sites(root: Mapping, gateway: GatewaySection | None, faults: Collector) -> 
         return None
     for problem in section.problems_at(gateway.site):
         faults.add((locate(node, problem.path, place), problem.found, problem.expected))
+    spare = [rule.match for rule in section.rules if rule.is_spare_at(gateway.site)]
+    if spare and "cache" in root.items:
+        found = f"a cache at a site that may give up its copy of {spare[0]}"
+        faults.add(
+            (root.places.get("cache", root.place), found, f"{gateway.site} in `always_at`, or no cache")
+        )
     return SitesSpec(with_files(section, node, place, faults), msgspec.json.encode(plain(node)).decode())
 
 

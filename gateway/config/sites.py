@@ -11,7 +11,7 @@ from pydantic import Field
 
 from gateway.config.model import Model, Name
 from gateway.config.scalars import choice
-from gateway.config.values import Duration, FileRef, Host, HostPort, Text, duration_text
+from gateway.config.values import Duration, FileRef, Host, HostPort, Size, Text, duration_text
 from gateway.core.errors import PathPart, Problem
 from gateway.core.time_spans import SECOND_NS
 
@@ -19,10 +19,13 @@ SITES_MAX: Final = 16
 RULES_MAX: Final = 1000
 PORT: Final = 7420
 RTO_S_MIN: Final = 30  # the lease of the lead, and what it takes to notice
+MS_NS: Final = SECOND_NS // 1000
+GATHER_NS: Final = 50 * MS_NS  # that the agent of a site gathers changes before it sends them …
+TOGETHER_NS: Final = GATHER_NS + SECOND_NS  # … and a set must not have changed
 MERGES: Final = ("ask", "newest", "fields", "sum", "set")  # or a site, whose value counts
 _TOGETHER: Final = re.compile(r"[^{}*]*\{[^{}*/]*\}([^{}*]|\{[^{}*/]*\})*\*")
 Urgency: TypeAlias = Literal["urgent", "normal", "bulk"]
-Policy: TypeAlias = Literal["cost", "latency", "adaptive", "predictive", "auto_tune"]
+Policy: TypeAlias = Literal["cost", "latency", "adaptive", "predictive", "auto_tune", "analyst"]
 
 
 class SiteLine(Model):
@@ -44,6 +47,19 @@ class SiteLine(Model):
         description="What may be spent on this line in 30 days by rules with the policy `cost`. Urgent "
         "changes go beyond it.",
     )
+    round_trip_ns: Annotated[int, Duration(high="1m")] = Field(
+        "0s",
+        validate_default=True,
+        alias="round_trip",
+        description="What a question and its answer take on this line. An `rpo` must allow for it.",
+    )
+    bytes_per_s: Annotated[int, Size("1B")] | None = Field(
+        None, alias="per_second", description="What the line carries in a second, such as 250kB: see `burst`."
+    )
+
+    def takes_ns(self, size: int) -> int:
+        """Until so many bytes are at the other end, and this one knows it."""
+        return self.round_trip_ns + (size * SECOND_NS // self.bytes_per_s if self.bytes_per_s else 0)
 
 
 class OtherSite(Model):
@@ -90,6 +106,12 @@ class SiteRule(Model):
         "counts. Keys without a rule stay at their site."
     )
     at: list[Name] = Field(min_length=1, description="The sites where these keys may lie.")
+    always_at: list[Name] = Field(
+        [],
+        max_length=SITES_MAX,
+        description="With the policy `adaptive`: the sites that always have a copy. The others give theirs "
+        "up while nobody uses it. Without it all sites keep theirs.",
+    )
     send: Literal["wait", "later", "never"] = Field(
         "later",
         description="wait: a write is confirmed once another site has it too. later: it is sent at once, and "
@@ -98,6 +120,11 @@ class SiteRule(Model):
     send_by: SendByLabel | None = Field(
         None,
         description="Lets a label of the key decide: `{label: urgency, wait: [alarm], never: [private]}`.",
+    )
+    send_by_analyst: list[Literal["wait", "later", "never"]] = Field(
+        [],
+        max_length=3,
+        description="What the analyst may choose instead of `send`, each hour: see [Advice](#advice).",
     )
     alone: Literal["refuse", "continue"] = Field(
         "refuse",
@@ -111,7 +138,7 @@ class SiteRule(Model):
     )
     lead: Text = Field(
         "",
-        description="The site that writes these keys. The others have copies, and refuse writes.",
+        description="The site that writes these keys. The others have copies, and pass writes on to it.",
     )
     commands: bool = Field(
         False,
@@ -165,13 +192,86 @@ class SiteRule(Model):
         alias="rpo",
         description="Recovery point: for how long other sites may lack a change. 0s: as long as it takes.",
     )
+    burst: Annotated[int, Size()] = Field(
+        "0B",
+        validate_default=True,
+        description="The most that changes of these keys at once, such as 20MB. A line must carry it within "
+        "the `rpo`.",
+    )
     policies: list[Policy] = Field(
         [],
-        max_length=5,
+        max_length=6,
         description="What may decide about these keys beside the rule: see [Policies](#policies).",
     )
 
+    def is_spare_at(self, site: str) -> bool:
+        """Whether that site may give up its copy."""
+        return bool(self.always_at) and site in self.at and site not in self.always_at
+
+    def _copy_problems(self) -> Iterable[Problem]:
+        """What speaks against giving up copies."""
+        path = ("always_at",)
+        for at, name in enumerate(self.always_at):
+            if name not in self.at:
+                yield Problem((*path, at), name, f"one of {', '.join(self.at)}: a site that has these keys")
+        if "adaptive" not in self.policies:
+            yield Problem(path, "`always_at` without a policy that gives up copies", "policies: [adaptive]")
+        if not self.match.endswith("*"):
+            yield Problem(path, "`always_at` for one key", "a match that ends in *")
+        needs_all = {
+            "keep": self.keep_ns,
+            "lead": self.lead,
+            "all_or_none": self.all_or_none,
+            "send_by": self.send_by,
+            "send_by_analyst": self.send_by_analyst,
+            f"send: {self.send}": self.send != "later",
+            "priority: urgent": self.priority == "urgent",
+        }
+        for key in [key for key, is_set in needs_all.items() if is_set]:
+            yield Problem(path, f"`always_at` beside `{key}`", "none: each site keeps its copy of such keys")
+        if self.rpo_ns and len({*self.always_at}) < 2:
+            yield Problem(path, "one site", "two at least: with `rpo` the keys must outlast a lost site")
+
+    def _send_problems(self) -> Iterable[Problem]:
+        """What no other site could do for these keys."""
+        if self.always_at:
+            yield from self._copy_problems()
+        is_sent = self.send != "never" or (
+            self.send_by is not None and bool(self.send_by.wait or self.send_by.later)
+        )
+        if len({*self.at}) == 1 and self.send == "wait":
+            yield Problem(
+                ("send",), f"wait for keys that may lie at {self.at[0]} only", "another site in `at`"
+            )
+        if self.rpo_ns and not (is_sent and len({*self.at}) > 1):
+            yield Problem(
+                ("rpo",), "`rpo` for keys that never leave their site", "another site that gets them"
+            )
+        if self.send_by_analyst:
+            others = {"send_by": self.send_by, "lead": self.lead, "all_or_none": self.all_or_none}
+            others["send: never"] = self.send == "never"
+            for key in [key for key, is_set in others.items() if is_set]:
+                yield Problem(("send_by_analyst",), f"an analyst beside `{key}`", "one of both")
+            if self.send == "wait" and "never" in self.send_by_analyst:
+                yield Problem(("send_by_analyst",), "never beside `send: wait`", "later")
+
+    def rpo_problem(self, site: str, other: OtherSite) -> Problem | None:
+        """Where no line to that site is quick enough."""
+        name, line = min(other.lines.items(), key=lambda one: one[1].takes_ns(self.burst))
+        parts = {
+            "for changes to gather": TOGETHER_NS if self.together else GATHER_NS,
+            f"for a round trip over {name}": line.round_trip_ns,
+            "for the `burst`": line.takes_ns(self.burst) - line.round_trip_ns,
+        }
+        parts = {what: -(-ns // MS_NS) * MS_NS for what, ns in parts.items() if ns}
+        if not 0 < self.rpo_ns < sum(parts.values()):
+            return None
+        why = ", ".join(f"{duration_text(ns)} {what}" for what, ns in parts.items())
+        expected = f"at least {duration_text(sum(parts.values()))}, which changes take to {site}: {why}"
+        return Problem(("rpo",), duration_text(self.rpo_ns), expected)
+
     def problems(self) -> Iterable[Problem]:
+        yield from self._send_problems()
         if 0 < self.delete_after_ns < self.keep_ns:
             found = f"{duration_text(self.delete_after_ns)}, while keep is {duration_text(self.keep_ns)}"
             yield Problem(("delete_after",), found, "no less than keep")
@@ -239,11 +339,24 @@ class SitesSection(Model):
             for place, name in enumerate(rule.at):
                 if name not in sites:
                     yield Problem((*path, "at", place), f"the site {name}", choice(name, sites))
+            for name, other in self.others.items() if own in rule.at else ():
+                if name in rule.at and (late := rule.rpo_problem(name, other)):
+                    yield Problem((*path, *late.path), late.found, late.expected)
+            for earlier in self.rules[:at] if rule.always_at else ():
+                if _overlap(earlier.match, rule.match):
+                    found = f"keys of the rule {earlier.match} among those of {rule.match}"
+                    yield Problem((*path, "always_at"), found, "none: a copy is given up as a whole")
             if rule.witness and rule.witness not in sites:
                 yield Problem((*path, "witness"), f"the site {rule.witness}", choice(rule.witness, sites))
             if rule.both_changed not in {*MERGES, *sites}:
                 expected = choice(rule.both_changed, (*MERGES, *sites))
                 yield Problem((*path, "both_changed"), rule.both_changed, expected)
+
+
+def _overlap(earlier: str, later: str) -> bool:
+    """Whether an earlier match takes keys from a later one, which ends in *."""
+    first, prefix = earlier.removesuffix("*"), later.removesuffix("*")
+    return first.startswith(prefix) or (earlier.endswith("*") and prefix.startswith(first))
 
 
 class SitesSpec(msgspec.Struct, frozen=True):

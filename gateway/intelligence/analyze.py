@@ -18,7 +18,7 @@ from typing import Any, Final
 import msgspec
 
 from gateway.aio.threads import Worker
-from gateway.api.analyze import PATH, Advice, answer_analyze
+from gateway.api.analyze import PATH, Advice, SeriesAdvice, SeriesQuestion, answer_analyze
 from gateway.api.answers import Handler
 from gateway.api.history import HistorySource, make_question
 from gateway.api.source import rfc3339
@@ -43,7 +43,7 @@ LOCAL_S: Final = 20.0  # for the analyst of this machine
 Publish = Callable[[str, bytes, bytes], Awaitable[str | None]]
 
 
-class Question(msgspec.Struct, frozen=True, kw_only=True):
+class Question(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """What is sent to an analyst."""
 
     id: str
@@ -54,6 +54,7 @@ class Question(msgspec.Struct, frozen=True, kw_only=True):
     to: str  # the time of the last one
     values: list[float | None]  # means; null where nothing good was recorded
     within_s: float  # an answer that takes longer is of no use
+    choices: list[str] = []  # of which it may name one
 
 
 class Answer(msgspec.Struct, frozen=True, kw_only=True):
@@ -65,6 +66,7 @@ class Answer(msgspec.Struct, frozen=True, kw_only=True):
     high: float
     confidence: float
     method: str = ""
+    choice: str = ""
 
 
 class Analysis(Service[AnalyzeSection]):
@@ -148,11 +150,33 @@ class Analysis(Service[AnalyzeSection]):
         point = reading.point
         if point.type not in {ValueType.INT, ValueType.FLOAT}:
             raise GatewayError(f"{tag} is {point.type.value}, expected a number")
-        question = await self._question(point, ahead_s)
-        answer, by = await self._far_away(question), self._section.uplink or ""
-        if answer is None:
-            answer, by = await self._local.ask(question), "this gateway"
+        answer, by = await self._answer(await self._question(point, ahead_s))
         return _advice(point, self._history.wall_ns() + int(ahead_s * SECOND_NS), answer, by)
+
+    async def advise_on(self, series: SeriesQuestion) -> SeriesAdvice:
+        """For the policies between sites. Raises `GatewayError` where nobody can say."""
+        if not 0 < len(series.values) <= VALUES_MAX:
+            raise GatewayError(f"found {len(series.values)} values, expected 1 to {VALUES_MAX}")
+        question = Question(
+            id=secrets.token_hex(8),
+            tag=series.name,
+            unit=series.unit,
+            ahead_s=series.every_s,
+            every_s=series.every_s,
+            to=rfc3339(self._history.wall_ns()),
+            values=list(series.values),
+            within_s=min(self._section.within_ns / SECOND_NS, max(1.0, series.within_s - LOCAL_S)),
+            choices=series.choices,
+        )
+        answer, by = await self._answer(question)
+        return SeriesAdvice(value=answer.value, confidence=answer.confidence, choice=answer.choice, by=by)
+
+    async def _answer(self, question: Question) -> tuple[Answer, str]:
+        """And who gave it."""
+        answer = await self._far_away(question)
+        if answer is None:
+            return await self._local.ask(question), "this gateway"
+        return answer, self._section.uplink or ""
 
     async def _question(self, point: Point, ahead_s: float) -> Question:
         every_s = max(1, round(ahead_s / STEPS))

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, Final, Protocol
 import msgspec
 
 from gateway.aio.threads import Worker
+from gateway.api.analyze import SERIES_PATH, SeriesAdvice, SeriesQuestion
 from gateway.api.control_socket import open_control_socket, uid_behind, user_behind
 from gateway.api.hosts import is_loopback
 from gateway.api.routes import Routes
@@ -19,6 +20,7 @@ from gateway.commands.dispatcher import CommandDispatcher
 from gateway.config.site import Site
 from gateway.core.alarms import AlarmPriority, Alarms
 from gateway.core.clock import Clock
+from gateway.core.errors import GatewayError
 from gateway.core.role import Role
 from gateway.core.service import Service, ServiceHealth
 from gateway.disk.filesystem import FileSystem
@@ -76,6 +78,14 @@ class StoragePart(Protocol):
         ...
 
 
+class SeriesAnalyst(Protocol):
+    """The service `analyze`."""
+
+    async def advise_on(self, series: SeriesQuestion) -> SeriesAdvice:
+        """Raises `GatewayError` where nobody can say."""
+        ...
+
+
 class ManagementService(Service[Compiled]):
     """Answers consoles, and tells them once a second what changed."""
 
@@ -97,12 +107,14 @@ class ManagementService(Service[Compiled]):
         notifying: Callable[[], object],
         documents: Callable[[], object],
         storage: Callable[[], Any] = lambda: None,
+        analysis: Callable[[], Any] = lambda: None,
     ) -> None:
         """`routes(worker)`: the handlers of the HTTP service, which do long work on that thread.
 
         `alarms()`, `notifying()`, `documents()`, `storage()`: those services; None for a site without them.
         """
         self._storage: Final[Callable[[], StoragePart | None]] = storage
+        self._analysis: Final[Callable[[], SeriesAnalyst | None]] = analysis
         self._system: Final = system
         self._alarms: Final = alarms
         self._notifying: Final = notifying
@@ -203,6 +215,8 @@ class ManagementService(Service[Compiled]):
 
     async def answer(self, ask: Ask) -> Answer:
         """Judged by the table of rights."""
+        if ask.application and ask.path == SERIES_PATH:
+            return await self._advise(ask.body)
         resources = self._resources
         if resources is None:
             resources = self._resources = self._made()
@@ -217,6 +231,17 @@ class ManagementService(Service[Compiled]):
         except Refused as refused:
             return refused.answer()
         return await resources.router.answer(request_of(ask, caller=caller))
+
+    async def _advise(self, body: bytes) -> Answer:
+        """The policies between sites, which run in the storage platform's process."""
+        analysis = self._analysis()
+        try:
+            if analysis is None:
+                raise GatewayError("no analyst runs yet")
+            advice = await analysis.advise_on(msgspec.json.decode(body, type=SeriesQuestion))
+        except (msgspec.MsgspecError, GatewayError) as error:
+            return Refused(404, str(error)).answer()
+        return Answer(200, msgspec.json.encode(advice))
 
     def follow(self, channel: Channel, *, is_wanted: bool) -> None:
         """Tell it, or not."""

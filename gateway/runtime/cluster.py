@@ -54,7 +54,7 @@ from gateway.disk.filesystem import FileSystem
 from gateway.runtime.cluster_advice import advice_for
 from gateway.runtime.cluster_birth import DIRECTORY, read_birth
 from gateway.runtime.cluster_changes import follow
-from gateway.runtime.cluster_reads import read
+from gateway.runtime.cluster_reads import read, why_not_here
 
 if TYPE_CHECKING:
     from gateway.cluster.keyring import Keyring
@@ -349,7 +349,10 @@ class EmbeddedMember(Service[ClusterSection]):
             key = wish.key.encode()
             change = Put(key, wish.value.encode()) if wish.deed == "put" else Delete(key)
             asked = partial(self._written, change, answered)
-            member.ask(change, asked, now_ns, until_ns=until_ns)
+            if reason := why_not_here(member, key, now_ns=now_ns):
+                refused(503, reason)
+            else:
+                member.ask(change, asked, now_ns, until_ns=until_ns)
         elif wish.deed == "snapshot":
             if member.store.applied:
                 member.take_snapshot(
@@ -403,6 +406,11 @@ class EmbeddedMember(Service[ClusterSection]):
                 return
             key, is_one = wish.key.encode(), wish.deed == "get"
             look = Look(key) if is_one else Look(first_of(key), end_of(key), FOUND_MAX)
+            if reason := why_not_here(member, look.first, look.end, now_ns=self._clock.monotonic_ns()):
+                refused(503, reason)
+                assert self._service is not None
+                self._service.wake()
+                return
             found, is_all = look_up(member.store, look)
             keys = tuple(
                 KeyView(

@@ -10,6 +10,7 @@ from gateway.cluster.watchers import Watchers
 from gateway.cluster.wire.changes import Change, end_of, first_of
 from gateway.cluster.wire.frames import Reply
 from gateway.cluster.wire.watch import Compacted, Course
+from gateway.runtime.cluster_reads import why_not_here
 
 
 def follow(
@@ -37,7 +38,10 @@ def follow(
             refused(410, str(error))
             return
         changes = tuple(view_of(change) for update in updates for change in update.changes)
-        if changes or not course.question().begun:
+        has_deletions = any(change.value is None for change in changes)
+        if has_deletions and (reason := why_not_here(member, first, end, now_ns=now_ns)):
+            refused(410, reason)
+        elif changes or not course.question().begun:
             done(ChangesView(revision=course.after, changes=changes))
         else:  # one revision that is too large for one answer
             ask()

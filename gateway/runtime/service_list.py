@@ -100,6 +100,7 @@ def _management(ports: Ports) -> Service[Any]:
         notifying=ports.notifying,
         documents=ports.documents,
         storage=ports.storage,
+        analysis=ports.analysis,
     )
 
 

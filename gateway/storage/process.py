@@ -34,6 +34,7 @@ from gateway.storage.drain import others as programs_elsewhere
 from gateway.storage.engine import Engine
 from gateway.storage.engines.choice import OpenEngine, open_engine
 from gateway.storage.gateway_service import GatewayService
+from gateway.storage.given_up_copies import GivenUpCopies
 from gateway.storage.guards_left import remove_guards
 from gateway.storage.health import HealthService
 from gateway.storage.http.rpc_endpoint import RpcEndpoint
@@ -95,6 +96,7 @@ def offered(platform: Platform) -> Offer:
         files, cluster = files / platform.settings.engine, f"{cluster}/{platform.settings.engine}"
         RealFileSystem().make_directory(files)
     indexer = Indexer(files / "labels.sqlite", copy)
+    copies = None if platform.settings.sites is None else GivenUpCopies(engine, copy)
     objects = ObjectStorage(
         engine,
         copy,
@@ -110,15 +112,17 @@ def offered(platform: Platform) -> Offer:
         ),
         files=engine,
         clock=clock,
+        given_up=copies,
     )
     for name, part in (("index of labels", indexer), ("objects", objects)):
         platform.supervisor.spawn(name, part.run)
         platform.at_end.push_async_callback(part.close)
     programs: Engine = engine
-    sites = None if platform.settings.sites is None else _sites(platform, platform.settings.sites, objects)
-    if sites is None:
+    sites = None
+    if platform.settings.sites is None or copies is None:
         platform.supervisor.spawn("guards of other sites", partial(remove_guards, engine, copy))
     else:
+        sites = _sites(platform, platform.settings.sites, objects, copies)
         programs = sites.programs
     storage = StorageService(
         programs,
@@ -127,10 +131,11 @@ def offered(platform: Platform) -> Offer:
         replacing=objects.retention,
         reading=None if sites is None else sites.use.read,
         writing=None if sites is None else sites.use.write,
+        given_up=copies,
     )
     judged: list[RpcService] = [
         storage,
-        QueryService(indexer),
+        QueryService(indexer, given_up=copies),
         objects.service,
         GatewayService(platform.tags),
     ]
@@ -160,7 +165,9 @@ def offered(platform: Platform) -> Offer:
     )
 
 
-def _sites(platform: Platform, settings: SitesSettings, objects: ObjectStorage) -> SitesService:
+def _sites(
+    platform: Platform, settings: SitesSettings, objects: ObjectStorage, copies: GivenUpCopies
+) -> SitesService:
     from gateway.storage.sites.service import SitesService  # for sites that have others
 
     sites = SitesService(
@@ -168,6 +175,8 @@ def _sites(platform: Platform, settings: SitesSettings, objects: ObjectStorage) 
         engine=platform.engine,
         copy=platform.copy,
         objects=objects,
+        copies=copies,
+        gateway=platform.gateway,
         clock=platform.clock,
         member=str(platform.settings.member),
         files=platform.files,

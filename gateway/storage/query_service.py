@@ -9,10 +9,11 @@ import msgspec
 
 from gateway.storage.calls import Call
 from gateway.storage.entries import Details
-from gateway.storage.entry_messages import entry_of
+from gateway.storage.entry_messages import entry_of, range_of
 from gateway.storage.errors import Failure
 from gateway.storage.generated import storage_service_pb2 as messages
 from gateway.storage.generated.error_pb2 import REASON_UNAVAILABLE
+from gateway.storage.given_up_copies import GivenUpCopies
 from gateway.storage.indexer import Indexer
 from gateway.storage.queries import Query
 
@@ -25,22 +26,25 @@ class QueryService:
 
     descriptor: Final = messages.DESCRIPTOR.services_by_name["StorageService"]
 
-    def __init__(self, indexer: Indexer) -> None:
+    def __init__(self, indexer: Indexer, *, given_up: GivenUpCopies | None = None) -> None:
+        self._given_up: Final = given_up
         self._indexer: Final = indexer
 
     async def Query(self, request: messages.QueryRequest, call: Call) -> messages.QueryResponse:  # noqa: N802
         """As in the schema."""
         query = Query(request)
+        min_revision = request.min_revision
+        if self._given_up is not None:
+            await self._given_up.need(*range_of(request.range, "range"))
+            min_revision = max(min_revision, self._given_up.fetched_at)
         left_s = call.left_s()
         try:
             async with asyncio.timeout(WAIT_S if left_s is None else min(WAIT_S, 0.9 * left_s)):
-                await self._indexer.reach(request.min_revision)
+                await self._indexer.reach(min_revision)
         except TimeoutError:
             now = f"the index is at revision {self._indexer.revision}"
             text = (
-                f"{now}, expected {request.min_revision}"
-                if self._indexer.revision >= 0
-                else "there is no index yet"
+                f"{now}, expected {min_revision}" if self._indexer.revision >= 0 else "there is no index yet"
             )
             raise Failure(
                 REASON_UNAVAILABLE, f"{text}. {self._indexer.trouble}".strip(), field="min_revision"

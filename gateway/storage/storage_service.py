@@ -32,6 +32,7 @@ from gateway.storage.generated.error_pb2 import (
     REASON_UNAVAILABLE,
     REASON_UNKNOWN,
 )
+from gateway.storage.given_up_copies import GivenUpCopies
 from gateway.storage.leases import Leases
 from gateway.storage.limits import (
     LEASE_MS_MAX,
@@ -73,12 +74,14 @@ class StorageService:
         replacing: Replacing | None = None,
         reading: Reading | None = None,
         writing: Callable[[bytes], None] | None = None,
+        given_up: GivenUpCopies | None = None,
     ) -> None:
         """`replacing`: who looks after objects that are written over. `reading`,
         `writing`: who is told of each key that is read or written."""
         self._engine: Final = engine
         self._copy: Final = copy
         self._reading: Final = reading
+        self._given_up: Final = given_up
         self._sessions: Final = Sessions(engine, copy)
         self._leases: Final = Leases(engine, copy)
         self._plans: Final[Callable[[Call], WritePlan]] = lambda call: WritePlan(
@@ -95,6 +98,8 @@ class StorageService:
             await copy.catch_up()
         elif not copy.oldest:
             raise _not_loaded(copy)
+        if self._given_up is not None:
+            await self._given_up.need(key)
         item = copy.get(key)
         if self._reading is not None:
             self._reading(key, 0 if item is None else len(item.value))
@@ -110,6 +115,8 @@ class StorageService:
         _count(names, READS_MAX, "keys")
         keys = [key_of(name, f"keys[{number}]") for number, name in enumerate(names)]
         await self._prepare(request.freshness)
+        if self._given_up is not None:
+            await self._given_up.need_each(keys)
         response = messages.ReadManyResponse(revision=copy.revision)
         add, size = response.entries.add, 0
         for name, key in zip(names, keys, strict=True):
@@ -132,6 +139,8 @@ class StorageService:
         begin = next_key(request.page_token, first, end) if request.page_token else first
         limit = _page_size(request.page_size)
         await self._prepare(request.freshness)
+        if self._given_up is not None:
+            await self._given_up.need(begin, end)
         response = messages.ListResponse(revision=copy.revision)
         size = 0
         async for name, key, item in self._shown(begin, end, may_read):
@@ -179,6 +188,9 @@ class StorageService:
         ranges = ranges or [(FIRST_KEY, b"\xff" * 2000)]
         if not copy.is_loaded or not request.HasField("from_revision"):
             await copy.catch_up()
+        if self._given_up is not None:
+            for one in ranges:
+                await self._given_up.need(*one)
         from_revision = copy.revision + 1
         if request.HasField("from_revision"):
             from_revision = request.from_revision
@@ -196,6 +208,8 @@ class StorageService:
                 if not update.changes and copy.silent_s() > SILENT_S:  # a word would say that nothing happens
                     text = f"this member has heard nothing of the store for {copy.silent_s():.0f} s"
                     raise Failure(REASON_UNAVAILABLE, text)
+                if self._given_up is not None:
+                    self._given_up.check_update(update, ranges)
                 for response in self._told(update, is_shown, request.keys_only):
                     yield response
         except Compacted as error:
@@ -316,7 +330,9 @@ class StorageService:
         if_revision = request.if_revision if request.HasField("if_revision") else None
         plan.delete(request.key, "key", if_revision=if_revision)
         outcome = await self._change_store(plan, request, call)
-        return messages.DeleteResponse(revision=outcome.revision, was_there=await self._deleted(outcome) > 0)
+        return messages.DeleteResponse(
+            revision=outcome.revision, was_there=await self._deleted(outcome, plan) > 0
+        )
 
     async def DeleteMany(  # noqa: N802
         self, request: messages.DeleteManyRequest, call: Call
@@ -326,7 +342,9 @@ class StorageService:
         for number, key in enumerate(request.keys):
             plan.delete(key, f"keys[{number}]")
         outcome = await self._change_store(plan, request, call)
-        return messages.DeleteManyResponse(revision=outcome.revision, count=await self._deleted(outcome))
+        return messages.DeleteManyResponse(
+            revision=outcome.revision, count=await self._deleted(outcome, plan)
+        )
 
     async def Transact(  # noqa: N802
         self, request: messages.TransactRequest, call: Call
@@ -368,7 +386,7 @@ class StorageService:
         except (NoLease, SessionEnded) as error:
             raise _refusal_of(error) or error from None
 
-    async def _deleted(self, outcome: Outcome) -> int:
+    async def _deleted(self, outcome: Outcome, plan: WritePlan) -> int:
         """How many keys of programs went with a write. Their details count for the store too."""
         if not outcome.count:
             return 0
@@ -376,7 +394,12 @@ class StorageService:
         changes = self._copy.changes_at(outcome.revision)
         if changes is None:  # repeated long after
             return (outcome.count + 1) // 2
-        return sum(change.item is None and change.key >= FIRST_KEY for change in changes)
+        keys = {
+            one.key for one in plan.transaction.then
+        }  # from a site that leads, several writes come at once
+        return sum(
+            change.item is None and change.key >= FIRST_KEY and change.key in keys for change in changes
+        )
 
     # Sessions and leases
 

@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 import argparse
-import logging
+import math
 import multiprocessing
 import sys
+import time
 from functools import partial
 from pathlib import Path
 
 from tests.simulation import mutant_campaign
 from tests.simulation.campaign import ALGORITHMS, try_seed
-from tests.storage.sites.campaign import TRIALS, try_sites
+from tests.storage.sites.campaign import TRIALS, prepare, try_sites
 
 
 def main() -> int:
@@ -29,6 +30,7 @@ def main() -> int:
         choices=sorted(TRIALS),
         help="several sites, and what goes between them, instead of one cluster",
     )
+    parser.add_argument("--minutes", type=float, help="with --sites: stop then, and tell how many seeds ran")
     parser.add_argument("--jobs", type=int, default=1, help="processes: one for each core, at most")
     parser.add_argument("--only", nargs="+", default=[], metavar="WORD", help="mutants of these files")
     parser.add_argument("--again", action="store_true", help="try mutants that survived before once more")
@@ -46,7 +48,7 @@ def main() -> int:
         )
     seeds = range(given.start, given.start + given.seeds)
     if given.sites:
-        return _simulate_sites(given.sites, seeds, jobs=given.jobs)
+        return _simulate_sites(given.sites, seeds, jobs=given.jobs, minutes=given.minutes or math.inf)
     steps = violations = unknown = done = 0
     with multiprocessing.get_context("spawn").Pool(given.jobs) as pool:
         for told in pool.imap_unordered(partial(try_seed, algorithm=given.algorithm), seeds):
@@ -65,15 +67,19 @@ def main() -> int:
     return 1 if violations or unknown else 0
 
 
-def _simulate_sites(trial: str, seeds: range, *, jobs: int) -> int:
-    violations = 0
+def _simulate_sites(trial: str, seeds: range, *, jobs: int, minutes: float) -> int:
+    violations = done = 0
+    until_s = time.monotonic() + 60 * minutes
     spawn = multiprocessing.get_context("spawn")
-    with spawn.Pool(jobs, initializer=logging.disable) as pool:  # sites warn of what trials do to them
-        for told in pool.imap_unordered(partial(try_sites, trial=trial), seeds):
+    with spawn.Pool(jobs, initializer=prepare) as pool:
+        for told in pool.imap(partial(try_sites, trial=trial), seeds):
+            done += 1
             if told is not None:
                 violations += 1
                 print(f"simulate: {told}", file=sys.stderr, flush=True)
-    print(f"simulate: sites, {trial}, {len(seeds)} seeds from {seeds.start}, {violations} violations")
+            if time.monotonic() > until_s:
+                break
+    print(f"simulate: sites, {trial}, {done} seeds from {seeds.start}, {violations} violations")
     return 1 if violations else 0
 
 

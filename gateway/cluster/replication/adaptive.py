@@ -16,6 +16,14 @@ NEWEST: Final = 0.2  # weight of the last hour
 SIZES: Final = 0.5  # times the size of all keys: what a copy would have saved until it is made, or dropped
 ALWAYS: Final = "a copy always"
 NEVER: Final = "no copy"
+UNUSED_HOURS: Final = 8 * 24  # until a copy is given up: what is used once a week stays
+AGAIN_HOURS: Final = 24  # until that is tried again
+
+
+def count_unused(hours: int, *, is_used: bool) -> tuple[int, bool]:
+    """Each hour: for how many a copy was not used, and whether to give it up now."""
+    hours = 0 if is_used else hours + 1
+    return hours, hours >= UNUSED_HOURS and (hours - UNUSED_HOURS) % AGAIN_HOURS == 0
 
 
 class CopyChoice:

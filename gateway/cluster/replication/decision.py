@@ -86,6 +86,8 @@ class SitePolicies:
         self.read_ago_s = math.inf  # since somebody there has read these keys
         self.is_foreseen = False  # that somebody reads them in the shift that comes, or is
         self.chance = 0.0  # of that
+        self.advised_send = ""  # by the analyst; empty: as the rule says
+        self.is_read_advised: bool | None = None  # whether it expects reads there; None: it does not say
 
     def memory(self) -> Memory:
         """To be kept."""
@@ -107,12 +109,16 @@ class SitePolicies:
         places = ", ".join(sorted(rule.sites))
         say("compliance", f"may lie at {places}" if is_allowed else f"may not lie here, but at {places}")
         goes = is_allowed and (rule.send != "never" or bool(rule.send_by))  # the stream knows each key
-        say("intelligent", f"send: {rule.send}{rule.send_by and f'; {rule.send_by}'}")
+        send = self.advised_send or rule.send
+        by = "as the analyst advises" if self.advised_send else rule.send_by
+        say("intelligent", f"send: {send}{by and f'; {by}'}")
         say("semantic", f"whole sets of {rule.together}" if rule.together else "each key by itself")
         say("priority", rule.priority)
         if not goes:
             return Decision(goes=False, is_due=False, verdicts=verdicts)
-        is_urgent = rule.priority == "urgent" or rule.send == "wait"
+        is_urgent = rule.priority == "urgent" or send == "wait"
+        if self.advised_send == "never" and not (0 < SAFE * rule.rpo_s <= now.oldest_s):
+            return Decision(goes=True, is_due=False, verdicts=verdicts)  # they go once it says otherwise
         is_due = self._cost(now, is_urgent=is_urgent, verdicts=verdicts)
         is_due = self._copy(now, verdicts, is_urgent=is_urgent) and is_due
         if "auto_tune" in rule.policies:
@@ -142,7 +148,8 @@ class SitePolicies:
         """Whether the copy there is kept up now."""
         rule = self.rule
         is_adaptive, is_predictive = "adaptive" in rule.policies, "predictive" in rule.policies
-        if not (is_adaptive or is_predictive) or is_urgent:
+        is_advised = "analyst" in rule.policies
+        if not (is_adaptive or is_predictive or is_advised) or is_urgent:
             return True
         is_late = now.oldest_s >= SAFE * (rule.rpo_s or REST_S_MAX)
         is_read = self.read_ago_s < READ_S
@@ -157,7 +164,17 @@ class SitePolicies:
         if is_predictive:
             says = "brought up to date for its shift" if self.is_foreseen else "nobody is expected to read it"
             verdicts.append(Verdict(policy="predictive", says=says, figures={"chance": self.chance}))
-        return is_late or is_read or is_hot or (is_predictive and self.is_foreseen)
+        is_expected = self.is_read_advised
+        if is_advised:
+            texts = {
+                None: "no advice",
+                True: "expects reads in this hour",
+                False: "expects no reads in this hour",
+            }
+            verdicts.append(Verdict(policy="analyst", says=texts[is_expected]))
+        if is_expected is None:  # the other policies decide, or the fixed choice: a copy always
+            is_expected = not (is_adaptive or is_predictive)
+        return is_late or is_read or is_hot or is_expected or (is_predictive and self.is_foreseen)
 
     # What is measured
 

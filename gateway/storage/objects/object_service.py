@@ -18,6 +18,7 @@ from gateway.storage.entry_messages import entry_of, key_of
 from gateway.storage.errors import Failure, invalid
 from gateway.storage.generated import object_service_pb2 as messages
 from gateway.storage.generated.error_pb2 import REASON_FULL, REASON_NOT_FOUND, REASON_UNAVAILABLE
+from gateway.storage.given_up_copies import GivenUpCopies
 from gateway.storage.objects.chunk_files import DIGEST_BYTES
 from gateway.storage.objects.commits import Commits
 from gateway.storage.objects.receipts import ReceiptSigner
@@ -55,7 +56,9 @@ class ObjectService:
         sessions: Sessions,
         files: FileReader,
         clock: Clock,
+        given_up: GivenUpCopies | None = None,
     ) -> None:
+        self._given_up: Final = given_up
         self._copy: Final = copy
         self._replicas: Final = replicas
         self._commits: Final = commits
@@ -96,6 +99,7 @@ class ObjectService:
         """As in the schema."""
         name = call.application.name
         identity = self._sessions.identity(request.identity, name) if request.HasField("identity") else None
+        await self._need(key_of(request.key, "key"))
         item, details = await self._commits.commit(request, call.application, identity)
         return messages.CommitResponse(entry=entry_of(request.key, item, details))
 
@@ -118,12 +122,17 @@ class ObjectService:
             async for data in self._content(item, details, request.offset, end):
                 yield messages.DownloadResponse(data=data)
 
+    async def _need(self, key: bytes) -> None:
+        if self._given_up is not None:
+            await self._given_up.need(key)
+
     async def _find(self, name: str, revision: int | None) -> tuple[Item, Details | None]:
         """A version never changes: one that is named needs no majority."""
         key, copy = key_of(name, "address.key"), self._copy
         for is_new in (False, True) if revision is not None else (True,):
             if is_new:
                 await copy.catch_up()
+            await self._need(key)
             item = copy.get(key)
             if item is not None and revision in {None, item.changed}:
                 return item, copy.details(key, item)
@@ -170,6 +179,7 @@ class ObjectService:
         """As in the schema."""
         name, key = request.key, key_of(request.key, "key")
         await self._copy.catch_up()
+        await self._need(key)
         item = self._copy.get(key)
         if item is None:
             raise Failure(REASON_NOT_FOUND, f"there is no key {name}", field="key", found=name)

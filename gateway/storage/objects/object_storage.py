@@ -18,6 +18,7 @@ from gateway.management.wire import ObjectState, S3Settings
 from gateway.storage.copy import StoreCopy
 from gateway.storage.engine import Engine
 from gateway.storage.entries import MEMBERS
+from gateway.storage.given_up_copies import GivenUpCopies
 from gateway.storage.indexer import Indexer
 from gateway.storage.objects.chunk_files import FOLDERS, ChunkFiles, DamagedChunk
 from gateway.storage.objects.commits import Commits
@@ -65,6 +66,7 @@ class ObjectStorage:
         settings: ObjectSettings,
         files: FileReader,
         clock: Clock,
+        given_up: GivenUpCopies | None = None,
         filesystem: FileSystem | None = None,
     ) -> None:
         """`directory`: for chunks. `member`: the name of this one in the cluster."""
@@ -110,6 +112,7 @@ class ObjectStorage:
             hashes=hashes,
             sessions=Sessions(engine, copy),
             files=files,
+            given_up=given_up,
             clock=clock,
         )
         self.upkeep: Final = Upkeep(

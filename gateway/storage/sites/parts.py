@@ -9,6 +9,7 @@ import msgspec
 from gateway.config.sites import SitesSection
 from gateway.core.clock import Clock
 from gateway.storage.objects.object_storage import ObjectStorage
+from gateway.storage.sites.advisor import Analyst
 from gateway.storage.sites.agent_store import AgentStore
 from gateway.storage.sites.agreement.agreement import Agreement
 from gateway.storage.sites.changes.changes import Changes
@@ -25,12 +26,13 @@ class AgentPorts(msgspec.Struct, frozen=True):
     store: AgentStore
     clock: Clock
     objects: ObjectStorage
+    analyst: Analyst | None = None
 
 
 def parts_of(ports: AgentPorts) -> Sequence[Part]:
     """All there are, in the order in which they start."""
     store, lines, rules, clock = ports.store, ports.lines, ports.section.rules, ports.clock
-    policies = Policies(store, lines, ports.section, clock=clock)
+    policies = Policies(store, lines, ports.section, clock=clock, analyst=ports.analyst)
     changes = Changes(store, lines, rules, clock=clock, chunks=ports.objects.replicas, send_policy=policies)
     agreement = Agreement(
         store,
@@ -39,6 +41,7 @@ def parts_of(ports: AgentPorts) -> Sequence[Part]:
         clock=clock,
         is_elsewhere=changes.is_elsewhere,
         backlogs=changes.backlogs,
+        advised=policies.advisor.send_of,
     )
     policies.backlogs = changes.backlogs
     policies.lead_by(agreement)

@@ -21,6 +21,7 @@ from gateway.config.sites import SiteRule, SitesSection
 from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError
 from gateway.intelligence.forecast import autoregressive
+from gateway.storage.sites.advisor import Advisor, Analyst
 from gateway.storage.sites.agent_store import AgentStore, NotAgent
 from gateway.storage.sites.nearest_lead import LeadPort, NearestLead
 from gateway.storage.sites.ports import (
@@ -34,6 +35,7 @@ from gateway.storage.sites.ports import (
     SiteRequest,
     Urgency,
 )
+from gateway.storage.sites.unused_copies import UnusedCopies
 from gateway.storage.sites.use import UseSums
 
 _log = logging.getLogger("gateway.sites")
@@ -45,7 +47,7 @@ SHIFT_BEGINS: Final = 6  # o'clock by the local time; then every eight hours
 AHEAD_S: Final = 3600  # before a shift begins its keys are brought up to date
 BUDGET_DAYS: Final = 30
 URGENCIES: Final = {"urgent": Urgency.URGENT, "normal": Urgency.NORMAL, "bulk": Urgency.BULK}
-MEASURED: Final = frozenset({"adaptive", "predictive", "latency"})
+MEASURED: Final = frozenset({"adaptive", "predictive", "latency", "analyst"})
 _encode: Final = msgspec.msgpack.Encoder().encode
 
 
@@ -69,12 +71,21 @@ class Kept(msgspec.Struct, kw_only=True):
     habits: dict[str, dict[str, Habit]] = {}  # by site and rule
     costs: dict[str, Costs] = {}  # of fetching ahead, by site
     spent: dict[str, dict[int, float]] = {}  # by line and day
+    unused: dict[str, int] = {}  # hours, by rule
 
 
 class Policies:
     """A `Part`, and the `SendPolicy` of the stream."""
 
-    def __init__(self, store: AgentStore, lines: SiteLines, section: SitesSection, *, clock: Clock) -> None:
+    def __init__(
+        self,
+        store: AgentStore,
+        lines: SiteLines,
+        section: SitesSection,
+        *,
+        clock: Clock,
+        analyst: Analyst | None = None,
+    ) -> None:
         self._store: Final = store
         self._lines: Final = lines
         self._section: Final = section
@@ -92,6 +103,8 @@ class Policies:
         self._waited: dict[tuple[str, str], int] = {}  # bytes that each lacked an hour ago
         self._untold: Final[dict[str, UseHere]] = {}
         self._nearest: NearestLead | None = None
+        self.advisor: Final = Advisor(section.rules, lines.own, analyst)
+        self._unused: Final = UnusedCopies(store, section.rules, lines.own)
         self._odd: Final[dict[str, str]] = {}  # figures that cannot be
         self._hour = self._shift = -1
 
@@ -144,6 +157,8 @@ class Policies:
         policies = self._of(backlog.site, backlog.match)
         read_at_s = self._read_at_s.get((backlog.site, backlog.match))
         policies.read_ago_s = math.inf if read_at_s is None else self._now_s() - read_at_s
+        policies.advised_send = self.advisor.send_of(backlog.match)
+        policies.is_read_advised = self.advisor.expects_reads(backlog.site, backlog.match)
         figures = self._lines.figures(backlog.site)
         situation = Situation(
             size=backlog.size,
@@ -205,7 +220,7 @@ class Policies:
 
     def troubles(self) -> Collection[str]:
         """As `Part.troubles`."""
-        found = list(self._odd.values())
+        found = [*self._odd.values(), *self.advisor.troubles()]
         for site, other in self._section.others.items():
             for line in other.lines:
                 left = self._budget(site, line)
@@ -219,6 +234,11 @@ class Policies:
         """As `Part.run`."""
         await self._store.copy.reach(0)
         self._remember()
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(self.advisor.run())
+            tasks.create_task(self._measure())
+
+    async def _measure(self) -> None:
         use = UseSums(self._store.copy)
         while True:
             await asyncio.sleep(LOOK_S)
@@ -226,11 +246,15 @@ class Policies:
                 {match: count for match, count in one.items() if self._is_measured(match)}
                 for one in use.take()
             )
+            self._unused.note([*read, *written])
+            self.advisor.note_lags(self.backlogs)
             if self._nearest is not None:
                 self._nearest.hear(self._lines.own, written, {})
             for site in self._lines.others:
                 await self._tell(site, read, written)
             if self._end_periods():
+                self.advisor.end_hour()
+                await self._unused.end_hour()
                 if self._nearest is not None:
                     await self._nearest.end_hour()
                 await self._keep()
@@ -263,6 +287,7 @@ class Policies:
                 key = site, match
                 self._read[key] = self._read.get(key, 0.0) + count
                 self._read_at_s[key] = self._now_s()
+                self.advisor.note_read(site, match)
                 if site in self._ahead:
                     self._ahead[site].read(match, count)
         delays = {
@@ -364,6 +389,7 @@ class Policies:
             _log.warning("policies begin anew", extra={"reason": str(error)})
             return
         self._spent = kept.spent
+        self._unused.hours.update({match: kept.unused.get(match, 0) for match in self._unused.hours})
         self._habits.update(kept.habits)
         for match, sites in kept.rules.items():
             for site, memory in sites.items() if match in self._facts else ():
@@ -372,12 +398,12 @@ class Policies:
             self._ahead[site] = self._new_ahead(site, costs)
 
     async def _keep(self) -> None:
-        kept = Kept(spent=self._spent, habits=self._habits)
+        kept = Kept(spent=self._spent, habits=self._habits, unused=self._unused.hours)
         for (site, match), policies in self._policies.items():
             if policies.rule.policies:
                 kept.rules.setdefault(match, {})[site] = policies.memory()
         kept.costs = {site: ahead.rivals.costs for site, ahead in self._ahead.items()}
-        if not (kept.rules or kept.spent or kept.costs):
+        if not (kept.rules or kept.spent or kept.costs or kept.unused):
             return
         try:
             await self._store.change([Put(MEMORY, _encode(kept))])
@@ -401,7 +427,10 @@ class Policies:
             backlog = lacking.get(site, nothing)
             decision = self._decide(backlog)
             found.append({"site": site, "backlog": backlog, "decision": decision})
-        lead = () if self._nearest is None else self._nearest.verdicts(match)
+        lead = [
+            *(() if self._nearest is None else self._nearest.verdicts(match)),
+            *self._unused.verdicts(match),
+        ]
         return AgentAnswer(msgspec.json.encode({"rule": match, "lead": lead, "sites": found}))
 
 

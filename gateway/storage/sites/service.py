@@ -8,6 +8,7 @@ import logging
 import secrets
 import ssl
 from collections.abc import Mapping, Sequence
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -20,9 +21,11 @@ from gateway.config.sites import SitesSection
 from gateway.core.clock import Clock
 from gateway.core.errors import ConfigError, GatewayError
 from gateway.disk.filesystem import RealFileSystem
+from gateway.management.gateway_link import GatewayLink
 from gateway.management.wire import Ask, Reply, SiteLag, SitesSettings, SitesState, SiteState
 from gateway.storage.copy import StoreCopy
 from gateway.storage.engine import Engine
+from gateway.storage.given_up_copies import GivenUpCopies
 from gateway.storage.objects.object_storage import ObjectStorage
 from gateway.storage.refusals import refuse
 from gateway.storage.sites.agent import Agent
@@ -30,6 +33,7 @@ from gateway.storage.sites.agent_store import AgentStore
 from gateway.storage.sites.agreement.asking_engine import AskingEngine
 from gateway.storage.sites.agreement.rules import AgreementRules
 from gateway.storage.sites.changes.changes import Changes
+from gateway.storage.sites.gateway_analyst import ask_analyst
 from gateway.storage.sites.lines import Lines, Way
 from gateway.storage.sites.parts import AgentPorts, parts_of
 from gateway.storage.sites.ports import AgentAnswer, Part
@@ -53,6 +57,8 @@ class SitesService:
         engine: Engine,
         copy: StoreCopy,
         objects: ObjectStorage,
+        copies: GivenUpCopies,
+        gateway: GatewayLink,
         clock: Clock,
         member: str,
         files: Path,
@@ -63,6 +69,7 @@ class SitesService:
         self._engine: Final = engine
         self._copy: Final = copy
         self._objects: Final = objects
+        self._analyst: Final = partial(ask_analyst, gateway)
         self._clock: Final = clock
         self._files: Final = files
         self._client: ssl.SSLContext | None = None
@@ -70,10 +77,15 @@ class SitesService:
         self._lines: Lines | None = None  # while this member speaks for the site
         self._parts: Sequence[Part] = ()
         agreed = AgreementRules(self._section.rules, settings.own)
-        self.programs: Final = AskingEngine(engine, copy, waits=agreed.waits_by_label())
+        self.programs: Final = AskingEngine(engine, copy, waits=agreed.waits_by_label(), copies=copies)
         self.use: Final = UseCounter(
-            [rule.match for rule in self._section.rules], engine, member=member, run=secrets.token_hex(4)
+            [rule.match for rule in self._section.rules],
+            engine,
+            member=member,
+            run=secrets.token_hex(4),
+            spare=[rule.match for rule in self._section.rules if rule.is_spare_at(settings.own)],
         )
+        copies.used = self.use.need
         self._agent: Final = Agent(engine, copy, member=member, clock=clock, speak=self._speak)
 
     async def run(self) -> None:
@@ -110,7 +122,7 @@ class SitesService:
     async def _speak(self, store: AgentStore) -> None:
         section, clock = self._section, self._clock
         lines = Lines(self._settings.own, ways_of(section), clock=clock, tls=self._client)
-        parts = parts_of(AgentPorts(section, lines, store, clock, self._objects))
+        parts = parts_of(AgentPorts(section, lines, store, clock, self._objects, self._analyst))
         lines.handlers = {kind: handler for part in parts for kind, handler in part.handlers.items()}
         self._lines, self._parts = lines, parts
         try:

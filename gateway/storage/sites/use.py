@@ -38,8 +38,14 @@ _counts: Final = msgspec.msgpack.Decoder(Counts).decode
 class UseCounter:
     """Of one member. `read` and `write` are called for each key, `run` runs beside them."""
 
-    def __init__(self, matches: Sequence[str], engine: Engine, *, member: str, run: str) -> None:
-        """`matches`: of the rules. `run`: a name that no process of this member ever had."""
+    def __init__(
+        self, matches: Sequence[str], engine: Engine, *, member: str, run: str, spare: Sequence[str] = ()
+    ) -> None:
+        """`matches`: of the rules. `run`: a name that no process of this member ever had.
+
+        `spare`: matches of the rules whose copy this site may give up.
+        """
+        self._spare: Final = tuple(spare)
         self._matches: Final = tuple(matches)
         self._rules: Final = RuleFinder(matches)
         self._engine: Final = engine
@@ -56,6 +62,14 @@ class UseCounter:
     def write(self, key: bytes) -> None:
         """Somebody writes or deletes a key, or wants to."""
         self._count(self._writes, key, 1)
+
+    def need(self, first: bytes, end: bytes) -> None:
+        """Somebody lists, watches or downloads keys: copies that could be given up are in use."""
+        for match in self._spare:
+            prefix = match.removesuffix("*").encode()
+            if first.startswith(prefix) or first < prefix < end:
+                self._bytes[match] = self._bytes.get(match, 0) + 1
+                self._is_new = True
 
     def _count(self, counts: dict[str, int], key: bytes, count: int) -> None:
         at = self._rules.find(key)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import gc
+import logging
 from collections.abc import Callable, Mapping
 from typing import Final
 
@@ -27,6 +29,13 @@ def _agreement(seed: int) -> str | None:
 
 
 TRIALS: Final[Mapping[str, Callable[[int], str | None]]] = {"changes": _changes, "agreement": _agreement}
+
+
+def prepare() -> None:
+    """A process for many seeds."""
+    logging.disable()  # sites warn of what trials do to them
+    gc.freeze()
+    gc.set_threshold(50_000)
 
 
 def try_sites(seed: int, *, trial: str) -> str | None:

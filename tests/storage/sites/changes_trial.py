@@ -10,6 +10,8 @@ import json
 import random
 from functools import cache
 
+from gateway.cluster.given_up import NEEDLESS, WANTED
+from gateway.cluster.guards import guard_of_prefix
 from gateway.cluster.store import Store
 from gateway.cluster.wire.commands import Check, Delete, Put, Transaction
 from gateway.config.sites import SiteRule
@@ -32,8 +34,10 @@ PLACES = {
     b"pair/": ("north", "south"),
     b"urgent/": ("north", "west"),
     b"home/": ("north",),
+    b"spare/": SITES,
 }
-WAYS = {b"pair/": "ask", b"urgent/": "ask", b"home/": "ask"}
+SPARE = b"spare/"  # only north has to keep its copy
+WAYS = {b"pair/": "ask", b"urgent/": "ask", b"home/": "ask", SPARE: "ask"}
 
 
 def rule(match, at=SITES, **other):
@@ -47,7 +51,8 @@ def rules():
         name = prefix.decode()
         priority = {"urgent/": "urgent", "set/": "bulk"}.get(name, "normal")
         both = WAYS.get(prefix, name[:-1])
-        found.append(rule(f"{name}*", at, both_changed=both, priority=priority))
+        always_at = ["north"] if prefix == SPARE else []
+        found.append(rule(f"{name}*", at, both_changed=both, priority=priority, always_at=always_at))
     return found
 
 
@@ -70,6 +75,10 @@ def make_parts(site):
             site.store, site, rules(), clock=site.clock, run=name, send_policy=send_policy, removals_kept=kept
         )
     ]
+
+
+def is_given_up(site):
+    return site.engine.store.get(guard_of_prefix(SPARE)) is not None
 
 
 class Violation(AssertionError):
@@ -116,7 +125,10 @@ class Trial:
     async def write(self):
         site = self.plant[self.chance.choice(SITES)]
         allowed = [prefix for prefix, at in PLACES.items() if site.own in at]
-        prefix = self.chance.choice(allowed)
+        prefix = self.chance.choice([*allowed, SPARE])
+        if prefix == SPARE and is_given_up(site):
+            await self.wish(site, WANTED)
+            return
         if prefix == b"pair/":
             await self.write_pair(site)
             return
@@ -134,6 +146,11 @@ class Trial:
             if prefix == b"sum/":
                 step = json.loads(new) - json.loads(before or b"0")
                 self.totals[key] = self.totals.get(key, 0) + step
+
+    async def wish(self, site, what):
+        """As programs do that need the copy, and the policy that finds it needless."""
+        await StoreEngine.change(site.engine, Put(what + SPARE, b""))
+        self.note(site.own, what)
 
     def value(self, prefix, key, before):
         number = self.writes
@@ -178,6 +195,9 @@ class Trial:
                 "jump",
                 "backup",
                 "restore",
+                "needless",
+                "needless",
+                "needless",
             )
         )
         self.note(site.own, what)
@@ -186,6 +206,8 @@ class Trial:
             plant.cut(*chance.sample(SITES, 2), one_way=what == "one way")
         elif what == "heal":
             plant.heal()
+        elif what == "needless":
+            await self.wish(site, NEEDLESS)
         elif what == "loss":
             plant.loss = chance.choice((0.1, 0.4))
         elif what == "store":
@@ -216,6 +238,8 @@ class Trial:
             self.loose |= {
                 key for key, values in self.replaced.items() if set(values) != known.get(key, set())
             }
+            if site.own == "north":  # it may have had the only copy
+                self.loose |= {key for key in self.replaced if key.startswith(SPARE)}
             site.engine.store = Store.decode(data)
             self.audited.pop(site.own, None)
             await site.start()
@@ -226,6 +250,7 @@ class Trial:
             site.clock.drift = 0.0
             if not site.is_running:
                 await site.start()
+            await self.wish(site, WANTED)
 
     # Laws
 
@@ -278,6 +303,7 @@ class Trial:
             self.audit()
             waiting = set() if is_equal else self.open_conflicts()
             differences = [one for one in self.differences() if one[0] not in waiting]
+            differences += [site.own for site in self.plant.sites.values() if is_given_up(site)]
             if not differences and not (is_equal and self.open_conflicts()):
                 return
         raise Violation(f"{when}: {differences or self.open_conflicts()}")

@@ -14,7 +14,7 @@ from gateway.storage.sites.retention import Retention
 from tests.storage.sites.plant import Plant
 
 
-def plant_with(rules, *, seed=1, lines=None) -> Plant:
+def plant_with(rules, *, seed=1, lines=None, analyst=None) -> Plant:
     """`lines`: those to each other site, as in the configuration."""
 
     def make(site):
@@ -26,7 +26,7 @@ def plant_with(rules, *, seed=1, lines=None) -> Plant:
         section = SitesSection.model_validate(
             {"ca": "ca", "cert": "cert", "key_file": "key", "others": others, "rules": rules}
         )
-        policies = Policies(site.store, site, section, clock=site.clock)
+        policies = Policies(site.store, site, section, clock=site.clock, analyst=analyst)
         changes = Changes(site.store, site, section.rules, clock=site.clock, send_policy=policies)
         agreement = Agreement(
             site.store,
@@ -35,6 +35,7 @@ def plant_with(rules, *, seed=1, lines=None) -> Plant:
             clock=site.clock,
             is_elsewhere=changes.is_elsewhere,
             backlogs=changes.backlogs,
+            advised=policies.advisor.send_of,
         )
         policies.backlogs = changes.backlogs
         policies.lead_by(agreement)

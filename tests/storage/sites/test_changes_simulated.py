@@ -4,14 +4,16 @@ from __future__ import annotations
 
 import pytest
 
-from gateway.storage.sites.changes import identity, upkeep, versions
+from gateway.storage.sites.changes import copies, identity, upkeep, versions
+from gateway.storage.sites.changes.copies import LocalCopies
+from gateway.storage.sites.changes.records import RECORDS
 from gateway.storage.sites.changes.rules import KeyRules
 from gateway.storage.sites.changes.sender import SiteSender
 from gateway.storage.sites.changes.table import ChangeTable
 from tests.storage.sites.changes_trial import try_seed
 
 SEEDS = 12
-SEEDS_OF_MUTANTS = 60
+SEEDS_OF_MUTANTS = 200
 
 
 def test_all_laws_hold_whatever_fails() -> None:
@@ -65,7 +67,27 @@ def lets_the_other_site_win_where_people_must_decide(patch) -> None:
     patch.setattr(versions, "_settled", lambda changes, rule, **_: settled(changes, "newest", has_time=True))
 
 
+def gives_up_a_copy_without_asking(patch) -> None:
+    async def trust(*_):
+        """Another site will have it."""
+
+    patch.setattr(LocalCopies, "_confirm", trust)
+
+
+def removes_keys_and_keeps_their_records(patch) -> None:
+    """So it takes them for deleted once it shares them again."""
+    clearing = copies._clearing
+    patch.setattr(copies, "_clearing", lambda rule: [one for one in clearing(rule) if RECORDS not in one.key])
+
+    async def nothing(*_):
+        return ()
+
+    patch.setattr(LocalCopies, "_fetch", nothing)
+
+
 MUTANTS = (
+    gives_up_a_copy_without_asking,
+    removes_keys_and_keeps_their_records,
     takes_an_older_version_for_a_newer_one,
     sends_keys_to_sites_that_their_rule_does_not_name,
     sends_each_key_alone,

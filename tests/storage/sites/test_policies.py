@@ -183,7 +183,7 @@ def test_the_site_leads_whose_programs_write_most() -> None:
             says = (await ask(north, "explain", b'"orders/1"'))["lead"][0]
             assert says["says"] == "south leads, south is the nearest"
             assert says["rivals"]["south"] < says["rivals"]["north"]
-            with pytest.raises(GatewayError, match="south leads these keys"):
+            with pytest.raises(GatewayError, match="by way of south, which leads these keys"):
                 await north.engine.change(Put(b"orders/1", b"b"))
             await south.engine.change(Put(b"orders/1", b"b"))
             await asyncio.sleep(20)

@@ -82,17 +82,21 @@ def test_a_site_takes_over_from_one_that_is_lost(tmp_path: Path) -> None:
         tmp_path, rules=[{"match": "orders/*", "at": ["north", "south"], "lead": "north"}]
     ) as sites:
         north, south = sites["north"], sites["south"]
-        until(lambda: "north leads these keys" in south.cluster("put", "orders/1", "b"), "the lead")
+        until(lambda: "reached for" in south.cluster("sites").replace("not reached", ""), "the other site")
+        assert "done" in south.cluster("put", "orders/1", "b")
+        assert north.cluster("get", "orders/1").startswith("b")
         north.cluster("put", "orders/1", "a")
         until(lambda: south.cluster("get", "orders/1").startswith("a"), "the copy")
         north.storages[1].kill()
         until(lambda: "not reached" in south.cluster("sites"), "the loss")
+        assert "north leads these keys, and does not answer" in south.cluster("put", "orders/1", "c")
         assert "north does not answer, and what north wrote" in south.cluster("take-over", "orders/*")
         assert "south leads orders/*" in south.cluster("take-over", "orders/*", "--yes")
         assert "done" in south.cluster("put", "orders/1", "c")
         north.storages[1].start()
         until(lambda: north.cluster("get", "orders/1").startswith("c"), "what south wrote")
-        assert "south leads these keys" in north.cluster("put", "orders/1", "d")
+        assert "done" in north.cluster("put", "orders/1", "passed on")
+        assert south.cluster("get", "orders/1").startswith("passed on")
         assert "north leads orders/*" in south.cluster("give-back", "orders/*")
         assert "done" in north.cluster("put", "orders/1", "d")
         assert "no program uses this gateway" in south.cluster("drain")

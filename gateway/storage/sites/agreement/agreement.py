@@ -7,9 +7,9 @@ import secrets
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from typing import Final
 
-from gateway.cluster.asked_writes import AGENT_WRITES, COMMANDS
+from gateway.cluster.asked_writes import AGENT_WRITES, COMMANDS, AskedWrite
+from gateway.cluster.given_up import GIVEN_UP, PREFIXES, PREFIXES_END
 from gateway.cluster.guards import guard_of_prefix
-from gateway.cluster.wire.changes import end_of
 from gateway.cluster.wire.commands import Delete, Put
 from gateway.config.sites import SiteRule
 from gateway.core.clock import Clock
@@ -22,6 +22,7 @@ from gateway.storage.sites.agreement.lead_records import Announce, CompareLed, H
 from gateway.storage.sites.agreement.leads import Leads
 from gateway.storage.sites.agreement.messages import AskStates, DecideWrite, Prepare
 from gateway.storage.sites.agreement.participant import Participant
+from gateway.storage.sites.agreement.passing_on import PassingOn, PassOn
 from gateway.storage.sites.agreement.people import PromisesAnswer
 from gateway.storage.sites.agreement.records import Changes, keys_of
 from gateway.storage.sites.agreement.recovery_point import late
@@ -30,8 +31,6 @@ from gateway.storage.sites.agreement.store_steps import persist
 from gateway.storage.sites.agreement.waiting import WaitingWrites
 from gateway.storage.sites.agreement.witness import Witness
 from gateway.storage.sites.ports import AgentAnswer, Backlog, Handler, SiteLines, SiteRequest
-
-PREFIXES: Final = guard_of_prefix(b"")
 
 
 class Agreement:
@@ -46,12 +45,13 @@ class Agreement:
         clock: Clock,
         is_elsewhere: Callable[[bytes], bool],
         backlogs: Callable[[], Sequence[Backlog]] = tuple,
+        advised: Callable[[str], str] = lambda _match: "",
         run: str = "",
     ) -> None:
         """`is_elsewhere`: whether another site has what a key holds here. `run`: a name that no agent of this
-        site ever had."""
+        site ever had. `advised`: as `Advisor.send_of`."""
         self._store: Final = store
-        self._rules: Final = AgreementRules(rules, lines.own)
+        self._rules: Final = AgreementRules(rules, lines.own, advised)
         run = run or secrets.token_hex(4)
         self.leads: Final = Leads(lines, store, self._rules, clock=clock)
         self._following: Final = Following(lines, store, self._rules, self.leads, clock=clock, run=run)
@@ -67,7 +67,8 @@ class Agreement:
             lines, store, self._rules, clock=clock, own_state=self._coordinator.state_of
         )
         self._people: Final = PromisesAnswer(self._participant)
-        self._asked: Final = AskedWrites(store, self._coordinator.write)
+        self._passing: Final = PassingOn(lines, store, self._rules, self.leads, self._following, run=run)
+        self._asked: Final = AskedWrites(store, self._write)
 
     @property
     def handlers(self) -> Mapping[type[SiteRequest], Handler]:
@@ -82,6 +83,7 @@ class Agreement:
             Pull: self._following.pull,
             CompareLed: self._following.compare,
             HandOver: self._following.hand_over,
+            PassOn: self._passing.hear,
         }
 
     @property
@@ -116,6 +118,10 @@ class Agreement:
         """Have another site write them, once it has them all. Raises `GatewayError`."""
         await self._following.give(self.leads.rule(match), site)
 
+    async def _write(self, name: bytes, asked: AskedWrite) -> None:
+        writer = self._passing if self._passing.concerns(name, asked) else self._coordinator
+        await writer.write(name, asked)
+
     def _has_another(self, key: bytes, revision: int) -> bool:
         rule = self._rules.of(key)
         if rule is not None and rule.lead:
@@ -132,7 +138,8 @@ class Agreement:
     async def _guard(self) -> None:
         """So that others ask the agent to write what is agreed with other sites."""
         copy = self._store.copy
-        there = {key: item.value for key, item in copy.range(PREFIXES, end_of(PREFIXES))}
+        guards = copy.range(PREFIXES, PREFIXES_END)
+        there = {key: item.value for key, item in guards if not item.value.startswith(GIVEN_UP)}
         wanted = {guard_of_prefix(prefix_of(rule)): self._guard_text(rule) for rule in self._rules.all}
         wanted = {key: text for key, text in wanted.items() if text}
         changes: list[Put | Delete] = [Delete(key) for key in there.keys() - wanted.keys()]

@@ -22,7 +22,8 @@ from gateway.cluster.wire.commands import Delete, Operation, Outcome, Put, Trans
 from gateway.core.errors import GatewayError
 from gateway.storage.copy import StoreCopy
 from gateway.storage.engine import Compacted, Engine, Found, Gather, NoAnswer, Update, WriteIdentity
-from gateway.storage.sites.agreement.records import Changes
+from gateway.storage.given_up_copies import GivenUpCopies
+from gateway.storage.sites.agreement.records import Changes, keys_in
 
 
 class AskingEngine:
@@ -34,11 +35,13 @@ class AskingEngine:
         copy: StoreCopy,
         *,
         waits: Callable[[Changes], bool] = lambda _changes: False,
+        copies: GivenUpCopies | None = None,
         patience_s: float = ANSWER_S,
         new_name: Callable[[], str] = lambda: secrets.token_hex(8),
     ) -> None:
         """`waits`: whether another site must have some of it. `new_name`: another one for each call."""
         self._waits: Final = waits
+        self._copies: Final = copies
         self._engine: Final = engine
         self._copy: Final = copy
         self._patience_s: Final = patience_s
@@ -46,6 +49,8 @@ class AskingEngine:
 
     async def change(self, operation: Operation, identity: WriteIdentity | None = None) -> Outcome:
         """As `Engine.change`."""
+        if self._copies is not None and isinstance(operation, Put | Delete | Transaction):
+            await self._copies.need_each(keys_in(operation))
         if not (isinstance(operation, Transaction) and self._waits((*operation.then, *operation.otherwise))):
             try:
                 return await self._engine.change(operation, identity)

@@ -12,6 +12,7 @@ from typing import Final
 import msgspec
 
 from gateway.cluster.asked_writes import WRITES, AskedWrite, WriteAnswer, answering
+from gateway.cluster.given_up import PREFIXES, PREFIXES_END, given_up
 from gateway.cluster.guards import guard_of
 from gateway.cluster.wire.changes import end_of
 from gateway.cluster.wire.commands import Check, Delete, Put, Transaction
@@ -31,6 +32,7 @@ from gateway.storage.sites.agreement.records import (
     decode_begun,
     decode_run,
     encode,
+    keys_in,
     keys_of,
     open_step,
     split_name,
@@ -183,6 +185,9 @@ class Coordinator:
     def _plan(self, name: bytes, operation: Transaction) -> _Plan:
         """Raises `GatewayError` where it cannot be."""
         copy = self._store.copy
+        for key in keys_in(operation):
+            if found := given_up(copy.range(PREFIXES, PREFIXES_END), key):
+                raise GatewayError(f"nothing was written: {', '.join(found.values())}")
         is_done = all(holds(copy, check) for check in operation.checks)
         needs = operation.then_needs if is_done else operation.otherwise_needs
         if not all(holds(copy, check) for check in needs):
@@ -193,7 +198,7 @@ class Coordinator:
             if isinstance(change, Delete) and change.end:
                 raise GatewayError("found a range of keys, expected one key after the other")
             for site in self._rules.others_of(subject_of(change.key)):
-                _check(change)
+                check_portable(change)
                 shares.setdefault(site, []).append(change)
         keys = {check.key for check in (*operation.checks, *needs)} | {WRITES + name}
         plan = _Plan(
@@ -328,7 +333,7 @@ class Coordinator:
                 await asyncio.sleep(AGAIN_S)
 
 
-def _check(change: Put | Delete) -> None:
+def check_portable(change: Put | Delete) -> None:
     """Raises `GatewayError` where other sites cannot have it."""
     if isinstance(change, Delete):
         return

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import hashlib
 import logging
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import aclosing
 from functools import partial
 from itertools import islice
@@ -168,6 +168,20 @@ class Following:
         for key, item in self._store.copy.range(first, end):
             if self._rules.of(key) is rule:
                 yield key, item
+
+    def digest(self, key: bytes) -> bytes:
+        """Of what a key holds here; empty where there is no such key."""
+        return _digest(self._item(key))
+
+    def cursor_for(self, keys: Collection[bytes], had: Cursor) -> Cursor:
+        """How far a copy has to come from `had` to have these keys as they are now."""
+        copy = self._store.copy
+        if had.run != self._run or had.after + 1 < copy.oldest:
+            return Cursor(self._run, max([0, *[item.changed for key in keys if (item := copy.get(key))]]))
+        for revision in range(copy.revision, had.after, -1):
+            if any(change.key in keys for change in copy.changes_at(revision) or ()):
+                return Cursor(self._run, revision)
+        return had
 
     async def hand_over(self, sender: str, request: HandOver) -> Lead:
         """Give the lead to the site that asks. Raises `GatewayError` where that cannot be."""

@@ -34,10 +34,11 @@ _log = logging.getLogger("gateway.sites")
 
 ASK_S: Final = 5.0
 COMMAND_S: Final = 4.0  # from the answer that this site leads until a command has left
+_HANDED_OVER: Final = b" is about to lead these keys: try again"
 
 
 class Leads:
-    """What is `adopt`ed counts at once: the store refuses writes of keys that another site leads."""
+    """What is `adopt`ed counts at once: only the agent writes keys that another site leads."""
 
     def __init__(self, lines: SiteLines, store: AgentStore, rules: AgreementRules, *, clock: Clock) -> None:
         self._lines: Final = lines
@@ -78,12 +79,15 @@ class Leads:
         if not rule.lead:
             return ""
         if self.is_own(rule):
+            guard = self._store.copy.get(guard_of_prefix(prefix_of(rule)))
+            if not since and guard is not None and guard.value.endswith(_HANDED_OVER):
+                return guard.value.decode()
             item = self._store.copy.get(LEADS + rule.match.encode())
             is_same = not since or item is None or item.changed < since
             return "" if is_same else "another site led meanwhile"
         lead = self.of(rule)
         if lead.site != self._rules.own:
-            return _elsewhere(lead).decode()
+            return f"{lead.site} leads these keys"
         return f"{rule.witness} has not confirmed that this site still leads these keys"
 
     @property
@@ -107,7 +111,7 @@ class Leads:
         """What the guard of these keys says; empty for none."""
         lead = lead or self.of(rule)
         if lead.site != self._rules.own:
-            return _elsewhere(lead)
+            return f"{AGENT_WRITES}, by way of {lead.site}, which leads these keys".encode()
         if rule.take_over == "automatic":
             return f"{AGENT_WRITES}, while {rule.witness} confirms that it leads".encode()
         return self._rules.waiting_text(rule)
@@ -188,7 +192,7 @@ class Leads:
     async def stop(self, rule: SiteRule, heir: str) -> int:
         """Have nobody write these keys; the revision up to which that matters."""
         guard = guard_of_prefix(prefix_of(rule))
-        text = f"{heir} is about to lead these keys: try again".encode()
+        text = heir.encode() + _HANDED_OVER
         while (outcome := await self._store.change([Put(guard, text)])) is None:
             pass
         return outcome.revision
@@ -207,7 +211,3 @@ class Leads:
     def _end_lease(self, rule: SiteRule) -> None:
         self._until_ns.pop(rule.match, None)
         self._turns[rule.match] = self._turns.get(rule.match, 0) + 1
-
-
-def _elsewhere(lead: Lead) -> bytes:
-    return f"{lead.site} leads these keys: write them there".encode()

@@ -11,7 +11,7 @@ import msgspec
 
 from gateway.cluster.guards import guard_of
 from gateway.cluster.wire.changes import end_of
-from gateway.cluster.wire.commands import Delete, Put
+from gateway.cluster.wire.commands import Delete, Put, Transaction
 from gateway.storage.copy import StoreCopy
 from gateway.storage.entries import DETAILS, OWN
 from gateway.storage.sites.ports import SITES
@@ -89,6 +89,14 @@ def keys_of(changes: Changes) -> tuple[bytes, ...]:
     """Those that people know, each once, in order."""
     subjects = {subject_of(change.key) for change in changes}
     return tuple(sorted(key for key in subjects if not key.startswith(OWN)))
+
+
+def keys_in(operation: Put | Delete | Transaction) -> tuple[bytes, ...]:
+    """Those that people know, and that it changes or has conditions on."""
+    if not isinstance(operation, Transaction):
+        return keys_of((operation,))
+    checks = (*operation.checks, *operation.then_needs, *operation.otherwise_needs)
+    return keys_of((*operation.then, *operation.otherwise, *[Delete(check.key) for check in checks]))
 
 
 def unlocking(keys: tuple[bytes, ...]) -> Changes:

@@ -18,7 +18,11 @@ from gateway.storage.sites.send_choice import send_of
 class AgreementRules:
     """Those of one site."""
 
-    def __init__(self, rules: Sequence[SiteRule], own: str) -> None:
+    def __init__(
+        self, rules: Sequence[SiteRule], own: str, advised: Callable[[str], str] = lambda _match: ""
+    ) -> None:
+        """`advised`: as `Advisor.send_of`."""
+        self._advised: Final = advised
         self.all: Final = tuple(rules)
         self.own: Final = own
         self._finder: Final = RuleFinder([rule.match for rule in rules])
@@ -37,8 +41,10 @@ class AgreementRules:
 
     def waits(self, rule: SiteRule, details: bytes = b"") -> bool:
         """Whether a write is confirmed only once another site has it. `details`: of the key."""
-        is_shared = not rule.all_or_none and self.own in rule.at and {*rule.at} != {self.own}
-        return is_shared and send_of(rule, details) == WAIT
+        return self._is_shared(rule) and (self._advised(rule.match) or send_of(rule, details)) == WAIT
+
+    def _is_shared(self, rule: SiteRule) -> bool:
+        return not rule.all_or_none and self.own in rule.at and {*rule.at} != {self.own}
 
     def waiting(self, changes: Changes) -> dict[bytes, SiteRule]:
         """The keys among them of which another site must have what is written, with their rules."""
@@ -62,7 +68,8 @@ class AgreementRules:
 
     def waiting_text(self, rule: SiteRule) -> bytes:
         """What the guard of its keys says; empty where anybody may write them."""
-        return f"{AGENT_WRITES}, and waits until another site has it".encode() if self.waits(rule) else b""
+        may_wait = self._is_shared(rule) and WAIT in {rule.send, *rule.send_by_analyst}
+        return f"{AGENT_WRITES}, and waits until another site has it".encode() if may_wait else b""
 
 
 def prefix_of(rule: SiteRule) -> bytes:

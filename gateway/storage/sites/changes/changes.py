@@ -15,6 +15,8 @@ from gateway.storage.sites.changes import conflicts
 from gateway.storage.sites.changes.chunks import ChunkExchange, ChunkStore, Keep, Lacks
 from gateway.storage.sites.changes.comparison import Compare
 from gateway.storage.sites.changes.conflicts import Conflicts, PreferYours
+from gateway.storage.sites.changes.copies import LocalCopies
+from gateway.storage.sites.changes.copy_source import CopySource, Fetch, Holds
 from gateway.storage.sites.changes.keeper import RecordKeeper
 from gateway.storage.sites.changes.messages import Changed, Greet
 from gateway.storage.sites.changes.receiver import Receiver
@@ -69,6 +71,10 @@ class Changes:
         self._upkeep: Final = Upkeep(
             store, self._keeper, self._rules, self._senders, clock=clock, removals_kept=removals_kept
         )
+        self._copies: Final = LocalCopies(store, lines, self._keeper, self._rules, self._senders)
+        self._source: Final = CopySource(
+            store, self._keeper, self._rules, chunks=self._chunks, ready=self._receiver.ready
+        )
 
     @property
     def handlers(self) -> Mapping[type[SiteRequest], Handler]:
@@ -82,6 +88,8 @@ class Changes:
             Changed: self._receiver.take,
             Compare: self._receiver.compare,
             PreferYours: self._conflicts.hear,
+            Holds: self._source.holds,
+            Fetch: self._source.fetch,
         }
 
     @property
@@ -102,6 +110,7 @@ class Changes:
             f"which change is the newest cannot be told beside {site}: {why}"
             for site, why in self._receiver.timeless.items()
         ]
+        found += [*self._receiver.oddities(), *self._copies.troubles.values()]
         if count := len(self._conflicts):
             keys = "a key that" if count == 1 else f"{count} keys that"
             found.append(f"{keys} several sites changed: see `gateway cluster conflicts`")
@@ -164,5 +173,6 @@ class Changes:
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._keeper.follow())
             tasks.create_task(self._upkeep.run())
+            tasks.create_task(self._copies.run())
             for sender in self._senders.values():
                 tasks.create_task(sender.run())

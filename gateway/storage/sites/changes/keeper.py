@@ -14,6 +14,7 @@ from typing import Final
 
 import msgspec
 
+from gateway.cluster.given_up import COPIES
 from gateway.cluster.wire.changes import end_of
 from gateway.cluster.wire.commands import OPERATIONS_MAX, VALUE_BYTES_MAX, Check, Delete, Put
 from gateway.core.clock import Clock
@@ -32,6 +33,7 @@ from gateway.storage.sites.changes.records import (
     Identity,
     Record,
     Version,
+    decode_copies,
     digest_of,
     site_of,
 )
@@ -147,6 +149,10 @@ class RecordKeeper:
             known = copy.get(IDENTITY)
             if known is not None:
                 self.identity = identity.decode(known.value)
+            if (item := copy.get(COPIES)) is not None:
+                copies = decode_copies(item.value)
+                self._rules.use(copies)
+                self.table.place = max(self.table.place, copies.place)  # its records went with the keys
             self.upto = copy.revision
             records = {
                 name[len(RECORDS) :]: _record(item.value)

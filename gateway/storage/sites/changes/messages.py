@@ -37,6 +37,8 @@ class Greeting(msgspec.Struct, frozen=True, array_like=True):
     origin: str  # of who answers
     streams: dict[int, int]  # up to which place each has come; without those that must begin anew
     runs: dict[str, int]  # the last place heard of each agent of the site that asks
+    rules: bytes = b""  # digest of the rules of who answers
+    given_up: tuple[bytes, ...] = ()  # prefixes of those whose keys it does not want
 
 
 class Greet(SiteRequest, frozen=True, array_like=True):
@@ -77,6 +79,7 @@ class Changed(SiteRequest, frozen=True, array_like=True):
     upto: int | None  # None: these are made up for, and the stream stands where it is
     units: bytes = b""
     is_compressed: bool = False
+    rules: bytes = b""  # of the site that gets it, as its greeting had them
 
 
 _units: Final = msgspec.msgpack.Decoder(tuple[Unit, ...]).decode

@@ -26,7 +26,7 @@ from gateway.storage.sites.changes.messages import (
     Unit,
     decode_units,
 )
-from gateway.storage.sites.changes.records import HEARD, RUNS_MAX, Heard, Record, Version, digest_of
+from gateway.storage.sites.changes.records import HEARD, RUNS_MAX, Heard, Record, Version, digest_of, site_of
 from gateway.storage.sites.changes.rules import KeyRules
 from gateway.storage.sites.changes.table import Entry
 from gateway.storage.sites.changes.versions import Side
@@ -36,6 +36,7 @@ _log = logging.getLogger("gateway.sites")
 
 TRIES_MAX: Final = 50  # while somebody writes the same keys here
 CLOCKS_S: Final = 5.0  # by which clocks may differ
+ODD_S: Final = 600.0  # for which people are warned of a stream that cannot be
 BESIDE_BYTES_MAX: Final = 1000  # of a value that another site keeps
 
 _encode: Final = msgspec.msgpack.Encoder().encode
@@ -55,7 +56,7 @@ class Receiver:
         clock: Clock,
         met: Callable[[str], None],
     ) -> None:
-        """`met`: is told of each site that has another agent than before."""
+        """`met`: is told of each site that has another agent than before, or other rules."""
         self._met: Final = met
         self._store: Final = store
         self._lines: Final = lines
@@ -63,10 +64,29 @@ class Receiver:
         self._rules: Final = rules
         self._clock: Final = clock
         self.ready: Final = asyncio.Event()  # records are loaded
-        self._runs: Final[dict[str, str]] = {}  # of the agents that have greeted this one
+        self._runs: Final[
+            dict[str, tuple[str, bytes]]
+        ] = {}  # of the agents that have greeted, and their rules
         self._sums: Final[dict[str, Sums]] = {}
         self.timeless: Final[dict[str, str]] = {}  # by site, why nobody can say which change is the newest
         self.refused: Final[dict[str, bytes]] = {}  # by site, a key that may not lie here
+        self._odd: Final[dict[str, float]] = {}  # what cannot be, and when it was seen last
+
+    def oddities(self) -> list[str]:
+        """What other sites sent lately that cannot be. It has changed nothing."""
+        now_s = asyncio.get_running_loop().time()
+        return [text for text, seen_s in self._odd.items() if now_s - seen_s < ODD_S]
+
+    def _note(self, text: str) -> None:
+        if text not in self.oddities():
+            _log.warning("changes of another site are not taken", extra={"reason": text})
+        self._odd[text] = asyncio.get_running_loop().time()
+
+    def _check_origin(self, site: str, origin: str) -> None:
+        """Raises `GatewayError`."""
+        if site_of(origin) != site:
+            self._note(f"{site} sends changes in the name of another site")
+            raise GatewayError(f"found changes of {origin:.100}, expected those of {site}")
 
     def heard(self, site: str) -> Heard:
         """What has come from another site."""
@@ -75,6 +95,7 @@ class Receiver:
 
     async def greet(self, site: str, greet: Greet) -> Greeting:
         """A new agent of another site, or one that was cut off."""
+        self._check_origin(site, greet.origin)
         await self.ready.wait()
         async with self._keeper.lock:
             heard = self.heard(site)
@@ -88,23 +109,30 @@ class Receiver:
             new = Heard(greet.origin, streams, latest, rules)
             if new != heard:
                 await self._store.change([Put(HEARD + site.encode(), _encode(new))])
-            if greet.run != self._runs.get(site):
-                self._runs[site] = greet.run
+            if (greet.run, greet.rules) != self._runs.get(site):
+                self._runs[site] = greet.run, greet.rules
                 self._met(site)
-            return Greeting(self._keeper.origin, streams, heard.runs)
+            given_up = tuple(sorted(self._rules.given_up))
+            return Greeting(self._keeper.origin, streams, heard.runs, self._rules.digest, given_up)
 
     async def take(self, site: str, changed: Changed) -> Received:
         """The next changes. They are in the store once this returns."""
+        self._check_origin(site, changed.origin)
         await self.ready.wait()
         units = decode_units(changed)
         for _ in range(TRIES_MAX):
             async with self._keeper.lock:
                 heard = self.heard(site)
                 is_known = changed.to == self._keeper.origin and heard.origin == changed.origin
-                if not is_known or changed.run != next(reversed(heard.runs), None):
+                is_greeted = changed.run == next(reversed(heard.runs), None)
+                if not (is_known and is_greeted and changed.rules == self._rules.digest):
                     return Received(Taken.STRANGER)
                 place = heard.streams.get(changed.stream)
                 if changed.after is not None and changed.after != place:
+                    if place is not None and changed.after > place:
+                        self._note(f"{site} sends changes behind a gap: it is asked for what is missing")
+                    elif place is not None and (changed.upto or 0) < place:  # else an answer was lost
+                        self._note(f"{site} sends old changes again")
                     return Received(Taken.ELSEWHERE, place)
                 wanted = self._wanted(units)
                 if wanted:
@@ -218,6 +246,7 @@ class Receiver:
         """Whether the clocks of both sites can say which change is the newest."""
         figures, now_ms = self._lines.figures(site), self._clock.wall_ns() // 1_000_000
         ahead_s = 0.0 if figures is None else figures.clock_ahead_s
+        had_time = site not in self.timeless
         if not self._clock.is_synchronised():
             self.timeless[site] = "the clock of this site is not synchronised"
         elif abs(ahead_s) > CLOCKS_S:
@@ -226,4 +255,7 @@ class Receiver:
             self.timeless[site] = "it has a change from the future"
         else:
             self.timeless.pop(site, None)
+        if had_time and site in self.timeless:
+            facts = {"site": site, "reason": self.timeless[site]}
+            _log.warning("clocks cannot tell which change is the newest", extra=facts)
         return site not in self.timeless

@@ -98,6 +98,16 @@ class Identity(msgspec.Struct, frozen=True, array_like=True):
     runs: dict[str, int] = {}  # of its agents: the place at which each began
 
 
+class Copies(msgspec.Struct, frozen=True, array_like=True):
+    """Prefixes of the rules whose keys this site has given up, since a place."""
+
+    given_up: tuple[bytes, ...] = ()
+    place: int = 0
+
+
+decode_copies: Final = msgspec.msgpack.Decoder(Copies).decode
+
+
 def digest_of(content: Content) -> bytes:
     """Of what a key holds; empty where there is no such key."""
     if content.value is None:

@@ -9,7 +9,7 @@ from typing import Final, Protocol
 from gateway.cluster.replication.intelligent import NEVER, WAIT, SendBy
 from gateway.cluster.replication.rules import RuleFinder
 from gateway.cluster.replication.semantic import KeySet
-from gateway.storage.sites.changes.records import Content
+from gateway.storage.sites.changes.records import Content, Copies
 from gateway.storage.sites.ports import Urgency
 from gateway.storage.sites.send_choice import send_of
 
@@ -37,6 +37,8 @@ class Rule(Protocol):
     def together(self) -> str: ...
     @property
     def lead(self) -> str: ...
+    @property
+    def always_at(self) -> Sequence[str]: ...
 
 
 class KeyRule:
@@ -44,7 +46,9 @@ class KeyRule:
 
     def __init__(self, rule: Rule) -> None:
         self.match: Final = rule.match
+        self.prefix: Final = rule.match.removesuffix("*").encode()
         self.at: Final = frozenset(rule.at)
+        self.always_at: Final = tuple(rule.always_at or rule.at)
         self.urgency: Final = URGENCIES[rule.priority]
         self.both_changed: Final = rule.both_changed
         # Those who agree on it write what goes to all sites or none, and what one site leads.
@@ -75,11 +79,18 @@ class KeyRules:
     """All rules, as one site has them."""
 
     def __init__(self, rules: Sequence[Rule], own: str) -> None:
-        self._own: Final = own
+        self.own: Final = own
         self.all: Final = tuple(map(KeyRule, rules))
         self._finder: Final = RuleFinder([rule.match for rule in rules])
         told = [(one.match, sorted(one.at), one.both_changed, one.is_sent, *one.labels) for one in self.all]
-        self.digest: Final = hashlib.blake2b(repr(told).encode(), digest_size=8).digest()
+        self._told: Final = repr(told).encode()
+        self.use(Copies())
+
+    def use(self, copies: Copies) -> None:
+        """Keys that are given up are shared with nobody. With each change all sites are compared anew."""
+        self.given_up = frozenset(copies.given_up)
+        since = b"%d" % copies.place if copies.place else b""
+        self.digest = hashlib.blake2b(self._told + since, digest_size=8).digest()
 
     def of(self, key: bytes) -> KeyRule | None:
         """Of a key; None where it has none, and stays at its site."""
@@ -89,9 +100,19 @@ class KeyRules:
     def shared(self, key: bytes) -> KeyRule | None:
         """The rule of a key that goes from here to others, or comes from them."""
         rule = self.of(key)
-        return rule if rule is not None and rule.is_sent and self._own in rule.at else None
+        return (
+            rule if rule is not None and self.is_shared(rule) and rule.prefix not in self.given_up else None
+        )
+
+    def is_shared(self, rule: KeyRule) -> bool:
+        """Whether the configuration has its keys go from here to others, and come from them."""
+        return rule.is_sent and self.own in rule.at
+
+    def may_give_up(self, rule: KeyRule) -> bool:
+        """Whether this site needs no copy of its keys."""
+        return self.is_shared(rule) and self.own not in rule.always_at
 
     def partners(self) -> set[str]:
         """Other sites that share keys with this one."""
-        shared = [rule.at for rule in self.all if rule.is_sent and self._own in rule.at]
-        return {site for at in shared for site in at} - {self._own}
+        shared = [rule.at for rule in self.all if self.is_shared(rule)]
+        return {site for at in shared for site in at} - {self.own}

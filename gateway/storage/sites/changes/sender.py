@@ -86,6 +86,7 @@ class SiteSender:
         self._ahead: Final[dict[bytes, int]] = {}  # sent before their turn, with their places
         self._wanted: Final[set[bytes]] = set()  # of what was only offered
         self._origin = ""
+        self._greeting = Greeting("", {}, {})
         self._met: Final = asyncio.Event()
         self.is_compared = False  # whether `lacks` is sure: not before the sites have greeted each other
         self.trouble = ""
@@ -100,7 +101,8 @@ class SiteSender:
     def rule_for(self, key: bytes) -> KeyRule | None:
         """The rule of a key that may go there."""
         rule = self._rules.shared(key)
-        return rule if rule is not None and self.site in rule.at else None
+        is_wanted = rule is not None and self.site in rule.at and rule.prefix not in self._greeting.given_up
+        return rule if is_wanted else None
 
     def lacks(self, key: bytes, entry: Entry) -> bool:
         """Whether the site does not have what this one knows of a key."""
@@ -165,7 +167,7 @@ class SiteSender:
         if fork is not None:
             await self._keeper.take_new_name(fork)
             raise Stranger("this site was restored from a backup")
-        self._origin = greeting.origin
+        self._origin, self._greeting = greeting.origin, greeting
         self._ahead.clear()
         self._wanted.clear()
         for number, stream in self._streams.items():
@@ -316,6 +318,7 @@ class SiteSender:
             upto,
             data,
             is_compressed=is_compressed and bool(units),
+            rules=self._greeting.rules,
         )
 
     def _units(

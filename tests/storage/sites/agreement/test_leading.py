@@ -31,8 +31,8 @@ def test_only_the_leader_writes_and_the_others_have_copies() -> None:
             north, south, west = plant.sites.values()
             for number in range(300):
                 await north.engine.change(Put(b"recipes/%d" % number, b"a"))
-            with pytest.raises(GatewayError, match="1 is locked: north leads these keys: write them there"):
-                await AskingEngine(south.engine, south.copy).change(Put(b"recipes/1", b"b"))
+            with pytest.raises(GatewayError, match=r"1 is locked: .* by way of north, which leads these keys"):
+                await south.engine.change(Put(b"recipes/1", b"b"))
             await asyncio.sleep(5)
             assert len(held(south)) == 300
             assert held(west) == {}
@@ -62,7 +62,7 @@ def test_another_site_goes_on_after_the_leader_died() -> None:
             assert held(south) == {b"led/1": b"a"}
             plant.heal()
             await asyncio.sleep(30)
-            with pytest.raises(GatewayError, match="south leads these keys"):
+            with pytest.raises(GatewayError, match="south, which leads these keys"):
                 await north.engine.change(Put(b"led/1", b"b"))
             await AskingEngine(south.engine, south.copy).change(Put(b"led/1", b"c"))
             assert held(north) == {b"led/1": b"c", b"own": b"a"}
@@ -132,7 +132,7 @@ def test_somebody_has_a_site_take_over_and_give_back() -> None:
             await north.engine.change(Put(b"recipes/1", b"a"))
             await ask(south, "POST", **take_over)  # in peace: nothing is lost
             await south.engine.change(Put(b"recipes/1", b"b"))
-            with pytest.raises(GatewayError, match="south leads these keys"):
+            with pytest.raises(GatewayError, match="south, which leads these keys"):
                 await north.engine.change(Put(b"recipes/1", b"c"))
             await ask(south, "POST", match="recipes/*", do="give-back")
             await north.engine.change(Put(b"recipes/2", b"a"))

@@ -1,0 +1,249 @@
+"""Writes of keys that another site leads: they go there, and are answered once the copy here has them.
+
+Revisions are those of one site. So a condition on one becomes a condition on what the key holds.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Collection
+from contextlib import aclosing, suppress
+from typing import ClassVar, Final
+
+import msgspec
+
+from gateway.cluster.asked_writes import (
+    PASSED,
+    WRITES,
+    WRITTEN,
+    AskedWrite,
+    WriteAnswer,
+    answering,
+    asking,
+    decode_answer,
+    encode,
+)
+from gateway.cluster.wire.commands import Check, Delete, Put, Transaction
+from gateway.config.sites import SiteRule
+from gateway.core.errors import GatewayError
+from gateway.storage.engine import Compacted, NoAnswer
+from gateway.storage.entries import LOCKS
+from gateway.storage.sites.agent_store import AgentStore, NotAgent
+from gateway.storage.sites.agreement.coordinator import check_portable
+from gateway.storage.sites.agreement.following import Following
+from gateway.storage.sites.agreement.lead_records import Cursor
+from gateway.storage.sites.agreement.leads import Leads
+from gateway.storage.sites.agreement.records import Changes, keys_in, keys_of, subject_of
+from gateway.storage.sites.agreement.rules import AgreementRules
+from gateway.storage.sites.agreement.store_steps import holds, persist, unchanged
+from gateway.storage.sites.ports import SiteLines, SiteRefused, SiteRequest, SiteSilent, Urgency
+
+LEADER_S: Final = 15.0  # for its answer: it may wait for another site itself
+COPY_S: Final = 5.0  # until the copy here has the write
+LOOK_S: Final = 0.01
+LOOK_S_MAX: Final = 0.2
+_NEVER: Final = Check(b"\x00sites/nothing", value=b"")  # holds in no store
+
+
+class Passed(msgspec.Struct, frozen=True, array_like=True):
+    """What became of it. A copy that has come up to `cursor` has its keys as they were then, or newer."""
+
+    answer: WriteAnswer
+    cursor: Cursor
+
+
+class PassOn(SiteRequest, frozen=True, array_like=True):
+    """To the leader: write this, once for each `name`.
+
+    `digests`: of what the keys held at the asking site whose revisions its conditions name.
+    """
+
+    answer: ClassVar = Passed
+    name: str
+    operation: Transaction
+    digests: dict[bytes, bytes]
+    cursor: Cursor
+
+
+class PassingOn:
+    """`write` at a site with a copy, `hear` at the one that leads."""
+
+    def __init__(
+        self,
+        lines: SiteLines,
+        store: AgentStore,
+        rules: AgreementRules,
+        leads: Leads,
+        following: Following,
+        *,
+        run: str,
+    ) -> None:
+        """`run`: a name that no other agent of this site ever had."""
+        self._lines: Final = lines
+        self._store: Final = store
+        self._rules: Final = rules
+        self._leads: Final = leads
+        self._following: Final = following
+        self._run: Final = run
+        self._number = 0
+
+    def _led_elsewhere(self, key: bytes) -> SiteRule | None:
+        rule = self._rules.of(key)
+        is_copy = rule is not None and bool(rule.lead) and self._rules.own in rule.at
+        return rule if rule is not None and is_copy and self._leads.of(rule).site != self._rules.own else None
+
+    # At the site with a copy
+
+    def concerns(self, name: bytes, asked: AskedWrite) -> bool:
+        """Whether it is for another site. What was passed on to this one goes no further."""
+        if asked.written is not None or name.startswith(PASSED):
+            return False
+        changes = (*asked.operation.then, *asked.operation.otherwise)
+        return bool(asked.passed_to) or any(map(self._led_elsewhere, keys_of(changes)))
+
+    async def write(self, name: bytes, asked: AskedWrite) -> None:
+        """Until it has its answer, or was taken back. Raises as `AgentStore.change`."""
+        copy = self._store.copy
+        if asked.passed_to:  # it is never sent twice: the leader forgets its answers in time
+            answer = _unsure(f"it may have gone to {asked.passed_to}, which leads these keys")
+        else:
+            try:
+                rule = self._rule_of(asked.operation)
+            except GatewayError as error:
+                answer = WriteAnswer(is_done=False, error=f"nothing was written: {error}")
+            else:
+                site = self._leads.of(rule).site
+                begun = Put(WRITES + name, encode(AskedWrite(asked.operation, passed_to=site)))
+                if await self._store.change([begun], checks=[unchanged(copy, WRITES + name)]) is None:
+                    return
+                answer = await self._pass_on(site, rule, asked.operation)
+
+        async def leave() -> None:
+            if copy.get(WRITES + name) is not None:
+                await self._store.change(answering(name, answer), checks=[unchanged(copy, WRITES + name)])
+
+        await persist(copy, leave)
+
+    def _rule_of(self, operation: Transaction) -> SiteRule:
+        """That of all its keys. Raises `GatewayError` where it cannot be passed on."""
+        keys = keys_in(operation)
+        rule = next(filter(None, map(self._led_elsewhere, keys)))
+        site = self._leads.of(rule).site
+        for change in (*operation.then, *operation.otherwise):
+            if isinstance(change, Delete) and change.end:
+                raise GatewayError(f"found a range of keys, or an object, of {rule.match}: ask at {site}")
+            check_portable(change)
+        for key in keys:
+            if self._rules.of(key) is not rule:
+                found = f"{key.decode(errors='backslashreplace')} beside keys of {rule.match}"
+                raise GatewayError(f"found {found}, which {site} leads: expected one write for each rule")
+        if not self._lines.is_reached(site):
+            raise GatewayError(f"{site} leads these keys, and does not answer")
+        return rule
+
+    async def _pass_on(self, site: str, rule: SiteRule, operation: Transaction) -> WriteAnswer:
+        copy, digests = self._store.copy, dict[bytes, bytes]()
+
+        def portable(check: Check) -> Check:
+            if not check.revision:
+                return check
+            if not holds(copy, check) or check.key.startswith(LOCKS):
+                return _NEVER
+            digests[check.key] = self._following.digest(check.key)
+            return check
+
+        there = _with_checks(operation, portable)
+        self._number += 1
+        request = PassOn(f"{self._run}/{self._number}", there, digests, self._following.cursor(rule))
+        before = copy.revision
+        try:
+            passed: Passed = await self._lines.ask(site, request, urgency=Urgency.URGENT, within_s=LEADER_S)
+        except SiteRefused as error:
+            return WriteAnswer(is_done=False, error=f"nothing was written: {site} refuses it: {error}")
+        except SiteSilent as error:
+            if error.may_have_happened:
+                return _unsure(f"{site} leads these keys, and has not answered: it may be written still")
+            return WriteAnswer(is_done=False, error=f"nothing was written: {error}")
+        answer = passed.answer
+        if answer.error:
+            return WriteAnswer(is_done=False, error=f"at {site}: {answer.error}", is_sure=answer.is_sure)
+        then = operation.then if answer.is_done else operation.otherwise
+        if not await self._has_copy(rule, passed.cursor) and then:
+            return _unsure(f"it is written at {site}, but the copy of this site does not have it yet")
+        return WriteAnswer(answer.is_done, answer.count, revision=self._revision_of(then, after=before))
+
+    async def _has_copy(self, rule: SiteRule, wanted: Cursor) -> bool:
+        """Once the copy has come so far; False where that takes too long."""
+        now_s = asyncio.get_running_loop().time
+        until_s, pause_s = now_s() + COPY_S, LOOK_S
+        while (found := self._following.cursor(rule)).run != wanted.run or found.after < wanted.after:
+            if now_s() > until_s:
+                return False
+            await asyncio.sleep(pause_s)
+            pause_s = min(1.5 * pause_s, LOOK_S_MAX)
+        return True
+
+    def _revision_of(self, then: Changes, *, after: int) -> int:
+        """At which the copy got just this; 0 where somebody had replaced it before it came."""
+        copy = self._store.copy
+        wanted = {(one.key, one.value if isinstance(one, Put) else None) for one in then}
+        puts = {one for one in wanted if one[1] is not None}
+        for revision in range(after + 1, copy.revision + 1):
+            changes = copy.changes_at(revision) or ()
+            found = {(one.key, None if one.item is None else one.item.value) for one in changes}
+            if puts <= found and wanted & found:
+                return revision
+        return 0
+
+    # At the site that leads
+
+    async def hear(self, sender: str, request: PassOn) -> Passed:
+        """As a write of a program here. Raises `GatewayError`."""
+        copy, keys = self._store.copy, keys_in(request.operation)
+        for key in keys:
+            rule = self._rules.of(key)
+            if rule is None or not rule.lead or not {sender, self._rules.own} <= {*rule.at}:
+                raise GatewayError(f"no rule lets {sender} write {key.decode(errors='backslashreplace')}")
+        _check_keys(request.operation, keys)
+        await copy.catch_up()
+
+        def local(check: Check) -> Check:
+            if not check.revision:
+                return check
+            item = copy.get(check.key)
+            is_same = item is not None and self._following.digest(check.key) == request.digests.get(check.key)
+            return Check(check.key, item.changed, check.value) if item is not None and is_same else _NEVER
+
+        name = PASSED + f"{sender}/{request.name}".encode()
+        question = asking(name, _with_checks(request.operation, local))
+        try:
+            await persist(copy, lambda: self._store.change(question.then, checks=question.checks))
+            async with asyncio.timeout(LEADER_S):
+                while (item := copy.get(WRITTEN + name)) is None:
+                    async with aclosing(copy.subscribe(WRITTEN + name, WRITTEN + name + b"\x00")) as updates:
+                        with suppress(Compacted):
+                            await anext(updates)
+        except (NotAgent, TimeoutError):
+            raise NoAnswer(f"{self._rules.own} may write it still", may_have_happened=True) from None
+        return Passed(decode_answer(item.value), self._following.cursor_for(keys, request.cursor))
+
+
+def _unsure(reason: str) -> WriteAnswer:
+    return WriteAnswer(is_done=False, error=reason, is_sure=False)
+
+
+def _with_checks(operation: Transaction, replace: Callable[[Check], Check]) -> Transaction:
+    """The same with other conditions."""
+    checks, then_needs, otherwise_needs = (
+        tuple(map(replace, some))
+        for some in (operation.checks, operation.then_needs, operation.otherwise_needs)
+    )
+    return Transaction(checks, operation.then, operation.otherwise, then_needs, otherwise_needs)
+
+
+def _check_keys(operation: Transaction, keys: Collection[bytes]) -> None:
+    """Raises `GatewayError` where it changes more than these keys and their details."""
+    for change in (*operation.then, *operation.otherwise):
+        if subject_of(change.key) not in keys or (isinstance(change, Delete) and change.end):
+            raise GatewayError("found a change of other keys than those of the rule")
+        check_portable(change)
