@@ -31,12 +31,20 @@ class WriteAnswer(msgspec.Struct, frozen=True, array_like=True):
     revision: int = 0  # 0: that of the key which holds this
 
 
+class PassedWrite(msgspec.Struct, frozen=True, array_like=True):
+    """To which site a write goes, by which name, and since when."""
+
+    site: str
+    name: str
+    since_ms: int
+
+
 class AskedWrite(msgspec.Struct, frozen=True, array_like=True):
     """What is wanted. It is done once."""
 
     operation: Transaction
     written: WriteAnswer | None = None  # it is done here, and waits until another site has it too
-    passed_to: str = ""  # the site that leads its keys, once it may be on its way there
+    passed: PassedWrite | None = None  # it may be on its way to the site that leads its keys
 
 
 encode: Final = msgspec.msgpack.Encoder().encode

@@ -59,12 +59,12 @@ class Storage:
         self._secrets: Final[dict[str, str]] = {}
         self._everything: tuple[float, Metadata] = (0.0, ())
 
-    def start(self) -> None:
-        """Return once it listens."""
+    def start(self, *before: str) -> None:
+        """Return once it listens; `before` are words in front of the command."""
         command = [sys.executable, "-m", "gateway.cli.main", "storage", "--state", str(self.gateway.state)]
         with self._log.open("wb") as log:
             self.process = subprocess.Popen(
-                command,
+                [*before, *command],
                 stdout=log,
                 stderr=log,
                 env={**os.environ, "PYTHONPATH": str(ROOT)},

@@ -20,9 +20,16 @@ class EtcdMembers:
     """`with` them. `authority`: they speak TLS, and want a certificate too."""
 
     def __init__(
-        self, folder: Path, count: int = 1, *, authority: Authority | None = None, **options: Any
+        self,
+        folder: Path,
+        count: int = 1,
+        *,
+        authority: Authority | None = None,
+        before: tuple[str, ...] = (),
+        **options: Any,
     ) -> None:
         self._program: Final = require("etcd")
+        self._before: Final = before  # words in front of its command
         self._folder: Final = folder
         self._authority: Final = authority
         self._options: Final = options
@@ -60,7 +67,7 @@ class EtcdMembers:
             cert, key = self._files
             options |= {"cert-file": cert, "key-file": key, "client-cert-auth": "true"}
             options["trusted-ca-file"] = self._authority.file
-        words = [self._program, *(f"--{name}={value}" for name, value in options.items())]
+        words = [*self._before, self._program, *(f"--{name}={value}" for name, value in options.items())]
         with (self._folder / f"etcd{number}.log").open("ab") as log:
             self._processes[number] = subprocess.Popen(words, stdout=log, stderr=log)
 

@@ -139,7 +139,12 @@ class Trial:
         new = self.value(prefix, key, before)
         operation = Delete(key) if new is None else Put(key, new)
         check = Check(key, revision=0 if item is None else item.changed)
-        outcome = await StoreEngine.change(site.engine, Transaction((check,), (operation,)))
+        try:
+            outcome = await StoreEngine.change(site.engine, Transaction((check,), (operation,)))
+        except GatewayError:
+            if prefix == SPARE and is_given_up(site):  # just now
+                return
+            raise
         if outcome.is_done:
             self.note(site.own, "writes", key, new, "over", before)
             self.replaced.setdefault(key, {}).setdefault(new or f"removed {self.writes}", set()).add(before)

@@ -13,19 +13,26 @@ class FarLine:
     """Passes connections on to `port`. Connect to `address`."""
 
     def __init__(
-        self, port: int, background: Background, *, delay_s: float = 0.05, bytes_per_s: float = 0
+        self,
+        port: int,
+        background: Background,
+        *,
+        delay_s: float = 0.05,
+        bytes_per_s: float = 0,
+        host: str = LOOPBACK,
+        listen: str = LOOPBACK,
     ) -> None:
-        """`delay_s`: one way. `bytes_per_s`: each way; 0: as fast as it goes."""
+        """`delay_s`: one way. `bytes_per_s`: each way; 0: as fast as it goes. `host`: that has the port."""
         self.delay_s = delay_s
         self.bytes_per_s = bytes_per_s
         self.passed = 0
-        self._port: Final = port
+        self._target: Final = host, port
         self._is_cut = False
         self._open: Final[set[asyncio.StreamWriter]] = set()
         self._background: Final = background
-        server = background.call(asyncio.start_server(self._connect, LOOPBACK, 0))
+        server = background.call(asyncio.start_server(self._connect, listen, 0))
         background.at_end.append(lambda: background.do(server.close))
-        self.address = f"{LOOPBACK}:{server.sockets[0].getsockname()[1]}"
+        self.address = f"{listen}:{server.sockets[0].getsockname()[1]}"
 
     def cut(self) -> None:
         """Nothing passes any more, and nobody is told."""
@@ -46,7 +53,7 @@ class FarLine:
         try:
             while self._is_cut:  # noqa: ASYNC110 - a line tells nobody
                 await asyncio.sleep(0.1)
-            far_reader, far_writer = await asyncio.open_connection(LOOPBACK, self._port)
+            far_reader, far_writer = await asyncio.open_connection(*self._target)
         except OSError:
             writer.close()
             return

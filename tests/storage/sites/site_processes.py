@@ -17,7 +17,8 @@ from tests.system.waiting import LOOPBACK
 class RealSite:
     """One of them. `cluster(…)` is `gateway cluster …` at its first member."""
 
-    def __init__(self, members: Members) -> None:
+    def __init__(self, members: Members, before: tuple[str, ...] = ()) -> None:
+        self._before: Final = before
         self.members: Final = members
         self.storages: Final = {number: Storage(members.gateways[number]) for number in members.numbers}
 
@@ -27,7 +28,7 @@ class RealSite:
     def start(self) -> None:
         self.members.begin()
         for storage in self.storages.values():
-            storage.start()
+            storage.start(*self._before)
 
     def stop(self) -> None:
         for storage in self.storages.values():
@@ -43,14 +44,23 @@ class RealSites:
         folder: Path,
         names: Sequence[str] = ("north", "south"),
         *,
-        count: int = 1,
+        count: int | Mapping[str, int] = 1,
         rules: Sequence[Mapping[str, Any]] = (),
         ways: Callable[[str, str, int], str] = lambda _here, _there, port: f"{LOOPBACK}:{port}",
+        hosts: Mapping[str, str] | None = None,
+        before: Mapping[str, tuple[str, ...]] | None = None,
+        storage: Mapping[str, Mapping[str, Any]] | None = None,
     ) -> None:
-        """`count`: members of each. `ways(here, there, port)`: the address where a site reaches another."""
+        """`count`: members of each. `ways(here, there, port)`: the address where a site reaches another.
+
+        By site: `hosts` where it listens, words `before` its commands, more of the section `storage`.
+        """
+        counts = dict.fromkeys(names, count) if isinstance(count, int) else count
         folder.mkdir(parents=True, exist_ok=True)
         authority = Authority(folder, "sites")
-        self.ports: Final = {(name, number): free_port() for name in names for number in range(1, count + 1)}
+        self.ports: Final = {
+            (name, number): free_port() for name in names for number in range(1, counts[name] + 1)
+        }
         self.sites: Final[dict[str, RealSite]] = {}
         for name in names:
             cert, key = authority.issue(name, dns=site_name(name))
@@ -64,28 +74,32 @@ class RealSites:
             def section(number: int, name: str = name, others: Any = others) -> dict[str, Any]:
                 return {
                     "gateway": {"name": f"{name}{number}", "site": name},
-                    "storage": {"listen": f"{LOOPBACK}:0"},
+                    "storage": {"listen": f"{LOOPBACK}:0", **(storage or {}).get(name, {})},
                     "sites": {
-                        "listen": f"{LOOPBACK}:{self.ports[name, number]}",
+                        "listen": f"{(hosts or {}).get(name, LOOPBACK)}:{self.ports[name, number]}",
                         "ca": "sites.pem", "cert": "site.pem", "key_file": "site.key",
                         "others": others, "rules": list(rules),
                     },
                 }  # fmt: skip
 
-            members = Members(folder / name, count, site=section)
+            words = (before or {}).get(name, ())
+            members = Members(folder / name, counts[name], site=section, before=lambda _, words=words: words)
             for number in members.numbers:
                 for target, source in (("sites.pem", authority.file), ("site.pem", cert), ("site.key", key)):
                     path = members.gateways[number].config_dir / target
                     path.write_bytes(source.read_bytes())
                     path.chmod(0o600)
-            self.sites[name] = RealSite(members)
+            self.sites[name] = RealSite(members, words)
 
     def __getitem__(self, name: str) -> RealSite:
         return self.sites[name]
 
-    def __enter__(self) -> Self:
+    def start(self) -> None:
         for site in self.sites.values():
             site.start()
+
+    def __enter__(self) -> Self:
+        self.start()
         return self
 
     def __exit__(self, *_: object) -> None:

@@ -24,13 +24,16 @@ from gateway.storage.sites.agreement.messages import AskStates, DecideWrite, Pre
 from gateway.storage.sites.agreement.participant import Participant
 from gateway.storage.sites.agreement.passing_on import PassingOn, PassOn
 from gateway.storage.sites.agreement.people import PromisesAnswer
-from gateway.storage.sites.agreement.records import Changes, keys_of
+from gateway.storage.sites.agreement.records import Changes, keys_in, keys_of
 from gateway.storage.sites.agreement.recovery_point import late
 from gateway.storage.sites.agreement.rules import AgreementRules, prefix_of
 from gateway.storage.sites.agreement.store_steps import persist
 from gateway.storage.sites.agreement.waiting import WaitingWrites
 from gateway.storage.sites.agreement.witness import Witness
 from gateway.storage.sites.ports import AgentAnswer, Backlog, Handler, SiteLines, SiteRequest
+
+BEGIN_S: Final = 8.0  # for which writes wait until a new agent reaches other sites, instead of being refused
+LOOK_S: Final = 0.1
 
 
 class Agreement:
@@ -51,6 +54,8 @@ class Agreement:
         """`is_elsewhere`: whether another site has what a key holds here. `run`: a name that no agent of this
         site ever had. `advised`: as `Advisor.send_of`."""
         self._store: Final = store
+        self._lines: Final = lines
+        self._begun_s: Final = asyncio.get_running_loop().time()
         self._rules: Final = AgreementRules(rules, lines.own, advised)
         run = run or secrets.token_hex(4)
         self.leads: Final = Leads(lines, store, self._rules, clock=clock)
@@ -67,7 +72,9 @@ class Agreement:
             lines, store, self._rules, clock=clock, own_state=self._coordinator.state_of
         )
         self._people: Final = PromisesAnswer(self._participant)
-        self._passing: Final = PassingOn(lines, store, self._rules, self.leads, self._following, run=run)
+        self._passing: Final = PassingOn(
+            lines, store, self._rules, self.leads, self._following, clock=clock, run=run
+        )
         self._asked: Final = AskedWrites(store, self._write)
 
     @property
@@ -119,8 +126,20 @@ class Agreement:
         await self._following.give(self.leads.rule(match), site)
 
     async def _write(self, name: bytes, asked: AskedWrite) -> None:
+        now_s, keys = asyncio.get_running_loop().time, keys_in(asked.operation)
+        while now_s() < self._begun_s + BEGIN_S and not all(map(self._is_ready, keys)):  # noqa: ASYNC110 - seconds
+            await asyncio.sleep(LOOK_S)
         writer = self._passing if self._passing.concerns(name, asked) else self._coordinator
         await writer.write(name, asked)
+
+    def _is_ready(self, key: bytes) -> bool:
+        """Whether a new agent has heard from the sites that have a say in a key."""
+        rule, own = self._rules.of(key), self._rules.own
+        if rule is None or own not in rule.at:
+            return True
+        if rule.lead and self.leads.of(rule).site == own and not self.leads.is_own(rule):
+            return False
+        return all(self._lines.is_reached(site) for site in rule.at if site != own)
 
     def _has_another(self, key: bytes, revision: int) -> bool:
         rule = self._rules.of(key)

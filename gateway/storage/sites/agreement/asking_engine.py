@@ -18,7 +18,7 @@ from gateway.cluster.asked_writes import (
     taking_back,
 )
 from gateway.cluster.queries import FOUND_MAX
-from gateway.cluster.wire.commands import Delete, Operation, Outcome, Put, Transaction
+from gateway.cluster.wire.commands import Check, Delete, Operation, Outcome, Put, Transaction
 from gateway.core.errors import GatewayError
 from gateway.storage.copy import StoreCopy
 from gateway.storage.engine import Compacted, Engine, Found, Gather, NoAnswer, Update, WriteIdentity
@@ -76,9 +76,9 @@ class AskingEngine:
             await self._take_back(name)
             raise AssertionError from None
         answer = decode_answer(item.value)
-        if not is_repeated:
+        if not is_repeated or (answer.error and answer.is_sure):  # what was refused may be tried again
             with suppress(GatewayError):  # the agent takes it away some day
-                await self._engine.change(Delete(key))
+                await self._engine.change(Transaction((Check(key, revision=item.changed),), (Delete(key),)))
         if answer.error:
             if not answer.is_sure:
                 raise NoAnswer(answer.error, may_have_happened=True)

@@ -81,7 +81,7 @@ class Leads:
         if self.is_own(rule):
             guard = self._store.copy.get(guard_of_prefix(prefix_of(rule)))
             if not since and guard is not None and guard.value.endswith(_HANDED_OVER):
-                return guard.value.decode()
+                return guard.value.decode().removeprefix(f"{AGENT_WRITES}, and ")
             item = self._store.copy.get(LEADS + rule.match.encode())
             is_same = not since or item is None or item.changed < since
             return "" if is_same else "another site led meanwhile"
@@ -192,7 +192,7 @@ class Leads:
     async def stop(self, rule: SiteRule, heir: str) -> int:
         """Have nobody write these keys; the revision up to which that matters."""
         guard = guard_of_prefix(prefix_of(rule))
-        text = heir.encode() + _HANDED_OVER
+        text = f"{AGENT_WRITES}, and {heir}".encode() + _HANDED_OVER
         while (outcome := await self._store.change([Put(guard, text)])) is None:
             pass
         return outcome.revision

@@ -17,6 +17,7 @@ from gateway.cluster.asked_writes import (
     WRITES,
     WRITTEN,
     AskedWrite,
+    PassedWrite,
     WriteAnswer,
     answering,
     asking,
@@ -25,6 +26,7 @@ from gateway.cluster.asked_writes import (
 )
 from gateway.cluster.wire.commands import Check, Delete, Put, Transaction
 from gateway.config.sites import SiteRule
+from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError
 from gateway.storage.engine import Compacted, NoAnswer
 from gateway.storage.entries import LOCKS
@@ -39,7 +41,9 @@ from gateway.storage.sites.agreement.store_steps import holds, persist, unchange
 from gateway.storage.sites.ports import SiteLines, SiteRefused, SiteRequest, SiteSilent, Urgency
 
 LEADER_S: Final = 15.0  # for its answer: it may wait for another site itself
-COPY_S: Final = 5.0  # until the copy here has the write
+COPY_S: Final = 8.0  # until the copy here has the write
+AGAIN_S: Final = 0.2
+REPEAT_MS: Final = 120_000  # for which a write is sent again: the leader remembers its answer for longer
 LOOK_S: Final = 0.01
 LOOK_S_MAX: Final = 0.2
 _NEVER: Final = Check(b"\x00sites/nothing", value=b"")  # holds in no store
@@ -76,6 +80,7 @@ class PassingOn:
         leads: Leads,
         following: Following,
         *,
+        clock: Clock,
         run: str,
     ) -> None:
         """`run`: a name that no other agent of this site ever had."""
@@ -84,6 +89,7 @@ class PassingOn:
         self._rules: Final = rules
         self._leads: Final = leads
         self._following: Final = following
+        self._clock: Final = clock
         self._run: Final = run
         self._number = 0
 
@@ -99,24 +105,29 @@ class PassingOn:
         if asked.written is not None or name.startswith(PASSED):
             return False
         changes = (*asked.operation.then, *asked.operation.otherwise)
-        return bool(asked.passed_to) or any(map(self._led_elsewhere, keys_of(changes)))
+        return asked.passed is not None or any(map(self._led_elsewhere, keys_of(changes)))
 
     async def write(self, name: bytes, asked: AskedWrite) -> None:
         """Until it has its answer, or was taken back. Raises as `AgentStore.change`."""
-        copy = self._store.copy
-        if asked.passed_to:  # it is never sent twice: the leader forgets its answers in time
-            answer = _unsure(f"it may have gone to {asked.passed_to}, which leads these keys")
+        copy, operation, passed = self._store.copy, asked.operation, asked.passed
+        now_ms = self._clock.wall_ns() // 1_000_000
+        try:
+            if passed is None:
+                self._number += 1
+                passed = PassedWrite(self._leader_of(operation), f"{self._run}/{self._number}", now_ms)
+        except GatewayError as error:
+            answer = WriteAnswer(is_done=False, error=f"nothing was written: {error}")
         else:
-            try:
-                rule = self._rule_of(asked.operation)
-            except GatewayError as error:
-                answer = WriteAnswer(is_done=False, error=f"nothing was written: {error}")
-            else:
-                site = self._leads.of(rule).site
-                begun = Put(WRITES + name, encode(AskedWrite(asked.operation, passed_to=site)))
+            if asked.passed is None:
+                begun = Put(WRITES + name, encode(AskedWrite(operation, passed=passed)))
                 if await self._store.change([begun], checks=[unchanged(copy, WRITES + name)]) is None:
                     return
-                answer = await self._pass_on(site, rule, asked.operation)
+            left, rule = copy.get(WRITES + name), self._rules.of(keys_in(operation)[0])
+            if left is None or rule is None or not 0 <= now_ms - passed.since_ms < REPEAT_MS:
+                answer = _unsure(f"it may have gone to {passed.site}, which leads these keys")
+            else:
+                is_sent = asked.passed is not None
+                answer = await self._pass_on(passed, rule, operation, since=left.changed, is_sent=is_sent)
 
         async def leave() -> None:
             if copy.get(WRITES + name) is not None:
@@ -124,8 +135,8 @@ class PassingOn:
 
         await persist(copy, leave)
 
-    def _rule_of(self, operation: Transaction) -> SiteRule:
-        """That of all its keys. Raises `GatewayError` where it cannot be passed on."""
+    def _leader_of(self, operation: Transaction) -> str:
+        """The site that leads all its keys. Raises `GatewayError` where it cannot be passed on."""
         keys = keys_in(operation)
         rule = next(filter(None, map(self._led_elsewhere, keys)))
         site = self._leads.of(rule).site
@@ -139,9 +150,12 @@ class PassingOn:
                 raise GatewayError(f"found {found}, which {site} leads: expected one write for each rule")
         if not self._lines.is_reached(site):
             raise GatewayError(f"{site} leads these keys, and does not answer")
-        return rule
+        return site
 
-    async def _pass_on(self, site: str, rule: SiteRule, operation: Transaction) -> WriteAnswer:
+    async def _pass_on(
+        self, to: PassedWrite, rule: SiteRule, operation: Transaction, *, since: int, is_sent: bool
+    ) -> WriteAnswer:
+        """`since`: the revision at which it was begun. `is_sent`: an agent before may have sent it."""
         copy, digests = self._store.copy, dict[bytes, bytes]()
 
         def portable(check: Check) -> Check:
@@ -153,24 +167,33 @@ class PassingOn:
             return check
 
         there = _with_checks(operation, portable)
-        self._number += 1
-        request = PassOn(f"{self._run}/{self._number}", there, digests, self._following.cursor(rule))
-        before = copy.revision
-        try:
-            passed: Passed = await self._lines.ask(site, request, urgency=Urgency.URGENT, within_s=LEADER_S)
-        except SiteRefused as error:
-            return WriteAnswer(is_done=False, error=f"nothing was written: {site} refuses it: {error}")
-        except SiteSilent as error:
-            if error.may_have_happened:
-                return _unsure(f"{site} leads these keys, and has not answered: it may be written still")
-            return WriteAnswer(is_done=False, error=f"nothing was written: {error}")
+        site, request = to.site, PassOn(to.name, there, digests, self._following.cursor(rule))
+        passed = await self._ask(site, request, is_sent=is_sent)
         answer = passed.answer
         if answer.error:
             return WriteAnswer(is_done=False, error=f"at {site}: {answer.error}", is_sure=answer.is_sure)
         then = operation.then if answer.is_done else operation.otherwise
         if not await self._has_copy(rule, passed.cursor) and then:
             return _unsure(f"it is written at {site}, but the copy of this site does not have it yet")
-        return WriteAnswer(answer.is_done, answer.count, revision=self._revision_of(then, after=before))
+        return WriteAnswer(answer.is_done, answer.count, revision=self._revision_of(then, after=since))
+
+    async def _ask(self, site: str, request: PassOn, *, is_sent: bool) -> Passed:
+        """Again where the line fails: another member may speak for that site in a moment."""
+        now_s = asyncio.get_running_loop().time
+        until_s, reason = now_s() + LEADER_S, "it does not answer"
+        while (left_s := until_s - now_s()) > 0:
+            try:
+                passed: Passed = await self._lines.ask(site, request, urgency=Urgency.URGENT, within_s=left_s)
+            except SiteSilent as error:
+                is_sent |= error.may_have_happened
+                await asyncio.sleep(AGAIN_S)
+            except SiteRefused as error:
+                reason = str(error)
+                break
+            else:
+                return passed
+        text = f"{reason}, and {'it may be written still' if is_sent else 'nothing was written'}"
+        return Passed(WriteAnswer(is_done=False, error=text, is_sure=not is_sent), request.cursor)
 
     async def _has_copy(self, rule: SiteRule, wanted: Cursor) -> bool:
         """Once the copy has come so far; False where that takes too long."""

@@ -31,7 +31,9 @@ def test_only_the_leader_writes_and_the_others_have_copies() -> None:
             north, south, west = plant.sites.values()
             for number in range(300):
                 await north.engine.change(Put(b"recipes/%d" % number, b"a"))
-            with pytest.raises(GatewayError, match=r"1 is locked: .* by way of north, which leads these keys"):
+            with pytest.raises(
+                GatewayError, match=r"1 is locked: .* by way of north, which leads these keys"
+            ):
                 await south.engine.change(Put(b"recipes/1", b"b"))
             await asyncio.sleep(5)
             assert len(held(south)) == 300

@@ -9,7 +9,8 @@ import pytest
 from gateway.cluster.wire.commands import Check, Delete, Put, Transaction
 from gateway.config.sites import SiteRule
 from gateway.core.errors import GatewayError
-from gateway.storage.engine import NoAnswer
+from gateway.storage.copy import StoreCopy
+from gateway.storage.engine import NoAnswer, WriteIdentity
 from gateway.storage.sites.agreement.asking_engine import AskingEngine
 from gateway.storage.sites.agreement.lead_records import Cursor
 from gateway.storage.sites.agreement.passing_on import PassOn
@@ -28,7 +29,7 @@ def play(story) -> None:
 
     async def main() -> None:
         async with Plant(1, lambda site: parts_with([RULE], site)) as plant:
-            await asyncio.sleep(2)
+            await asyncio.sleep(10)
             await story(plant, AskingEngine(plant["south"].engine, plant["south"].copy).change)
             assert not any(site.failures for site in plant.sites.values())
 
@@ -138,6 +139,41 @@ def test_a_question_that_comes_twice_is_written_once() -> None:
         values = histories.record(plant["north"])
         for _ in range(2):
             await plant["south"].ask("north", PassOn("1", Transaction((), (Put(KEY, b"a"),)), {}, Cursor()))
+        assert values == {KEY: [b"a"]}
+
+    play(story)
+
+
+@pytest.mark.parametrize("name", ["north", "south"])
+@pytest.mark.parametrize("after_s", [0.001, 0.035])
+def test_a_write_outlasts_the_agent_of_either_site(name, after_s) -> None:
+    async def story(plant, _write) -> None:
+        south, values = plant["south"], histories.record(plant["north"])
+        copy = StoreCopy(south.engine)  # of another member
+        following = asyncio.create_task(copy.run())
+        writing = asyncio.create_task(AskingEngine(south.engine, copy).change(Put(KEY, b"a")))
+        await asyncio.sleep(after_s)
+        await plant[name].crash()
+        await plant[name].start()
+        assert (await writing).is_done
+        assert values == {KEY: [b"a"]}
+        following.cancel()
+
+    play(story)
+
+
+def test_a_refused_write_can_be_repeated_with_its_identity() -> None:
+    async def story(plant, write) -> None:
+        identity, values = (
+            WriteIdentity(await plant["south"].engine.open_session(), 1),
+            histories.record(plant["north"]),
+        )
+        plant.cut("north", "south")
+        with pytest.raises(GatewayError, match="nothing was written"):
+            await write(Put(KEY, b"a"), identity)
+        plant.heal()
+        for _ in range(2):
+            assert (await write(Put(KEY, b"a"), identity)).is_done
         assert values == {KEY: [b"a"]}
 
     play(story)
