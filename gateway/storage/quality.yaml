@@ -71,20 +71,26 @@ policies between sites:
   better than fixed choices, and hardly worse on other demand: {status: done, proof: [tests/cluster/replication/test_policies_simulated.py]}
   a label of a key says whether its writer waits for another site, it goes later, or never: {status: done, proof: [tests/storage/sites/test_labels.py]}
   batches within 1.05 of the best fixed one on each seed: {status: todo, why: "seven of ten seeds; the others up to 1.06"}
-  an analyst advises the policies: {status: todo, why: "forecasts are made in the agent; nobody far away is asked"}
-  a site that never reads a key gives up its copy: {status: todo, why: "its copy rests: it is not renewed, and not removed"}
+  an analyst advises the policies: {status: done, proof: [tests/storage/sites/test_advice.py, tests/storage/sites/test_real_policies.py]}
+  a site that never reads a key gives up its copy: {status: done, proof: [tests/storage/sites/test_given_up_copies.py, tests/storage/sites/test_real_policies.py]}
+  clients of the cluster's own protocol wait for a copy that is given up: {status: todo, why: "they find no such keys; programs of the storage platform wait"}
+  an RPO that no line can keep is a fault at load: {status: done, proof: [tests/config/test_sites_config.py]}
 
 what sites agree on:
   writes at all sites or at none, settled by hand where a site is lost: {status: done, proof: [tests/storage/sites/agreement/test_both_or_neither.py, tests/storage/sites/agreement/test_agreement_simulated.py]}
   steps that are undone in reverse order: {status: done, proof: [tests/storage/sites/agreement/test_agreement_simulated.py]}
   writes that wait until another site has them: {status: done, proof: [tests/storage/sites/agreement/test_waiting.py]}
   one site leads, another one takes over, by hand or with a witness: {status: done, proof: [tests/storage/sites/agreement/test_leading.py, tests/storage/sites/test_site_processes.py]}
-  writes at a site that does not lead go on to the one that does: {status: todo, why: "they are refused with its name: conditions on revisions hold at one site only"}
+  writes at a site that does not lead go on to the one that does: {status: done, proof: [tests/storage/sites/agreement/test_passing_on.py]}
+  objects go on to the site that leads too: {status: todo, why: "they are refused with its name"}
+  histories are linearizable, judged by porcupine: {status: done, proof: [tests/storage/sites/agreement/test_judged_histories.py]}
+  three real clusters, one on etcd, keep RPO and RTO under load, and drain without a failed call: {status: done, proof: [tests/storage/sites/test_namespaces.py]}
   a gateway is taken out of service without a failed call: {status: done, proof: [tests/clients/test_drained_gateway.py]}
   programs in Go, Rust and C learn where to go from a gateway that leaves: {status: todo, why: "they go on at the addresses that they were given"}
 
 what changed goes to other sites:
   changes, removals, labels, sets and objects, after any outage: {status: done, proof: [tests/storage/sites/test_changes.py, tests/storage/sites/test_changes_simulated.py]}
+  streams with gaps, replays or a foreign identity change nothing, and people are told: {status: done, proof: [tests/storage/sites/test_bad_input.py]}
   all sites are equal once people have decided, over 10,000 seeds: {status: todo, why: "1,281 were run on the last state of the code, without a fault"}
   keys that were written apart, and removed at once while no agent ran, go at once elsewhere: {status: todo, why: "one after the other: nobody knows any more that they went together"}
   older versions of objects at other sites: {status: todo, why: "only the newest one is sent"}

@@ -124,6 +124,7 @@ def test_a_cache_needs_the_copy_of_its_site(tmp_path: Path) -> None:
 
 
 def test_the_plan_says_what_two_sites_cannot_do() -> None:
+    """rancher/rancher#30352: of two places the larger one failed, and the rest stood still."""
     rules = [
         {"match": "a/*", "at": ["north", "south"], "all_or_none": True},
         {"match": "b/*", "at": ["north", "south"], "lead": "north"},

@@ -8,7 +8,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from gateway.api.analyze import answer_analyze
+from gateway.api.analyze import SeriesQuestion, answer_analyze
 from gateway.config.analyze import AnalyzeSection
 from gateway.core.errors import GatewayError
 from gateway.core.point import Point, ValueType
@@ -176,3 +176,40 @@ def test_who_waits_for_an_analyst_far_away_is_told_that_the_gateway_stops():
         assert (response.code, b"the gateway stops" in response.body) == (503, True)
 
     asyncio.run(go())
+
+
+def advise_on(site, values, choices=()):
+    async def go():
+        await site.analysis.start(site.section)
+        return await site.analysis.advise_on(
+            SeriesQuestion(
+                name="sites/lag/a/*",
+                unit="s",
+                every_s=3600,
+                values=values,
+                choices=list(choices),
+                within_s=60,
+            )
+        )
+
+    return asyncio.run(go())
+
+
+def test_policies_get_the_choice_of_an_analyst_far_away():
+    def answer(payload):
+        said = {"value": 3, "low": 2, "high": 4, "confidence": 0.8, "choice": "wait"}
+        return json.dumps({"id": json.loads(payload)["id"], **said}).encode()
+
+    site = Site([1.0] * 30, answer, uplink="cloud", topic="a")
+    advice = advise_on(site, [1.0], ["later", "wait"])
+    assert (advice.value, advice.choice, advice.by) == (3, "wait", "cloud")
+    site.forecast()
+    assert [question.get("choices") for _, _, question in site.asked] == [["later", "wait"], None]
+
+
+def test_this_machine_foresees_the_hour_in_which_a_site_reads():
+    hours = [float(hour % 24 == 14) for hour in range(24 * 10 + 14)]
+    advice = advise_on(Site([]), hours)
+    assert advice.value == pytest.approx(1, abs=0.1)
+    assert advice.confidence > 0.5
+    assert not advice.choice

@@ -31,7 +31,7 @@ class FarLine:
         self._open: Final[set[asyncio.StreamWriter]] = set()
         self._background: Final = background
         server = background.call(asyncio.start_server(self._connect, listen, 0))
-        background.at_end.append(lambda: background.do(server.close))
+        background.at_end += [self.heal, lambda: background.do(server.close)]  # that ends all connections
         self.address = f"{listen}:{server.sockets[0].getsockname()[1]}"
 
     def cut(self) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final, Self
@@ -24,6 +25,15 @@ class RealSite:
 
     def cluster(self, *words: str, number: int = 1) -> str:
         return self.members.cluster(number, *words)
+
+    def put(self, key: bytes, value: bytes) -> None:
+        """Any key, also one of the gateway's own."""
+
+        async def put() -> None:
+            async with self.members.client() as client:
+                await client.put(key, value)
+
+        asyncio.run(put())
 
     def start(self) -> None:
         self.members.begin()
@@ -50,10 +60,12 @@ class RealSites:
         hosts: Mapping[str, str] | None = None,
         before: Mapping[str, tuple[str, ...]] | None = None,
         storage: Mapping[str, Mapping[str, Any]] | None = None,
+        sections: Mapping[str, Any] | None = None,
     ) -> None:
         """`count`: members of each. `ways(here, there, port)`: the address where a site reaches another.
 
         By site: `hosts` where it listens, words `before` its commands, more of the section `storage`.
+        `sections`: others, of all gateways.
         """
         counts = dict.fromkeys(names, count) if isinstance(count, int) else count
         folder.mkdir(parents=True, exist_ok=True)
@@ -73,6 +85,7 @@ class RealSites:
 
             def section(number: int, name: str = name, others: Any = others) -> dict[str, Any]:
                 return {
+                    **(sections or {}),
                     "gateway": {"name": f"{name}{number}", "site": name},
                     "storage": {"listen": f"{LOOPBACK}:0", **(storage or {}).get(name, {})},
                     "sites": {

@@ -14,6 +14,7 @@ from gateway.aio.tls import TlsFiles, client_context, server_context
 from gateway.core.errors import GatewayError
 from gateway.storage.sites.lines import Lines, Way, site_name
 from gateway.storage.sites.ports import SiteRefused, SiteRequest, SiteSilent, Urgency
+from gateway.storage.sites.wire import line_session
 from tests.certificates import Authority
 from tests.patience import patience
 
@@ -141,5 +142,30 @@ def test_both_connect_at_once_and_one_connection_stays(tmp_path) -> None:
             assert await south.lines.ask("north", Say("a")) == Text("north heard 1")
             await asyncio.sleep(0.1)
         assert len(south.listener.connections) + len(north.listener.connections) == 1
+
+    run(main, north, south)
+
+
+def test_a_line_that_delivers_one_way_only_counts_as_failed_at_both_ends(
+    tmp_path, monkeypatch, caplog
+) -> None:
+    authority = Authority(tmp_path, "ca")
+    north, south = Site("north", authority, tmp_path), Site("south", authority, tmp_path)
+
+    async def main(tasks, north, south):
+        place = await south.listen(tasks)
+        south.speak(tasks, north=None)
+        north.speak(tasks, south=place)
+        assert await north.lines.ask("south", Say("a")) == Text("south heard 1")
+        link = north.lines.neighbours["south"].link
+        monkeypatch.setattr(link.session, "receive", lambda *_: [])  # what south says arrives no more
+        monkeypatch.setattr(north.lines.neighbours["south"], "ways", ())
+        monkeypatch.setattr(line_session, "SILENCE_NS", 10**9)
+        with pytest.raises(SiteSilent, match="not a word for 1 s") as silent:
+            await north.lines.ask("south", Say("b"))
+        assert silent.value.may_have_happened
+        await until(lambda: not south.lines.is_reached("north"))
+        assert not north.lines.is_reached("south")
+        assert caplog.messages.count("another site is not reached any more") == 2
 
     run(main, north, south)

@@ -38,7 +38,8 @@ def test_another_site_goes_on_with_all_that_was_confirmed(tmp_path: Path) -> Non
     with RealSites(tmp_path, ("north", "south", "west"), rules=RULES) as sites:
         north, south = sites["north"], sites["south"]
         until(lambda: "put is done" in north.cluster("put", "batches/0", "north"), "that north leads")
-        assert "north leads" in south.cluster("put", "batches/0", "south")
+        until(lambda: "put is done" in south.cluster("put", "batches/0", "south"), "a write by way of north")
+        assert batches(north) == {"batches/0": "south"}
         confirmed = []
 
         def write() -> None:
@@ -71,4 +72,5 @@ def test_another_site_goes_on_with_all_that_was_confirmed(tmp_path: Path) -> Non
             lambda: f"{batches(north)} {batches(south)}",
             within_s=90,
         )
-        assert "south leads" in north.cluster("put", "batches/0", "north")
+        assert "put is done" in north.cluster("put", "batches/0", "by way of south")
+        assert batches(south)["batches/0"] == "by way of south"

@@ -36,6 +36,8 @@ RPO_S, RTO_S = 5, 45
 BOTH = ["north", "south"]
 RULES = [
     {"match": "notes/*", "at": BOTH, "rpo": f"{RPO_S}s"},
+    {"match": "released/*", "at": BOTH, "all_or_none": True},
+    {"match": "pictures/*", "at": ["north"]},
     {
         "match": "orders/*", "at": BOTH, "lead": "north", "take_over": "automatic", "witness": "west",
         "send": "wait", "alone": "continue", "rto": f"{RTO_S}s",
@@ -142,6 +144,8 @@ def test_a_gateway_is_drained_and_a_site_is_lost_under_load(networks, tmp_path: 
         programs = at_north, at_south
         for program in programs:
             program.await_orders(10)
+        for key in ("released/bread", "pictures/1"):
+            assert "put is done" in north.cluster("put", key, "1")
 
         north.cluster("drain", number=speaker)
         other = speaker % 3 + 1
@@ -170,6 +174,7 @@ def test_a_gateway_is_drained_and_a_site_is_lost_under_load(networks, tmp_path: 
     print(f"recovery time {recovery_s:.1f} s, recovery point {lacking_s:.2f} s, {len(kept)} keys")
     assert recovery_s <= RTO_S
     assert lacking_s <= RPO_S
+    assert {"released/bread", "pictures/1"} & kept == {"released/bread"}
     orders = [one for program in programs for one in program.done("orders/")]
     assert {one["key"] for one in orders} <= kept, "a confirmed order is lost"
     assert not [one for one in at_south.writes("notes/") if "error" in one], "south did not work alone"

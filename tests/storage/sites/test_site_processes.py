@@ -51,6 +51,10 @@ def test_a_recipe_is_released_at_both_sites_or_at_neither(tmp_path: Path) -> Non
         until(lambda: south.cluster("get", "released/bread").startswith("42"), "the recipe at the other site")
         assert "no write waits for another site" in south.cluster("settle")
         assert "found no promise north-1-1" in south.cluster("settle", "north-1-1", "drop")
+        audit = "".join(
+            file.read_text() for file in (south.members.gateways[1].state / "audit").glob("access-*")
+        )
+        assert '"did":"settle-write","whom":"north-1-1: drop"' in audit
         south.storages[1].kill()
         assert "nothing was written: south" in north.cluster("put", "released/bread", "43")
         assert north.cluster("get", "released/bread").startswith("42")

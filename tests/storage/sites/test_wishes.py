@@ -7,8 +7,11 @@ import json
 from collections.abc import Iterator
 from pathlib import Path
 
+import msgspec
 import pytest
 
+from gateway.cluster.replication.predictive import SHIFTS, Habit
+from gateway.storage.sites.policies import MEMORY, Kept
 from tests.storage.objects.uploads import Content, Uploader
 from tests.storage.sites.far_line import FarLine
 from tests.storage.sites.site_processes import RealSite, RealSites
@@ -18,6 +21,7 @@ pytestmark = [pytest.mark.kills, pytest.mark.long]
 RULES = [
     {"match": "recipes/*", "at": ["north", "south"]},
     {"match": "released/*", "at": ["north", "south"], "all_or_none": True},
+    {"match": "shifts/*", "at": ["north", "south"], "policies": ["predictive"]},
     {"match": "pictures/*", "at": ["north"]},
 ]
 
@@ -109,3 +113,17 @@ def test_pictures_stay_in_the_building(plants: Plants) -> None:
     until(lambda: "recipes/after" in recipes(south), "what was written later")
     assert "pictures" not in south.cluster("get", "*")
     assert not any((south.members.gateways[1].state).rglob("*pictures*"))
+
+
+def test_recipes_of_a_shift_are_there_before_anybody_reads_them(plants: Plants) -> None:
+    """The weeks in which north learns the habit of south pass in virtual time: see test_policies.py."""
+    north, south = plants.north, plants.south
+    north.cluster("put", "shifts/afternoon", "7")
+    north.cluster("put", "recipes/behind", "1")
+    until(lambda: "recipes/behind" in recipes(south), "what was written later")
+    assert not south.cluster("get", "shifts/afternoon").startswith("7")
+    north.storages[1].kill()
+    habit = Habit(shifts=dict.fromkeys(range(SHIFTS), 1.0), past=[1.0])
+    north.put(MEMORY, msgspec.msgpack.encode(Kept(habits={"south": {"shifts/*": habit}})))
+    north.storages[1].start()
+    until(lambda: south.cluster("get", "shifts/afternoon").startswith("7"), "the recipe", within_s=60)
