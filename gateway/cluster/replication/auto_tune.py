@@ -17,17 +17,17 @@ from gateway.cluster.replication.rivals import POLICY, Costs, Rivals
 TRY: Final = 1.25  # factor by which a setting is tried above and below
 STEP_MAX: Final = 2.0  # factor by which it changes at most; at least by what was tried
 RATE: Final = 0.5
-SURE: Final = 3.0  # standard errors that are enough for a step
+SURE: Final = 3.5  # standard errors that are enough for a step
 NOISE: Final = 0.5  # standard deviation of a pair, as a logarithm, until enough pairs tell their own …
 NOISE_PAIRS: Final = 2  # … which is after more than so many
 PAIR_MAX: Final = 1.0  # of a logarithm that counts: one odd period proves nothing
 PAIRS_KEPT: Final = 300  # about: older ones count less and less
 PAIRS_IN_TURN: Final = 16  # until the next setting has its turn
-PAUSE_MAX: Final = 8  # periods with the best values between two pairs, where no step helps any more
+PAUSE_MAX: Final = 4  # periods with the best values between two pairs, where no step helps any more
 PERIOD_S: Final = 20.0  # for which settings are used at least before they are judged …
 PERIOD_CHANGES: Final = 20  # … by so many changes at least
 FIXED: Final = "as configured"
-FIXED_AFTER: Final = 600  # periods until the fixed choice is measured too; twice as many while it is dearer
+FIXED_AFTER: Final = 300  # periods until the fixed choice is measured too; twice as many while it is dearer
 FIXED_AFTER_MAX: Final = 4000
 
 

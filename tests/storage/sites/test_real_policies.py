@@ -54,6 +54,7 @@ def test_a_copy_is_given_up_and_comes_back_for_people_and_programs(tmp_path: Pat
         assert north.cluster("get", "recipes/bread").startswith("42")
 
 
+@pytest.mark.interop
 def test_an_analyst_behind_a_broker_chooses_the_class(tmp_path: Path) -> None:
     asked = []
 
