@@ -27,7 +27,9 @@ SERVER_PORT: Final = 7443
 STREAM_PORT: Final = 7444
 SHARE_PORT: Final = 7480
 NEIGHBOURS_MAX: Final = 200
-_WEB_ADDRESS: Final = re.compile(r"https?://([A-Za-z0-9._-]+|\[[0-9A-Fa-f:]+\])(:[0-9]{1,5})?([/?][!-~]*)?")
+_WEB_ADDRESS: Final = re.compile(
+    r"https?://([A-Za-z0-9._-]+|\[[0-9A-Fa-f:]+\])(:(?P<port>[0-9]{1,5}))?([/?][!-~]*)?"
+)
 
 
 class FleetProxy(Model):
@@ -76,7 +78,8 @@ class FleetWebhook(Model):
     )
 
     def problems(self) -> Iterable[Problem]:
-        if not _WEB_ADDRESS.fullmatch(self.url):
+        found = _WEB_ADDRESS.fullmatch(self.url)
+        if found is None or int(found["port"] or 0) > 0xFFFF:
             yield Problem(("url",), clip(self.url), "an address such as https://pager.example/fleet")
 
 

@@ -52,7 +52,7 @@ def signature(key: bytes, identity: str, now_s: int, body: bytes) -> str:
 def read_key(file: Path) -> bytes:
     """Of a file with a secret in base64. Raises `NotSent`."""
     try:
-        text = read_whole(file, SECRET_BYTES_MAX).decode().strip().removeprefix(_PREFIX)
+        text = read_whole(file, SECRET_BYTES_MAX).decode("utf-8-sig").strip().removeprefix(_PREFIX)
         return base64.b64decode(text, validate=True)
     except OSError as error:
         raise NotSent(f"{file}: {error.strerror}") from error

@@ -27,6 +27,8 @@ from gateway.fleet.errors import FleetError
 from gateway.fleet.local_socket import Question, ask
 from gateway.fleet.locations import Locations
 from gateway.fleet.report import Phase
+from gateway.fleet.server import server_view
+from gateway.fleet.server.server_view import ServerView
 from gateway.fleet.settings import (
     Address,
     ClusterSettings,
@@ -45,7 +47,7 @@ LOOK_S: Final = 10.0  # between two questions to the agent
 ABSENT_NS_MAX: Final = 60 * SECOND_NS  # the agent may take so long to start, also after an update
 PAUSE_S: Final = 1.0  # between two notifications, in both directions
 RETRY_S: Final = 5.0  # where the fleet server or the uplink is not there
-_TASKS: Final = ("fleet agent", "fleet news")
+_TASKS: Final = ("fleet agent", "fleet news", "fleet server")
 
 
 class FleetService(Service[FleetSpec]):
@@ -75,6 +77,7 @@ class FleetService(Service[FleetSpec]):
         self._store: Final = StoreOffer(self._locations.server_store, member)
         self._spec: FleetSpec
         self._notified: Final = asyncio.Event()
+        self._server_warnings: tuple[str, ...] = ()
         self._view: AgentView | None = None
         self._absence = ""  # why the agent does not answer; empty also on a gateway that has joined no fleet
         self._answered_ns = clock.monotonic_ns()
@@ -93,7 +96,11 @@ class FleetService(Service[FleetSpec]):
         else:
             await self._store.open()
         await self._supervisor.stop(_TASKS[1])
+        await self._supervisor.stop(_TASKS[2])
+        self._server_warnings = ()
         server = section.section.server
+        if server is not None:
+            self._supervisor.spawn(_TASKS[2], self._watch_server)
         if server is not None and server.notify is not None:
             self._supervisor.spawn(
                 _TASKS[1], partial(self._publish_news, server.notify.uplink, server.notify.topic)
@@ -142,6 +149,18 @@ class FleetService(Service[FleetSpec]):
             except TimeoutError:
                 continue
 
+    async def _watch_server(self) -> None:
+        while True:
+            await asyncio.sleep(LOOK_S)  # it starts only once its settings are written
+            try:
+                view = await ask(
+                    self._locations.server_socket, Question(action=server_view.ACTION), ServerView
+                )
+            except FleetError as error:
+                self._server_warnings = (f"the fleet server does not run: {error}",)
+            else:
+                self._server_warnings = tuple(f"fleet server: {trouble}" for trouble in view.troubles)
+
     async def _publish_news(self, uplink: str, topic: str) -> None:
         seen = ""
         while True:
@@ -160,11 +179,14 @@ class FleetService(Service[FleetSpec]):
 
     def health(self) -> ServiceHealth:
         """Only warnings: values flow without updates, too."""
+        return ServiceHealth(warnings=(*self._agent_warnings(), *self._server_warnings))
+
+    def _agent_warnings(self) -> Iterable[str]:
         if self._view is not None:
-            return ServiceHealth(warnings=tuple(self._view.warnings(self._clock.wall_ns() // 1_000_000)))
+            return self._view.warnings(self._clock.wall_ns() // 1_000_000)
         if self._absence and self._clock.monotonic_ns() - self._answered_ns > ABSENT_NS_MAX:
-            return ServiceHealth(warnings=(f"the agent does not run, so no update comes: {self._absence}",))
-        return ServiceHealth()
+            return (f"the agent does not run, so no update comes: {self._absence}",)
+        return ()
 
     def status(self) -> AgentView:
         """As the agent told it within the last seconds."""

@@ -86,6 +86,7 @@ def _summary(view: FleetView, *, is_all: bool) -> Iterator[str]:
     if view.expires_ms and left_s < EXPIRY_WARNING_S:
         when = f"expires in {duration(left_s)}" if left_s > 0 else "has expired"
         yield f"the repository {when}: gateway fleet renew"
+    yield from view.troubles
     for one in view.awaiting:
         yield f"{one.title} for {one.group} waits for a second person: gateway fleet approve"
     for rollout in view.rollouts:

@@ -38,17 +38,17 @@ def client_context(locations: Locations) -> ssl.SSLContext:
     return context
 
 
-def renew_certificate(locations: Locations, url: str = "") -> bool:
+def renew_certificate(locations: Locations) -> bool:
     """Ask the fleet server, whose clock decides. True where there is a new one: make a new `client_context`.
 
     Call it after an answer with the status 401, or with the header field `Renew-Certificate`. It also works
-    with a certificate that has ended. `url`: where not `Identity.url`. Blocks. Raises `SourceUnavailable`,
-    and `FleetError` where the server refuses.
+    with a certificate that has ended. Blocks. Raises `SourceUnavailable`, and `FleetError` where the server
+    refuses.
     """
     identity = read_identity(locations)
     if identity is None or not identity.is_paired:
         return False
-    url = url or identity.url
+    url = identity.url
     connection = connection_to(url, client_context(locations), locations)
     try:
         with contextlib.closing(connection):

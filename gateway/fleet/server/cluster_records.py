@@ -57,7 +57,7 @@ class ClusterRecords:
             first = found.held[-1].key + b"\0"
 
     async def write(self, records: Mapping[str, bytes | None]) -> None:
-        """As `RecordStore.write`. The store takes 1 MB at once."""
+        """As `RecordStore.write`."""
         changes = tuple(
             Delete(RECORDS + key.encode()) if value is None else Put(RECORDS + key.encode(), value)
             for key, value in records.items()

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import itertools
 import logging
 from collections.abc import Callable, Mapping
 from typing import Final
@@ -20,7 +19,7 @@ from gateway.fleet.rollout import GroupPlan
 from gateway.fleet.server.fleet_state import FleetState
 from gateway.fleet.server.overview import overview
 from gateway.fleet.server.progress import Now, RolloutProgress, RolloutRecord, Turn
-from gateway.fleet.server.records import RecordStore
+from gateway.fleet.server.records import RecordStore, next_write
 from gateway.fleet.server.registry import Contact
 from gateway.fleet.server.views import AuditLine, FleetView, GatewayFilter, RolloutEvent, RolloutEventKind
 
@@ -30,7 +29,6 @@ SERVER: Final = "fleet server"  # in the audit, for what nobody asked for
 AUDIT_LINES_MAX: Final = 5000
 REPLACED_MAX: Final = 50  # roll-outs that are remembered after newer ones took their place
 WHY_CHARACTERS_MAX: Final = 500
-_RECORDS_A_WRITE: Final = 100
 
 
 class Coordinator:
@@ -272,7 +270,7 @@ class Coordinator:
         self._collect()
         async with self._saving:
             while self._unsaved:
-                records = dict(itertools.islice(self._unsaved.items(), _RECORDS_A_WRITE))
+                records = next_write(self._unsaved)
                 await self._store.write(records)
                 for key, data in records.items():
                     if key in self._unsaved and self._unsaved[key] is data:

@@ -27,7 +27,8 @@ def serve_fleet(state: Path) -> None:
 
     set_up_logs(level="INFO")
     allowed, most = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (max(allowed, min(DESCRIPTORS, most)), most))
+    if allowed < DESCRIPTORS:
+        resource.setrlimit(resource.RLIMIT_NOFILE, (min(DESCRIPTORS, most), most))
     gc.freeze()
 
     async def serve() -> None:

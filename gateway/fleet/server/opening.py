@@ -12,14 +12,12 @@ from gateway.fleet.errors import FleetError
 from gateway.fleet.locations import Locations
 from gateway.fleet.server import authority
 from gateway.fleet.server.file_records import file_records
-from gateway.fleet.server.records import HeldRecords, RecordStore
+from gateway.fleet.server.records import HeldRecords, RecordStore, next_write
 from gateway.fleet.settings import ClusterSettings
 from gateway.fleet.trust.layout import write_durably
 
 RECORDS_FILE: Final = "records.sqlite"
 IN_CLUSTER: Final = "in-cluster"  # a file with the name of the cluster that has the records
-_RECORDS_A_WRITE: Final = 100
-_BYTES_A_WRITE: Final = 500_000
 
 
 @asynccontextmanager
@@ -70,11 +68,8 @@ async def _move(file: Path, shared: RecordStore) -> None:
                 "the cluster's fleet, and pair its gateways again"
             )
         return
-    batch: dict[str, bytes] = {}
-    for key, value in records.items():
-        batch[key] = value
-        if len(batch) == _RECORDS_A_WRITE or sum(map(len, batch.values())) > _BYTES_A_WRITE:
-            await shared.write(batch)
-            batch = {}
-    await shared.write(batch)
+    while batch := next_write(records):
+        await shared.write(batch)
+        for key in batch:
+            del records[key]
     await shared.write(own)

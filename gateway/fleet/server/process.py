@@ -66,6 +66,8 @@ class ServerProcess:
     ) -> None:
         """`tick_s`: as of `FleetServer`."""
         self._locations: Final = locations
+        self._settings_file: Final = locations.server_settings
+        self._socket: Final = locations.server_socket
         self._clock: Final = clock
         self._limits: Final = limits or Limits()
         self._tick_s: Final = tick_s
@@ -84,8 +86,8 @@ class ServerProcess:
         self._is_stopped.set()
 
     async def run(self) -> None:
-        """Raises `FleetError` where there is nothing to serve, or another server has this state."""
-        settings = self._read_settings()
+        """Raises `FleetError` where there is nothing to serve, or its state is not its own."""
+        settings = read_settings(self._settings_file, ServerSettings)
         if settings is None:
             raise FleetError(
                 f"the gateway with the state {self._locations.state} keeps no fleet: write "
@@ -93,13 +95,14 @@ class ServerProcess:
             )
         async with contextlib.AsyncExitStack() as at_end:
             await self._open_socket(at_end)
-            await at_end.enter_async_context(self._tasks)
+            await self._tasks.__aenter__()
+            at_end.push_async_callback(self._tasks.__aexit__, None, None, None)  # errors pass as they are
             while settings is not None and not self._is_stopped.is_set():
                 await self._announcements.use(settings)
                 settings = await self._serve_until_changed(settings)
 
     async def _open_socket(self, at_end: contextlib.AsyncExitStack) -> None:
-        folder, socket = self._locations.server, self._locations.server_socket
+        folder, socket = self._locations.server, self._socket
         try:
             at_end.callback(RealFileSystem().lock(folder / "lock").close)
             at_end.callback(socket.unlink, missing_ok=True)
@@ -109,8 +112,13 @@ class ServerProcess:
         except OSError as error:
             raise FleetError(f"{error.filename or socket}: {error.strerror}") from error
 
-    def _read_settings(self) -> ServerSettings | None:
-        return read_settings(self._locations.server_settings, ServerSettings)
+    def _settings_now(self) -> ServerSettings | None:
+        settings = read_settings(self._settings_file, ServerSettings)
+        if settings is not None and not self._socket.exists():
+            raise FleetError(
+                f"{self._locations.server} was replaced, as by a restore: start the server again"
+            )
+        return settings
 
     async def _serve_until_changed(self, settings: ServerSettings) -> ServerSettings | None:
         """The new settings."""
@@ -120,7 +128,7 @@ class ServerProcess:
         try:
             while found == settings and not self._is_stopped.is_set() and not work.done():
                 await _pause(self._tick_s, self._is_stopped)
-                found = self._read_settings()
+                found = self._settings_now()
         finally:
             is_over.set()
             if self._server is not None:

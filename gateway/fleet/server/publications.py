@@ -21,6 +21,8 @@ class Publications:
 
     def __init__(self, folder: Path, store: RecordStore) -> None:
         self._folder: Final = folder
+        self._timestamp: Final = folder / TIMESTAMP_PATH
+        self._pending: Final = folder / PENDING
         self._store: Final = store
         self._seen: list[tuple[int, ...]] | None = None
 
@@ -49,7 +51,7 @@ class Publications:
     def _marks(self) -> list[tuple[int, ...]]:
         """Of the files that a publication or a proposal replaces."""
         try:
-            paths = (self._folder / TIMESTAMP_PATH, *sorted((self._folder / PENDING).glob("*.json")))
+            paths = (self._timestamp, *(sorted(self._pending.iterdir()) if self._pending.is_dir() else ()))
             return [(one.st_ino, one.st_ctime_ns, one.st_size) for one in map(Path.stat, paths)]
         except OSError as error:
             self._seen = None

@@ -9,6 +9,8 @@ from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
 from typing import Final
 
+from msgspec.structs import replace
+
 from gateway.aio.supervisor import Supervisor
 from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError
@@ -31,7 +33,9 @@ from gateway.fleet.server.records import HeldRecords
 from gateway.fleet.server.repository_files import RepositoryFiles
 from gateway.fleet.server.routes import FleetRoutes
 from gateway.fleet.server.server_view import ServerView
+from gateway.fleet.server.views import FleetView
 from gateway.fleet.settings import Address, ServerSettings
+from gateway.fleet.stick.handing_in import hand_in
 
 _log = logging.getLogger("gateway.fleet")
 
@@ -177,8 +181,15 @@ class FleetServer:
         """For the server's socket."""
         coordinator = self._coordinator
         actions = coordinator.actions()
-        actions["shut-out"] = self._dropping(actions["shut-out"])
+
+        async def status(question: Question) -> FleetView:
+            view = await actions["status"](question)
+            assert isinstance(view, FleetView)
+            return replace(view, troubles=self.view().troubles)
+
         return actions | {
+            "status": status,
+            "shut-out": self._dropping(actions["shut-out"]),
             "admit": self._invite,
             "hand-in": self._dropping(self._hand_in),
             "pairings": _telling(self._pairings.waiting),
@@ -202,8 +213,6 @@ class FleetServer:
             drop()
 
     async def _hand_in(self, question: Question) -> object:
-        from gateway.fleet.stick.handing_in import hand_in
-
         return await hand_in(self._coordinator, question, self._clock.wall_ns() // 1_000_000)
 
     async def _invite(self, question: Question) -> Member:

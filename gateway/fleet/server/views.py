@@ -119,6 +119,7 @@ class FleetView(msgspec.Struct, frozen=True, kw_only=True):
     need_attention: int
     matching: int  # how many gateways fit the filter, whatever its limit
     gateways: tuple[GatewayView, ...]
+    troubles: tuple[str, ...] = ()  # of the server itself: its repository, its store, a webhook
 
 
 class AuditLine(msgspec.Struct, frozen=True, kw_only=True):

@@ -8,6 +8,7 @@ import msgspec
 
 from gateway.fleet.errors import FleetError
 from gateway.fleet.local_socket import Question
+from gateway.fleet.server.admission import check_admission
 from gateway.fleet.server.coordinator import Coordinator
 from gateway.fleet.stick.reports import is_fingerprint_of, open_report
 
@@ -36,6 +37,7 @@ async def hand_in(coordinator: Coordinator, question: Question, now_ms: int) -> 
             raise FleetError(
                 f"{name} is not admitted: its report has another fingerprint than the one you gave"
             )
+        check_admission(signed.member, coordinator.members(), may_replace=True)
         await coordinator.admit(
             msgspec.structs.replace(
                 signed.member, admitted_ms=now_ms, admitted_by=question.by, is_shut_out=False

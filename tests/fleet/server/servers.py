@@ -11,9 +11,12 @@ import asyncio
 import http.client
 import queue
 import ssl
+import subprocess
+import sys
 import time
+from collections.abc import Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
-from contextlib import closing
+from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -34,7 +37,8 @@ from gateway.fleet.server.server_view import ServerView
 from gateway.fleet.settings import Address, ServerSettings
 from tests.fleet.repositories import SignedRepository
 from tests.patience import patience
-from tests.system.waiting import LOOPBACK, Background, until
+from tests.system.process import Gateway
+from tests.system.waiting import LOOPBACK, ROOT, Background, until
 
 TICK_S = 0.05
 
@@ -195,3 +199,16 @@ class RunningServer(ServerClient):
             self.stop()
         finally:
             self._background.close()
+
+
+@contextmanager
+def fleet_server(gateway: Gateway) -> Iterator[subprocess.Popen[bytes]]:
+    """As a process of its own, beside this gateway."""
+    log = gateway.folder / "fleet-server.log"
+    command = [sys.executable, "-m", "gateway.fleet.server", "--state", str(gateway.state)]
+    with log.open("ab") as output, subprocess.Popen(command, stderr=output, cwd=ROOT) as process:
+        try:
+            yield process
+        finally:
+            process.kill()
+    assert "Traceback" not in log.read_text(), log.read_text()

@@ -4,10 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import signal
-import subprocess
-import sys
-from collections.abc import Iterator
-from contextlib import AsyncExitStack, ExitStack, contextmanager
+from contextlib import AsyncExitStack, ExitStack
 from pathlib import Path
 from typing import Any
 
@@ -27,10 +24,9 @@ from gateway.runtime.fleet_store import StoreOffer
 from tests.cluster.members import Members
 from tests.cluster.one_process import NAME, Together
 from tests.fleet.repositories import SignedRepository
-from tests.fleet.server.servers import ServerClient
+from tests.fleet.server.servers import ServerClient, fleet_server
 from tests.patience import patience
-from tests.system.process import Gateway
-from tests.system.waiting import LOOPBACK, ROOT, until
+from tests.system.waiting import LOOPBACK, until
 
 AUTHORITY = {"authority/authority.pem": b"certificate", "authority/authority.key": b"key"}
 
@@ -83,7 +79,7 @@ def test_a_server_whose_lease_has_ended_writes_nothing_more(tmp_path: Path) -> N
 
 
 def test_a_gateway_that_becomes_a_member_takes_its_fleet_along(tmp_path: Path) -> None:
-    fleet = {**AUTHORITY, **{f"members/{number}": bytes(9000) for number in range(150)}}
+    fleet = {**AUTHORITY, **{f"members/{number}": bytes(number * 250) for number in range(150)}}
 
     def records_of(locations: Locations, cluster: ClusterSettings | None) -> Any:
         return open_records(locations, cluster, clock=SystemClock(), standing_by=print, lease_s=600)
@@ -105,18 +101,6 @@ def test_a_gateway_that_becomes_a_member_takes_its_fleet_along(tmp_path: Path) -
                 await records_of(locations, cluster).__aenter__()
 
     asyncio.run(main())
-
-
-@contextmanager
-def fleet_server(gateway: Gateway) -> Iterator[subprocess.Popen[bytes]]:
-    log = gateway.folder / "fleet-server.log"
-    command = [sys.executable, "-m", "gateway.fleet.server", "--state", str(gateway.state)]
-    with log.open("ab") as output, subprocess.Popen(command, stderr=output, cwd=ROOT) as process:
-        try:
-            yield process
-        finally:
-            process.kill()
-    assert "Traceback" not in log.read_text(), log.read_text()
 
 
 @pytest.mark.long

@@ -69,6 +69,7 @@ def test_an_older_or_half_copied_repository_changes_no_roll_out(
     timestamp.write_bytes(older)
     server.await_trouble("found publication 1, expected")
     assert server.ask("status")["rollouts"] == rollouts
+    assert "copy the newest repository" in server.ask("status")["troubles"][0]
 
     server.stop()
     server.start()
@@ -92,6 +93,14 @@ def test_it_waits_for_its_port_and_ends_with_its_settings(server: RunningServer)
     server.locations.server_settings.unlink()
     server.end.result(patience(10))
     assert not server.locations.server_socket.exists()
+
+
+def test_it_ends_where_a_restore_has_replaced_its_state(tmp_path: Path) -> None:
+    server = RunningServer(tmp_path)
+    server.locations.server_socket.unlink()
+    server.end.exception(patience(10))
+    with pytest.raises(FleetError, match="as by a restore"):
+        server.close()
 
 
 def test_a_second_server_or_one_without_settings_says_why_it_ends(
