@@ -1,0 +1,167 @@
+"""CPU of the fleet server for 300 gateways, beside nginx with the same files and the same TLS.
+
+Each question is a new connection with certificates on both sides, as an agent makes it. At the fleet server
+it is a check-in with a report; at nginx it is a GET of the timestamp, as at any plain web server.
+"""
+
+from __future__ import annotations
+
+import http.client
+import random
+import ssl
+import statistics
+import sys
+import time
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import closing, contextmanager
+from pathlib import Path
+
+import msgspec
+
+from bench.rig import Proc, RigError, running, wait_for
+from bench.rows import Figures
+from gateway.api import certificates
+from gateway.demo.ports import free_port
+from gateway.fleet.locations import Locations
+from gateway.fleet.manifest import KINDS
+from gateway.fleet.pairing.renewal import client_context
+from gateway.fleet.report import Installed, Report
+from gateway.fleet.settings import Address, ServerSettings
+from tests.fleet.repositories import SignedRepository
+from tests.fleet.server.servers import ServerClient
+from tests.peers import PEERS
+
+GATEWAYS = 300
+ROUNDS = 5
+UPDATE_BYTES = 1_300_000  # of an ordinary update
+IDLE_S = 20.0
+ASK_S = 900.0  # the default of `fleet: ask`
+TIMESTAMP = "/metadata/timestamp.json"
+
+
+class Gateway(msgspec.Struct, frozen=True):
+    """As far as a server sees it."""
+
+    context: ssl.SSLContext
+    report: bytes
+
+
+class Side(msgspec.Struct, frozen=True):
+    """One of the two servers."""
+
+    process: Proc
+    port: int
+    takes_reports: bool
+
+    def cpu_ms(self) -> float:
+        """Of all its threads. The ticks of /proc/PID/stat are too coarse."""
+        threads = Path(f"/proc/{self.process.pid}/task").glob("*/schedstat")
+        return sum(int(one.read_text().split()[0]) for one in threads) / 1e6
+
+    def visit(self, gateway: Gateway, files: dict[str, bytes]) -> None:
+        """One connection: the question, then these files."""
+        with closing(http.client.HTTPSConnection("127.0.0.1", self.port, context=gateway.context)) as link:
+            if self.takes_reports:
+                link.request("POST", "/v1/check-in", gateway.report, {"Content-Type": "application/json"})
+            else:
+                link.request("GET", TIMESTAMP)
+            answer = link.getresponse()
+            if (body := answer.read()) and answer.status != http.client.OK:
+                raise RigError(f"a question is answered with {answer.status}: {body!r}")
+            for path, data in files.items():
+                link.request("GET", path)
+                if link.getresponse().read() != data:
+                    raise RigError(f"{path} has come with other bytes")
+
+
+def fleet_server(folder: Path) -> Figures:
+    """The sides take turns, so that what else runs here weighs on both."""
+    folder.mkdir(parents=True)
+    repository = SignedRepository(folder / "repository")
+    before = set(repository.folder.rglob("*"))
+    repository.roll_out("maps", "meters", "2", {"large": random.Random(1).randbytes(UPDATE_BYTES)})
+    new = [path for path in repository.folder.rglob("*") if path.is_file() and path not in before]
+    update = {f"/{path.relative_to(repository.folder)}": path.read_bytes() for path in new}
+    update = {
+        path: data for path, data in update.items() if path.startswith(("/meta", "/targets", "/pieces"))
+    }
+    with _ours(folder, repository.folder) as (ours, client):
+        gateways = [_gateway(client, f"gw-{number}") for number in range(GATEWAYS)]
+        with _nginx(folder, repository.folder, client.locations.server) as nginx:
+            asking = _cpu_ms_each(ours, nginx, gateways, {})
+            updating = _cpu_ms_each(ours, nginx, gateways, update)
+            idle_ms = _cpu_ms_of(ours, lambda: time.sleep(IDLE_S)) / IDLE_S
+            rss_mb = ours.process.usage().rss_mb
+    extra = {
+        "ask ms": asking[0],
+        "ask ms, nginx": asking[1],
+        "ask x": asking[0] / asking[1],
+        "update ms": updating[0],
+        "update ms, nginx": updating[1],
+        "update x": updating[0] / updating[1],
+        "idle ms/s": idle_ms,
+        "with idle x": (asking[0] + idle_ms * ASK_S / GATEWAYS) / asking[1],
+    }
+    return Figures(row="fleet server", rss_mb=rss_mb, extra={k: round(v, 2) for k, v in extra.items()})
+
+
+def _cpu_ms_each(
+    ours: Side, nginx: Side, gateways: Sequence[Gateway], files: dict[str, bytes]
+) -> list[float]:
+    """For one gateway at either side: the median of the rounds."""
+
+    def round_at(side: Side) -> float:
+        return _cpu_ms_of(side, lambda: [side.visit(one, files) for one in gateways]) / len(gateways)
+
+    rounds = [(round_at(ours), round_at(nginx)) for _ in range(ROUNDS)]
+    return [statistics.median(side) for side in zip(*rounds, strict=True)]
+
+
+def _cpu_ms_of(side: Side, work: Callable[[], object]) -> float:
+    before_ms = side.cpu_ms()
+    work()
+    return side.cpu_ms() - before_ms
+
+
+def _gateway(client: ServerClient, name: str) -> Gateway:
+    installed = tuple(
+        Installed(kind=kind, name=kind, version="1.4", since_ms=1_800_000_000_000, tree="ab" * 32)
+        for kind in KINDS
+    )
+    report = Report(gateway=name, group="plants", site=name, machine="aarch64", installed=installed)
+    return Gateway(client_context(client.pair(name)), msgspec.json.encode(report))
+
+
+@contextmanager
+def _ours(folder: Path, repository: Path) -> Iterator[tuple[Side, ServerClient]]:
+    locations = Locations.of(folder / "keeper")
+    locations.server.mkdir(parents=True)
+    settings = ServerSettings(listen=Address("127.0.0.1", 0), repository=str(repository))
+    locations.server_settings.write_bytes(msgspec.json.encode(settings))
+    command = [sys.executable, "-m", "gateway.fleet.server", "--state", locations.state]
+    with running("fleet-server", command, folder=folder) as process:
+        client = ServerClient(locations, folder / "gateways")
+        client.await_serving()
+        yield Side(process, client.port, takes_reports=True), client
+
+
+@contextmanager
+def _nginx(folder: Path, repository: Path, keys: Path) -> Iterator[Side]:
+    program = PEERS["nginx"].find()
+    if program is None:
+        raise RigError("nginx is missing: apt-get install nginx-light")
+    port = free_port()
+    kinds = ("client_body", "proxy", "fastcgi", "uwsgi", "scgi")
+    (folder / "nginx.conf").write_text(
+        f"daemon off; master_process off; pid {folder}/pid; events {{}}\n"
+        f"http {{ access_log off; {''.join(f'{kind}_temp_path {folder}/{kind};' for kind in kinds)}\n"
+        f"server {{ listen 127.0.0.1:{port} ssl reuseport; root {repository}; ssl_protocols TLSv1.3;\n"
+        f"ssl_certificate {keys / certificates.SELF_MADE};\n"
+        f"ssl_certificate_key {keys / certificates.SELF_MADE_KEY};\n"
+        f"ssl_client_certificate {keys / certificates.AUTHORITY}; ssl_verify_client on;\n"
+        "ssl_conf_command NumTickets 1; } }\n"
+    )
+    command = [program, "-e", "stderr", "-p", folder, "-c", folder / "nginx.conf"]
+    with running("nginx", command, folder=folder) as process:
+        wait_for("nginx", (folder / "pid").exists, process)
+        yield Side(process, port, takes_reports=False)
