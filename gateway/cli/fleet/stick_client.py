@@ -51,8 +51,8 @@ def _last_reports(gateways: Sequence[str], stick: Path, state: Path | None) -> l
     try:
         found += ask_server(state, "reports", list[Report])
         where = "on the stick or at the fleet server"
-    except FleetError:
-        where = "on the stick, and no fleet server answers on this machine"
+    except FleetError as error:
+        where = f"on the stick, and got none from a fleet server ({error})"
     newest = {report.gateway: report for report in sorted(found, key=lambda report: report.serial)}
     for name in gateways:
         if name not in newest:

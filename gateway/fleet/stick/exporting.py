@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import shutil
 import tempfile
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
@@ -103,10 +103,14 @@ def export(
         cargo = [one for group in everything if group in chosen for one in everything[group]]
         cargo += [one for report in reports for one in offers.lacked_by(report)]
     paths = {*offers.paths, *(metadata_path(ROOT, version) for version in root_versions(repository))}
+    source = FolderSource(repository)
+    files = {path: source.read(path, METADATA_BYTES_MAX) for path in sorted(paths)}
+    if read_published(repository).publication != published.publication:
+        raise FleetError(f"{repository} changed while it was read; try again")
     pieces = dict.fromkeys(piece for one in cargo for piece in one.pieces)
     useful = {piece.path for group in everything.values() for one in group for piece in one.pieces}
     try:
-        _write(FolderSource(repository), folder, pieces, paths)
+        _write(source, folder, pieces, files)
         size_bytes = _remove_others(folder, paths | useful)
     except OSError as error:
         why = "the stick is full" if error.errno in NO_ROOM else error.strerror
@@ -208,9 +212,7 @@ def _check_same_fleet(repository: Path, folder: Path) -> None:
         )
 
 
-def _write(source: FolderSource, folder: Path, pieces: Iterable[Piece], paths: set[str]) -> None:
-    timestamp = source.read(TIMESTAMP_PATH, METADATA_BYTES_MAX)
-    files = {path: source.read(path, METADATA_BYTES_MAX) for path in sorted(paths - {TIMESTAMP_PATH})}
+def _write(source: FolderSource, folder: Path, pieces: Iterable[Piece], files: Mapping[str, bytes]) -> None:
     missing = [piece for piece in pieces if not has_piece(StickSource(folder), piece)]
     size_bytes = sum(piece.size_bytes for piece in missing) + sum(map(len, files.values()))
     if size_bytes > (free_bytes := shutil.disk_usage(folder if folder.exists() else folder.parent).free):
@@ -218,12 +220,14 @@ def _write(source: FolderSource, folder: Path, pieces: Iterable[Piece], paths: s
     folder.mkdir(exist_ok=True)
     write_durably(folder, NOTE, NOTE_TEXT)
     written = {_put(folder, piece.path, read_piece(source, piece)): piece for piece in missing}
-    written |= {_put(folder, path, data): Piece.of(data) for path, data in files.items()}
+    written |= {
+        _put(folder, path, data): Piece.of(data) for path, data in files.items() if path != TIMESTAMP_PATH
+    }
     sync_file_system(folder)
     for place, piece in written.items():
         if hash_of(place, from_disk=True) != piece.sha256:
             raise FleetError(f"{place}: reads back other bytes than were written: take another stick")
-    write_durably(folder, TIMESTAMP_PATH, timestamp)
+    write_durably(folder, TIMESTAMP_PATH, files[TIMESTAMP_PATH])
 
 
 def _put(folder: Path, path: str, data: bytes) -> Path:

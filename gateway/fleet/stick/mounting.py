@@ -57,16 +57,17 @@ def mount_stick(device: Path, locations: Locations) -> str:
         return f"{device} is left alone: found {kind or 'no file system'}, expected FAT or exFAT"
     owner, place = locations.state.stat(), locations.sticks / device.name
     options = f"{_OPTIONS},uid={owner.st_uid},gid={owner.st_gid}{_OPTIONS_BY_TYPE[kind]}"
-    mount = ("mount", "--types", kind, "--source", str(device), "--target", str(place), "--options")
-    _run(*mount, f"ro,{options}")
+    mount = ("mount", "--types", kind, "--source", str(device), "--options")
+    trial = place.with_name(f".{place.name}")  # the agent does not look here
+    _run(*mount, f"ro,{options}", "--target", str(trial))
     try:
-        folders = update_folders(place)
+        folders = [place / folder.relative_to(trial) for folder in update_folders(trial)]
     finally:
-        _run("umount", "--lazy", str(place))
+        _run("umount", "--lazy", str(trial))
+        trial.rmdir()
     if not folders:
-        place.rmdir()
         return f"{device} is left alone: it has no updates"
-    _run(*mount, options)  # for reports; read-only if it is locked
+    _run(*mount, options, "--target", str(place))  # writable for reports, unless its switch locks it
     return f"{device} has updates in {', '.join(map(str, folders))}"
 
 
