@@ -14,7 +14,7 @@ TOP_LEVEL = "bench docs drivers examples gateway script tests".split()
 
 
 def test_every_page_is_listed() -> None:
-    listed = re.findall(r"\]\((docs/development/\w+\.md)\)", CONTRIBUTING.read_text())
+    listed = re.findall(r"\]\((docs/development/[\w-]+\.md)\)", CONTRIBUTING.read_text())
     assert sorted(listed) == [page.relative_to(ROOT).as_posix() for page in PAGES]
 
 
@@ -41,7 +41,7 @@ def test_pages_that_sources_name_exist() -> None:
         for folder in ("bench", "drivers", "examples", "gateway", "tests")
         for path in (ROOT / folder).rglob("*")
         if path.suffix in {".py", ".yaml"}
-        for name in re.findall(r"docs/development/\w+\.md", path.read_text(errors="replace"))
+        for name in re.findall(r"docs/development/[\w-]+\.md", path.read_text(errors="replace"))
     }
     assert named
     assert [(place, name) for place, name in sorted(named) if not (ROOT / name).is_file()] == []

@@ -169,6 +169,8 @@ def _add_configuration(
     else:
         reason = folder.secret() or ("it needs the names of the gateways" if folder.needs_names else "")
     recipients = _members(options, reason) if reason else None
+    if not options.no_check:
+        echo("Checking the configuration of each gateway.", err=True)
     built = folder.build(recipients, manifest.groups, is_checked=not options.no_check)
     for note in built.notes:
         echo(f"{note} (warning)", err=True)

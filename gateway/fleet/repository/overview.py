@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from gateway.fleet.manifest import KINDS
 from gateway.fleet.repository.editor import read_waiting
@@ -55,7 +55,7 @@ def expiry_warnings(state: RepositoryState, now_ms: int) -> list[str]:
     return [f"The signature of {first} {ends}, and gateways need it for updates. Run `gateway fleet renew`."]
 
 
-def _section(header: tuple[str, ...], rows: list[tuple[str, str, str, str]]) -> list[str]:
+def _section(header: tuple[str, ...], rows: Sequence[tuple[str, ...]]) -> list[str]:
     return ["", *table([header, *rows])] if rows else []
 
 

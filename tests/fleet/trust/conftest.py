@@ -1,11 +1,12 @@
 from __future__ import annotations
 
 import shutil
-import time
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
+from gateway.cli.fleet import repository_options
 from tests.fleet.repositories import SignedRepository
 from tests.fleet.trust.engineers import Engineer
 from tests.fleet.trust.gateways import METER, TODAY_MS, TrustingGateway
@@ -35,7 +36,7 @@ def engineer(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Engineer:
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path / "home"))
     made = Engineer(tmp_path)
-    monkeypatch.setattr(time, "time_ns", lambda: made.now_ms * 1_000_000)
+    monkeypatch.setattr(repository_options, "time", SimpleNamespace(time_ns=lambda: made.now_ms * 1_000_000))
     return made
 
 

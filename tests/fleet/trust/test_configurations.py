@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from contextlib import closing
 from pathlib import Path
 
 import msgspec
@@ -15,6 +16,7 @@ from gateway.config.reader import read
 from gateway.config.tree import plain
 from gateway.fleet.content.pieces import read_piece
 from gateway.fleet.errors import FleetError, UpdateRefused
+from gateway.fleet.repository.configurations import read_members
 from gateway.fleet.repository.state import RepositoryState
 from gateway.fleet.repository.template import FileTemplate
 from gateway.fleet.repository.value_table import Row, read_value_table
@@ -24,6 +26,7 @@ from gateway.fleet.trust.configurations import (
     open_configuration,
     pack_configuration,
 )
+from tests.fleet.server.servers import RunningServer
 from tests.fleet.trust.engineers import MAP, Engineer
 from tests.patience import patience
 
@@ -216,6 +219,17 @@ def test_only_its_gateway_opens_an_encrypted_configuration(publisher):
             open_configuration(data, key, gateway)
 
 
+def test_the_keys_come_from_the_fleet_server_here_or_from_what_it_printed(publisher, tmp_path):
+    publisher.write({"site/gateway.yaml": "version: 1\ngateway: {name: ${gateway}}\n"})
+    with closing(RunningServer(tmp_path / "server")) as server:
+        key, state = server.pair("pump-7").decryption_key.read_bytes(), server.locations.state
+        publisher.write({"members.json": publisher.run(f"members --state {state}")})
+        publisher.run(f"add repo configuration site --version 1 --for plants --state {state}")
+
+    assert b'"pump-7"' in open_configuration(pieces(publisher)["pump-7"], key, "pump-7")["gateway.yaml"]
+    assert [member.gateway for member in read_members(Path("members.json"))] == ["pump-7"]
+
+
 def test_rows_of_unknown_and_lost_gateways_are_refused(publisher):
     publisher.write({"site/gateway.yaml": SITE, "values.csv": TABLE})
     publisher.write_members({"pump-7": "plants", "pump-08": "plants"}, shut_out="pump-08")
@@ -260,8 +274,9 @@ def test_a_thousand_gateways_are_checked_and_encrypted_within_a_minute_of_cpu(pu
 
     publisher.run(f"{ADD} --members members.json")
 
-    print(f"{time.process_time() - began_s:.1f} s of CPU")
-    assert time.process_time() - began_s < patience(60)
+    used_s = time.process_time() - began_s
+    print(f"{used_s:.1f} s of CPU")
+    assert used_s < patience(60)
     assert (
         open_configuration(pieces(publisher)["p999"], keys["p999"], "p999")["credentials/broker"]
         == b"word999"
