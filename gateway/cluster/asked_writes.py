@@ -46,6 +46,11 @@ class AskedWrite(msgspec.Struct, frozen=True, array_like=True):
     written: WriteAnswer | None = None  # it is done here, and waits until another site has it too
     passed: PassedWrite | None = None  # it may be on its way to the site that leads its keys
 
+    @property
+    def is_begun(self) -> bool:
+        """Whether it is too late to take it back."""
+        return self.written is not None or self.passed is not None
+
 
 encode: Final = msgspec.msgpack.Encoder().encode
 decode_write: Final = msgspec.msgpack.Decoder(AskedWrite).decode

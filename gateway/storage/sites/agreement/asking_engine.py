@@ -14,6 +14,7 @@ from gateway.cluster.asked_writes import (
     WRITTEN,
     asking,
     decode_answer,
+    decode_write,
     is_for_agent,
     taking_back,
 )
@@ -88,7 +89,7 @@ class AskingEngine:
     async def _take_back(self, name: bytes) -> None:
         """Raises `NoAnswer` in each case: what was not begun never will be."""
         item = self._copy.get(WRITES + name)
-        if item is not None:
+        if item is not None and not decode_write(item.value).is_begun:
             outcome = await self._engine.change(taking_back(name, item.changed))
             if outcome.is_done:
                 text = (

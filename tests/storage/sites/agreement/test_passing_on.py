@@ -134,6 +134,18 @@ def test_the_answer_says_whether_it_may_be_written_when_the_line_fails() -> None
     play(story)
 
 
+def test_a_write_that_is_on_its_way_is_not_taken_back() -> None:
+    async def story(plant, _write) -> None:
+        south = plant["south"]
+        plant.cut("north", "south", one_way=True)
+        with pytest.raises(NoAnswer) as unsure:
+            await AskingEngine(south.engine, south.copy, patience_s=1).change(Put(KEY, b"a"))
+        assert held(plant["north"]) == {KEY: b"a"}
+        assert unsure.value.may_have_happened
+
+    play(story)
+
+
 def test_a_question_that_comes_twice_is_written_once() -> None:
     async def story(plant, _write) -> None:
         values = histories.record(plant["north"])
