@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Iterable
 from importlib.util import find_spec
 from typing import Annotated, Final, Literal
@@ -15,6 +14,7 @@ from drivers.can.canopen.keys import CanopenKeys
 from drivers.can.j1939.keys import J1939DeviceKeys, J1939LinkKeys, J1939TagKeys
 from drivers.can.signals.address import BitField, NamedSignal
 from drivers.can.signals.keys import SignalKeys, SignalTagKeys
+from gateway.config.installing import how_to_install
 from gateway.config.kinds import DriverModels
 from gateway.config.model import Name, defaults
 from gateway.config.models import Device, Link
@@ -96,7 +96,7 @@ class CanLink(J1939LinkKeys, Link):
         wanted = " ".join(f"'{PACKAGES[name]}'" for name in missing)
         return (
             f"a CAN bus that needs {names}",
-            f"that it is installed: pip --python {sys.executable} install {wanted}",
+            f"that it is installed: {how_to_install(wanted)}",
         )
 
     def files(self) -> tuple[str, ...]:

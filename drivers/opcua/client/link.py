@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Iterable
 from importlib.util import find_spec
 from typing import Annotated, Final, Literal
@@ -14,6 +13,7 @@ from drivers.opcua.client.address import AddressField, has_wildcard
 from drivers.opcua.client.path_glob import PathGlob
 from drivers.opcua.client.tag_keys import ArgumentsField, EventFieldName, MethodArguments
 from drivers.opcua.server_link import PORT, PolicyName, SecurityName
+from gateway.config.installing import how_to_install
 from gateway.config.model import defaults
 from gateway.config.models import Device, Link
 from gateway.config.publish import Patterns
@@ -121,7 +121,7 @@ class OpcUaLink(Link):
         if find_spec("asyncua") is not None:
             return None
         found = "a link that reads an OPC UA server, without the package asyncua"
-        return found, f"that it is installed: pip --python {sys.executable} install '{PACKAGE}'"
+        return found, f"that it is installed: {how_to_install(repr(PACKAGE))}"
 
     def peer(self) -> str:
         return ", ".join((self.url, *self.standby))
