@@ -7,6 +7,7 @@ with `--dry-run` only said.
 from __future__ import annotations
 
 import os
+import re
 import stat
 import subprocess
 import sys
@@ -19,6 +20,8 @@ import msgspec
 import gateway
 from gateway.config.credentials import FOLDER
 from gateway.core.errors import GatewayError
+from gateway.fleet.locations import INSTALLED_PROGRAMS as PROGRAMS
+from gateway.fleet.locations import Locations
 
 NAME: Final = "edge-gateway"
 UNIT: Final = f"{NAME}.service"
@@ -26,6 +29,11 @@ BUS_UNIT: Final = f"{NAME}-can@.service"
 CONSOLE_UNIT: Final = f"{NAME}-console.service"
 STORAGE_UNIT: Final = f"{NAME}-storage.service"
 STORAGE_START: Final = f"{NAME}-storage.path"  # starts it once the gateway offers its store
+INSTALLER_UNIT: Final = f"{NAME}-installer.service"
+FLEET_UNITS: Final = (f"{NAME}-agent.service", f"{NAME}-fleet-server.service", INSTALLER_UNIT)
+FLEET_STARTS: Final = tuple(unit.replace(".service", ".path") for unit in FLEET_UNITS)
+STICK_UNIT: Final = f"{NAME}-stick@.service"
+STICK_RULES: Final = Path(f"/etc/udev/rules.d/90-{NAME}-stick.rules")
 UNIT_FILE: Final = Path("/etc/systemd/system") / UNIT
 PACKAGED_UNIT: Final = Path("/usr/lib/systemd/system") / UNIT
 USER_FILE: Final = Path("/etc/sysusers.d") / f"{NAME}.conf"
@@ -35,6 +43,7 @@ EXIT_CONFIG: Final = 78
 CONSOLE_STATE: Final = Path("/var/lib") / f"{NAME}-console"
 STORAGE_STATE: Final = Path("/var/lib") / f"{NAME}-storage"
 _PACKAGED_PROGRAM: Final = "/opt/edge-gateway/bin/gateway"
+_LAUNCH: Final = "/opt/edge-gateway/bin/launch"  # of releases, which only the Debian package has
 _PACKAGED_COMMAND: Final = "/opt/edge-gateway/bin/gateway run /etc/edge-gateway"
 _UP: Final = frozenset({"active", "reloading"})
 _PACKAGED_CREDENTIALS: Final = f"gateway:/etc/edge-gateway/{FOLDER}"
@@ -134,7 +143,7 @@ def shipped(name: str) -> str:
 
 def unit_text(program: Path, config: Path) -> str:
     """The unit of this environment and configuration: what the package has, with other paths."""
-    text = shipped(UNIT)
+    text = "".join(line for line in shipped(UNIT).splitlines(keepends=True) if _LAUNCH not in line)
     text = text.replace(_PACKAGED_COMMAND, f"{_quoted(program)} run {_quoted(config)}")
     text = text.replace(_PACKAGED_CREDENTIALS, f"gateway:{config / FOLDER}")
     text = text.replace("Paths=/etc/edge-gateway", f"Paths={_quoted(config)}")
@@ -144,16 +153,20 @@ def unit_text(program: Path, config: Path) -> str:
 
 
 def beside_text(unit: str, program: Path, config: Path) -> str:
-    """The unit of the console, or of the storage platform: both see neither configuration nor state."""
-    text = shipped(unit).replace(_PACKAGED_PROGRAM, _quoted(program))
-    text = text.replace("-/etc/edge-gateway", f"-{_quoted(config)}")
-    if _is_below(program, Path("/home")):
+    """The unit of a program beside the gateway, with the paths of this environment and configuration."""
+    text = shipped(unit).replace(f"{_LAUNCH} last-good", _PACKAGED_PROGRAM)
+    text = re.sub(
+        f"/etc/{NAME}(/{FOLDER})?", lambda path: _quoted(config / FOLDER if path[1] else config), text
+    )
+    text = text.replace(_PACKAGED_PROGRAM, _quoted(program))
+    if any(_is_below(path, Path("/home")) for path in (program, config)):
         text = text.replace("ProtectHome=yes", "# This environment is under /home.\nProtectHome=read-only")
     return text
 
 
 def install_steps(program: Path, config: Path) -> list[Step]:
     """In order."""
+    started = (UNIT, CONSOLE_UNIT, STORAGE_START, *FLEET_STARTS)
     return [
         Step("the service gets a user of its own, in the group of serial ports",
              write=(USER_FILE, shipped(f"{NAME}.sysusers"))),
@@ -172,27 +185,31 @@ def install_steps(program: Path, config: Path) -> list[Step]:
              write=(UNIT_FILE.with_name(STORAGE_UNIT), beside_text(STORAGE_UNIT, program, config))),
         Step("which starts once `storage` is in the configuration",
              write=(UNIT_FILE.with_name(STORAGE_START), shipped(STORAGE_START))),
+        *(Step("a part of the fleet, which runs only where `fleet` is in the configuration",
+               write=(UNIT_FILE.with_name(unit), beside_text(unit, program, config)))
+          for unit in (*FLEET_UNITS, *FLEET_STARTS, STICK_UNIT)),
+        Step("sticks with updates are mounted", write=(STICK_RULES, shipped(f"{NAME}-stick.rules"))),
+        Step("maps and firmware from the fleet lie here", command=("mkdir", "-p", "-m755", str(PROGRAMS))),
         Step("systemd reads the unit", command=("systemctl", "daemon-reload")),
-        Step("it starts at every boot", command=("systemctl", "enable", UNIT, CONSOLE_UNIT, STORAGE_START)),
+        Step("it starts at every boot", command=("systemctl", "enable", *started, INSTALLER_UNIT)),
         Step("and now; this returns once everything is wired",
-             command=("systemctl", "restart", UNIT, CONSOLE_UNIT, STORAGE_START)),
+             command=("systemctl", "restart", *started)),
+        Step("parts of the fleet that run start anew", command=("systemctl", "try-restart", *FLEET_UNITS)),
     ]  # fmt: skip
 
 
-def uninstall_steps(*, is_purge: bool) -> list[Step]:
+def uninstall_steps(host: Host, *, is_purge: bool) -> list[Step]:
     """In order. Without purge the values, the user and the configuration stay."""
+    units = (*FLEET_STARTS, *FLEET_UNITS, STORAGE_START, STORAGE_UNIT, UNIT, CONSOLE_UNIT)
+    units = tuple(
+        unit for unit in units if host.at(UNIT_FILE.with_name(unit)).exists()
+    )  # older ones had fewer
     steps = [
         Step(
             "it stops, and does not start at the next boot",
-            command=("systemctl", "disable", "--now", STORAGE_START, STORAGE_UNIT, UNIT, CONSOLE_UNIT),
+            command=("systemctl", "disable", "--now", *units),
         ),
-        Step(
-            "the units go",
-            remove=(
-                UNIT_FILE,
-                *map(UNIT_FILE.with_name, (BUS_UNIT, CONSOLE_UNIT, STORAGE_UNIT, STORAGE_START)),
-            ),
-        ),
+        Step("the units go", remove=(*map(UNIT_FILE.with_name, (*units, BUS_UNIT, STICK_UNIT)), STICK_RULES)),
         Step("systemd forgets it", command=("systemctl", "daemon-reload")),
     ]
     if is_purge:
@@ -201,11 +218,20 @@ def uninstall_steps(*, is_purge: bool) -> list[Step]:
                 "values that were not delivered, cursors, objects and the audit file go",
                 remove=(STATE, CONSOLE_STATE, STORAGE_STATE),
             ),
+            Step("so does what came from the fleet", remove=_of_fleet(host)),
             Step("the console's user goes", command=("userdel", f"{NAME}-console")),
             Step("that of the storage platform goes", command=("userdel", f"{NAME}-storage")),
             Step("the gateway's user goes", command=("userdel", NAME), remove=(USER_FILE,)),
         ]
     return steps
+
+
+def _of_fleet(host: Host) -> tuple[Path, ...]:
+    """The folder of programs goes too, unless it has more, such as the virtual environment itself."""
+    places = Locations()
+    ours = (places.store, places.unpacked, places.firmware)
+    has_more = any(PROGRAMS / path.name not in ours for path in host.at(PROGRAMS).glob("*"))
+    return (places.updates, *(ours if has_more else (PROGRAMS,)))
 
 
 def problems(program: Path, config: Path, host: Host) -> list[str]:
@@ -271,12 +297,33 @@ def look(host: Host) -> Report:
     answer = host.run("systemctl", "show", UNIT, "--no-pager", *(f"-p{name}" for name in _SHOWN.split()))
     if answer.code:
         return Report((), (Finding(answer.text, "start it with what runs services here"),))
-    said = dict(line.partition("=")[::2] for line in answer.text.splitlines() if "=" in line)
+    said = _properties(answer)
     if said.get("LoadState") != "loaded":
         return Report(
             (f"{NAME} is not installed",), (Finding("no unit", "sudo gateway service install DIR"),)
         )
-    return Report(tuple(_lines(said)), tuple(_findings(said)))
+    fleet = _look_at_fleet(host) if host.at(Locations().updates).exists() else Report((), ())
+    return Report((*_lines(said), *fleet.lines), (*_findings(said), *fleet.findings))
+
+
+def _properties(answer: Answer) -> dict[str, str]:
+    return dict(line.partition("=")[::2] for line in answer.text.splitlines() if "=" in line)
+
+
+def _look_at_fleet(host: Host) -> Report:
+    from gateway.fleet.releases.overview import overview
+
+    releases = overview(Locations(programs=host.at(PROGRAMS)))
+    findings, running = [Finding(*finding) for finding in releases.findings], []
+    for unit in FLEET_UNITS:
+        said = _properties(host.run("systemctl", "show", unit, "-pActiveState", "-pSubState"))
+        name = unit.removeprefix(f"{NAME}-").removesuffix(".service").replace("-", " ")
+        if said.get("ActiveState") in _UP:
+            running.append(name)
+        elif said.get("ActiveState") == "failed" or said.get("SubState") == "auto-restart":
+            findings.append(Finding(f"the {name} fails", f"journalctl -u {unit} -n 20 --no-pager"))
+    lines = [*releases.lines, ("fleet", f"running: {', '.join(running) or 'nothing'}")]
+    return Report(tuple(f"  {heading:<9} {text}" for heading, text in lines), tuple(findings))
 
 
 def _lines(said: dict[str, str]) -> list[str]:

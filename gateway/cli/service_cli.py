@@ -58,7 +58,7 @@ def uninstall(is_purge: bool, is_dry: bool) -> None:  # noqa: FBT001 - click han
         how = "apt-get remove edge-gateway" if host.at(PACKAGED_UNIT).exists() else "nothing to do"
         raise GatewayError(f"{UNIT_FILE} is not there, so `service install` was not used here: {how}")
     _require_root(is_dry=is_dry)
-    carry_out(uninstall_steps(is_purge=is_purge), host, is_dry=is_dry, say=click.echo)
+    carry_out(uninstall_steps(host, is_purge=is_purge), host, is_dry=is_dry, say=click.echo)
     kept = "all of it is gone but the configuration" if is_purge else f"what it kept stays in {STATE}"
     echo(_after(is_dry=is_dry, text=kept))
 

@@ -108,12 +108,14 @@ def join(
     `authority`: PEM, from which the server's certificate must come. `certificate`: PEM, for `keys`.
     """
     require_tuf()
+    from gateway.fleet.releases.releases import Releases
     from gateway.fleet.trust.client import version_of_root
 
     version_of_root(root)  # what is no root is refused before anything changes
     keys = keys or keys_for_joining(locations)
     identity = msgspec.structs.replace(identity, encryption_key=keys.encryption_key)
     check_can_join(locations)
+    Releases(locations).begin()  # so that the first update is a delta, and only verified code runs
     with _explained("the gateway cannot join"):
         _forget_fleet(locations)
         with _as_gateway_user(locations):

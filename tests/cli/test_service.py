@@ -22,6 +22,8 @@ from gateway.core.errors import GatewayError
 
 PROGRAM = Path("/srv/gateway/bin/gateway")
 CONFIG = Path("/srv/site")
+FLEET = "edge-gateway-agent.path edge-gateway-fleet-server.path edge-gateway-installer.path"
+STARTED = f"edge-gateway.service edge-gateway-console.service edge-gateway-storage.path {FLEET}"
 
 
 class Machine:
@@ -65,9 +67,11 @@ def test_install_writes_user_and_unit_and_starts_it(machine: Machine) -> None:
         "systemd-sysusers /etc/sysusers.d/edge-gateway.conf",
         "chgrp edge-gateway /srv/site",
         "chmod g+w /srv/site",
+        "mkdir -p -m755 /opt/edge-gateway",
         "systemctl daemon-reload",
-        "systemctl enable edge-gateway.service edge-gateway-console.service edge-gateway-storage.path",
-        "systemctl restart edge-gateway.service edge-gateway-console.service edge-gateway-storage.path",
+        f"systemctl enable {STARTED} edge-gateway-installer.service",
+        f"systemctl restart {STARTED}",
+        f"systemctl try-restart {FLEET.replace('.path', '.service')}",
     ]
     unit = (machine.root / UNIT_FILE.relative_to("/")).read_text()
     assert "ExecStart=/srv/gateway/bin/gateway run /srv/site\n" in unit
@@ -78,10 +82,10 @@ def test_install_writes_user_and_unit_and_starts_it(machine: Machine) -> None:
     assert (machine.root / "srv/site/credentials").stat().st_mode & 0o777 == 0o700
     assert "dialout" in (machine.root / "etc/sysusers.d/edge-gateway.conf").read_text()
     assert said[0].startswith("1. ")
-    assert (
-        "     systemctl enable edge-gateway.service edge-gateway-console.service edge-gateway-storage.path"
-        in said
-    )
+    assert f"     systemctl restart {STARTED}" in said
+    installer = (machine.root / "etc/systemd/system/edge-gateway-installer.service").read_text()
+    assert "ExecStart=/srv/gateway/bin/gateway fleet install --state /var/lib/edge-gateway " in installer
+    assert "/etc/edge-gateway" not in installer
 
 
 def test_a_dry_run_says_the_same_and_does_nothing(machine: Machine) -> None:
@@ -136,7 +140,9 @@ def test_uninstall_keeps_what_was_kept_unless_purged(machine: Machine, is_purge:
     carry_out(install_steps(PROGRAM, CONFIG), machine.host, is_dry=False, say=lambda _: None)
     state = machine.root / "var/lib/edge-gateway/journal"
     state.mkdir(parents=True)
-    carry_out(uninstall_steps(is_purge=is_purge), machine.host, is_dry=False, say=lambda _: None)
+    carry_out(
+        uninstall_steps(machine.host, is_purge=is_purge), machine.host, is_dry=False, say=lambda _: None
+    )
     assert not (machine.root / UNIT_FILE.relative_to("/")).exists()
     assert state.exists() is not is_purge
     assert ("userdel edge-gateway" in machine.ran) is is_purge
@@ -144,6 +150,7 @@ def test_uninstall_keeps_what_was_kept_unless_purged(machine: Machine, is_purge:
     assert set(stopped.split()[3:]) == {
         *("edge-gateway-storage.path", "edge-gateway-storage.service"),
         *("edge-gateway.service", "edge-gateway-console.service"),
+        *f"{FLEET} {FLEET.replace('.path', '.service')}".split(),
     }
     assert not list((machine.root / "etc/systemd/system").iterdir())
 

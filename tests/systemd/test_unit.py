@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from gateway.fleet.locations import Locations
 from gateway.management.service import CONSOLE_USER, STORAGE_USER
 from tests.patience import patience
 from tests.peers import require
@@ -35,7 +36,7 @@ def exposure(unit: Path) -> float:
 def here(tmp_path: Path, text: str) -> Path:
     """The unit with a program that is on this machine, under its own name."""
     unit = tmp_path / UNIT.name
-    unit.write_text(text.replace("/opt/edge-gateway/bin/gateway", f"{sys.executable} -m gateway.cli.main"))
+    unit.write_text(re.sub(r"/opt/edge-gateway/bin/\w+", f"{sys.executable} -m gateway", text))
     return unit
 
 
@@ -112,3 +113,23 @@ def test_what_the_gateway_needs_is_not_hardened_away() -> None:
     assert "ProcSubset=pid" not in text, "the journal reads the boot id"
     assert "PrivateUsers=yes" not in text, "ports below 1024 are the machine's"
     assert "RestartPreventExitStatus=78" in text
+
+
+@pytest.mark.interop
+@pytest.mark.parametrize("name", ["agent", "fleet-server", "installer", "rauc"])
+def test_the_units_of_the_fleet_are_hardened(name: str) -> None:
+    assert exposure(SYSTEMD / f"edge-gateway-{name}.service") <= EXPOSURE_MAX
+
+
+def test_the_fleet_starts_where_its_files_are() -> None:
+    places = Locations()
+    starts = {"agent": places.settings, "fleet-server": places.server_settings, "installer": places.request}
+    for name, file in starts.items():
+        assert f"\nPathExists={file}\n" in (SYSTEMD / f"edge-gateway-{name}.path").read_text()
+
+
+def test_only_the_installer_may_write_releases() -> None:
+    writes = re.compile(r"^ReadWritePaths=.*/opt/edge-gateway", re.MULTILINE)
+    found = [unit.name for unit in SYSTEMD.glob("*.service") if writes.search(unit.read_text())]
+    assert found == ["edge-gateway-installer.service"]
+    assert "\nPrivateNetwork=yes\n" in (SYSTEMD / found[0]).read_text()

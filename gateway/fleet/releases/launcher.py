@@ -6,6 +6,7 @@ standard library, and is not replaced by an update.
     launcher.py run WORDS…         `gateway WORDS…` of the current release
     launcher.py last-good WORDS…   the same of the last good release, for the installer
     launcher.py count              as root, before each start of the gateway: ends a trial that fails
+    launcher.py follow             as root, once the gateway has started: the other programs change over too
 """
 
 from __future__ import annotations
@@ -24,6 +25,7 @@ CURRENT, LAST_GOOD = "current", "last-good"  # links; a release is on trial whil
 STARTS, RETURNED, ALLOWANCE = "starts", "returned", "allow-unsigned.json"
 LIST = "release.json"  # in a release, whose name is the hash of this file
 STARTS_MAX = 3
+BESIDE = ("edge-gateway-console", "edge-gateway-storage", "edge-gateway-agent", "edge-gateway-fleet-server")
 EXIT_UNSIGNED = 77  # EX_NOPERM of sysexits.h
 _SETTLED_NS = 50_000_000  # times of files are coarse: a change within the same tick would not show
 
@@ -173,13 +175,25 @@ def run(home: str, release: str, words: list[str]) -> None:
         if name.startswith("PYTHON"):
             os.unsetenv(name)
     os.putenv("PYTHONSAFEPATH", "1")
-    formats = {}
     if (last_good := linked(home, LAST_GOOD)) not in {None, release}:
         formats = json.loads(read(f"{home}/releases/{last_good}/{LIST}"))["formats"]
-    os.putenv("EDGE_GATEWAY_FORMATS", ",".join(f"{name}={newest}" for name, (_, newest) in formats.items()))
+        os.putenv("EDGE_GATEWAY_FORMATS", ",".join(f"{name}={last}" for name, (_, last) in formats.items()))
     python = f"{home}/releases/{release}/bin/python"
     edited = ["--check-hash-based-pycs", "always"] if wrong else []  # else an edited module would not run
     os.execv(python, [python, "-I", *edited, "-m", "gateway", *words])  # noqa: S606 - verified above
+
+
+def follow(home: str) -> None:
+    """Restart the programs beside the gateway that run another release than the current one."""
+    import subprocess
+
+    python = f"{home}/releases/{linked(home, CURRENT)}/bin/python\0"
+    show = ["systemctl", "show", "--value", "-pMainPID"]
+    for unit in BESIDE:
+        pid = subprocess.run([*show, unit], capture_output=True, text=True, check=True).stdout.strip()  # noqa: S603 - fixed words
+        command = read(f"/proc/{pid}/cmdline")
+        if command.startswith(home) and "launcher.py" not in command and not command.startswith(python):
+            subprocess.run(["systemctl", "try-restart", "--no-block", unit], check=True)  # noqa: S603, S607 - as above
 
 
 def _say(priority: int, text: str) -> None:
@@ -193,6 +207,8 @@ if __name__ == "__main__":
     if sys.argv[1] == "count":
         with locked(_home):
             count(_home)
+    elif sys.argv[1] == "follow":
+        follow(_home)
     else:
         _link = LAST_GOOD if sys.argv[1] == LAST_GOOD else CURRENT
         run(_home, linked(_home, _link) or linked(_home, CURRENT) or "", sys.argv[2:])

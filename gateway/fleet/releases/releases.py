@@ -20,7 +20,7 @@ import msgspec
 from gateway.fleet.content.store import FileStore
 from gateway.fleet.content.tree import Entry, Tree
 from gateway.fleet.errors import FleetError, UpdateRefused
-from gateway.fleet.locations import Locations
+from gateway.fleet.locations import INSTALLED_PROGRAMS, Locations
 from gateway.fleet.releases import launcher
 from gateway.fleet.releases.description import DESCRIPTION, Description, parse_description
 from gateway.fleet.releases.launcher import CURRENT, LAST_GOOD, LIST, RETURNED, STARTS
@@ -64,6 +64,7 @@ class Releases:
         self._home: Final = str(locations.programs)
         self._folder: Final = locations.programs / "releases"
         self._packaged: Final = locations.programs / f"lib/python{_SERIES}/site-packages"
+        self._is_service: Final = locations.programs == INSTALLED_PROGRAMS
         self._store: Final = FileStore(locations.store)
 
     def state(self) -> ReleaseState:
@@ -106,6 +107,8 @@ class Releases:
 
         Nothing is switched. Raises `UpdateRefused` also where the last good release could not read its data.
         """
+        if obstacle := self._obstacle():
+            raise UpdateRefused(obstacle)
         description = self._description_of(base)
         if (last_good := self._linked(LAST_GOOD)) is not None:
             _check_formats(description, self.describe(last_good))
@@ -140,8 +143,8 @@ class Releases:
                 Path(self._home, CURRENT).unlink(missing_ok=True)
 
     def begin(self) -> None:
-        """Make the Debian package's files the first release, unless there is a release or no package."""
-        if self._linked(CURRENT) is None and self._packaged.is_dir():
+        """Make the Debian package's files the first release, unless there is one or there can be none."""
+        if self._linked(CURRENT) is None and self._packaged.is_dir() and not self._obstacle():
             self.adopt()
 
     def adopt(self) -> str:
@@ -169,6 +172,16 @@ class Releases:
             for path in self._folder.glob("*"):
                 if path.name.removesuffix(".verified") not in kept:
                     _remove(path)
+
+    def _obstacle(self) -> str:
+        """Why this gateway can have no releases."""
+        if self._is_service and not Path(self._home, "launcher.py").exists():
+            return (
+                "this gateway runs from a virtual environment: releases and drivers need the Debian package"
+            )
+        if Path(self._home).exists() and os.statvfs(self._home).f_flag & os.ST_RDONLY:
+            return f"{self._home} is read-only: releases and drivers come with the system's image"
+        return ""
 
     def _description_of(self, base: Tree) -> Description:
         entry = next((entry for entry in base.files if entry.path == DESCRIPTION), None)

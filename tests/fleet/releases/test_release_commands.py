@@ -1,0 +1,80 @@
+"""What `gateway fleet release` and `gateway service status` say."""
+
+from __future__ import annotations
+
+import sys
+
+import pytest
+from click.testing import CliRunner
+
+from gateway.cli.fleet import releases as commands
+from gateway.cli.service import Answer, Host, look
+from gateway.config.installing import how_to_install
+from gateway.fleet.errors import FleetError, UpdateRefused
+from gateway.fleet.releases import launcher, releases
+from tests.fleet.releases.programs import Programs
+
+RUNS = "LoadState=loaded\nActiveState=active\nUnitFileState=enabled\n"
+
+
+@pytest.fixture(autouse=True)
+def _here(programs: Programs, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(commands, "_locations", lambda: programs.locations)
+
+
+def said(*words: str) -> tuple[int, str]:
+    result = CliRunner().invoke(commands.release, words, catch_exceptions=False)
+    return result.exit_code, result.output
+
+
+def test_status_tells_of_a_trial_and_why_it_ended(programs: Programs) -> None:
+    assert said("status") == (0, "release   none: the gateway runs as it was installed\n")
+    second, first = programs.on_trial("2")[:12], (programs.releases.state().last_good or "")[:12]
+    launcher.count(str(programs.home))
+    assert said("status") == (0, f"release   2 ({second}), on trial: 1 of 3 starts\nbefore    1 ({first})\n")
+    for _ in range(3):
+        launcher.count(str(programs.home))
+    assert "given up  the last release on trial, because the gateway was started 3 times" in said("status")[1]
+
+
+def test_unsigned_code_is_allowed_for_a_time_and_shown(programs: Programs) -> None:
+    assert "version 1 is the current release" in said("adopt")[1]
+    programs.file("extra").touch()
+    said("allow-unsigned", "--by", "erik")
+    code, text = said("status")
+    assert (code, "extra was added" in text, "as erik allowed" in text) == (1, True, True)
+    assert programs.launch("run").returncode == 0
+    said("forbid-unsigned")
+    assert programs.launch("run").returncode == launcher.EXIT_UNSIGNED
+    with pytest.raises(FleetError, match="expected 1s to 7d"):
+        said("allow-unsigned", "--for", "8d")
+
+
+def test_the_status_of_the_service_names_the_release_and_a_part_that_fails(programs: Programs) -> None:
+    programs.releases.begin()
+    (programs.work / "var/lib/edge-gateway-updates").mkdir(parents=True)
+    (programs.work / "opt").mkdir()
+    (programs.work / "opt/edge-gateway").symlink_to(programs.home)
+    states = {"edge-gateway-agent.service": "SubState=auto-restart", "edge-gateway-installer.service": ""}
+    report = look(Host(programs.work, lambda *command: Answer(0, states.get(command[2], RUNS))))
+    assert report.lines[-2].startswith("  release   1 (")
+    assert report.lines[-1] == "  fleet     running: fleet server"
+    assert [finding.found for finding in report.findings] == ["the agent fails"]
+
+
+def test_a_service_without_the_launcher_refuses_releases(
+    programs: Programs, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(releases, "INSTALLED_PROGRAMS", programs.home)
+    (programs.home / "launcher.py").unlink()
+    with pytest.raises(UpdateRefused, match="runs from a virtual environment"):
+        releases.Releases(programs.locations).prepare(programs.tree("2"))
+
+
+def test_nobody_is_told_to_install_into_a_release(
+    programs: Programs, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    assert how_to_install("cantools") == f"pip --python {sys.executable} install cantools"
+    programs.releases.begin()
+    monkeypatch.setattr(sys, "prefix", str(programs.file("")))
+    assert how_to_install("cantools").endswith("publish the wheels to the fleet as a driver")
