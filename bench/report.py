@@ -189,6 +189,8 @@ RULES = (
           _of("windows", _extra("objects x")), 1 / 6, "x", is_gate=True),
     _Rule("a shadow after an outage, 1,000 changes of 50 paths, bytes vs pycrdt", "shadows",
           _of("shadows", _extra("pycrdt x")), 1 / 2, "x", is_gate=True),
+    _Rule("values stand still at a switch of the release, vs a restart", "fleet switch",
+          _of("fleet switch", _extra("restart x")), 1.2, "x"),
     _Rule("10,000 tags, ten tags over time for each device, CPU vs none", "windows site",
           _of("windows site", _extra("cpu x")), 1.2, "x"),
     _Rule("the same, memory", "windows site", _of("windows site", _extra("memory x")), 1.15, "x"),

@@ -4,20 +4,26 @@ from __future__ import annotations
 
 import os
 import shutil
+import signal
 import subprocess
 import sys
 import tempfile
 import time
+import zlib
 from collections.abc import Callable
 from pathlib import Path
 from typing import Final, TypeVar
 
+from tests.patience import Limit
+
 T = TypeVar("T")
 
 SUITES: Final = {(3, 11): "bookworm", (3, 13): "trixie"}  # Debian's Python decides which release it is for
-PACKAGES: Final = "systemd-sysv,dbus,python3,ca-certificates,mosquitto,mosquitto-clients,e2fsprogs,procps"
+PACKAGES: Final = (
+    "systemd-sysv,dbus,python3,ca-certificates,mosquitto,mosquitto-clients,e2fsprogs,procps,rauc,rauc-service"
+)
 BOOT_S: Final = 60.0
-COMMAND_S: Final = 90.0
+COMMAND_S: Final = 300.0  # dpkg, on a machine that others use too
 LOOK_S: Final = 0.1
 PROGRAMS: Final = {
     "debootstrap": "debootstrap",
@@ -36,11 +42,11 @@ def missing() -> list[str]:
 
 def until(true: Callable[[], T], what: str, *, within_s: float) -> T:
     """The first truthy result; raises `AssertionError` with `what`."""
-    give_up = time.monotonic() + within_s
+    limit = Limit(within_s)
     while True:
         if found := true():
             return found
-        if time.monotonic() > give_up:
+        if limit.passed():
             raise AssertionError(f"not within {within_s:g} s: {what}")
         time.sleep(LOOK_S)
 
@@ -51,7 +57,7 @@ def cached_root() -> tuple[Path, float]:
     if suite is None:
         raise AssertionError(f"no Debian release has Python {sys.version_info[0]}.{sys.version_info[1]}")
     cache = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "edge-gateway"
-    root = cache / f"{suite}-appliance"
+    root = cache / f"{suite}-appliance-{zlib.crc32(PACKAGES.encode()):08x}"
     if root.is_dir():
         return root, 0.0
     began = time.monotonic()
@@ -76,14 +82,14 @@ class Machine:
     def __init__(self, root: Path, work: Path) -> None:
         self.root: Final = work / "root"
         self._work: Final = work
-        subprocess.run(["cp", "-a", "--reflink=auto", str(root), str(self.root)], check=True)
+        subprocess.run(["cp", "-aT", "--reflink=auto", str(root), str(self.root)], check=True)
         self._nspawn: subprocess.Popen[bytes] | None = None
         self._leader = 0
         self._disk: Path | None = None
         self._is_frozen = False
         self.disk_reason = ""  # why there is no disk that can be frozen
 
-    def make_disk(self, size_mb: int = 64) -> None:
+    def make_disk(self, size_mb: int = 400) -> None:
         """A disk of its own, to be frozen; `disk_reason` says why where this kernel gives none."""
         image, mount = self._work / "disk.img", self._work / "disk"
         mount.mkdir()
@@ -114,13 +120,14 @@ class Machine:
             subprocess.run(["fsfreeze", "--unfreeze", str(self._disk)], check=True, timeout=20)
             self._is_frozen = False
 
-    def boot(self, *, disk_at: str) -> None:
-        """Returns once systemd has started everything."""
+    def boot(self, *options: str, disk_at: str = "", is_waited_for: bool = True) -> None:
+        """Returns once systemd has started everything, or only takes commands. `options`: of nspawn."""
         binds = [f"--bind={self._disk}:{disk_at}"] if self._disk is not None else []
+        up = {"running", "degraded"} if is_waited_for else {"running", "degraded", "starting"}
         log = (self._work / "boot.log").open("wb")
         self._nspawn = subprocess.Popen(
             ["systemd-nspawn", "-q", "-D", str(self.root), "--register=no", "--keep-unit",
-             "--private-network", "--console=pipe", "--kill-signal=SIGRTMIN+3", *binds, "-b"],
+             "--console=pipe", "--kill-signal=SIGRTMIN+3", *binds, *(options or ["--private-network"]), "-b"],
             stdin=subprocess.DEVNULL, stdout=log, stderr=log,
         )  # fmt: skip
         log.close()
@@ -134,7 +141,7 @@ class Machine:
             if not found:
                 return False
             self._leader = int(found[0])
-            return self.run("systemctl", "is-system-running", check=False).strip() in {"running", "degraded"}
+            return self.run("systemctl", "is-system-running", check=False).strip() in up
 
         until(is_up, "the machine is up", within_s=BOOT_S)
 
@@ -154,10 +161,21 @@ class Machine:
         """One property of a unit."""
         return self.run("systemctl", "show", unit, f"-p{name}", "--value").strip()
 
-    def log(self, *more: str) -> str:
+    def log(self, *more: str, unit: str = "edge-gateway") -> str:
         """Of the gateway, as an operator reads it; all that was said before this call."""
         self.run("journalctl", "--sync")
-        return self.run("journalctl", "-u", "edge-gateway", "-o", "cat", "--no-pager", *more, check=False)
+        return self.run("journalctl", "-u", unit, "-o", "cat", "--no-pager", *more, check=False)
+
+    def kill(self) -> None:
+        """Every process of the machine ends at once, with its init."""
+        assert self._nspawn is not None
+        os.kill(self._leader, signal.SIGKILL)
+        self._nspawn.wait(COMMAND_S)
+
+    @property
+    def is_on(self) -> bool:
+        """False also after it has asked for a reboot."""
+        return self._nspawn is not None and self._nspawn.poll() is None
 
     def end(self) -> None:
         """Off, whatever state it is in."""

@@ -15,8 +15,9 @@ import time
 from pathlib import Path
 from typing import Final
 
-from tests.appliance.appliance import CONFIG, PASSWORD, WAIT_S, Appliance, Table, judge
+from tests.appliance.appliance import CONFIG, PASSWORD, WAIT_S, Table, judge
 from tests.appliance.machine import Machine, cached_root, until
+from tests.appliance.member import FleetMember
 
 WATCHDOG_S: Final = 5
 BACKLOG: Final = 60  # values that wait when the package is upgraded
@@ -69,7 +70,7 @@ with grpc.insecure_channel("127.0.0.1:7410") as channel:
 """
 
 
-class Life(Appliance):
+class Life(FleetMember):
     """What is checked, in the order of a life. Each returns the fact that shows it."""
 
     def installs(self) -> str:
@@ -276,7 +277,7 @@ class Life(Appliance):
         return f"{waiting} waiting values delivered, 1 restart, configuration kept"
 
     def refuses_nonsense(self) -> str:
-        before = self.pid()
+        before, release = self.pid(), self.linked()
         self.configure(CONFIG + "pumps: {}\n")
         self.machine.run("systemctl", "reload", "edge-gateway")
         until(
@@ -288,8 +289,9 @@ class Life(Appliance):
         said = self.machine.run("gateway", "service", "status", check=False)
         assert "the configuration on disk is refused" in said, said
         assert self.pid() == before, "a reload with a fault must change nothing"
-        said = self.machine.run("dpkg", "-i", "/srv/2.deb")
+        said = self.machine.run("dpkg", "-i", "/srv/1.deb")
         assert "the version before goes on running" in said, said
+        assert self.linked() != release, "the package did not become the current release"
         assert self.pid() == before, "an update must not stop what runs over a configuration it refuses"
         self.machine.run("systemctl", "restart", "edge-gateway", check=False)
         until(lambda: self.machine.show("ActiveState") == "failed", "it is down for good", within_s=WAIT_S)
@@ -314,7 +316,8 @@ class Life(Appliance):
         return judge(self.heard(), self.killed_at)
 
     def removes(self) -> str:
-        self.machine.run("cp", "-a", "/opt/edge-gateway", "/srv/gateway")
+        self.machine.run("cp", "-al", "/opt/edge-gateway", "/srv/gateway")
+        self.machine.run("mv", "/srv/gateway/libexec/gateway", "/srv/gateway/bin/gateway")
         self.machine.run("sed", "-i", "1s,/opt/edge-gateway,/srv/gateway,", "/srv/gateway/bin/gateway")
         self.machine.run("dpkg", "--remove", "edge-gateway")
         assert not (self.machine.root / "opt/edge-gateway/bin").exists()
@@ -383,13 +386,16 @@ def check_all(machine: Machine, table: Table, packages: list[Path]) -> None:
     else:
         table.skip("the disk hangs", machine.disk_reason)
     table.check("upgrade with a backlog", it.upgrades)
+    table.check("pairing with a fleet", it.pairs)
+    table.check("an update from the fleet", it.takes_maps)
+    table.check("only signed code runs", it.runs_only_signed_code)
     table.check("a wrong configuration", it.refuses_nonsense)
     table.check("all of this lost nothing", it.loses_nothing)
     table.check("remove", it.removes)
     table.check("purge", it.purges)
     table.check("a service from a venv", it.serves_from_a_venv)
     if table.failed:
-        print(machine.log("-n", "80"))
+        print(machine.log("-n", "80", unit="edge-gateway*"))
 
 
 def left(machine: Machine) -> str:

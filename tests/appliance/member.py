@@ -1,0 +1,115 @@
+"""The appliance in a fleet that it keeps itself: all units of the fleet run on the one machine."""
+
+from __future__ import annotations
+
+import json
+import re
+from functools import cached_property
+from pathlib import Path
+from typing import Any, Final
+
+from gateway.fleet.rollout import Policy
+from tests.appliance.appliance import CONFIG, WAIT_S, Appliance
+from tests.appliance.machine import until
+from tests.fleet.repositories import SignedRepository
+
+FLEET: Final = f"""{CONFIG}\
+fleet:
+  ask: 1s
+  server: {{listen: "127.0.0.1:7443", repository: /srv/repository}}
+"""
+UNITS: Final = ("edge-gateway-agent", "edge-gateway-fleet-server", "edge-gateway-installer")
+HOME: Final = "opt/edge-gateway"
+ENDS: Final = {"kept", "refused", "failed", "returned", "retrying"}
+UPDATE_S: Final = 120.0  # the installer waits 90 s for a release that does not come up
+
+
+class FleetMember(Appliance):
+    """Checks return the fact that shows them."""
+
+    @cached_property
+    def repository(self) -> SignedRepository:
+        """Written from outside, as an engineer's machine would copy it there."""
+        return SignedRepository(self.machine.root / "srv/repository")
+
+    def linked(self, link: str = "current") -> str:
+        """The release to which a link points."""
+        return (self.machine.root / HOME / link).readlink().name
+
+    def release_of(self, unit: str = "edge-gateway") -> str:
+        """Which release a unit's process runs; empty for none."""
+        pid = self.machine.show("MainPID", unit)
+        found = re.match(
+            r"/opt/edge-gateway/releases/(\w+)/", self.machine.run("cat", f"/proc/{pid}/cmdline", check=False)
+        )
+        return found[1] if found else ""
+
+    def update_of(self, rollout: int) -> dict[str, Any]:
+        """What the installer says of a roll-out; empty while it says nothing."""
+        path = self.machine.root / "var/lib/edge-gateway-updates/status.json"
+        updates = json.loads(path.read_text())["updates"] if path.exists() else []
+        return next((update for update in updates if update["rollout"] == rollout), {})
+
+    def outcome(self, rollout: int, expected: str) -> str:
+        """Waits for the end of a roll-out, and returns its reason."""
+        until(lambda: self.update_of(rollout).get("phase") in ENDS, "the update ends", within_s=UPDATE_S)
+        update = self.update_of(rollout)
+        assert update["phase"] == expected, update
+        return str(update.get("reason", ""))
+
+    def pairs(self) -> str:
+        run, show = self.machine.run, self.machine.show
+        assert [show("ActiveState", unit) for unit in UNITS] == ["inactive"] * 3, (
+            "it runs without its section"
+        )
+        assert not (self.machine.root / HOME / "store").exists(), "a gateway in no fleet has no releases"
+        self.repository.renew()
+        self.configure(FLEET)
+        run("systemctl", "reload", "edge-gateway")
+        until(
+            lambda: "No gateway waits" in run("gateway", "fleet", "admit", check=False),
+            "the server",
+            within_s=WAIT_S,
+        )
+        run("systemd-run", "--unit=pair", "-pStandardOutput=append:/srv/pair", "-pStandardError=inherit",
+            "gateway", "fleet", "pair", "https://127.0.0.1:7443")  # fmt: skip
+        said = self.machine.root / "srv/pair"
+        code = until(lambda: re.search(r"fleet admit (\S+)", said.read_text()), "a code", within_s=WAIT_S)
+        run("gateway", "fleet", "admit", code[1], "--group", "plants")
+        until(lambda: show("ActiveState", "pair") != "active", "the end of pairing", within_s=2 * WAIT_S)
+        assert "has joined the fleet as gw1" in said.read_text(), said.read_text()
+        assert self.linked() == self.linked("last-good")
+        return f"the package's files are release {self.linked()[:12]}"
+
+    def takes_maps(self) -> str:
+        shipped = Path(__file__).parents[2] / "translation_maps/can/cia406-encoder.yaml"
+        files = {shipped.name: shipped.read_bytes()}
+        rollout = self.repository.roll_out("maps", "encoders", "1", files, policy=Policy(watch_s=1))
+        self.outcome(rollout.number, "kept")
+        names = [f"{unit}.{kind}" for unit in UNITS for kind in ("service", "path")]
+        found = self.machine.run("systemd-analyze", "verify", "--man=no", *names).strip()
+        assert found == "", found
+        return "through fleet server, agent and installer, each in its unit"
+
+    def runs_only_signed_code(self) -> str:
+        run = self.machine.run
+        added = (
+            next((self.machine.root / HOME / "releases" / self.linked()).glob("lib/*/site-packages"))
+            / "sitecustomize.py"
+        )
+        added.write_text("print('other code')\n")
+        try:
+            run("systemctl", "restart", "edge-gateway", check=False)
+            assert self.machine.show("ExecMainStatus") == "77"
+            log = self.machine.log("-n", "8")
+            assert "sitecustomize.py was added" in log, log
+            assert "other code" not in log + run("gateway", "--version", check=False)
+            run("gateway", "fleet", "release", "allow-unsigned", "--for", "5m", "--by", "erik")
+            run("systemctl", "restart", "edge-gateway")
+            assert "code that nobody signed runs, as erik allowed" in self.machine.log("-p", "warning")
+            assert "as erik allowed for a test" in run("gateway", "service", "status", check=False)
+        finally:
+            added.unlink()
+        run("gateway", "fleet", "release", "forbid-unsigned")
+        assert self.release_of() == self.linked()
+        return "an added file stops it, until an administrator allows it; log and status say so"

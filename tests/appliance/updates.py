@@ -1,0 +1,252 @@
+"""Releases on a booted machine, good and bad, with power cuts: `script/test all appliance`."""
+
+from __future__ import annotations
+
+import json
+import sys
+import time
+from collections.abc import Callable
+from pathlib import Path
+from typing import Final
+
+from gateway.fleet.releases.building import describe_driver
+from gateway.fleet.rollout import Policy
+from tests.appliance.appliance import WAIT_S, Table, judge
+from tests.appliance.machine import until
+from tests.appliance.member import HOME, UNITS, UPDATE_S
+from tests.appliance.run import left
+from tests.appliance.sealed import SealedImages
+from tests.appliance.site import Site, running_site
+from tests.fleet.releases.packages import write_wheel
+from tests.patience import Limit
+
+CRASHES: Final = "sys.exit('this release crashes')"  # its installer and its agent, too
+HANGS: Final = "import time\nwhile 'run' in sys.argv: time.sleep(1)"
+HAS_NO_AGENT: Final = "if 'agent' in sys.argv: sys.exit('this agent crashes')"
+DELIVERS_NOTHING: Final = """\
+from gateway.uplink.mqtt.uplink import MqttUplink
+assert MqttUplink._send_values
+MqttUplink._send_values = lambda *_: None
+"""
+LOOK_S: Final = 0.0005  # some steps take a few milliseconds
+
+
+class Updates:
+    """In order. Each returns the fact that shows it."""
+
+    def __init__(self, site: Site) -> None:
+        self.site: Final = site
+        self.machine: Final = site.machine
+        self.home: Final = site.machine.root / HOME
+
+    def megabytes(self) -> float:
+        return int(self.machine.run("du", "-sk", f"/{HOME}").split()[0]) * 1024 / 1e6
+
+    def joins(self) -> str:
+        alone = self.megabytes()
+        self.site.pairs()
+        self.site.add_release("")  # the base of deltas
+        return f"{alone:.0f} MB with the package alone, {self.megabytes():.0f} MB with its release"
+
+    def updates(self) -> str:
+        site, first = self.site, self.site.linked()
+        site.add_release("2")
+        site.outcome(site.publish("2"), "kept")
+        site.runs("2")
+        for unit in ("edge-gateway-console", *UNITS[:2]):
+            until(
+                lambda unit=unit: site.release_of(unit) == site.linked(), f"{unit} follows", within_s=WAIT_S
+            )
+        assert site.linked("previous") == first
+        for command in ("/usr/bin/gateway", "/opt/edge-gateway/bin/gateway"):
+            assert self.machine.run(command, "fleet", "release", "status").startswith("release   2 (")
+        pieces = (self.machine.root / "var/lib/edge-gateway/fleet/inbox/pieces").glob("*/*")
+        assert sum(piece.stat().st_size for piece in pieces) < 100_000, "it fetched more than a delta"
+        return f"all units follow; {self.megabytes():.0f} MB with two releases"
+
+    def takes_a_driver(self) -> str:
+        wheel = write_wheel(self.site.work / "hwmon-1.0-py3-none-any.whl", {"hwmon.py": "print('sensors')\n"})
+        folder, version, needs, _ = describe_driver(wheel, self.site.work)
+        rollout = self.site.repository.roll_out(
+            "driver", "hwmon", version, folder, needs=needs, policy=Policy(watch_s=1)
+        )
+        self.site.outcome(rollout.number, "kept")
+        self.has_driver()
+        return "signed by the site, in a release of its own"
+
+    def has_driver(self) -> None:
+        assert self.machine.run(f"/{HOME}/current/bin/python", "-c", "import hwmon") == "sensors\n"
+
+    def fails(self, version: str, words: str, *, before: str, newer_log: bool = False) -> str:
+        site, good = self.site, self.site.version()
+        site.add_release(version, before=before, newer_log=newer_log)
+        reason = site.outcome(site.publish(version), "failed")
+        assert words in reason, reason
+        site.runs(good)
+        return reason
+
+    def returns_with_the_journal(self) -> str:
+        site, before = self.site, len(self.site.heard())
+        reason = self.fails("5", "delivers no values", before=DELIVERS_NOTHING, newer_log=True)
+        until(lambda: site.backlog() == 0, "the backlog is delivered", within_s=WAIT_S)
+        late = [message for message in site.heard()[before:] if message["at"] - message["t"] / 1000 > 10]
+        assert len(late) > 100, f"only {len(late)} values of the release on trial came"
+        return f"{reason}; the old release delivered {len(late)} values that the new one wrote"
+
+    def step(self) -> str:
+        """What the installer has noted that it does next."""
+        try:
+            text = (self.machine.root / "var/lib/edge-gateway-updates/installer/record").read_text()
+        except FileNotFoundError:
+            return ""
+        return str((json.loads(text.partition("\n")[2]).get("job") or {}).get("step", ""))
+
+    def cut(self, what: str, is_there: Callable[[], object]) -> str:
+        """Cut the power at the first sight of a step, and boot."""
+        limit = Limit(UPDATE_S)
+        while not is_there():
+            assert not limit.passed(), f"the moment for a cut did not come: {what}"
+            time.sleep(LOOK_S)
+        self.site.cut_power()
+        found = self.step()
+        self.site.power_on()
+        return f"{what} ({found})" if found else what
+
+    def survives_cuts_while_it_prepares(self) -> str:
+        site, releases = self.site, self.home / "releases"
+        known = {*releases.iterdir()}
+        site.add_release("6")
+        rollout = site.publish("6")
+        cuts = [
+            self.cut("requested", (self.machine.root / "var/lib/edge-gateway/fleet/request.json").exists),
+            self.cut("unpacking", (self.home / "store/incoming").exists),
+            self.cut("linking", lambda: any(releases.glob(".*.new/lib"))),
+            self.cut("checking", lambda: any(len(path.name) == 64 for path in {*releases.iterdir()} - known)),
+            self.cut("switching", lambda: self.step() in {"switch", "watch"}),
+        ]
+        site.outcome(rollout, "kept")
+        site.runs("6")
+        self.has_driver()
+        return ", ".join(cuts)
+
+    def survives_cuts_on_trial(self) -> str:
+        site, good = self.site, self.site.linked()
+        rollout = site.publish("2", watch_s=10)
+        cuts = [self.cut("switched", lambda: site.linked() != good)]
+        until(lambda: site.pid() and site.release_of() == site.linked() != good, "the trial", within_s=WAIT_S)
+        assert site.release_of("edge-gateway-installer") == good, "the installer is not the last good one"
+        cuts.append(self.cut("keeping", lambda: self.step() == "keep" or site.linked("last-good") != good))
+        site.outcome(rollout, "kept")
+        site.runs("2")
+        rollout = site.publish("6", watch_s=10)
+        until(lambda: site.update_of(rollout).get("phase") == "watching", "the watch", within_s=UPDATE_S)
+        until(lambda: site.pid() and site.release_of() == site.linked(), "the trial", within_s=WAIT_S)
+        site.flows()
+        site.killed_at.append(site.committed())
+        cuts.append(self.cut("watching", lambda: True))
+        site.outcome(rollout, "kept")
+        site.runs("6")
+        return ", ".join(cuts)
+
+    def survives_cuts_on_the_way_back(self) -> str:
+        site, good = self.site, self.site.version()
+        rollout = site.publish("3")
+        cuts = [
+            self.cut("going back", lambda: self.step() in {"go_back", "compare"}),
+            self.cut("comparing", lambda: self.step() == "compare"),
+        ]
+        site.outcome(rollout, "failed")
+        site.runs(good)
+        return ", ".join(cuts)
+
+    def returns_without_the_installer(self) -> str:
+        site, good = self.site, self.site.version()
+        rollout, masked = site.publish("3"), self.machine.root / f"etc/systemd/system/{UNITS[2]}.service"
+        until(lambda: site.version() == "3", "the switch", within_s=UPDATE_S)
+        site.sync()
+        site.cut_power()
+        masked.symlink_to("/dev/null")
+        site.power_on()
+        until(lambda: site.version() == good, "the launcher returns", within_s=2 * WAIT_S)
+        site.runs(good)
+        masked.unlink()
+        self.machine.run("systemctl", "daemon-reload")
+        self.machine.run("systemctl", "start", UNITS[2], f"{UNITS[2]}.path")
+        return site.outcome(rollout, "failed")
+
+    def refuses_an_altered_file(self) -> str:
+        module = next((self.home / "current").glob("lib/*/site-packages/gateway/cli/__pycache__/main.*"))
+        with module.open("ab") as file:  # in place, so the package and all releases have it
+            file.write(b"\0")
+        self.machine.run("systemctl", "restart", "edge-gateway", check=False)
+        assert self.machine.show("ExecMainStatus") == "77"
+        said = self.machine.log("-p", "err", "-n", "5")
+        assert f"{module.name} is altered" in said, said
+        return "exit 77, and the log names the file"
+
+    def takes_the_package(self) -> str:
+        site = self.site
+        site.apt("install", "--reinstall", "/srv/1.deb")
+        version = self.machine.run("dpkg-query", "-W", "-f=${Version}", "edge-gateway")
+        site.runs(version)
+        self.has_driver()
+        site.is_well("gateway")
+        until(
+            lambda: version in self.machine.run("gateway", "fleet", "status"),
+            "the fleet knows",
+            within_s=WAIT_S,
+        )
+        return f"{version} is current and last good, with the driver; the altered file is mended"
+
+    def loses_nothing(self) -> str:
+        site = self.site
+        site.killed_at.append(last := site.committed())
+        until(lambda: any((m["e"], m["n"]) >= last for m in site.heard()), "the end", within_s=WAIT_S)
+        return judge(site.heard(), site.killed_at)
+
+    def purges(self) -> str:
+        self.site.apt("purge", "edge-gateway")
+        assert left(self.machine) == "", left(self.machine)
+        return "no release, no store, no identity"
+
+
+def main(package: str, *only: str) -> int:
+    """`only`: words of the checks to run after joining; default: all."""
+    began, table = time.monotonic(), Table()
+    with running_site(Path(package)) as site:
+        it, sealed = Updates(site), SealedImages(site)
+        checks = {
+            "a new release": it.updates,
+            "a driver": it.takes_a_driver,
+            "a release that crashes": lambda: it.fails("3", "started 3 times", before=CRASHES),
+            "a release that hangs": lambda: it.fails("4", "does not run", before=HANGS),
+            "a release whose agent crashes": lambda: it.fails(
+                "4.1", "no further update", before=HAS_NO_AGENT
+            ),
+            "a release that delivers nothing": it.returns_with_the_journal,
+            "power cuts while it prepares": it.survives_cuts_while_it_prepares,
+            "power cuts on trial": it.survives_cuts_on_trial,
+            "power cuts on the way back": it.survives_cuts_on_the_way_back,
+            "the launcher returns by itself": it.returns_without_the_installer,
+            "an altered file": it.refuses_an_altered_file,
+            "the package over releases": it.takes_the_package,
+            "RAUC: a good image": sealed.keeps_a_good_image,
+            "RAUC: a bad image": sealed.gives_up_a_bad_image,
+            "all of this lost nothing": it.loses_nothing,
+            "purge": it.purges,
+        }
+        chosen = {
+            what: check for what, check in checks.items() if not only or any(word in what for word in only)
+        }
+        for what, check in {"the package": site.install, "pairing": it.joins, **chosen}.items():
+            table.check(what, check)
+            if table.failed:
+                print(site.machine.log("-n", "100", "-o", "short", unit="edge-gateway*"))
+                break
+    verdict = f"FAILED: {table.failed[0]}" if table.failed else "passed"
+    print(f"test-appliance, updates: {verdict}, {time.monotonic() - began:.0f} s")
+    return 1 if table.failed else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main(*sys.argv[1:]))
