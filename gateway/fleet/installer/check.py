@@ -7,16 +7,20 @@ It runs as the gateway's user, and by the release that is to run. `Question` com
 from __future__ import annotations
 
 import hashlib
+import importlib
 import os
 import sys
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 
 if TYPE_CHECKING:
     from gateway.config.site import Site
     from gateway.plan.compiled import Compiled
+
+# A release in which these do not load would be the last one that the gateway takes.
+_OF_NEXT_UPDATE: Final = ("gateway.fleet.installer.installer", "gateway.fleet.trust.client")
 
 
 class Question(msgspec.Struct, frozen=True, kw_only=True):
@@ -59,6 +63,8 @@ def answer(question: Question) -> Checked:
     from gateway.plan.kinds import kinds
     from gateway.status.own_version import own_version
 
+    for module in _OF_NEXT_UPDATE:
+        importlib.import_module(module)
     report = check(Path(question.configuration), kinds(state=Path(question.state)))
     errors = list(report.errors)
     if question.maps:

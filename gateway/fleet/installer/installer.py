@@ -8,6 +8,8 @@ import shutil
 from collections.abc import Iterator
 from typing import Final
 
+import msgspec
+
 from gateway.core.errors import GatewayError, StorageError
 from gateway.disk.whole import WholeFile
 from gateway.fleet.errors import FleetError, SourceUnavailable, UpdateRefused
@@ -19,7 +21,7 @@ from gateway.fleet.installer.machine import Machine, make_public_folder
 from gateway.fleet.installer.maps_update import MapsUpdate
 from gateway.fleet.installer.preparing import Preparation
 from gateway.fleet.installer.progress import UNKNOWN_SLOT, Progress
-from gateway.fleet.installer.record import Job, Record, RecordFile, Version, slot_of
+from gateway.fleet.installer.record import Job, Record, RecordFile, Side, Switch, Version, slot_of
 from gateway.fleet.installer.release_update import ReleaseUpdate
 from gateway.fleet.installer.request_file import RequestFile
 from gateway.fleet.installer.rules import NotNow, is_settled
@@ -63,6 +65,7 @@ class Installer:
         """Until nothing is left to do. An update that is refused or fails is told in the status."""
         with self._working():
             self._go_on()
+            self._notice_package()
             while self._take_request():
                 self._go_on_with_request()
             return self._progress.record.status()
@@ -228,6 +231,25 @@ class Installer:
         )
 
     # Housekeeping
+
+    def _notice_package(self) -> None:
+        """A Debian package that root has installed replaces the release that came by a roll-out."""
+        kept, releases = self._progress.record.kept, self._machine.releases
+        last_good = releases.state().last_good
+        if "release" not in kept or last_good is None:
+            return
+        known, found = kept["release"], releases.describe(last_good)
+        if found.base != known.installed.tree:
+            installed = msgspec.structs.replace(
+                known.installed,
+                version=found.version,
+                tree=found.base,
+                rollout=0,
+                since_ms=max(0, self._machine.now_ms()),
+            )
+            switch = Switch(before=Side(), after=Side(target=last_good, trees=(found.base, *found.drivers)))
+            packaged = msgspec.structs.replace(known.without_way_back(), installed=installed, switch=switch)
+            self._progress.change(kept={**kept, "release": packaged})
 
     @contextlib.contextmanager
     def _working(self) -> Iterator[None]:

@@ -67,7 +67,13 @@ class ReleaseUpdate(KindOfUpdate):
         if state.current != release:
             raise UpdateFailed(state.returned or "somebody has put another release in its place")
         running = release if look is None else self._releases.release_of(look.pid)
-        return "" if running == release else f"the gateway runs {_named(running)}, expected {_named(release)}"
+        if running != release:
+            return f"the gateway runs {_named(running)}, expected {_named(release)}"
+        if look is not None and state.is_on_trial and self._machine.locations.is_installed:
+            agent = self._machine.gateway.agent_pid()
+            if agent is None or self._releases.release_of(agent) != release:
+                return "the agent of this release does not run: no further update would come"
+        return ""
 
     def keep(self) -> None:
         """As `KindOfUpdate.keep`."""

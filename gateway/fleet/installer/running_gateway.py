@@ -21,6 +21,7 @@ from gateway.core.firmware import FirmwareState
 from gateway.fleet.errors import FleetError
 from gateway.fleet.gateway_user import GatewayUser
 from gateway.fleet.installer.health import Look, UplinkLook
+from gateway.fleet.local_socket import Question
 from gateway.fleet.locations import Locations
 from gateway.terminal.http_client import SocketConnection
 
@@ -90,6 +91,7 @@ class RunningGateway:
     def __init__(self, locations: Locations, user: GatewayUser, restart_command: Sequence[str] = ()) -> None:
         """`restart_command`: for a gateway that another supervisor than systemd runs."""
         self._socket: Final = locations.state / SOCKET
+        self._agent_socket: Final = locations.agent_socket
         self.restart_command: Final = restart_command or (RESTART_SERVICE if locations.is_installed else ())
         self._user: Final = user
         self._pid = 0  # of who answered last
@@ -117,6 +119,19 @@ class RunningGateway:
             illness="; ".join(status.health.reasons),
             cluster_trouble="" if status.cluster is None else _trouble_of(status.cluster),
         )
+
+    def agent_pid(self) -> int | None:
+        """Of the agent beside it; None where none listens."""
+        with socket.socket(socket.AF_UNIX) as agent:
+            agent.settimeout(ANSWER_S)
+            try:
+                with self._user.acting():
+                    agent.connect(str(self._agent_socket))
+                agent.sendall(msgspec.json.encode(Question(action="status")) + b"\n")
+                agent.makefile("rb").readline(ANSWER_BYTES_MAX)
+            except OSError:
+                return None
+            return int(_PEER.unpack(agent.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _PEER.size))[0])
 
     def firmware(self, device: str) -> FirmwareState:
         """What a board runs, and how far its update is."""
