@@ -18,7 +18,9 @@ import msgspec
 from gateway.disk.filesystem import RealFileSystem
 from gateway.disk.whole import UNFINISHED, replace_file
 from gateway.fleet.errors import FleetError
+from gateway.fleet.gateway_user import GatewayUser
 from gateway.fleet.identity import Identity, Member
+from gateway.fleet.installer.record import RecordFile
 from gateway.fleet.locations import Locations
 from gateway.fleet.manifest import NAME_PATTERN
 from gateway.fleet.trust.verify import begin_trust, require_tuf
@@ -118,7 +120,7 @@ def join(
     Releases(locations).begin()  # so that the first update is a delta, and only verified code runs
     with _explained("the gateway cannot join"):
         _forget_fleet(locations)
-        with _as_gateway_user(locations):
+        with GatewayUser.of(locations.state).acting():
             _write(locations.signing_key, keys.private_signing_key, 0o600)
             for path, data in ((locations.authority, authority), (locations.certificate, certificate)):
                 if data:
@@ -137,7 +139,7 @@ def check_can_join(locations: Locations) -> None:
                 f"found no folder {locations.state}, expected the gateway's state: start the gateway once, "
                 "or name its state with --state"
             )
-        with _as_gateway_user(locations):
+        with GatewayUser.of(locations.state).acting():
             locations.agent.mkdir(exist_ok=True, mode=0o700)
         locations.updates.mkdir(parents=True, exist_ok=True)
         locations.updates.chmod(0o755)
@@ -148,22 +150,23 @@ def leave(locations: Locations) -> None:
     with _explained("the gateway cannot leave its fleet"):
         _forget_fleet(locations)
         locations.decryption_key.unlink(missing_ok=True)
-        with _as_gateway_user(locations):
+        with GatewayUser.of(locations.state).acting():
             locations.signing_key.unlink(missing_ok=True)
 
 
 def write_certificate(locations: Locations, certificate: bytes) -> None:
     """A renewed one. Raises `FleetError`."""
-    with _explained("the new certificate cannot be kept"), _as_gateway_user(locations):
+    with _explained("the new certificate cannot be kept"), GatewayUser.of(locations.state).acting():
         _write(locations.certificate, certificate, 0o600)
 
 
 def _forget_fleet(locations: Locations) -> None:
+    RecordFile(RealFileSystem(), locations).forget_rollouts()
     if locations.identity.exists():
         locations.identity.unlink()
         RealFileSystem().sync_directory(locations.updates)
     _remove_folder(locations.trust)
-    with _as_gateway_user(locations):
+    with GatewayUser.of(locations.state).acting():
         for path in (locations.authority, locations.certificate, locations.request, locations.agent_memory):
             path.unlink(missing_ok=True)
         _remove_folder(locations.inbox)
@@ -180,7 +183,7 @@ def _member(identity: Identity, signing_key: str) -> Member:
 
 
 def _read_signing_key(locations: Locations) -> bytes:
-    with _explained("the gateway's key cannot be read"), _as_gateway_user(locations):
+    with _explained("the gateway's key cannot be read"), GatewayUser.of(locations.state).acting():
         return locations.signing_key.read_bytes()
 
 
@@ -203,25 +206,6 @@ def _write(path: Path, data: bytes, mode: int) -> None:
 def _remove_folder(path: Path) -> None:
     with contextlib.suppress(FileNotFoundError):
         shutil.rmtree(path)
-
-
-@contextlib.contextmanager
-def _as_gateway_user(locations: Locations) -> Iterator[None]:
-    """Root works in the state as its owner, so that a link in it leads nowhere that the owner may not go."""
-    owner = locations.state.stat()
-    if os.geteuid() != 0 or owner.st_uid == 0:
-        yield
-        return
-    group, groups = os.getegid(), os.getgroups()
-    os.setgroups([])
-    os.setegid(owner.st_gid)
-    os.seteuid(owner.st_uid)
-    try:
-        yield
-    finally:
-        os.seteuid(0)
-        os.setegid(group)
-        os.setgroups(groups)
 
 
 @contextlib.contextmanager

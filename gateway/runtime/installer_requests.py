@@ -53,7 +53,8 @@ class InstallerRequests:
             return refusal(404, f"expected POST of {RESTART_PATH}, or GET or PUT of {FIRMWARE_PATH}")
         fields = dict(parse_qsl(query))
         device = fields.get("device", "")
-        driver, tag = self._links.driver_of(device), self._firmware_tag(device)
+        driver: object = self._links.driver_of(device)
+        tag = self._firmware_tag(device)
         if not isinstance(driver, FirmwareDriver) or not tag:
             return refusal(404, f"found the device {device!r}, expected a board that takes firmware")
         if method == b"PUT" and device not in self._commanded:

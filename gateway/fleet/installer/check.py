@@ -69,7 +69,8 @@ def answer(question: Question) -> Checked:
     errors = list(report.errors)
     if question.maps:
         errors += [fault for fault in faults_of_maps(Path(question.maps)) if fault not in errors]
-    site, boards = report.site, ()
+    site = report.site
+    boards: tuple[Board, ...] = ()
     try:
         if site is not None:
             boards = _boards(compile_site(site), question)

@@ -24,7 +24,6 @@ CHECK_S: Final = 600.0
 FAULTS_SHOWN: Final = 5
 _MODULE: Final = "gateway.fleet.installer.check"
 _IN_MEMORY: Final = Path("/dev/shm")  # noqa: S108 - only the parent of a folder that tempfile makes
-_OF_SERVICE: Final = Path("/run/credentials/edge-gateway.service")
 
 Changes: TypeAlias = Mapping[str, bytes | Path | None]
 """By their names below the configuration: contents of files, targets of links, None for what is gone."""
@@ -103,12 +102,8 @@ class Checker:
         """A folder like that in which systemd hands the gateway its credentials."""
         wanted = {**self._credentials.read(), **changes}
         files = {f"{PREFIX}{name}": data for name, data in wanted.items() if data is not None}
-        if self._locations.is_installed and _OF_SERVICE.is_dir():  # those that an administrator has added
-            files |= {
-                path.name: path.read_bytes()
-                for path in _OF_SERVICE.iterdir()
-                if not path.name.startswith(PREFIX)
-            }
+        if handed := os.environ.get("CREDENTIALS_DIRECTORY"):  # an administrator has added them to both units
+            files |= {path.name: path.read_bytes() for path in Path(handed).iterdir()}
         with tempfile.TemporaryDirectory(dir=_IN_MEMORY if os.access(_IN_MEMORY, os.W_OK) else None) as name:
             folder = Path(name)
             for file, data in files.items():

@@ -35,7 +35,7 @@ class Look(msgspec.Struct, frozen=True, kw_only=True):
     has_changes: bool = False  # values changed within the last seconds
     uplinks: dict[str, UplinkLook] = {}
     illness: str = ""  # why `/healthz` says no
-    cluster_trouble: str = ""  # which members are away
+    cluster_trouble: str | None = None  # which members are away; None where it is no member
 
     @property
     def run(self) -> str:
@@ -53,7 +53,7 @@ class Baseline(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     delivering: frozenset[str] = frozenset()  # of `uplinks`: connected, and something was acknowledged
     busy: frozenset[str] = frozenset()  # of those: within the last seconds
     is_well: bool = False
-    has_cluster: bool = False  # or needs none
+    has_cluster: bool = False  # with all its members
 
     @classmethod
     def of(cls, look: Look | None) -> Baseline:
@@ -69,7 +69,7 @@ class Baseline(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
             delivering=frozenset(delivering),
             busy=frozenset(name for name in delivering if look.uplinks[name].is_sending),
             is_well=not look.illness,
-            has_cluster=not look.cluster_trouble,
+            has_cluster=look.cluster_trouble == "",
         )
 
 

@@ -36,6 +36,7 @@ ORDER: Final = "go-back"  # root's file for an installer that watches: the numbe
 ORDER_S_MAX: Final = 600.0  # for that one to go back
 BY_SERVER: Final = "the fleet server"
 BY_ROOT: Final = "an administrator"
+_INTERRUPTED: Final = f"the installer was interrupted more than {INTERRUPTIONS_MAX} times"
 
 
 class InstallerBusy(UpdateRefused):
@@ -105,8 +106,8 @@ class Installer:
             return
         if request is not None:
             self._requests.remove(request)
-        with contextlib.suppress(StorageError):  # the way back must not depend on this count
-            progress.change(interruptions=progress.record.interruptions + 1)
+        with contextlib.suppress(StorageError, OSError):  # the way back must not depend on this count
+            progress.change(interruptions=progress.record.interruptions + 1, trouble="")
         if job is not None and job.step in {"switch", "watch"} and not job.is_undoing:
             if unless_it_is is not None and _is_meant(job.version, *unless_it_is):
                 self._steps.give_up(job, f"{BY_ROOT} said so", is_ordered=True)
@@ -121,7 +122,12 @@ class Installer:
                 request
             )
             self._progress.change(request=None)
-        self._steps.finish()
+        try:
+            self._steps.finish()
+        except (GatewayError, OSError) as error:
+            with contextlib.suppress(StorageError, OSError):  # the caller tells the first fault
+                self._progress.change(trouble=f"the installer cannot go on: {said(error)}")
+            raise
         self._collect()
 
     def _install(self, request: InstallRequest) -> None:
@@ -292,9 +298,6 @@ class Installer:
                 machine.store.collect(trees | machine.releases.trees_in_use())
         except (GatewayError, OSError) as error:
             _log.warning("unused files stay", extra={"reason": said(error)})
-
-
-_INTERRUPTED: Final = f"the installer was interrupted more than {INTERRUPTIONS_MAX} times"
 
 
 def _is_meant(version: Version, kind: Kind, name: str) -> bool:

@@ -51,5 +51,5 @@ class KindOfUpdate(Protocol):
         ...
 
     def keep(self) -> None:
-        """What is in place stays."""
+        """What is in place stays. Raises `UpdateFailed` where it has gone meanwhile."""
         return

@@ -11,6 +11,7 @@ import msgspec
 
 from gateway.disk.filesystem import FileSystem
 from gateway.disk.whole import UNFINISHED, WholeFile, replace_file
+from gateway.fleet.errors import FleetError
 from gateway.fleet.install_request import InstallerStatus, InstallRequest
 from gateway.fleet.installer.health import Baseline
 from gateway.fleet.locations import Locations
@@ -58,6 +59,11 @@ class Version(msgspec.Struct, frozen=True, kw_only=True):
     switch: Switch
     previous: Version | None = None  # which it replaced
     has_way_back: bool = True  # only one step back is kept
+
+    def without_rollout(self) -> Version:
+        """As if it had not come by one."""
+        installed = msgspec.structs.replace(self.installed, rollout=0)
+        return msgspec.structs.replace(self.without_way_back(), installed=installed)
 
     def without_way_back(self) -> Version:
         """As it is kept behind a newer version."""
@@ -135,6 +141,18 @@ class RecordFile:
     def write(self, record: Record) -> None:
         """Raises `StorageError`."""
         self._file.write(msgspec.json.encode(record))
+
+    def forget_rollouts(self) -> None:
+        """The gateway leaves its fleet: another one counts roll-outs anew. Raises `FleetError` too."""
+        record = self.read()
+        if record.job is not None:
+            raise FleetError(
+                f"{record.job.version.title} is on trial: wait for its end, or use `gateway fleet go-back`"
+            )
+        if record != Record():
+            record = Record(kept={slot: one.without_rollout() for slot, one in record.kept.items()})
+            self.write(record)
+            self.publish(record)
 
     def publish(self, record: Record) -> None:
         """Write `status.json`, unless it says so already. Raises `OSError`."""

@@ -77,6 +77,8 @@ class ReleaseUpdate(KindOfUpdate):
 
     def keep(self) -> None:
         """As `KindOfUpdate.keep`."""
+        if returned := self._releases.state().returned:
+            raise UpdateFailed(returned)
         self._releases.keep()
 
     def _running(self) -> Release | None:

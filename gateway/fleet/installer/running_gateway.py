@@ -117,7 +117,7 @@ class RunningGateway:
                 for one in status.uplinks
             },
             illness="; ".join(status.health.reasons),
-            cluster_trouble="" if status.cluster is None else _trouble_of(status.cluster),
+            cluster_trouble=None if status.cluster is None else _trouble_of(status.cluster),
         )
 
     def agent_pid(self) -> int | None:

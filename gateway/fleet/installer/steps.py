@@ -58,7 +58,8 @@ class Steps:
                 steps[job.step](job)
             except (GatewayError, OSError) as error:
                 job = self._progress.record.job
-                if job is None or job.step in {"go_back", "compare"}:
+                is_decided = job is not None and job.step == "keep" and not isinstance(error, UpdateFailed)
+                if job is None or is_decided or job.step in {"go_back", "compare"}:
                     raise
                 self.give_up(job, said(error))
 

@@ -23,6 +23,7 @@ from gateway.fleet.locations import Locations
 from gateway.fleet.releases import launcher
 from gateway.fleet.releases.releases import Releases
 from gateway.fleet.rollout import Policy
+from tests.cluster.members import Members
 from tests.firmware_bridge.simulator_command import simulated_board
 from tests.fleet.installer.sites import MAP, ImageMaker, JoinedSite
 from tests.fleet.releases.packages import SERIES, write_release
@@ -89,6 +90,7 @@ def test_maps_and_a_configuration_come_by_reload_and_root_takes_them_back(
     gateway: Gateway, site: JoinedSite, config: dict[str, Any]
 ) -> None:
     start(gateway)
+    assert gateway.get("/v1/updates/firmware?device=press").code == 403  # only by the control socket
     started = gateway.status()["started"]
     maps = site.offer("maps", "acme", "1", {"meters/acme-meter.yaml": MAP.format(address=100)}, BRIEF)
     said = run(site, "install")
@@ -113,7 +115,6 @@ def test_a_killed_installer_goes_on_and_a_second_one_is_refused(
     gateway: Gateway, site: JoinedSite, config: dict[str, Any]
 ) -> None:
     start(gateway)
-    started = gateway.status()["started"]
     config["journal"]["commit"] = "30ms"  # a reload does not take it over
     number = site.offer(
         "configuration", "plant", "2", {"gateway.yaml": json.dumps(config)}, Policy(watch_s=3600)
@@ -144,7 +145,7 @@ def test_a_killed_installer_goes_on_and_a_second_one_is_refused(
             third.kill()
     assert (site.update(number).phase, site.update(number).reason) == ("returned", "an administrator said so")
     assert '"20ms"' in (gateway.config_dir / "gateway.yaml").read_text()
-    assert gateway.log.count("gateway runs") == 3, started
+    assert gateway.log.count("gateway runs") == 3
 
 
 @pytest.mark.long
@@ -200,6 +201,38 @@ def test_firmware_reaches_the_simulated_board_and_goes_back(
         assert gateway.points()["boiler/firmware"]["value"] == "1.4.0"
     assert site.installed() == ["firmware boiler 1.4.0"]
     assert {line["issuer"] for line in gateway.audit() if "issuer" in line} == {"fleet"}
+
+
+@pytest.mark.long
+def test_a_member_switches_only_while_the_others_are_there(tmp_path: Path) -> None:
+    members = Members(tmp_path / "cluster")
+    try:
+        members.begin()
+        own, other = (number for number in members.numbers if number != members.leader())
+        gateway = members.gateways[own]
+        site = JoinedSite(
+            Locations.of(gateway.state, gateway.config_dir), SignedRepository(tmp_path / "repository")
+        )
+        text = (
+            (gateway.config_dir / "gateway.yaml")
+            .read_text()
+            .replace("{", '{"journal": {"commit": "30ms"},', 1)
+        )
+        look = Machine.of(site.locations).gateway.look
+        members.gateways[other].kill()
+        until(lambda: look().cluster_trouble, "it misses the other member")
+        number = site.offer("configuration", "plant", "2", {"gateway.yaml": text}, BRIEF)
+        install(site)
+        assert (site.update(number).phase, str(other) in site.update(number).reason) == ("retrying", True)
+        members.launch(other)
+        until(lambda: not look().cluster_trouble, "all members are there", within_s=60)
+        site.ask("install", number)
+        install(site)
+        assert (site.update(number).phase, gateway.log.count("gateway runs")) == ("kept", 2), site.update(
+            number
+        )
+    finally:
+        members.stop()
 
 
 def real_release(folder: Path, version: str, start: str = "") -> Path:

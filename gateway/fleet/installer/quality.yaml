@@ -1,0 +1,26 @@
+# What the installer can do, and what proves it. done: proven by the tests named; todo: missing;
+# exempt: left out on purpose, with the reason. The documentation claims nothing beyond `done`.
+protocol: updates on a gateway, see docs/fleet-updates.md
+stack: {status: done, how: "own steps over one record, see docs/development/fleet-installer.md"}
+
+before the switch:
+  bad input is refused by name: {status: done, proof: [tests/fleet/installer/test_refusals.py]}
+  windows and summer time: {status: done, proof: [tests/fleet/installer/test_fleet_schedule.py]}
+  moves to another group: {status: done, proof: ["tests/fleet/installer/test_refusals.py::test_an_older_rollout_is_refused"]}
+  root follows no link of the gateway's user: {status: done, proof: ["tests/fleet/installer/test_real_gateway.py::test_root_works"]}
+  members of a real cluster: {status: done, proof: ["tests/fleet/installer/test_real_gateway.py::test_a_member"]}
+  a configuration with a wrong proxy: {status: todo, why: "the installer has no network, and keeps an update though nobody can be told"}
+  a disk without room for the installer's record: {status: todo, why: "nothing is changed, but only the installer's log says why"}
+
+trial:
+  healthy, failed or retrying: {status: done, proof: [tests/fleet/installer/test_trial.py, tests/fleet/installer/test_real_gateway.py]}
+  going back after it was kept: {status: done, proof: [tests/fleet/installer/test_trial.py, tests/fleet/installer/test_kinds.py]}
+  power cuts and failing writes: {status: done, proof: [tests/fleet/installer/test_power_cuts.py]}
+  credentials and files in one step: {status: todo, why: "after a power cut between them, the old files run with new secrets until the installer has gone on"}
+  clients of servers and queues of documents: {status: todo, why: "they count only as far as /healthz tells of them"}
+
+kinds:
+  configurations, maps, releases and drivers: {status: done, proof: [tests/fleet/installer/test_kinds.py, tests/fleet/installer/test_real_gateway.py]}
+  firmware on the simulated board: {status: done, proof: ["tests/fleet/installer/test_real_gateway.py::test_firmware"]}
+  firmware of before that the fleet never had: {status: exempt, why: "a board does not hand out its image; its own trial still brings it back"}
+  withdrawing an image that waits for a board's restart: {status: todo, why: "an order to go back waits until the board is done"}

@@ -1,0 +1,21 @@
+from __future__ import annotations
+
+import os
+from pathlib import Path
+
+import pytest
+
+from gateway.fleet.content import store
+from tests.fleet.installer.simulation import SimulatedSite
+
+
+@pytest.fixture
+def no_syncs(monkeypatch: pytest.MonkeyPatch) -> None:
+    """They would wait for all that other tests write. `power_cuts` tells what a missing one costs."""
+    for module, name in ((os, "fsync"), (os, "fdatasync"), (store, "sync_file_system")):
+        monkeypatch.setattr(module, name, lambda _: None)
+
+
+@pytest.fixture
+def site(tmp_path: Path, no_syncs: None) -> SimulatedSite:
+    return SimulatedSite(tmp_path)

@@ -1,0 +1,286 @@
+"""The real installer, repository, store and files, with a gateway and a time that are simulated."""
+
+from __future__ import annotations
+
+import json
+import os
+import uuid
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+from unittest import mock
+
+import msgspec
+
+from gateway.config.load import check
+from gateway.core.firmware import FirmwareState
+from gateway.fleet.installer.check import Checked, Question, answer
+from gateway.fleet.installer.checker import Checker
+from gateway.fleet.installer.health import Look, UplinkLook
+from gateway.fleet.installer.installer import Installer
+from gateway.fleet.installer.machine import Machine
+from gateway.fleet.installer.running_gateway import NoAnswer
+from gateway.fleet.locations import Locations
+from gateway.fleet.manifest import Kind
+from gateway.fleet.releases import launcher
+from gateway.fleet.releases.releases import Releases
+from gateway.fleet.report import Update
+from gateway.fleet.rollout import Policy
+from gateway.management.revert import revert_at_start
+from gateway.plan.kinds import kinds
+from tests.fleet.installer.sites import JoinedSite
+from tests.fleet.releases.packages import SERIES, write_release
+from tests.fleet.repositories import Files, SignedRepository
+
+NOW_MS = 1_799_150_400_000  # Tuesday, 2027-01-05 12:00 UTC
+START_S = 5
+BOARD_S = 20
+MINUTE = Policy(watch_s=60)
+NO_SUCH_REGISTER = 999  # a tag there is bad
+
+
+def configuration(**changes: Any) -> str:
+    """gateway.yaml; a section that is None is left out."""
+    sections = {
+        "version": 1,
+        "gateway": {"name": "gw", "time_zone": "Europe/Berlin"},
+        "fleet": {},
+        "links": {"hall": {"driver": "modbus", "host": "127.0.0.1"}},
+        "devices": {"press": device(speed=1, force=2)},
+        "uplinks": {"broker": {"kind": "mqtt", "url": "mqtt://127.0.0.1"}},
+        "publish": [{"uplink": "broker", "topic": "plant/{device}"}],
+    } | changes
+    return json.dumps({name: one for name, one in sections.items() if one is not None}, indent=1)
+
+
+def device(**registers: int) -> dict[str, Any]:
+    tags = {name: {"at": f"hr:{number}", "type": "uint16"} for name, number in registers.items()}
+    return {"link": "hall", "unit": 1, "tags": tags}
+
+
+_KNOWN: dict[object, Any] = {}  # what was made of files during this test: power cuts repeat it often
+
+
+def _content_of(folder: Path) -> frozenset[tuple[Path, bytes]]:
+    paths = (Path(place, name) for place, _, names in os.walk(folder, followlinks=True) for name in names)
+    return frozenset((path.relative_to(folder), path.read_bytes()) for path in paths if path.exists())
+
+
+class VirtualTime:
+    """A `Clock`. `events` happen when their time has come."""
+
+    def __init__(self) -> None:
+        self.now_s = 0.0
+        self.set_ms = NOW_MS
+        self.events: list[tuple[float, Callable[[], object]]] = []
+
+    def monotonic_ns(self) -> int:
+        return int(self.now_s * 1e9)
+
+    def wall_ns(self) -> int:
+        return self.set_ms * 1_000_000 + self.monotonic_ns()
+
+    def after(self, seconds: float, event: Callable[[], object]) -> None:
+        self.events.append((self.now_s + seconds, event))
+
+    def sleep(self, seconds: float) -> None:
+        self.now_s += seconds
+        assert self.now_s < 300_000, "the installer does not end"
+        for due in [one for one in self.events if one[0] <= self.now_s]:
+            self.events.remove(due)
+            due[1]()
+
+
+class SimulatedGateway:
+    """In the place of `RunningGateway`. It reads the real configuration, and is started by the real launcher.
+
+    A release does what its version says: one with `crashes`, `hangs` or `silent` in it.
+    """
+
+    restart_command = ("systemctl",)
+
+    def __init__(self, locations: Locations, time: VirtualTime) -> None:
+        self._locations, self._time = locations, time
+        self.starts = self.reloads = 0
+        self.release: str | None = None
+        self.loaded: list[str] = []  # each configuration that it has taken over
+        self.is_broker_up = self.are_devices_up = True
+        self.is_deaf = False  # to reloads and restarts
+        self.cluster_trouble: str | None = None
+        self.board = FirmwareState(version="1.0.0")
+        self._site: Any = None
+        self._boot = uuid.uuid4().hex
+        self._started_s = 0.0
+
+    def restart(self) -> None:
+        if self.is_deaf:
+            return
+        self._site = None
+        while True:
+            self.starts += 1
+            if self._locations.programs.is_dir():
+                launcher.count(str(self._locations.programs))
+            self.release = Releases(self._locations).state().current
+            if "crashes" not in self.version:
+                break
+        self._started_s = self._time.now_s + START_S
+        revert_at_start(self._locations.state)
+        self._load()
+
+    def reload(self) -> None:
+        if self._site is None:
+            self.restart()
+        elif not self.is_deaf:
+            self.reloads += 1
+            self._load()
+
+    def stop(self) -> None:
+        self._site = None
+
+    @property
+    def version(self) -> str:
+        return "" if self.release is None else Releases(self._locations).describe(self.release).version
+
+    def _load(self) -> None:
+        home = self._locations.configuration
+        if (content := _content_of(home)) not in _KNOWN:
+            _KNOWN[content] = check(home, kinds(state=self._locations.state)).site
+        site = _KNOWN[content]
+        self._site, self._version = site or self._site, self.version
+        self.loaded.append("faults" if site is None else site.version)
+
+    def look(self) -> Look:
+        site, age_s = self._site, self._time.now_s - self._started_s
+        if site is None or age_s < 0 or "hangs" in self._version:
+            raise NoAnswer("the gateway does not run")
+        tags = {f"{one.name}/{name}": tag for one in site.devices.values() for name, tag in one.tags.items()}
+        good = {name for name, tag in tags.items() if str(NO_SUCH_REGISTER) not in repr(tag.model.at)}
+        is_sending = self.is_broker_up and bool(site.publish) and "silent" not in self._version
+        uplink = UplinkLook(
+            trouble="" if self.is_broker_up else "connection refused",
+            acknowledged=int(age_s) + 1 if is_sending else 0,
+            is_sending=is_sending,
+        )
+        return Look(
+            pid=self.starts,
+            started=self._boot,
+            configuration=site.version,
+            tags=frozenset(tags),
+            good=frozenset(good if self.are_devices_up else ()),
+            has_changes=True,
+            uplinks=dict.fromkeys(site.uplinks, uplink),
+            cluster_trouble=self.cluster_trouble,
+        )
+
+    def firmware(self, device: str) -> FirmwareState:
+        self.look()
+        return self.board
+
+    def send_firmware(self, device: str, version: str) -> None:
+        """An image whose version begins with 6 fails its trial on the board."""
+        [image] = (self._locations.firmware / device).iterdir()
+        assert version.encode() in image.read_bytes()
+        failed = FirmwareState(version=self.board.version, fault=f"version {version} was not healthy")
+        self.board = FirmwareState(version=self.board.version, is_busy=True, progress="it is sent")
+        end = failed if version.startswith("6") else FirmwareState(version=version)
+        self._time.after(BOARD_S, lambda: setattr(self, "board", end))
+
+
+class _SimulatedReleases(Releases):
+    gateway: SimulatedGateway
+
+    def release_of(self, pid: int) -> str | None:
+        return self.gateway.release
+
+
+class _CheckerHere(Checker):
+    """Saves the start of a process."""
+
+    def _ask(self, python: Path, question: Question, secrets: Path) -> Checked:
+        assert python.exists()
+        with mock.patch.dict(os.environ, CREDENTIALS_DIRECTORY=str(secrets)):
+            key = (
+                _content_of(Path(question.configuration).parent),
+                _content_of(secrets),
+                question.images,
+                bool(question.maps),
+            )
+            checked = _KNOWN.get(key) or msgspec.structs.replace(answer(question), release="1.4.0")
+        if not checked.errors:  # those name the folder of this very check
+            _KNOWN[key] = checked
+        return checked
+
+
+class SimulatedSite(JoinedSite):
+    """Its gateway has run for a while. All that it writes is below `top`."""
+
+    def __init__(self, folder: Path, files: Files | None = None, **joining: Any) -> None:
+        _KNOWN.clear()
+        self.top, self.home, self.work = folder / "machine", folder / "machine/config", folder
+        locations = Locations(
+            programs=self.top / "programs",
+            updates=self.top / "updates",
+            state=self.top / "state",
+            configuration=self.home,
+        )
+        super().__init__(locations, SignedRepository(folder / "repository", now_ms=NOW_MS), **joining)
+        (self.home / "credentials").mkdir(parents=True)
+        self.write({"gateway.yaml": configuration(), **(files or {})})
+        self.boot()
+
+    def boot(self) -> None:
+        """With a new gateway and a new time."""
+        self.time = VirtualTime()
+        self.gateway = SimulatedGateway(self.locations, self.time)
+        self.gateway.restart()
+        self.time.sleep(100)
+
+    def write(self, files: Files) -> None:
+        """By hand."""
+        for name, data in files.items():
+            (self.home / name).parent.mkdir(parents=True, exist_ok=True)
+            (self.home / name).write_bytes(data.encode() if isinstance(data, str) else data)
+
+    def files(self) -> dict[str, bytes | str]:
+        """Of the configuration; of a link its target."""
+        paths = (path for path in self.home.rglob("*") if path.is_symlink() or path.is_file())
+        return {
+            str(path.relative_to(self.home)): str(path.readlink()) if path.is_symlink() else path.read_bytes()
+            for path in paths
+        }
+
+    def release(self, version: str, **more: Any) -> Path:
+        return write_release(self.work / f"release-{version}", version, **more)
+
+    def install_package(self, **more: Any) -> None:
+        """Release 1, as the Debian package brings it."""
+        write_release(self.locations.programs / f"lib/python{SERIES}/site-packages", "1", **more)
+        Releases(self.locations).begin()
+        self.boot()
+
+    def installer(self, **parts: Any) -> Installer:
+        machine, releases = Machine.of(self.locations), _SimulatedReleases(self.locations)
+        releases.gateway = self.gateway
+        checker = _CheckerHere(self.locations, machine.user, machine.credentials)
+        simulated = {"gateway": self.gateway, "clock": self.time, "sleep": self.time.sleep}
+        return Installer(
+            msgspec.structs.replace(machine, releases=releases, checker=checker, **simulated | parts)
+        )
+
+    def install(
+        self, kind: Kind, name: str, version: str, files: Path | Files, policy: Policy = MINUTE, **fields: Any
+    ) -> Update:
+        number = self.offer(kind, name, version, files, policy, **fields)
+        self.installer().run()
+        return self.update(number)
+
+    def configure(self, files: Files | None = None, policy: Policy = MINUTE, **changes: Any) -> Update:
+        """Install a configuration with these sections, and further files."""
+        version = str(len(list((self.repository.folder / "targets").rglob("*.json"))))
+        files = {"gateway.yaml": configuration(**changes), **(files or {})}
+        return self.install("configuration", "plant", version, files, policy)
+
+    def request(self, action: str, rollout: int, **fields: Any) -> Update:
+        self.ask(action, rollout, **fields)
+        self.installer().run()
+        return self.update(rollout)

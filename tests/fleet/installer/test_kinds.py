@@ -1,0 +1,276 @@
+"""What each kind of update does to a gateway, and what it leaves alone."""
+
+from __future__ import annotations
+
+import shutil
+
+import pytest
+from click.testing import CliRunner
+
+from gateway.cli.main import cli
+from gateway.config.document_maps import DocumentMaps
+from gateway.disk.file_set import FileSet
+from gateway.disk.filesystem import RealFileSystem
+from gateway.disk.state_directory import configuration_change
+from gateway.fleet.content.store import FileStore
+from gateway.fleet.releases.releases import Releases
+from tests.fleet.installer.simulation import MINUTE, NO_SUCH_REGISTER, SimulatedSite, configuration, device
+from tests.fleet.installer.sites import MAP, ImageMaker
+
+METER = {"meter": {"link": "hall", "unit": 1, "use": "meter"}}
+BROKEN = {"press": device(speed=1, force=NO_SUCH_REGISTER)}
+MORE = {"press": device(speed=1, force=2, oil=3)}
+
+
+def with_board(site: SimulatedSite, maker: ImageMaker, **version: object) -> None:
+    link = {"driver": "rtos", "host": "127.0.0.1", "image_key": "maker.pem"}
+    board = {
+        "link": "board",
+        "firmware": {"folder": str(site.locations.firmware / "boiler")},
+        "tags": {"firmware": {"at": "firmware:version", "write": {}, **version}},
+    }
+    text = configuration(links={"board": link}, devices={"boiler": board})
+    site.write({"maker.pem": maker.public, "gateway.yaml": text})
+    site.boot()
+
+
+# Configurations
+
+
+@pytest.mark.long
+def test_a_configuration_restarts_the_gateway_only_where_a_reload_does_not_suffice(
+    site: SimulatedSite,
+) -> None:
+    def restarts(files: dict[str, str], **changes: object) -> bool:
+        starts = site.gateway.starts
+        assert site.configure(files, **changes).phase == "kept"
+        return site.gateway.starts > starts
+
+    login = {
+        "broker": {"kind": "mqtt", "url": "mqtt://h", "username": "u", "password_file": "credential:broker"}
+    }
+    assert not restarts({}, devices=MORE)
+    assert restarts({}, journal={"commit": "30ms"})
+    assert restarts({"credentials/broker": "one"}, uplinks=login)
+    assert not restarts({"credentials/broker": "one"}, uplinks=login, devices=MORE)
+    assert restarts({"credentials/broker": "two"}, uplinks=login, devices=MORE)
+    assert (site.home / "credentials/broker").stat().st_mode & 0o777 == 0o600
+
+
+@pytest.mark.long
+def test_an_encrypted_configuration_is_opened_by_its_gateway_alone(site: SimulatedSite) -> None:
+    files = {"gateway.yaml": configuration(devices=MORE)}
+    key = site.member.encryption_key
+    other = site.install("configuration", "plant", "1", files, encrypt_for={"gw2": key})
+    assert other.reason == "configuration plant 1 has nothing for the gateway gw"
+    assert site.install("configuration", "plant", "2", files, encrypt_for={"gw": key}).phase == "kept"
+
+
+def test_changes_by_hand_are_set_aside_and_files_of_others_stay(site: SimulatedSite) -> None:
+    site.write({"own.pem": "of the site", "credentials/own": "of the site"})
+    first = site.files()["gateway.yaml"]
+    site.configure({"notes/a.yaml": "a", "notes/b.yaml": "b", "credentials/c": "c"}, devices=MORE)
+    site.write({"notes/b.yaml": "by hand"})
+    site.configure()
+    assert site.files() == {
+        "gateway.yaml": first,
+        "gateway.yaml.by-hand": first,
+        "notes/b.yaml.by-hand": b"by hand",
+        "own.pem": b"of the site",
+        "credentials/own": b"of the site",
+    }
+
+
+def test_a_change_by_hand_during_the_trial_ends_it_and_is_not_lost(site: SimulatedSite) -> None:
+    before, edited = site.files(), configuration(devices=MORE, scan={"slow": "9s"})
+    site.time.after(20, lambda: (site.write({"gateway.yaml": edited}), site.gateway.reload()))
+    update = site.configure(devices=MORE)
+    assert update.reason == "somebody changed gateway.yaml while the configuration was on trial"
+    assert site.files() == {**before, "gateway.yaml.by-hand-2": edited.encode()}
+
+
+def test_a_trial_in_the_console_goes_first(site: SimulatedSite) -> None:
+    console = FileSet(RealFileSystem(), configuration_change(site.locations.state))
+    console.replace(site.home, {"notes.yaml": b"on trial"})
+    update = site.configure(devices=MORE)
+    assert (update.phase, update.reason) == (
+        "retrying",
+        "a change of the configuration is on trial in the console",
+    )
+    console.keep()
+    assert site.request("install", update.rollout).phase == "kept"
+
+
+@pytest.mark.long
+def test_a_trial_in_the_console_cannot_bring_a_failed_configuration_back(site: SimulatedSite) -> None:
+    before, console = site.files(), FileSet(RealFileSystem(), configuration_change(site.locations.state))
+    site.time.after(20, lambda: console.replace(site.home, {"gateway.yaml": b"on trial"}))
+    assert site.configure(devices=BROKEN).phase == "failed"
+    assert (console.pending(), site.files()) == (None, before)
+
+
+@pytest.mark.long
+def test_tags_that_a_driver_finds_during_the_trial_do_not_end_it(site: SimulatedSite) -> None:
+    """Like any file that the update does not name, they give the configuration another version."""
+    site.time.after(20, lambda: (site.write({"more/a.yaml": "scan: {slow: 9s}"}), site.gateway.reload()))
+    assert site.configure(include=["more/*.yaml"], devices=MORE).phase == "kept"
+    assert len(set(site.gateway.loaded)) == 3
+
+
+def test_a_configuration_mends_a_gateway_that_does_not_start(site: SimulatedSite) -> None:
+    site.write({"gateway.yaml": "version: one"})
+    site.boot()
+    assert site.configure().phase == "kept"
+    assert len(site.gateway.look().good) == 2
+
+
+@pytest.mark.long
+def test_a_configuration_is_checked_with_the_files_that_it_brings_and_those_beside_it(
+    site: SimulatedSite,
+) -> None:
+    (site.top / "password").write_text("secret")
+    uplinks = {"broker": {"kind": "mqtt", "url": "mqtt://h", "username": "u", "password_file": "../password"}}
+    assert site.configure(uplinks=uplinks).reason == ""
+    uplinks["broker"]["password_file"] = "keys/b"
+    assert "found 'keys/b', which cannot be read" in site.configure(uplinks=uplinks).reason
+    assert site.configure({"keys/b": "secret"}, uplinks=uplinks).reason == ""
+    assert (site.home / "keys/b").stat().st_mode & 0o777 == 0o600
+
+
+# Maps
+
+
+@pytest.mark.long
+def test_maps_of_the_fleet_come_after_the_sites_own_and_before_the_gateways(site: SimulatedSite) -> None:
+    def shown(name: str) -> str:
+        return CliRunner().invoke(cli, ["maps", name, "--config", str(site.home)]).output
+
+    site.write({"maps/meter.yaml": MAP.format(address=11)})
+    files = {"meter.yaml": MAP.format(address=12), "meters/eastron-sdm630.yaml": MAP.format(address=13)}
+    assert site.install("maps", "acme", "1", files).phase == "kept"
+    assert "hr:11" in shown("meter")
+    assert "hr:13" in shown("eastron-sdm630")
+    assert (site.home / "fleet-maps/acme/meter.yaml").stat().st_nlink == 2
+
+
+def test_maps_for_documents_are_found_too(site: SimulatedSite) -> None:
+    site.write({"fleet-maps/clinic/documents/lab/results.yaml": "read: x"})
+    assert list(DocumentMaps(site.home, ()).paths) == ["results"]
+
+
+@pytest.mark.long
+def test_a_backup_has_the_maps_and_an_update_replaces_them_after_a_restore(site: SimulatedSite) -> None:
+    site.install("maps", "acme", "1", {"meter.yaml": MAP.format(address=1)})
+    site.configure(devices=METER)
+    places, backup = ["--config", str(site.home), "--state", str(site.locations.state)], site.work / "backup"
+    (site.locations.state / "journal").mkdir()
+    (site.locations.state / "journal/something").write_text("")
+    assert CliRunner().invoke(cli, ["backup", str(backup), *places]).exit_code == 0
+    shutil.rmtree(site.home)
+    assert CliRunner().invoke(cli, ["restore", str(backup), "--force", *places]).exit_code == 0
+    assert site.files()["fleet-maps/acme/meter.yaml"] == MAP.format(address=1).encode()
+    site.locations.agent.mkdir(exist_ok=True)
+    assert (
+        site.install("maps", "acme", "2", {"meter.yaml": MAP.format(address=NO_SUCH_REGISTER)}).phase
+        == "failed"
+    )
+    assert site.gateway.look().good == {"meter/power"}
+    assert site.install("maps", "acme", "3", {"meter.yaml": MAP.format(address=3)}).phase == "kept"
+
+
+@pytest.mark.long
+def test_only_what_runs_and_the_way_back_stay_on_the_disk(site: SimulatedSite) -> None:
+    trees = []
+    for number in range(4):
+        site.install("maps", "acme", str(number), {"meter.yaml": MAP.format(address=number)})
+        trees.append(site.status().installed[0].tree)
+        site.configure(scan={"slow": f"{number + 2}s"})
+    assert {path.name for path in site.locations.unpacked.iterdir()} == set(trees[2:])
+    assert FileStore(site.locations.store).trees() == set(trees[2:])
+    assert len(list(site.locations.store.glob("files/*/*"))) == 2
+    assert len(list((site.locations.installer / "configurations").iterdir())) <= 3
+
+
+# Firmware
+
+
+def test_firmware_that_fails_on_the_board_or_costs_tags_goes_back(site: SimulatedSite) -> None:
+    maker = ImageMaker(site.work / "maker")
+    with_board(site, maker)
+
+    def install(version: str) -> str:
+        return site.install("firmware", "boiler", version, {"a.bin": maker.image(version)}).reason
+
+    def lose_tags() -> None:
+        site.gateway.are_devices_up = site.gateway.board.version not in {"2.0.0", "4.0.0"}
+        site.time.after(1, lose_tags)
+
+    lose_tags()
+    assert install("6.0.0") == "boiler: version 6.0.0 was not healthy"
+    assert install("2.0.0").endswith("boiler stays at version 2.0.0: the fleet has no image of version 1.0.0")
+    assert install("3.0.0") == ""
+    assert install("4.0.0") == "0 tags are good, 1 were before; not good: boiler/firmware"
+    assert (site.gateway.board.version, site.installed()) == ("3.0.0", ["firmware boiler 3.0.0"])
+
+
+@pytest.mark.long
+def test_firmware_that_no_board_can_take_is_refused(site: SimulatedSite) -> None:
+    maker = ImageMaker(site.work / "maker")
+    one, two = maker.image("2.0.0"), maker.image("3.0.0")
+    assert "found no board for it" in site.install("firmware", "boiler", "1", {"a.bin": one}).reason
+    with_board(site, maker)
+    assert "found no image" in site.install("firmware", "boiler", "2", {"a.bin": b"text"}).reason
+    several = site.install("firmware", "boiler", "3", {"a.bin": one, "b.bin": two})
+    assert "found images of the versions 2.0.0, 3.0.0, expected one" in several.reason
+    with_board(site, maker, write=None)
+    assert "found no tag for its version" in site.install("firmware", "boiler", "4", {"a.bin": one}).reason
+    assert not site.locations.firmware.exists()
+
+
+# Releases and drivers
+
+
+@pytest.mark.parametrize(
+    ("version", "reason"),
+    [
+        ("2-crashes", "the gateway was started 3 times and did not keep running"),
+        ("2-hangs", "the gateway does not run"),
+        ("2-silent", "uplink broker delivers no values"),
+    ],
+)
+def test_a_release_that_does_not_work_goes_back(site: SimulatedSite, version: str, reason: str) -> None:
+    site.install_package()
+    update = site.install("release", "gateway", version, site.release(version))
+    assert (update.phase, update.reason, site.gateway.version) == ("failed", reason, "1")
+    assert len([path for path in (site.locations.programs / "releases").iterdir() if path.is_dir()]) == 1
+
+
+@pytest.mark.long
+def test_drivers_go_along_with_each_release(site: SimulatedSite) -> None:
+    def drivers() -> list[str]:
+        assert not Releases(site.locations).state().is_on_trial
+        folder = site.locations.programs / "releases" / site.gateway.release
+        return sorted(path.read_text() for path in folder.glob("drivers/*/*.py"))
+
+    site.install_package()
+    site.install("driver", "a", "1", {"a.py": "a1"})
+    release = site.install("release", "gateway", "2", site.release("2"))
+    newer = site.install("driver", "a", "2", {"a.py": "a2"})
+    site.install("driver", "b", "1", {"b.py": "b1"})
+    assert (site.gateway.version, drivers()) == ("2", ["a2", "b1"])
+    assert site.request("go_back", release.rollout).phase == "returned"
+    assert (site.gateway.version, drivers()) == ("1", ["a2", "b1"])
+    assert site.request("go_back", newer.rollout).phase == "returned"
+    assert (drivers(), site.installed()) == (["a1", "b1"], ["driver a 1", "driver b 1"])
+
+
+def test_formats_must_leave_a_way_back_and_there_is_none_once_they_are_raised(site: SimulatedSite) -> None:
+    site.install_package(formats={"journal": (1, 1)})
+    far = site.install("release", "gateway", "3", site.release("3", formats={"journal": (2, 3)}))
+    assert (far.phase, "'journal'" in far.reason) == ("refused", True)
+    near = site.install("release", "gateway", "2", site.release("2", formats={"journal": (1, 2)}), MINUTE)
+    back = site.request("go_back", near.rollout)
+    assert (back.phase, site.gateway.version) == ("kept", "2")
+    assert back.reason.startswith(
+        "it cannot go back: release 1 knows the versions 1 to 1 of the format 'journal'"
+    )

@@ -1,0 +1,168 @@
+"""The power goes at each change that the installer makes to the disk: it goes on or back, never half."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Callable
+
+import pytest
+
+from gateway.core.firmware import FirmwareState
+from gateway.fleet.errors import FleetError
+from gateway.fleet.releases.releases import Releases
+from gateway.fleet.rollout import Policy
+from tests.fleet.installer.power_cuts import FailingWrite, Image, WatchedDisk, image_of, restore
+from tests.fleet.installer.simulation import NO_SUCH_REGISTER, SimulatedSite, configuration, device
+from tests.fleet.installer.sites import MAP, ImageMaker
+from tests.fleet.installer.test_kinds import with_board
+
+BRIEF = Policy(watch_s=2)
+UNFINISHED = (".new", ".unfinished")
+
+
+def a_configuration(site: SimulatedSite, *, is_good: bool) -> int:
+    """Any mix of the two files of before and after is a third version."""
+    site.write({"devices/fan.yaml": f"devices: {{fan: {device(speed=3)}}}", "credentials/broker": "old"})
+    site.write({"gateway.yaml": configuration(include=["devices/*.yaml"])})
+    files = {
+        "gateway.yaml": configuration(include=["devices/*.yaml"], scan={"slow": "5s"}),
+        "devices/fan.yaml": f"devices: {{fan: {device(speed=4 if is_good else NO_SUCH_REGISTER)}}}",
+        "credentials/broker": "new",
+    }
+    return site.offer("configuration", "plant", "2", files, BRIEF)
+
+
+def maps(site: SimulatedSite, *, is_good: bool) -> int:
+    site.install("maps", "acme", "1", {"meter.yaml": MAP.format(address=1)}, BRIEF)
+    site.write(
+        {"gateway.yaml": configuration(devices={"meter": {"link": "hall", "unit": 1, "use": "meter"}})}
+    )
+    return site.offer(
+        "maps", "acme", "2", {"meter.yaml": MAP.format(address=2 if is_good else NO_SUCH_REGISTER)}, BRIEF
+    )
+
+
+def a_release(site: SimulatedSite, *, is_good: bool) -> int:
+    site.install_package()
+    version = "2" if is_good else "2-silent"
+    return site.offer("release", "gateway", version, site.release(version), BRIEF)
+
+
+def a_driver(site: SimulatedSite, *, is_good: bool) -> int:
+    site.install_package()
+    return site.offer("driver", "hwmon", "1", {"hwmon/__init__.py": "pass"}, BRIEF)
+
+
+def firmware(site: SimulatedSite, *, is_good: bool) -> int:
+    maker = ImageMaker(site.work / "maker")
+    with_board(site, maker)
+    site.install("firmware", "boiler", "1", {"a.bin": maker.image("1.0.0")}, BRIEF)
+    return site.offer(
+        "firmware", "boiler", "2", {"a.bin": maker.image("2.0.0" if is_good else "6.0.0")}, BRIEF
+    )
+
+
+Scenario = Callable[..., int]
+KINDS = (a_configuration, maps, a_release, firmware)
+CASES = [
+    *((kind, outcome) for kind in KINDS for outcome in ("kept", "failed", "returned")),
+    (a_driver, "kept"),
+]
+
+
+def what_runs(site: SimulatedSite) -> tuple[object, ...]:
+    site.time.sleep(30)
+    link, releases = site.locations.firmware / "boiler", Releases(site.locations).state()
+    return (
+        {name: data for name, data in site.files().items() if not name.endswith(UNFINISHED)},
+        site.gateway.look().configuration,
+        site.gateway.release,
+        (releases.current, releases.last_good),
+        site.gateway.board.version,
+        link.is_symlink() and link.readlink(),
+        site.installed(),
+    )
+
+
+def begin(site: SimulatedSite, scenario: Scenario, outcome: str) -> int:
+    """Up to the request that is to end so."""
+    number = scenario(site, is_good=outcome != "failed")
+    site.boot()
+    if outcome == "returned":
+        site.installer().run()
+        site.ask("go_back", number)
+    return number
+
+
+def switch_on(site: SimulatedSite, image: Image, firmware_version: str) -> None:
+    restore(site.top, image)
+    site.boot()
+    site.gateway.board = FirmwareState(version=firmware_version)
+
+
+@pytest.mark.parametrize(
+    ("scenario", "outcome"), [CASES[0], *(pytest.param(*case, marks=pytest.mark.long) for case in CASES[1:])]
+)
+def test_a_power_cut_at_any_change_leaves_the_old_version_or_the_new_one(
+    site: SimulatedSite, scenario: Scenario, outcome: str
+) -> None:
+    def note_cut(_function: str) -> None:
+        for image in disk.after_power_cut():
+            finished = frozenset(one for one in image.items() if not one[0].endswith(UNFINISHED))
+            cuts[finished, site.gateway.board.version] = image
+
+    number, cuts = begin(site, scenario, outcome), {}
+    before, disk = what_runs(site), WatchedDisk(site.top, note_cut)
+    with disk.watching():
+        site.installer().run()
+    note_cut("")
+    whole, after = set(site.gateway.loaded), what_runs(site)
+    assert (site.update(number).phase, after == before) == (outcome, outcome == "failed")
+    assert len(cuts) > 12
+    for count, ((_, firmware_version), image) in enumerate(cuts.items()):
+        switch_on(site, image, firmware_version)
+        site.installer().run()
+        assert set(site.gateway.loaded) <= whole, f"cut {count}: the gateway ran half a configuration"
+        assert (site.update(number).phase, what_runs(site)) == (outcome, after), (
+            f"cut {count}: {site.update(number)}"
+        )
+        assert not site.locations.request.exists()
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("scenario", "outcome"), [*((kind, "kept") for kind in KINDS), (maps, "failed")])
+def test_a_write_that_fails_leaves_the_old_version_or_the_new_one(
+    site: SimulatedSite, scenario: Scenario, outcome: str
+) -> None:
+    number, writes = begin(site, scenario, outcome), FailingWrite(0)
+    image, before = image_of(site.top), what_runs(site)
+    with WatchedDisk(site.top, writes).watching():
+        site.installer().run()
+    after, ends = what_runs(site), set()
+    for at in range(1, writes.count + 1):
+        switch_on(site, image, "1.0.0")
+        with WatchedDisk(site.top, FailingWrite(at)).watching(), contextlib.suppress(FleetError):
+            site.installer().run()
+        site.installer().run()  # systemd starts it again
+        update = site.update(number)
+        ends.add(update.phase)
+        assert what_runs(site) == (after if update.phase == "kept" else before), f"write {at}: {update}"
+        assert update.phase == outcome or "Input/output error" in update.reason, f"write {at}: {update}"
+    assert ends == {outcome, "refused", "failed"}
+
+
+@pytest.mark.long
+def test_an_update_that_is_interrupted_again_and_again_goes_back(site: SimulatedSite) -> None:
+    def cut() -> None:
+        raise KeyboardInterrupt
+
+    number, before = a_configuration(site, is_good=True), site.files()
+    site.boot()
+    for _ in range(11):
+        site.time.after(1, cut)
+        with pytest.raises(KeyboardInterrupt):
+            site.installer().run()
+        site.gateway.restart()
+    site.installer().run()
+    assert site.update(number).reason == "the installer was interrupted more than 10 times"
+    assert site.files() == before
