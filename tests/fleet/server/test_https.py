@@ -197,6 +197,7 @@ def test_a_gateway_reports_only_for_itself(server: RunningServer, gateway: Locat
     assert [(one["gateway"], one["machine"]) for one in server.ask("reports")] == [("pump-7", "aarch64")]
 
 
+@pytest.mark.long
 def test_a_gateway_that_reports_without_a_pause_is_slowed(
     server: RunningServer, gateway: Locations, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -237,6 +238,7 @@ def test_a_resumed_session_is_judged_as_a_new_one(server: RunningServer, gateway
     assert get(session)[::2] == (b"403", True)
 
 
+@pytest.mark.long
 def test_slow_peers_hold_nobody_up_and_are_ended(tmp_path: Path) -> None:
     short_s = patience(0.15)
     limits = Limits(handshake_s=short_s, request_s=short_s, idle_s=short_s, stalled_s=short_s)
@@ -331,6 +333,7 @@ def test_a_certificate_that_has_ended_gets_a_new_one_and_nothing_else(server: Ru
     server.check_in(gateway)
 
 
+@pytest.mark.long
 def test_a_certificate_from_a_clock_that_was_ahead_works_and_is_replaced(server: RunningServer) -> None:
     server.clock.shift_s = 20 * 365 * DAY_S
     gateway = server.pair("pump-7")

@@ -165,6 +165,7 @@ def test_grpcurl_reads_the_stream_with_a_certificate_and_not_without(tmp_path: P
         assert watch() == ""
 
 
+@pytest.mark.long
 def test_the_server_loads_only_what_its_settings_need() -> None:
     program = "import sys, gateway.fleet.server.main, gateway.fleet.server.process; print(*sys.modules)"
     done = subprocess.run(

@@ -35,6 +35,10 @@ from tests.fleet.server.servers import RunningServer, new_gateway
 from tests.system.waiting import LOOPBACK, until
 
 
+def long(value: object) -> object:
+    return pytest.param(value, marks=pytest.mark.long)
+
+
 def with_other_secret(code: PairingCode) -> PairingCode:
     """One that passes the check for typing errors."""
     body = code.public_part + ("22222" if code.characters[6:11] == "11111" else "11111")
@@ -89,7 +93,7 @@ def test_a_wrong_code_has_one_guess_and_both_ends_say_so(server: RunningServer) 
     assert not pairing.locations.signing_key.exists()
 
 
-@pytest.mark.parametrize("proof", [b"", bytes(32)])
+@pytest.mark.parametrize("proof", [bytes(32), long(b"")], ids=["wrong proof", "no proof"])
 def test_who_overheard_the_public_part_has_one_guess(
     server: RunningServer, tmp_path: Path, proof: bytes
 ) -> None:
@@ -107,7 +111,11 @@ def test_who_overheard_the_public_part_has_one_guess(
     assert server.ask("members") == []
 
 
-@pytest.mark.parametrize("spake", [b"A" + bytes(32), b"A\x01" + bytes(31), b"A" + b"\xff" * 32, b"B" * 33])
+@pytest.mark.parametrize(
+    "spake",
+    [b"A\x01" + bytes(31), *map(long, (b"A" + bytes(32), b"A" + b"\xff" * 32, b"B" * 33))],
+    ids=range(4),
+)
 def test_a_bad_point_ends_the_pairing_and_not_the_server(
     server: RunningServer, tmp_path: Path, spake: bytes
 ) -> None:
@@ -168,7 +176,9 @@ def test_a_man_in_the_middle_is_noticed_though_he_changes_nothing(
     assert server.ask("members") == []
 
 
-@pytest.mark.parametrize("field", ["nothing", "gateway", "signing_key", "encryption_key", "admission"])
+@pytest.mark.parametrize(
+    "field", ["signing_key", "admission", *map(long, ("nothing", "gateway", "encryption_key"))]
+)
 def test_even_with_the_servers_certificate_he_can_change_nothing(
     server: RunningServer, tmp_path: Path, field: str
 ) -> None:
@@ -225,6 +235,7 @@ def test_a_name_is_taken_over_only_when_a_person_says_so(server: RunningServer, 
     assert server.report(gateway)[:2] == (403, b"another gateway has taken the place of pump-7\n")
 
 
+@pytest.mark.long
 def test_the_person_chooses_name_and_group_and_a_gateway_keeps_its_keys(server: RunningServer) -> None:
     server.repository.roll_out("maps", "meters", "1", {"a.yaml": "a"}, to="plants")
     until(lambda: server.view().groups, "the publication")

@@ -47,6 +47,7 @@ def test_a_publication_is_noticed_and_its_turns_outlast_a_restart(
     assert server.check_in(gateway, updates=ready).start == (Permit(rollout=number),)
 
 
+@pytest.mark.long
 def test_what_waits_for_approval_is_noticed(server: RunningServer) -> None:
     server.repository.roll_out("maps", "meters", "1", MAPS)
     server.repository.require_approval("plants")
@@ -95,6 +96,7 @@ def test_it_waits_for_its_port_and_ends_with_its_settings(server: RunningServer)
     assert not server.locations.server_socket.exists()
 
 
+@pytest.mark.long
 def test_it_ends_where_a_restore_has_replaced_its_state(tmp_path: Path) -> None:
     server = RunningServer(tmp_path)
     server.locations.server_socket.unlink()
@@ -103,6 +105,7 @@ def test_it_ends_where_a_restore_has_replaced_its_state(tmp_path: Path) -> None:
         server.close()
 
 
+@pytest.mark.long
 def test_a_second_server_or_one_without_settings_says_why_it_ends(
     server: RunningServer, tmp_path: Path
 ) -> None:
@@ -115,6 +118,7 @@ def test_a_second_server_or_one_without_settings_says_why_it_ends(
     assert server.view().address
 
 
+@pytest.mark.long
 def test_a_report_on_a_stick_admits_its_gateway_by_its_fingerprint(
     server: RunningServer, tmp_path: Path
 ) -> None:
