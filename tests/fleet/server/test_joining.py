@@ -6,14 +6,18 @@ import functools
 import http.server
 import os
 import re
+import select
+import socket
 import ssl
 import subprocess
 import sys
 import tempfile
 import threading
 from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path
 
+import msgspec
 import pytest
 from click.testing import CliRunner
 
@@ -23,9 +27,12 @@ from gateway.fleet import joining
 from gateway.fleet.errors import FleetError
 from gateway.fleet.identity import Identity
 from gateway.fleet.locations import Locations
+from gateway.fleet.pairing.renewal import renew_certificate
+from gateway.fleet.server.authority import LIFE_S
+from gateway.fleet.settings import Address, FleetSettings, ProxySettings
 from gateway.fleet.trust.verify import root_fingerprint, trusted_root
 from tests.fleet.repositories import SignedRepository
-from tests.fleet.server.servers import RunningServer, new_gateway
+from tests.fleet.server.servers import Pairing, RunningServer, new_gateway
 from tests.system.waiting import LOOPBACK, ROOT
 
 NOBODY = 65534
@@ -133,6 +140,34 @@ def test_a_gateway_joins_at_a_plain_web_server(
     identity = joining.read_identity(well)
     assert (identity.url, identity.is_paired, trusted_root(well.trust)) == (url, False, newest)
     assert well.authority.read_bytes() == authority.read_bytes()
+
+
+def test_pairing_and_renewal_go_through_the_gateways_proxy(server: RunningServer, well: Locations) -> None:
+    asked: list[tuple[str, str]] = []
+
+    class Tunnel(http.server.BaseHTTPRequestHandler):
+        def do_CONNECT(self) -> None:
+            asked.append((self.path, self.headers["Proxy-Authorization"]))
+            with socket.create_connection((LOOPBACK, server.port)) as far, suppress(ConnectionError):
+                self.wfile.write(b"HTTP/1.0 200 OK\r\n\r\n")
+                other = {far: self.connection, self.connection: far}
+                while data := (end := select.select(other, (), ())[0][0]).recv(65536):
+                    other[end].sendall(data)
+
+    with http.server.ThreadingHTTPServer((LOOPBACK, 0), Tunnel) as proxy:
+        threading.Thread(target=proxy.serve_forever, args=(0.01,), daemon=True).start()
+        try:
+            login = ProxySettings(address=Address(LOOPBACK, proxy.server_port), username="a", password="b")
+            well.agent.mkdir()
+            well.settings.write_bytes(msgspec.json.encode(FleetSettings(proxy=login)))
+            pairing = Pairing(well, server.url, "well-3")
+            server.admit(pairing.code)
+            pairing.result()
+            server.clock.shift_s = LIFE_S
+            assert renew_certificate(well)
+        finally:
+            proxy.shutdown()
+    assert asked == [(server.address, "Basic YTpi")] * 2
 
 
 @ROOT_ONLY
