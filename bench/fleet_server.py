@@ -32,7 +32,7 @@ from tests.fleet.server.servers import ServerClient
 from tests.peers import PEERS
 
 GATEWAYS = 300
-ROUNDS = 5
+ROUNDS = 3
 UPDATE_BYTES = 1_300_000  # of an ordinary update
 IDLE_S = 20.0
 ASK_S = 900.0  # the default of `fleet: ask`
@@ -93,16 +93,15 @@ def fleet_server(folder: Path) -> Figures:
             idle_ms = _cpu_ms_of(ours, lambda: time.sleep(IDLE_S)) / IDLE_S
             rss_mb = ours.process.usage().rss_mb
     extra = {
-        "ask ms": asking[0],
-        "ask ms, nginx": asking[1],
         "ask x": asking[0] / asking[1],
-        "update ms": updating[0],
-        "update ms, nginx": updating[1],
         "update x": updating[0] / updating[1],
-        "idle ms/s": idle_ms,
         "with idle x": (asking[0] + idle_ms * ASK_S / GATEWAYS) / asking[1],
     }
-    return Figures(row="fleet server", rss_mb=rss_mb, extra={k: round(v, 2) for k, v in extra.items()})
+    lines = [
+        f"CPU for a question {asking[0]:.2f} ms, nginx {asking[1]:.2f} ms",
+        f"with an update {updating[0]:.2f} ms, nginx {updating[1]:.2f} ms; idle {idle_ms:.2f} ms/s",
+    ]
+    return Figures(row="fleet server", rss_mb=rss_mb, extra=extra, lines=lines)
 
 
 def _cpu_ms_each(

@@ -119,14 +119,19 @@ def join(
     check_can_join(locations)
     Releases(locations).begin()  # so that the first update is a delta, and only verified code runs
     with _explained("the gateway cannot join"):
-        _forget_fleet(locations)
+        is_new = not _only_moves(locations, identity, root)
+        if is_new:
+            _forget_fleet(locations)
         with GatewayUser.of(locations.state).acting():
             _write(locations.signing_key, keys.private_signing_key, 0o600)
             for path, data in ((locations.authority, authority), (locations.certificate, certificate)):
                 if data:
                     _write(path, data, 0o600)
-        _write(locations.decryption_key, keys.private_decryption_key, 0o600)
-        begin_trust(locations.trust, root)
+                else:
+                    path.unlink(missing_ok=True)
+        if is_new:
+            _write(locations.decryption_key, keys.private_decryption_key, 0o600)
+            begin_trust(locations.trust, root)
         _write(locations.identity, msgspec.json.encode(identity), 0o644)
     return _member(identity, keys.signing_key)
 
@@ -158,6 +163,16 @@ def write_certificate(locations: Locations, certificate: bytes) -> None:
     """A renewed one. Raises `FleetError`."""
     with _explained("the new certificate cannot be kept"), GatewayUser.of(locations.state).acting():
         _write(locations.certificate, certificate, 0o600)
+
+
+def _only_moves(locations: Locations, identity: Identity, root: bytes) -> bool:
+    """Whether only the server is another. Then the gateway keeps what it has verified and installed."""
+    known = read_identity(locations)
+    return (
+        known is not None
+        and msgspec.structs.replace(known, url=identity.url, is_paired=identity.is_paired) == identity
+        and any(path.read_bytes() == root for path in locations.trust.glob("metadata/*.root.json"))
+    )
 
 
 def _forget_fleet(locations: Locations) -> None:

@@ -17,10 +17,11 @@ from gateway.api.control_socket import address_of
 from gateway.cluster.client import ClusterClient, Lease, NoAnswer, end_of
 from gateway.cluster.link import Link, greet
 from gateway.cluster.peers import MemberAddress
-from gateway.cluster.wire.commands import Check, Delete, Put, Transaction
+from gateway.cluster.wire.commands import Check, Delete, Put, Revoke, Transaction
 from gateway.consensus.strategy import NodeId
 from gateway.core.clock import Clock
 from gateway.core.errors import StorageError
+from gateway.fleet.errors import FleetError
 
 # Applications can neither read nor write keys that begin with a zero byte.
 RECORDS: Final = b"\x00fleet/records/"
@@ -92,8 +93,8 @@ async def cluster_records(
 ) -> AsyncIterator[ClusterRecords]:
     """Waits until no other server coordinates. Raises `GatewayError`.
 
-    `client`: open. `standing_by(other)`: the server of that member coordinates. A block that ends without an
-    exception hands over at once; else the others wait until the lease has ended.
+    `client`: open. `standing_by(other)`: the server of that member coordinates. The end of the block hands
+    over at once. Only where the store has failed, the others wait until the lease has ended.
     """
     while True:
         held = await client.get(COORDINATOR)
@@ -105,6 +106,11 @@ async def cluster_records(
             is_unchanged = Check(COORDINATOR, revision=0 if held is None else held.revision)
             claim = Put(COORDINATOR, b"%d" % member, lease.number)
             outcome = await client.change(Transaction((is_unchanged,), (claim,)))
-            if outcome.is_done:
+            if not outcome.is_done:
+                continue
+            try:
                 yield ClusterRecords(client, lease, outcome.revision)
-                return
+            except (FleetError, OSError):  # a fault of this machine: another member may do better
+                await client.change(Revoke(lease.number))
+                raise
+            return

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Final
 
 from gateway.core.clock import Clock
+from gateway.core.errors import GatewayError, StorageError
 from gateway.fleet.errors import FleetError
 from gateway.fleet.locations import Locations
 from gateway.fleet.server import authority
@@ -45,10 +46,16 @@ async def open_records(
     async with AsyncExitStack() as at_end:
         client = local_client(locations.server_store, cluster.name, cluster.member, clock)
         at_end.push_async_callback(client.close)
-        await at_end.enter_async_context(client)
-        shared = await at_end.enter_async_context(
-            cluster_records(client, cluster.member, standing_by=standing_by, lease_s=lease_s)
-        )
+        try:
+            await at_end.enter_async_context(client)
+            shared = await at_end.enter_async_context(
+                cluster_records(client, cluster.member, standing_by=standing_by, lease_s=lease_s)
+            )
+        except GatewayError as error:
+            raise StorageError(
+                f"the store of the cluster {cluster.name} does not answer ({error}): see whether the gateway "
+                "runs, and `gateway cluster status`"
+            ) from error
         if file.exists() and not mark.exists():
             await _move(file, shared)
         write_durably(mark, cluster.name.encode(), mode=0o600)

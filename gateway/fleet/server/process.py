@@ -155,29 +155,25 @@ class ServerProcess:
             standing_by=self._stand_by,
             lease_s=self._lease_s,
         ) as records:
-            try:
-                server = FleetServer(
-                    settings,
-                    records,
-                    await load_authority(records, self._locations.server, settings.names),
-                    self._announcements,
-                    clock=self._clock,
-                    limits=self._limits,
-                    tick_s=self._tick_s,
-                )
-                async with server.serving():
-                    self._server, self._actions.of_server = server, server.actions()
-                    self._trouble, self._stands_by_for = "", 0
+            server = FleetServer(
+                settings,
+                records,
+                await load_authority(records, self._locations.server, settings.names),
+                self._announcements,
+                clock=self._clock,
+                limits=self._limits,
+                tick_s=self._tick_s,
+            )
+            async with server.serving():
+                self._server, self._actions.of_server = server, server.actions()
+                self._trouble, self._stands_by_for = "it starts", 0
+                try:
                     while records.is_held and not is_over.is_set():
                         await _pause(self._tick_s, is_over)
-            except FleetError as error:  # the store is in order: leave it to another member at once
-                self._note(str(error))
-                return
-            finally:
-                self._server, self._actions.of_server = None, {}
+                finally:
+                    self._server, self._actions.of_server = None, {}
             if not records.is_held:
                 raise StorageError("it has lost its cluster's store: see `gateway cluster status`")
-            self._trouble = "it starts"
 
     def _note(self, trouble: str, stands_by_for: int = 0) -> None:
         if trouble != self._trouble:

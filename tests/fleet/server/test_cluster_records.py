@@ -99,6 +99,8 @@ def test_a_gateway_that_becomes_a_member_takes_its_fleet_along(tmp_path: Path) -
                 await records.write(dict.fromkeys(AUTHORITY, b"another"))
             with pytest.raises(FleetError, match="the cluster keeps a fleet already"):
                 await records_of(locations, cluster).__aenter__()
+            async with local_client(locations.server_store, NAME, 1, SystemClock()) as client:
+                assert await client.get(COORDINATOR) is None  # another member may serve
 
     asyncio.run(main())
 

@@ -30,7 +30,7 @@ from gateway.fleet.locations import Locations
 from gateway.fleet.pairing.renewal import renew_certificate
 from gateway.fleet.server.authority import LIFE_S
 from gateway.fleet.settings import Address, FleetSettings, ProxySettings
-from gateway.fleet.trust.verify import root_fingerprint, trusted_root
+from gateway.fleet.trust.verify import root_fingerprint, trusted_root, verify
 from tests.fleet.repositories import SignedRepository
 from tests.fleet.server.servers import Pairing, RunningServer, new_gateway
 from tests.system.waiting import LOOPBACK, ROOT
@@ -44,6 +44,7 @@ def repository(tmp_path_factory: pytest.TempPathFactory) -> SignedRepository:
     """With two roots."""
     made = SignedRepository(tmp_path_factory.mktemp("stick") / "edge-gateway-updates")
     made.renew("root")
+    made.roll_out("maps", "meters", "1", {"a.yaml": "a"}, to="b")
     return made
 
 
@@ -99,6 +100,21 @@ def test_a_person_confirms_the_newest_root(
     said = CliRunner().invoke(fleet, words, input=answer).output
     assert root_fingerprint((repository.folder / "metadata/2.root.json").read_bytes()) in said
     assert well.identity.exists() == joins
+
+
+def test_a_new_address_changes_nothing_else(repository: SignedRepository, well: Locations) -> None:
+    identity = Identity(gateway="a", group="b", url="https://old.example")
+    joining.join(well, identity, root=repository.root, authority=b"of the old server")
+    verify(repository.source, well.trust, group="b", machine="", python="", now_ms=repository.now_ms)
+    newest = trusted_root(well.trust)
+    assert newest != repository.root
+
+    joining.join(well, Identity(gateway="a", group="b", url="https://new.example"), root=repository.root)
+    assert joining.read_identity(well).url == "https://new.example"
+    assert (trusted_root(well.trust), well.authority.exists()) == (newest, False)
+
+    joining.join(well, Identity(gateway="a", group="c"), root=repository.root)
+    assert trusted_root(well.trust) == repository.root
 
 
 def test_what_is_no_root_leaves_a_member_as_it_was(repository: SignedRepository, well: Locations) -> None:

@@ -250,7 +250,7 @@ def test_the_person_chooses_name_and_group_and_a_gateway_keeps_its_keys(server: 
     assert (again.result().group, after.encryption_key) == ("wells", before.encryption_key)
 
 
-def test_a_key_that_was_shut_out_never_comes_back(server: RunningServer, gateway: Locations) -> None:
+def test_a_key_that_is_shut_out_is_not_admitted(server: RunningServer, gateway: Locations) -> None:
     server.ask("shut-out", gateway="pump-7")
     code = new_code()
     hello = hello_of(code, gateway.state)
