@@ -6,8 +6,8 @@ from collections.abc import Iterator, Sequence
 
 from gateway.fleet.manifest import KINDS
 from gateway.fleet.repository.editor import read_waiting
-from gateway.fleet.repository.keys import KeyRing, key_fingerprint
-from gateway.fleet.repository.review import describe_manifest, describe_waiting
+from gateway.fleet.repository.keys import KeyRing
+from gateway.fleet.repository.review import describe_key, describe_manifest, describe_waiting
 from gateway.fleet.repository.roles import due_roles
 from gateway.fleet.repository.state import TOP_ROLES, RepositoryState
 from gateway.fleet.trust.client import expires_ms, signed_ms
@@ -71,9 +71,7 @@ def _plans(state: RepositoryState) -> Iterator[tuple[str, str, str, str]]:
 def _role(state: RepositoryState, role: str, keys: KeyRing, now_ms: int) -> tuple[str, str, str, str]:
     end_ms, signing = expires_ms(state.roles[role].signed), state.keys_of(role)
     names = (
-        f"{state.key_name(keyid)}{'*' if keys.at_hand([keyid]) else ''} "
-        f"({key_fingerprint(state.delegator(role).get_key(keyid))})"
-        for keyid in signing.keyids
+        ("*" if keys.at_hand([keyid]) else "") + describe_key(state, role, keyid) for keyid in signing.keyids
     )
     return (
         role,

@@ -71,8 +71,13 @@ def read_published(repository: Path) -> Published:
     plans = _plans(source, roles)
     awaiting: dict[str, GroupPlan] = {}
     for file in sorted((repository / PENDING).glob("*.json")):
-        proposed = _plans(source, _read(source, f"{PENDING}/{file.name}", dict[str, _Role]))
-        awaiting |= {group: plan for group, plan in proposed.items() if plan != plans.get(group)}
+        change = _read(source, f"{PENDING}/{file.name}", dict[str, _Role])
+        if all(
+            one.signed.version > roles[role].signed.version for role, one in change.items() if role in roles
+        ):
+            awaiting |= {
+                group: plan for group, plan in _plans(source, change).items() if plan != plans.get(group)
+            }
     signed = [_read(source, root, _Role).signed, timestamp, snapshot, *(one.signed for one in roles.values())]
     expires_ms = min(int(one.expires.timestamp()) for one in signed) * 1000
     return Published(timestamp.version, expires_ms, source.read(root, ROOT_BYTES_MAX), plans, awaiting)

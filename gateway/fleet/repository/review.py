@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
@@ -19,11 +20,11 @@ from gateway.fleet.repository.editor import Change, missing_signatures
 from gateway.fleet.repository.inputs import write_folder
 from gateway.fleet.repository.keys import key_fingerprint
 from gateway.fleet.repository.policy_text import describe_policy
-from gateway.fleet.repository.roles import publishers
+from gateway.fleet.repository.roles import PUBLISHER, publishers
 from gateway.fleet.repository.state import TOP_ROLES, RepositoryState
 from gateway.fleet.repository.versions import unpack_content
 from gateway.fleet.rollout import GroupPlan, Rollout, plan_path
-from gateway.fleet.trust.client import expires_ms
+from gateway.fleet.trust.client import expires_ms, signed_ms
 from gateway.fleet.trust.configurations import is_encrypted, open_configuration
 from gateway.fleet.trust.layout import GROUP_PREFIX, TARGETS, day
 from gateway.fleet.trust.offers import platform
@@ -35,10 +36,14 @@ def describe_change(state: RepositoryState, change: Change) -> Iterator[str]:
     """Everything that is different afterwards. Raises `FleetError` for what cannot be shown in full."""
     after = state.after(change.roles)
     for role, metadata in change.roles.items():
-        yield f"{role}, version {metadata.signed.version}, valid until {day(expires_ms(metadata.signed))}:"
-        old, new = list(_facts(state, role)) if role in state.roles else [], list(_facts(after, role))
-        lines = [f"- {fact}" for fact in old if fact not in new] + [
-            f"+ {fact}" for fact in new if fact not in old
+        dates = f"of {day(signed_ms(metadata.signed))}, valid until {day(expires_ms(metadata.signed))}"
+        yield _one_line(f"{role}, version {metadata.signed.version} {dates}:")
+        # Counted, so that a key that is listed a second time shows.
+        old, new = Counter(_facts(state, role) if role in state.roles else ()), Counter(_facts(after, role))
+        lines = [
+            f"{sign} {fact}"
+            for sign, facts in (("-", old - new), ("+", new - old))
+            for fact in facts.elements()
         ]
         if role.startswith(GROUP_PREFIX):
             lines += _plan_changes(state, after, role.removeprefix(GROUP_PREFIX))
@@ -63,6 +68,14 @@ def describe_waiting(state: RepositoryState, change: Change) -> str:
         "; ".join(waits)
         or f"{', '.join(change.roles)} has its signatures, and waits for `gateway fleet publish`"
     )
+
+
+def describe_key(state: RepositoryState, role: str, keyid: str) -> str:
+    """Its name, which anybody can choose, and its fingerprint."""
+    try:
+        return f"{state.key_name(keyid)} ({key_fingerprint(state.delegator(role).get_key(keyid))})"
+    except ValueError:
+        raise FleetError(f"{role} names the key {keyid[:64]!r}, which is not there") from None
 
 
 def describe_manifest(manifest: Manifest) -> str:
@@ -110,7 +123,7 @@ def _facts(state: RepositoryState, role: str) -> Iterator[str]:
     if isinstance(signed, Root):
         yield f"consistent snapshots: {signed.consistent_snapshot}"
         for name in TOP_ROLES:
-            yield from _key_facts(state, signed, name)
+            yield from _key_facts(state, name)
         return
     for path, entry in signed.targets.items():
         if not role.startswith(GROUP_PREFIX) or path != plan_path(role.removeprefix(GROUP_PREFIX)):
@@ -120,17 +133,18 @@ def _facts(state: RepositoryState, role: str) -> Iterator[str]:
     roles = list((signed.delegations.roles or {}).values())
     if role != TARGETS or not roles or any(not one.terminating or not one.paths for one in roles):
         raise FleetError(f"{role} delegates in a way that `gateway fleet` never does: reject this change")
-    yield from (f"new groups are signed by {state.key_name(keyid)}" for keyid in publishers(state))
+    yield from (
+        f"new groups get the key {describe_key(state, PUBLISHER, keyid)}" for keyid in publishers(state)
+    )
     for delegated in roles:
         yield f"{delegated.name} signs {', '.join(delegated.paths or ())}"
-        yield from _key_facts(state, signed, delegated.name)
+        yield from _key_facts(state, delegated.name)
 
 
-def _key_facts(state: RepositoryState, signed: Root | Targets, role: str) -> Iterator[str]:
-    keys = signed.get_delegated_role(role)
+def _key_facts(state: RepositoryState, role: str) -> Iterator[str]:
+    keys = state.keys_of(role)
     yield f"{role} needs {keys.threshold} {'signature' if keys.threshold == 1 else 'signatures'}"
-    for keyid in keys.keyids:
-        yield f"{role} has the key {state.key_name(keyid)} ({key_fingerprint(signed.get_key(keyid))})"
+    yield from (f"{role} has the key {describe_key(state, role, keyid)}" for keyid in keys.keyids)
 
 
 def _plan_changes(state: RepositoryState, after: RepositoryState, group: str) -> Iterator[str]:

@@ -217,5 +217,5 @@ def test_a_key_in_softhsm_signs(publisher, monkeypatch, curve):
 
     assert sorted(file.suffix for file in Path("new").iterdir()) == [".pkcs11", ".pub", ".repository"]
     assert re.search(
-        r"release +\S+ +1 +release-2\*", publisher.run("list repo --keys new")
+        r"release +\S+ +1 +\*release-2", publisher.run("list repo --keys new")
     )  # it verifies all

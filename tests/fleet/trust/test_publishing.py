@@ -322,7 +322,7 @@ def test_a_roll_out_waits_for_its_approver_and_other_groups_do_not(hospital, mon
 
     assert Path("look/hospital/maps/meters/2/any/io.yaml").read_bytes() == MAP
     assert shown.splitlines()[1:-2] == [
-        "group-hospital, version 3, valid until 2029-02-28:",
+        "group-hospital, version 3 of 2027-03-01, valid until 2029-02-28:",
         "  - roll-out 2: maps meters 1.4",
         "  + roll-out 3: maps meters 2, by ben on 2027-03-01",
         "      switches at any time of day",
@@ -362,6 +362,33 @@ def test_the_publisher_does_not_build_on_a_plan_that_others_proposed(hospital):
     hospital.run("approve repo --reject")
 
     assert "Roll-out 3" in hospital.run("publish repo maps meters 1.4 --to hospital")
+
+
+def test_an_old_copy_of_a_waiting_change_is_ignored(hospital):
+    hospital.run("publish repo maps meters 1.4 --to hospital")
+    shutil.copytree("repo/pending", "old")
+    hospital.run("approve repo --keys anna")
+    hospital.run("withdraw repo maps meters --from hospital")
+    hospital.run("approve repo --keys anna")
+
+    shutil.copytree("old", "repo/pending", dirs_exist_ok=True)
+
+    assert (hospital.codes(), read_published(Path("repo")).awaiting) == ([], {})
+
+
+def test_holders_of_root_keys_see_a_key_that_is_listed_twice(publisher):
+    for number in "123":
+        publisher.hand_over(f"root-{number}", f"usb-{number}")
+    publisher.run("renew repo root")
+    file = Path("repo/pending/root.json")
+    pending = json.loads(file.read_bytes())
+    root = pending["root"]["signed"]
+    first = root["roles"]["root"]["keyids"][0]
+    root["roles"]["root"]["keyids"].append("again")
+    root["keys"]["again"], root["x-key-names"]["again"] = root["keys"][first], "root-1"
+    file.write_text(json.dumps(pending))
+
+    assert "+ root has the key root-1 (" in publisher.run("approve repo --unpack look")
 
 
 def test_one_key_cannot_be_both_persons(hospital):
