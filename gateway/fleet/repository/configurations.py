@@ -15,7 +15,7 @@ from gateway.config.whole_file import read_whole
 from gateway.config.yaml_files import SUFFIXES
 from gateway.fleet.errors import FleetError
 from gateway.fleet.identity import Member
-from gateway.fleet.repository.configuration_check import ConfigurationChecker
+from gateway.fleet.repository.configuration_check import ConfigurationChecker, Findings
 from gateway.fleet.repository.inputs import FAULTS_SHOWN, has_private_key, read_folder, refuse_faults
 from gateway.fleet.repository.template import FileTemplate
 from gateway.fleet.repository.value_table import GATEWAY, Row, ValueTable, read_value_table
@@ -104,29 +104,24 @@ class ConfigurationFolder:
         faults: dict[str, list[str]] = {}  # by line: the gateways that have it
         notes: dict[str, list[str]] = {}
         names: dict[str, list[str]] = {}  # by `gateway: name`
-        last, findings = None, None
+        last, findings = None, Findings([], [])
         for gateway, row in rows.items():
             files = self._files_of(row)
             if is_checked and files != last:
                 last, findings = files, self._checker.check(files)
-            if findings is not None:
-                for lines, found in (
-                    (faults, findings.faults),
-                    (notes, findings.notes),
-                    (names, [findings.name]),
-                ):
-                    for line in found:
-                        lines.setdefault(line, []).append(gateway)
+            for line in findings.faults:
+                faults.setdefault(line, []).append(gateway)
+            for line in findings.notes:
+                notes.setdefault(line, []).append(gateway)
+            names.setdefault(findings.name, []).append(gateway)
             if len(faults) > FAULTS_SHOWN:
                 break
             packed[gateway] = pack_configuration(files, gateway=gateway, public_key=keys.get(gateway, ""))
         refuse_faults(list(_with_gateways(faults, rows)))
         for name, gateways in names.items():
             if name and (len(gateways) > 1 or gateways == [EVERY_GATEWAY]):
-                notes[
-                    f"several gateways would be called {name} and share its topics: write name: "
-                    f"${{{GATEWAY}}}"
-                ] = gateways
+                note = f"several gateways would be called {name} and share its topics"
+                notes[f"{note}: write name: ${{{GATEWAY}}}"] = gateways
         return Built(packed, [*self._table.notes, *_with_gateways(notes, rows)][:FAULTS_SHOWN])
 
     def _named(self) -> dict[str, Row]:

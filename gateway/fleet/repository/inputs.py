@@ -11,6 +11,8 @@ from typing import Final
 from gateway.config.whole_file import read_whole
 from gateway.core.errors import ConfigError
 from gateway.fleet.errors import FleetError
+from gateway.fleet.repository.keys import REPOSITORY_NOTE
+from gateway.fleet.trust.layout import TIMESTAMP_PATH
 
 FILES_MAX: Final = 50_000
 FOLDER_BYTES_MAX: Final = 256_000_000
@@ -32,6 +34,10 @@ def read_folder(path: Path) -> dict[str, bytes]:
             if not file.is_file():
                 raise FleetError(
                     f"{file}: found no plain file, expected one; a link to a folder is not followed"
+                )
+            if file.suffix == REPOSITORY_NOTE or file.match(TIMESTAMP_PATH):
+                raise FleetError(
+                    f"{file}: found a key or repository of the fleet, expected neither in what is sent"
                 )
             if len(files) >= FILES_MAX or file.stat().st_size > left_bytes:
                 raise FleetError(

@@ -33,10 +33,10 @@ Algorithm: TypeAlias = Literal["ed25519", "ecdsa"]
 AskSecret: TypeAlias = Callable[[Path], str]  # the passphrase or PIN for this file
 
 PASSPHRASE_ROUNDS: Final = 600_000
+REPOSITORY_NOTE: Final = ".repository"  # beside a key: the fingerprint of its repository's first root
 _PUBLIC: Final = ".pub"
 _PRIVATE: Final = ".key"
 _HARDWARE: Final = ".pkcs11"
-_REPOSITORY: Final = ".repository"  # the fingerprint of the first root of the repository that it signs
 
 
 class PublicKey(msgspec.Struct, frozen=True):
@@ -167,7 +167,7 @@ class KeyRing:
 
 
 def _bind(file: Path, repository: str) -> None:
-    note = file.with_suffix(_REPOSITORY)
+    note = file.with_suffix(REPOSITORY_NOTE)
     if not note.exists():
         if os.access(file.parent, os.W_OK):  # keys may lie on a medium that is read-only
             write_durably(note, repository.encode() + b"\n")

@@ -102,6 +102,11 @@ def test_each_kind_is_added_with_what_it_says_of_itself(publisher):
         ({"m/io.yaml": MAP}, "add repo maps m --version ../2", "found '../2' as the version"),
         ({"m/io.yaml": MAP}, "add repo maps m --version 2 --encrypt", "only for a configuration"),
         ({"a.bin": image_file((1, 0, 0))[:-50]}, "add repo firmware a.bin", "a.bin: found 2022 bytes"),
+        (
+            {"gateway.yaml": ""},
+            "add repo configuration . --version 2",
+            "found a key or repository of the fleet",
+        ),
         ({}, "publish repo maps meters 1.5 --to plants", "It has: meters 1.4"),
         ({}, "publish repo maps meters 1.4 --to plnts", "found the group 'plnts', expected one of: plants"),
         ({}, "publish repo maps meters 1.4 --to plants --pause 1h", "need --stages"),
