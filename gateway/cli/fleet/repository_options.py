@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import sys
 import time
 from collections.abc import Callable, Sequence
@@ -67,7 +66,7 @@ def now_ms() -> int:
 
 def usual_keys() -> Path:
     """Not beside the repository: a web server may serve its parent too."""
-    return Path(os.environ.get("XDG_CONFIG_HOME") or Path.home() / ".config") / "edge-gateway/fleet-keys"
+    return Path.home() / ".config/edge-gateway/fleet-keys"
 
 
 def key_ring(keys: Sequence[Path], passphrase_file: Path | None) -> KeyRing:

@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-import contextlib
-import os
 import re
 import shutil
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
@@ -19,7 +17,6 @@ from gateway.fleet.repository.inputs import write_folder
 from gateway.plan.compiled import compile_site
 from gateway.plan.kinds import kinds
 
-_AUTHORITIES: Final = "SSL_CERT_FILE"  # OpenSSL reads it
 # A secret that is not sent, or a file outside of the configuration: the gateway may have it.
 _ONLY_ON_GATEWAY: Final = re.compile(r"found '(credential:|/|\.\./)[^']*', which cannot be read")
 
@@ -50,8 +47,7 @@ class ConfigurationChecker:
         errors = list(report.errors)
         if report.site is not None:
             try:
-                with _without_system_authorities():
-                    compile_site(report.site)
+                compile_site(report.site)
             except ConfigErrors as found:
                 errors += found.errors
         faults = [line for line in errors if not _ONLY_ON_GATEWAY.search(line)]
@@ -84,17 +80,3 @@ class ConfigurationChecker:
 
     def _shown(self, lines: list[str]) -> list[str]:
         return [line.replace(str(self._folder), str(self._shown_as)) for line in lines]
-
-
-@contextlib.contextmanager
-def _without_system_authorities() -> Iterator[None]:
-    """Those of this machine say nothing about a gateway, and loading them takes two thirds of a check."""
-    before = os.environ.get(_AUTHORITIES)
-    os.environ[_AUTHORITIES] = os.devnull
-    try:
-        yield
-    finally:
-        if before is None:
-            del os.environ[_AUTHORITIES]
-        else:
-            os.environ[_AUTHORITIES] = before

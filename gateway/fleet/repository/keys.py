@@ -17,7 +17,7 @@ from typing import Final, Literal, TypeAlias
 
 import msgspec
 from cryptography.exceptions import UnsupportedAlgorithm
-from cryptography.hazmat.primitives import hashes, padding, serialization
+from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519
 from cryptography.hazmat.primitives.asymmetric.types import PrivateKeyTypes, PublicKeyTypes
 from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
@@ -214,11 +214,9 @@ def _private_pem(key: PrivateKeyTypes, passphrase: str) -> bytes:
         return plain
     salt, vector = os.urandom(16), os.urandom(16)
     secret = PBKDF2HMAC(hashes.SHA256(), 32, salt, PASSPHRASE_ROUNDS).derive(passphrase.encode())
-    padder, cipher = (
-        padding.PKCS7(128).padder(),
-        Cipher(algorithms.AES(secret), modes.CBC(vector)).encryptor(),
-    )
-    encrypted = cipher.update(padder.update(plain) + padder.finalize()) + cipher.finalize()
+    cipher = Cipher(algorithms.AES(secret), modes.CBC(vector)).encryptor()
+    padding = 16 - len(plain) % 16
+    encrypted = cipher.update(plain + bytes([padding]) * padding) + cipher.finalize()
     rounds = _der(0x02, PASSPHRASE_ROUNDS.to_bytes(PASSPHRASE_ROUNDS.bit_length() // 8 + 1))
     hmac_sha256 = _algorithm("2a864886f70d0209", _der(0x05))
     pbkdf2 = _algorithm("2a864886f70d01050c", _der(0x30, _der(0x04, salt), rounds, hmac_sha256))

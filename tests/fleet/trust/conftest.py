@@ -34,7 +34,8 @@ def gateway(tmp_path: Path, repository: SignedRepository) -> TrustingGateway:
 def engineer(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Engineer:
     """In an empty folder, without keys."""
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path / "home"))
+    monkeypatch.setenv("HOME", str(tmp_path / "home"))
+    monkeypatch.setenv("SSL_CERT_FILE", "")  # `add` sets it for its process: this takes it back
     made = Engineer(tmp_path)
     monkeypatch.setattr(repository_options, "time", SimpleNamespace(time_ns=lambda: made.now_ms * 1_000_000))
     return made

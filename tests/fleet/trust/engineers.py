@@ -25,7 +25,7 @@ MAP = (Path(__file__).parents[3] / "translation_maps/modbus/moxa-iologik-e1212.y
 class Engineer:
     def __init__(self, folder: Path) -> None:
         self.folder = folder
-        self.keys = folder / "home/edge-gateway/fleet-keys/repo"
+        self.keys = folder / "home/.config/edge-gateway/fleet-keys/repo"
         self.source = FolderSource(folder / "repo")
         self.now_ms = TODAY_MS
 

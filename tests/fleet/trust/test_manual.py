@@ -134,7 +134,7 @@ def test_holders_of_root_keys_need_only_a_copy_and_their_own_key(site, monkeypat
     for holder in ("usb-1", "usb-2"):
         shutil.copytree("repo", f"copy-{holder}", ignore=shutil.ignore_patterns("pieces"))
         with monkeypatch.context() as machine:
-            machine.setenv("XDG_CONFIG_HOME", str(site.folder / "elsewhere"))
+            machine.setenv("HOME", str(site.folder / "elsewhere"))
             said = site.run(f"approve copy-{holder} --keys {holder}")
         shutil.copytree(f"copy-{holder}/pending", "repo/pending", dirs_exist_ok=True)
     assert "root has its signatures, and waits for `gateway fleet publish`" in said

@@ -320,7 +320,7 @@ def test_a_roll_out_waits_for_its_approver_and_other_groups_do_not(hospital, mon
     assert "no terminal to ask at" in hospital.refusal("approve repo --keys anna")
 
     with monkeypatch.context() as machine:
-        machine.setenv("XDG_CONFIG_HOME", str(hospital.folder / "elsewhere"))
+        machine.setenv("HOME", str(hospital.folder / "elsewhere"))
         hospital.run("approve repo --unpack look")
         shown = hospital.run("approve repo --keys anna")
     hospital.run("publish repo")
