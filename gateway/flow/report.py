@@ -117,9 +117,8 @@ class Reporter:
             batch = self._picked(batch)
         if latest is None or self._policy.on is ReportOn.SCAN:
             self._latest = batch
-            if latest is not None and self._spared_ns and self._sent_ns[0] + self._spared_ns > now_ns:
+            if self._spared_ns and self._held:  # the scan that waited is replaced
                 self.spared += len(batch.values)
-                return None
             if latest is not None and self._min_ns and self._sent_ns[0] + self._min_ns > now_ns:
                 if not self._held:  # the last scan of this time goes out when it is over
                     self._held = list(range(len(self._last)))

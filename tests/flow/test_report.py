@@ -267,6 +267,7 @@ def test_a_spared_receiver_of_every_scan_gets_some_of_them() -> None:
     reporter.spare(60 * S, 0)
     sent = [at for at in range(1, 200) if reporter.offer(scan(where, at), at * S) is not None]
     assert sent == [60, 120, 180]
+    assert reporter.spared == 199 - len(sent) - 1, "all others but the last one, which waits"
     reporter.spare(0, 200 * S)
     assert reporter.offer(scan(where, 1), 200 * S) is not None
 
