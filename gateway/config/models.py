@@ -302,6 +302,11 @@ class Uplink(Model):
         """How much data it may take."""
         return None
 
+    @property
+    def statuses_per_s(self) -> float:
+        """How often it sends a status of its own."""
+        return 0.0
+
     def broker(self) -> str | None:
         """Name of the broker, equal for two uplinks to one broker; None without a broker."""
         return None

@@ -26,7 +26,6 @@ TLS_BYTES: Final = 29  # around each piece
 METRIC_BYTES: Final = 18  # of protocols with messages of their own, for a value
 RECORD_BYTES: Final = 80  # the same, for a message
 STATUS_BYTES: Final = 400  # of the uplink's own status
-STATUS_EVERY_S: Final = 60
 
 
 class RuleData(msgspec.Struct, frozen=True):
@@ -51,7 +50,7 @@ def data_of(compiled: Compiled, costs: list[LinkCost], *, share: float) -> list[
     found = [
         RuleData(one.name, None, "status", _status(one))
         for one in site.uplinks.values()
-        if any(key == "status" for key, _ in one.model.topics())
+        if one.model.statuses_per_s
     ]
     for rule in site.publish:
         kept = kept_rule(rule)
@@ -79,7 +78,7 @@ def packets_bytes(sizes: list[int], *, is_tls: bool) -> float:
 
 
 def _status(uplink: UplinkSpec) -> float:
-    return packets_bytes([STATUS_BYTES], is_tls=_is_tls(uplink)) / STATUS_EVERY_S
+    return packets_bytes([STATUS_BYTES], is_tls=_is_tls(uplink)) * uplink.model.statuses_per_s
 
 
 def _is_tls(uplink: UplinkSpec) -> bool:

@@ -43,3 +43,14 @@ def test_a_budget_that_will_not_last_is_told(tmp_path):
     said = CliRunner().invoke(cli, ["plan", str(tmp_path)]).output
     assert "warning: uplink broker takes" in said
     assert "more than its budget of 5.0 MB" in said
+
+
+def test_the_status_takes_less_where_it_is_sent_less_often(tmp_path):
+    def status_bytes(every):
+        file = config(tmp_path) / "gateway.yaml"
+        file.write_text(file.read_text().replace('"url": ', f'"status_every": "{every}", "url": '))
+        compiled = compile_site(load(tmp_path, kinds()))
+        return data_of(compiled, link_costs(compiled), share=1.0)[0].bytes_per_month
+
+    assert status_bytes("1m") == pytest.approx(23e6, rel=0.05)
+    assert status_bytes("1h") == pytest.approx(status_bytes("1m") / 60)

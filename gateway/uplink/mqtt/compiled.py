@@ -86,6 +86,7 @@ class CompiledMqtt:
             on_command=partial(_on_command, ports),
             status_topic=status_topic.encode(),
             status=ports.status,
+            status_every_ns=model.status_every_ns,
             pace=Pace(messages_per_s=limits.messages, bytes_per_s=limits.bytes),
             filters_max=limits.filters,
             password=password,

@@ -280,6 +280,12 @@ class MqttUplink(BrokerUplink):
         description="Topic of the retained status (birth and will). It may contain {gateway} and {site}. "
         "false: none.",
     )
+    status_every_ns: Annotated[int, Duration("10s", "1d")] = Field(
+        "1m",
+        validate_default=True,
+        alias="status_every",
+        description="How often the status is sent again while the connection lasts.",
+    )
     qos: Literal[0, 1] = Field(1, description="Quality of service of rules that do not set it.")
     home_assistant: HomeAssistant = Field(
         default_factory=defaults(HomeAssistant),
@@ -288,6 +294,10 @@ class MqttUplink(BrokerUplink):
 
     def topics(self) -> Iterable[tuple[str, str]]:
         return (("status", self.status),) if self.status else ()
+
+    @property
+    def statuses_per_s(self) -> float:
+        return 1e9 / self.status_every_ns if self.status else 0.0
 
     def status_topic(self, gateway: str, site: str) -> str:
         """`status`, filled in; empty where there is none."""

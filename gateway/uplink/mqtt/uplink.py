@@ -85,6 +85,7 @@ class MqttUplink:
         on_command: Callable[[MqttUplink, Message], None],
         status_topic: bytes,
         status: Callable[[], Mapping[str, Any]],
+        status_every_ns: int = STATUS_EVERY_NS,
         caught_up: Callable[[], bool] = lambda: True,
         tell_again: Callable[[], None] = lambda: None,
         pace: Pace | None = None,
@@ -114,6 +115,7 @@ class MqttUplink:
         self._on_command = on_command
         self._status_topic = status_topic
         self._status = status
+        self._status_every_ns = status_every_ns
         self._caught_up = caught_up
         self._password = password
         self._password_ends_ns = password_ends_ns
@@ -434,7 +436,7 @@ class MqttUplink:
         if self._status_due_ns is not None and now_ns >= self._status_due_ns:
             if not self._publish_status("online"):
                 return False
-            self._status_due_ns = now_ns + STATUS_EVERY_NS
+            self._status_due_ns = now_ns + self._status_every_ns
         replies = self._replies
         while replies:
             topic, payload, qos = replies[0]

@@ -12,7 +12,7 @@ from gateway.core.batch import Batch
 from gateway.core.point import Layout, Point, ValueType
 from gateway.flow.outbox import Entry
 from gateway.flow.uplink import Route
-from gateway.uplink.mqtt.uplink import MqttUplink
+from gateway.uplink.mqtt.uplink import STATUS_EVERY_NS, MqttUplink
 from gateway.uplink.mqtt.wire.packets import Subscription
 from gateway.uplink.mqtt.wire.session import ClientSession
 from gateway.uplink.mqtt.wire.settings import Settings
@@ -315,6 +315,7 @@ class Rig:
         pace=None,
         filters_max=100,
         status_topic=b"status",
+        status_every_ns=STATUS_EVERY_NS,
         password=lambda: None,
         password_ends_ns=None,
         **line,
@@ -353,6 +354,7 @@ class Rig:
             subscriptions=[Subscription(filter=one, qos=1) for one in subscriptions],
             on_command=lambda uplink, message: self.commands.append(now_ns() / S),
             status_topic=status_topic,
+            status_every_ns=status_every_ns,
             status=dict,
             pace=pace,
             filters_max=filters_max,
