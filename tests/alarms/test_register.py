@@ -251,6 +251,22 @@ def test_what_ended_while_the_gateway_was_stopped_is_told_after_its_start() -> N
     assert [one.is_active for one in after.told] == [False]
 
 
+@pytest.mark.parametrize("ends", [False, True])
+def test_an_alarm_with_a_delay_does_not_come_again_after_a_restart_and_its_end_is_told(*, ends: bool) -> None:
+    """influxdata/kapacitor#1898: it came a second time after its delay, or its end in that time was lost."""
+    delayed = spec(on_delay_ns=600 * S)
+    room = Room(delayed)
+    room.turn(True, 1)
+    room.register.due(at(601))
+    after = Room(delayed, known=tuple(room.register.saved()))
+    after.turn(True, 700)
+    if ends:
+        after.turn(False, 800)
+    after.register.due(at(2_000))
+    assert {one.onset_ns for one in after.told} == {at(601).wall_ns}
+    assert [one.is_active for one in after.told] == [True, False][: 1 + ends]
+
+
 @pytest.mark.parametrize("action", list(AlarmAction))
 def test_every_action_says_who_did_it_or_why_it_is_refused(action: AlarmAction) -> None:
     room = Room(spec())

@@ -139,6 +139,7 @@ def wide(background: Background) -> Plant:
 def test_a_full_buffer_drops_the_oldest_and_counts_them(
     tmp_path: Path, background: Background, make_gateway: Callable[..., Gateway]
 ) -> None:
+    """eclipse-mosquitto/mosquitto#1593: a full queue drops the newest, silently. #2256: it stays stuck."""
     require("paho")
     plant = wide(background)
     with mosquitto(tmp_path, "max_queued_messages 0") as broker:

@@ -24,12 +24,14 @@ def run(site: Site, seconds: int, value: float = 10) -> None:
 
 
 def test_values_right_after_the_start_are_counted(tmp_path: Path) -> None:
+    """influxdata/telegraf#4394."""
     site = Site(tmp_path, "count: {expr: count(pump-1/u), every: 1m}")
     run(site, 61)
     assert site.told["hall/count"][0] == (60.0, 0, START)
 
 
 def test_a_restart_in_the_middle_loses_nothing_that_was_read(tmp_path: Path) -> None:
+    """Azure/iotedge#6949."""
     site = Site(tmp_path, "count: {expr: count(pump-1/u), every: 1m}")
     run(site, 30)
     site.restart(5)
