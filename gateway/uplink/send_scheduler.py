@@ -34,10 +34,10 @@ class SendScheduler:
             self._loop.call_soon(self.send_now)
 
     def send_now(self) -> None:
-        """Send, and have it go out."""
+        """Send, and write it to the link in this turn of the loop."""
         self._is_due = False
         self.guard(self._send)
-        self._endpoint.wake()
+        self.guard(self._endpoint.flush)
 
     def alarm(self, clock: Clock, fire: Callable[[int], None]) -> Alarm:
         """A timer for the uplink, after `begin`."""
