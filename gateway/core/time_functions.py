@@ -25,6 +25,15 @@ ANEW_BELOW: Final = 0.9  # of the value before: meters correct themselves by les
 DIGITS, FEWER_DIGITS = 4, 3  # to which `percentile` rounds values, and where there are many different ones
 DIFFERENT_MAX: Final = 1000
 EXACT_UP_TO: Final = 100  # times as much may be taken off a sum: two of its 16 digits
+FLOAT_EXACT_BELOW: Final = 1 << 52  # larger whole numbers are subtracted before they become floats
+
+
+class Sums(NamedTuple):
+    """Over values as seen from the first one, each times how long it held."""
+
+    area: float
+    squares: float
+    products: float  # with the middles of `Times.trend`; it means nothing without `Times.begins`
 
 
 class Times:
@@ -38,29 +47,34 @@ class Times:
         self.seconds: Final = seconds
         self.begins: Final = begins
         self.total: Final = sum(seconds)
-        self._apart: tuple[Sequence[Any], list[Any], list[float], float] = (), [], [], 0.0
+        self._summed: tuple[Sequence[Any], Sums] = (), Sums(0.0, 0.0, 0.0)
 
-    def apart(self, values: Sequence[Any]) -> tuple[list[Any], list[float], float]:
-        """Values seen from the first one, the same times how long each held, and their sum.
-
-        Several functions ask.
-        """
-        known, apart, weighted, area = self._apart
-        if known is not values:
-            first = values[0]
-            apart = [value - first for value in values]
-            weighted = list(map(mul, apart, self.seconds))
-            area = sum(weighted)
-            self._apart = values, apart, weighted, area
-        return apart, weighted, area
+    def sums(self, values: Sequence[Any]) -> Sums:
+        """Several functions ask. One loop for all of them is quicker than `sum` and `map` for each."""
+        known, sums = self._summed
+        if known is values:
+            return sums
+        first = values[0]
+        shift = -float(first) if abs(first) < FLOAT_EXACT_BELOW else -first
+        middles = self.trend[0] if self.begins and self.total else self.seconds
+        area = squares = products = 0.0
+        for value, length, middle in zip(values, self.seconds, middles, strict=True):
+            apart = shift + value
+            weighted = apart * length
+            area += weighted
+            squares += weighted * apart
+            products += apart * middle
+        sums = Sums(area, squares, products)
+        self._summed = values, sums
+        return sums
 
     def area(self, values: Sequence[Any]) -> float:
-        """Values times how long each held; it follows from `apart`, where that was asked before."""
-        known, _, _, area = self._apart
+        """Values times how long each held; it follows from `sums`, where that was asked before."""
+        known, sums = self._summed
         if known is values:
             shift = values[0] * self.total
-            if abs(shift) < EXACT_UP_TO * abs(shift + area):
-                return float(shift + area)
+            if abs(shift) < EXACT_UP_TO * abs(shift + sums.area):
+                return float(shift + sums.area)
         return float(sum(map(mul, values, self.seconds)))
 
     def part(self, places: Sequence[int]) -> Times:
@@ -155,9 +169,9 @@ def _spread_of(values: Sequence[Any], times: Times, _recorded: object) -> State:
     total, shift = times.total, values[0]
     if not total:
         return None
-    apart, weighted, area = times.apart(values)
+    area, squares, _ = times.sums(values)
     mean = area / total
-    return total, shift + mean, max(0.0, sum(map(mul, weighted, apart)) - mean * mean * total)
+    return total, shift + mean, max(0.0, squares - mean * mean * total)
 
 
 def _spread_joined(older: Any, newer: Any) -> State:
@@ -178,12 +192,12 @@ def _rise_of(values: Sequence[Any], _times: object, _recorded: object) -> State:
     if all(map(le, values, later)):
         return first, last, last - first
     pairs = zip(values, later, strict=False)
-    began_anew = [before for before, after in pairs if after < before and after < before * ANEW_BELOW]
+    began_anew = [before for before, after in pairs if after < before and after < ANEW_BELOW * before]
     return first, last, last - first + sum(began_anew)
 
 
 def _rise(before: Any, after: Any) -> Any:
-    return after if after < before and after < before * ANEW_BELOW else after - before
+    return after if after < before and after < ANEW_BELOW * before else after - before
 
 
 def _rise_joined(older: Any, newer: Any) -> State:
@@ -262,9 +276,9 @@ def _trend_of(values: Sequence[Any], times: Times, _recorded: object) -> State:
     total = times.total
     if not total:
         return None
-    middles, mean_time, squares = times.trend
-    apart, _, area = times.apart(values)
-    mean, products = values[0] + area / total, sum(map(mul, middles, apart))
+    _, mean_time, squares = times.trend
+    area, _, products = times.sums(values)
+    mean = values[0] + area / total
     end = times.begins[-1] + times.seconds[-1]
     return total, mean_time, mean, squares, products, times.begins[0], end
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import lru_cache
 from typing import Any, Final
 
@@ -13,6 +13,7 @@ from gateway.core.batch import Batch, Cause, Kind, all_columns
 from gateway.core.layout_index import LayoutIndex
 from gateway.core.point import Layout, Point, Value
 from gateway.core.quality import Quality
+from gateway.flow.compact_values import compact
 
 
 class Reading(msgspec.Struct, frozen=True, gc=False):
@@ -43,7 +44,7 @@ class View(msgspec.Struct, frozen=True, gc=False):
     """One layout as it was at one moment: columns, or one thing for all of it. May be read by any thread."""
 
     layout: Layout
-    values: tuple[Value, ...]
+    values: Sequence[Value]  # no tuple where they are those of finished spans
     quality: Quality | tuple[Quality, ...]
     source_ns: int | tuple[int | None, ...] | None
     received_ns: int | tuple[int, ...]
@@ -64,7 +65,7 @@ class Snapshot:
 
     def __init__(self, layout: Layout) -> None:
         self.layout = layout
-        self._values = _nothing(len(layout))
+        self._values: Sequence[Value] = _nothing(len(layout))
         self._quality: Quality | tuple[Quality, ...] = q.BAD | q.NOT_YET_READ
         self._source_ns: int | tuple[int | None, ...] | None = None
         self._received_ns: int | list[int] = 0
@@ -79,6 +80,8 @@ class Snapshot:
     def values(self) -> tuple[Value, ...]:
         """By column."""
         self._merge()
+        if not isinstance(self._values, tuple):  # somebody reads them, and will again
+            self._values = tuple(self._values)
         return self._values
 
     @property
@@ -119,7 +122,7 @@ class Snapshot:
         if batch.columns is None or batch.columns is all_columns(len(self.layout)):
             self._parts.clear()
             self._rows = 0
-            self._values = batch.values
+            self._values = compact(batch.values) if self.layout.is_of_spans else batch.values
             self._quality = batch.quality
             self._source_ns = batch.source_time_ns
             self._received_ns = batch.received_ns

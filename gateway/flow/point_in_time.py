@@ -54,7 +54,8 @@ class PointInTimeView:
                         for one, at_ns in zip(column, ages, strict=True)
                     ]
                 )
-        return Batch(layout=layout, values=view.values, received_ns=0, quality=quality, native=view.native)
+        values = tuple(view.values)
+        return Batch(layout=layout, values=values, received_ns=0, quality=quality, native=view.native)
 
 
 def _read_ns(view: View, column: int) -> int:

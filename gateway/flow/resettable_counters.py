@@ -72,7 +72,7 @@ class ResettableCounters:
                 continue
             known = Batch(
                 layout=block.source,
-                values=view.values,
+                values=tuple(view.values),
                 quality=view.quality,
                 received_ns=received_ns,
                 monotonic_ns=monotonic_ns,

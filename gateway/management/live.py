@@ -85,7 +85,7 @@ def _changed(
     if columns is not None and len(columns) == len(view.layout):
         columns = None
     if columns is None:
-        values: Sequence[Value] = view.values
+        values: Sequence[Value] = tuple(view.values)
         qualities = list(quality) if isinstance(quality, tuple) else quality
     else:
         values = [view.values[column] for column in columns]

@@ -11,11 +11,12 @@ from gateway.core.batch import Batch, Cause, Kind, all_columns
 from gateway.core.point import Layout
 from gateway.core.quality import LEVEL_MASK, of_value
 from gateway.core.time_spans import SECOND_NS
+from gateway.flow.compact_values import compact
 from gateway.windows.missing import Known, Missing, MissingTag
 from gateway.windows.plan import SO_FAR_NS, WindowGroup
 from gateway.windows.resting import RunningTags
 from gateway.windows.running import LongRunningTag, RunningTag, running_tag
-from gateway.windows.saved import NEVER_NS, Names, Resting, Saved, Told, told_again, told_of, told_together
+from gateway.windows.saved import NEVER_NS, LastSpan, Names, Resting, Saved, Told, told_again, told_together
 from gateway.windows.scans import Source
 
 LOOK_NS: Final = 10 * SECOND_NS  # at the latest then it is seen that the clock was set
@@ -46,7 +47,7 @@ class SpanGroup:
         self.sources: list[Source] = []
         self.start_ns = self.end_ns = self.next_ns = NEVER_NS
         self._told: dict[int, Told] = {}  # by column: what another run, or configuration, told last
-        self._last: Batch | None = None  # what was told last since
+        self._last: LastSpan | None = None  # what was told last since
         self._is_true: bool | None = None  # `while`; None: not known
         if plan.condition is None:
             self.begin(wall_ns)
@@ -215,15 +216,11 @@ class SpanGroup:
             source_time_ns=self.start_ns if is_event else None,
         )
         if is_event:
-            self._told, self._last = {}, made
+            self._told, self._last = {}, LastSpan(self.start_ns, compact(made.values), made.quality)
         return made
 
     def _told_of(self, column: int) -> Told | None:
-        last = self._last
-        if last is None:
-            return self._told.get(column)
-        assert isinstance(last.source_time_ns, int)
-        return told_of(last.values[column], last.quality_column()[column], last.source_time_ns)
+        return self._told.get(column) if self._last is None else self._last.told(column)
 
     # Over reloads and restarts
 

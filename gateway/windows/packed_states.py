@@ -17,7 +17,7 @@ from gateway.windows.plan import WindowTag
 
 Places: TypeAlias = tuple[tuple[int, ...], ...]
 """Of the tags with each function."""
-_pack: Final = msgspec.msgpack.Encoder().encode
+_encode: Final = msgspec.msgpack.Encoder().encode
 _unpack: Final = msgspec.msgpack.Decoder(list[tuple[bool, list[Any]]]).decode
 
 
@@ -38,6 +38,11 @@ def places_by_function(functions: Iterable[str]) -> Places:
 def pack_states(states: Sequence[State], places: Places) -> bytes:
     """Raises `OverflowError` where an integer has more than 64 bits."""
     return _pack([_packed([states[place] for place in own]) for own in places])
+
+
+def _pack(functions: list[tuple[bool, Sequence[Any]]]) -> bytes:
+    """A copy: what the encoder gives keeps the room that it had for growing, up to half as much again."""
+    return bytes(memoryview(_encode(functions)))
 
 
 def _packed(states: list[State]) -> tuple[bool, Sequence[Any]]:

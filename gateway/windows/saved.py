@@ -61,6 +61,19 @@ class ToldTogether(msgspec.Struct, frozen=True, array_like=True):
             yield None if start_ns is None else Told(start_ns, value, quality)
 
 
+class LastSpan(msgspec.Struct, frozen=True):
+    """What the last finished span of a group said, by column."""
+
+    start_ns: int
+    values: Sequence[Value]
+    quality: Quality | tuple[Quality, ...]
+
+    def told(self, column: int) -> Told:
+        """Of one tag."""
+        quality = self.quality[column] if isinstance(self.quality, tuple) else self.quality
+        return told_of(self.values[column], quality, self.start_ns)
+
+
 class Names(msgspec.Struct, frozen=True, array_like=True):
     """Which tags a group has: the same for all devices of a template."""
 
@@ -137,11 +150,10 @@ def told_of(value: Value, quality: Quality, start_ns: int) -> Told:
     return Told(start_ns, _number(value), quality)
 
 
-def told_together(last: Batch | None, told: Mapping[int, Told], count: int) -> ToldTogether | None:
+def told_together(last: LastSpan | None, told: Mapping[int, Told], count: int) -> ToldTogether | None:
     """For `Resting`: of the last finished span, or by column what was told before."""
     if last is not None:
-        assert isinstance(last.source_time_ns, int)
-        return ToldTogether(last.source_time_ns, [_number(value) for value in last.values], last.quality)
+        return ToldTogether(last.start_ns, [_number(value) for value in last.values], last.quality)
     if not told:
         return None
     own = [told.get(column, NOTHING_TOLD) for column in range(count)]

@@ -26,7 +26,7 @@ from gateway.windows.running import RunningTag
 from gateway.windows.whole_scans import WholeScans
 
 SCANS_TOGETHER: Final = 96  # that are folded at once: more take less time, and more room
-SMALL_TOGETHER: Final = 192  # of numbers that take little room
+SMALL_TOGETHER: Final = 128  # of numbers that take little room
 LATE_NS: Final = SECOND_NS  # younger values stay as they are: the end of a span may be noticed so late
 NEVER_READ: Final = BAD | NOT_YET_READ
 LONG_AGO_NS: Final = -(1 << 63)

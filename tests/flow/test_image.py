@@ -2,9 +2,14 @@
 
 from __future__ import annotations
 
+import tracemalloc
+
+import pytest
+
 from gateway.core import quality as q
 from gateway.core.batch import Batch, Kind
-from gateway.core.point import Layout, Point, ValueType
+from gateway.core.point import Layout, Point, Value, ValueType
+from gateway.flow.compact_values import compact
 from gateway.flow.image import Image
 
 
@@ -104,3 +109,25 @@ def test_what_only_the_protocol_says_of_a_value_stays_with_it() -> None:
     assert image.snapshot(where).view().native == (None, None, 4)
     image.update(Batch(layout=where, values=(4, 5, 6), received_ns=40))
     assert image.snapshot(where).view().native is None
+
+
+def test_values_of_finished_spans_are_kept_in_a_quarter_of_their_room_and_read_as_they_were() -> None:
+    points = [Point(device="d", tag=f"t{number}", type=ValueType.FLOAT) for number in range(1_000)]
+    spans = Layout(device="d", scan="", points=points, is_of_spans=True)
+    image = Image([spans])
+    tracemalloc.start()
+    try:
+        image.update(Batch(layout=spans, values=tuple([one / 7 for one in range(1_000)]), received_ns=10))
+        also_kept = compact([one / 7 for one in range(1_000)])
+        assert tracemalloc.get_traced_memory()[0] < 14_000, "floats in a tuple take 32,000 bytes"
+    finally:
+        tracemalloc.stop()
+    values = tuple([one / 7 for one in range(1_000)])
+    assert tuple(also_kept) == values
+    assert tuple([one.value for one in image.snapshot(spans).view().readings()]) == values
+    assert image.snapshot(spans).values == values
+
+
+@pytest.mark.parametrize("other", [None, True, 1])
+def test_what_is_no_float_does_not_become_one_to_save_room(other: Value) -> None:
+    assert compact((0.5,) * 100 + (other,))[-1] is other

@@ -121,7 +121,7 @@ def test_what_was_before_the_first_step_never_joins_a_later_one(count: int) -> N
 def test_the_mean_is_the_same_beside_a_deviation(values: list[float]) -> None:
     seconds = [1e-9, 1.25, 0.75]
     alone, beside = Times(seconds), Times(seconds)
-    beside.apart(values)
+    beside.sums(values)
     assert beside.area(values) == pytest.approx(alone.area(values), rel=1e-13)
 
 

@@ -62,7 +62,7 @@ class GatewayPlant:
             BirthRow(column, value, quality, came_ns + behind_ns if came_ns else now_ns, source_ns, trust)
             for column, (value, quality, source_ns, came_ns) in enumerate(
                 zip(
-                    view.values,
+                    tuple(view.values),
                     view.quality if isinstance(view.quality, tuple) else repeat(view.quality),
                     view.source_ns if isinstance(view.source_ns, tuple) else repeat(view.source_ns),
                     view.monotonic_ns if isinstance(view.monotonic_ns, tuple) else repeat(view.monotonic_ns),
