@@ -38,6 +38,9 @@ from gateway.core.ports import Sink
 from gateway.flow.schedule import staggered
 
 TOGETHER_NS: Final = 200_000_000  # scans of a class that would begin within this time may begin together
+SECOND_HALF_NS: Final = (
+    1_000_000  # half of the links begin so much later; after a longer pause caches are cold
+)
 
 
 class ScanParts(msgspec.Struct, frozen=True):
@@ -120,18 +123,20 @@ def compile_link(link: LinkSpec, devices: Sequence[DeviceSpec], scans: Mapping[s
     return LinkParts(link, tuple(compiled), (*problems, *faults), tls)
 
 
-def _first_scans(link: ModbusLink, members: Sequence[ScanParts]) -> list[int]:
+def _first_scans(name: str, link: ModbusLink, members: Sequence[ScanParts]) -> list[int]:
     """When each device of a class begins, in ns from the start.
 
     Where the link takes several requests, those that would be close begin together, also with those of other
     links: several answers at once cost little more than one. They take half of the room, for commands.
+    Links begin in two halves, by their names: else the last answer would wait for those of all others.
     """
     scan, count = members[0].scan, len(members)
     room = link.max_in_flight // (2 * max(1, len(members[0].plan.blocks)))
     together = min(room, TOGETHER_NS * count // scan.every_ns) if scan.spread else 1
+    is_later = together > 1 and sum(name.encode()) % 2 == 1  # numbered names take turns
     return [
         staggered(
-            now_ns=0,
+            now_ns=SECOND_HALF_NS if is_later else 0,
             every_ns=scan.every_ns,
             index=index - index % max(1, together),
             count=count,
@@ -152,7 +157,7 @@ def make_driver(parts: LinkParts, *, sink: Sink, clock: Clock) -> ModbusDriver:
     scans: dict[Layout, tuple[Scan, int, int]] = {}
     writes: dict[tuple[str, str], WriteTarget] = {}
     for members in by_class.values():
-        for part, first_ns in zip(members, _first_scans(link, members), strict=True):
+        for part, first_ns in zip(members, _first_scans(parts.link.name, link, members), strict=True):
             if _is_broadcast(link, part.device):
                 continue  # nobody answers: there is nothing to read
             scan = Scan(

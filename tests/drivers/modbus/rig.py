@@ -178,15 +178,15 @@ class Rig:
         return await self.driver.execute(command, on_sent or (lambda: None))
 
 
-def parts_of(text: str) -> LinkParts:
+def parts_of(text: str, link: str = "plc") -> LinkParts:
     """The parts of the link `plc` of a configuration; `text` is everything below the first two lines."""
     head = "version: 1\ngateway: {name: g}\nhttp: {listen: '127.0.0.1:0'}\n"
     with TemporaryDirectory() as folder:
         path = Path(folder, "gateway.yaml")
         path.write_text(head + text)
         site = load(path, kinds())
-    devices = [device for device in site.devices.values() if device.link == "plc"]
-    return compile_link(site.links["plc"], devices, site.scans)
+    devices = [device for device in site.devices.values() if device.link == link]
+    return compile_link(site.links[link], devices, site.scans)
 
 
 def driven(

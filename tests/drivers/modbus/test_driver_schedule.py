@@ -230,6 +230,19 @@ def test_devices_begin_in_groups_where_they_are_close_and_the_link_takes_several
     assert max(offsets_ns) >= 0.75 * driver.scanning._times[0][1]  # over the whole period
 
 
+@pytest.mark.parametrize(("in_flight", "firsts_ms"), [(8, [0, 1, 0, 1]), (1, [0, 0, 0, 0])])
+def test_groups_of_several_links_begin_in_two_halves(in_flight: int, firsts_ms: list[int]) -> None:
+    def first_ms(link: str) -> float:
+        text = f"links: {{{link}: {{driver: modbus, host: 10.0.0.1, max_in_flight: {in_flight}}}}}\n"
+        text += "scan: {normal: {every: 1s, spread: true}}\ndevices:\n"
+        for n in range(20):
+            text += f"  d{n}: {{link: {link}, unit: {n}, tags: {{a: {{at: 'hr:0', type: uint16}}}}}}\n"
+        driver = make_driver(parts_of(text, link), sink=Shown(), clock=LoopClock())
+        return min(offset_ns for _scan, _every_ns, offset_ns in driver.scanning._times) / 1e6
+
+    assert [first_ms(f"plc{number}") for number in (1, 2, 3, 4)] == firsts_ms
+
+
 def test_the_same_values_are_the_same_objects_from_scan_to_scan() -> None:
     """What comes after compares by identity first."""
     shown = Shown()
