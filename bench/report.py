@@ -76,6 +76,10 @@ def _command_p99(figures: Figures) -> float | None:
     return figures.command_ms["p99"] - (figures.fdatasync_ms or {}).get("p50", 0.0)
 
 
+def _refused(figures: Figures) -> float | None:
+    return None if figures.commands is None else figures.commands.answers.get("rejected", 0)
+
+
 # Gates are ratios to the naive script of the same run, so that a slow or busy machine moves both sides.
 # They leave room above what is measured: to catch a gateway that got slower, not a noisy minute.
 RULES = (
@@ -99,7 +103,8 @@ RULES = (
     _Rule("CPU, 10,000 tags at 1 s", "10k tags 1s", _of("10k tags 1s", _cpu_percent), 3.0, "%"),
     _Rule("RSS, 10,000 tags at 1 s", "10k tags 1s", _of("10k tags 1s", lambda row: row.rss_mb), 65.0, "MB"),
     _Rule("end to end p99, 10,000 tags at 1 s", "10k tags 1s", _of("10k tags 1s", _p99), 5.0, "ms"),
-    _Rule("command to write p99, less one fdatasync", "commands", _of("commands", _command_p99), 5.0, "ms"),
+    _Rule("command to write p99, less one fdatasync", "commands", _of("commands", _command_p99), 4.0, "ms"),
+    _Rule("the same, set-points that were refused", "commands", _of("commands", _refused), 0.0, ""),
     _Rule("ten meters at 9,600 baud, one dead, scan period vs what the line allows", "serial line",
           _of("serial line", _extra("period x")), 1.1, "x"),
     _Rule("the same, requests that begin between a command and its write", "serial line",

@@ -34,6 +34,8 @@ slow lines:
   ten minutes at 8 and 20 kbit/s and behind a slow proxy, without a drop or a message sent twice: {status: done, proof: [tests/uplink/mqtt/test_lines_and_brokers.py, tests/system/test_slow_lines.py]}
   what a line carries, from acknowledgements: {status: done, proof: [tests/uplink/mqtt/test_bandwidth.py]}
   an alarm is the next message: {status: done, proof: [tests/uplink/mqtt/test_alarms_first.py]}
+  an alarm overtakes what TCP has under way when a line gets slow: {status: exempt, why: "TCP delivers in order; on a second uplink alarms wait only for the modem (tests/system/test_alarms_on_a_falling_line.py)"}
+  new values before a backlog, the last value behind a limit, a status as seldom as wanted: {status: done, proof: [tests/delivery/test_field_cases_of_lines.py]}
   classes of traffic share by bytes: {status: done, proof: [tests/flow/test_byte_shares.py]}
   rules that send less on a slow line, or wait: {status: done, proof: [tests/delivery/test_line_state.py, tests/delivery/test_sparing.py]}
   budgets of a month or a day, as providers count data: {status: done, proof: [tests/delivery/test_budget.py, tests/delivery/test_budgets.py, tests/system/test_slow_lines.py]}
