@@ -1,0 +1,116 @@
+"""A full line falls from LTE to 15 kB/s: how long alarms take, with and without a connection of their own."""
+
+from __future__ import annotations
+
+import os
+import time
+from collections.abc import Iterator
+from contextlib import ExitStack, closing
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from bench.formula import Mode
+from bench.rig import build, plant
+from tests.patience import patience
+from tests.peers import in_ci, mosquitto, require
+from tests.system.listeners import PahoListener
+from tests.system.packet_line import FAR, NEAR, PacketLine, own_network, running
+from tests.system.process import Gateway, no_tracebacks
+from tests.system.waiting import until
+
+LTE, EDGE = 2_500_000, 15_000  # bytes a second
+MODEM_BYTES = 64_000  # four seconds of the slow line
+PORT, DEVICES, REGISTERS = 1883, 20, 100
+UNDER_WAY = 50  # messages of 6 kB: a little more than a round trip of the fast line
+WATCHED_S = 5
+
+
+def site(plant_port: int) -> dict[str, Any]:
+    """More values than the line carries, and each second an alarm, which goes both ways."""
+    tags = {f"r{number:055}": {"at": f"hr:{number}", "type": "uint16"} for number in range(REGISTERS)}
+    devices = {f"d{unit}": {"link": "plant", "unit": unit, "use": "unit"} for unit in range(1, DEVICES + 1)}
+    bell = {"at": "hr:0", "type": "uint16", "scan": "seldom", "priority": "alarm"}
+    broker = {"kind": "mqtt", "url": f"mqtt://{FAR}:{PORT}"}
+    return {
+        "version": 1,
+        "gateway": {"name": "gw"},
+        "http": {"listen": "127.0.0.1:0"},
+        "scan": {"fast": "40ms", "seldom": "1s"},
+        "links": {"plant": {"driver": "modbus", "host": f"127.0.0.1:{plant_port}", "max_in_flight": 8}},
+        "templates": {"unit": {"defaults": {"scan": "fast"}, "tags": tags}},
+        "devices": devices | {"bell": {"link": "plant", "unit": DEVICES + 1, "tags": {"rings": bell}}},
+        "uplinks": {
+            "cloud": broker,
+            "urgent": broker | {"client_id": "gw-urgent", "status": False},
+        },
+        "publish": [
+            {"match": "d*/*", "uplink": "cloud", "topic": "values/{device}"},
+            *[
+                {"match": "bell/*", "uplink": name, "topic": f"alarm/{name}", "report": {"on": "scan"}}
+                for name in ("cloud", "urgent")
+            ],
+        ],
+    }
+
+
+@pytest.fixture
+def line() -> Iterator[PacketLine]:
+    require("ip")
+    with ExitStack() as stack:
+        try:
+            device = stack.enter_context(own_network())
+        except OSError as error:
+            if in_ci() and os.geteuid() == 0:
+                raise
+            pytest.skip(f"no network namespace with a TUN device here: {error}")
+        made = PacketLine(device, PORT, bytes_per_s=LTE, delay_s=0.05, queue_bytes=LTE)
+        yield stack.enter_context(running(made))
+
+
+def longest_waits_s(listener: PahoListener, from_s: float) -> dict[str, float]:
+    """By uplink: from reading to the subscriber, of the alarms in the seconds that follow."""
+    waits: dict[str, list[float]] = {"cloud": [], "urgent": []}
+    seen, through = len(listener.heard), set()
+
+    def are_through() -> bool:
+        nonlocal seen
+        for one in listener.heard[seen:]:
+            seen += 1
+            name, read_s = one.topic.removeprefix("alarm/"), one.json["t"] / 1_000
+            waits[name].append(time.time() - read_s)
+            if read_s > from_s + WATCHED_S:
+                through.add(name)
+        return through == waits.keys()
+
+    until(are_through, "alarms from after the fall", within_s=90)
+    return {name: max(own) for name, own in waits.items()}
+
+
+@pytest.mark.interop
+@pytest.mark.kills
+@pytest.mark.long
+@pytest.mark.timeout(600)
+def test_on_their_own_connection_they_wait_for_the_modem_only(tmp_path: Path, line: PacketLine) -> None:
+    require("paho")
+    with (
+        mosquitto(tmp_path, f"max_inflight_messages 0\nlistener {PORT} {NEAR}") as broker,
+        closing(PahoListener(broker.port, "alarm/#", clean=True)) as listener,
+        plant(build(tmp_path), tmp_path, mode=Mode.ALL, units=DEVICES + 1, registers=REGISTERS, ports=1,
+              logs_reads=False) as load,
+    ):  # fmt: skip
+        gateway = Gateway(tmp_path / "gateway", site(load.ports[0]))
+        try:
+            gateway.start()
+            gateway.await_connected("urgent")
+            until(lambda: gateway.uplink("cloud")["in_flight"] > UNDER_WAY, "a full line")
+            line.bytes_per_s, line.queue_bytes = EDGE, MODEM_BYTES
+            waits_s = longest_waits_s(listener, time.time())
+            print(f"with the values {waits_s['cloud']:.1f} s, by themselves {waits_s['urgent']:.1f} s")
+            assert [gateway.uplink(name)["reconnects_total"] for name in waits_s] == [0, 0]
+        finally:
+            gateway.kill()
+    no_tracebacks([gateway])
+    assert waits_s["urgent"] < 2 * MODEM_BYTES / EDGE + patience(2), "more than one try, after a lost one"
+    assert waits_s["urgent"] < waits_s["cloud"] / 2, "too little was under way to tell"
