@@ -25,6 +25,7 @@ MODEM_BYTES = 64_000  # four seconds of the slow line
 PORT, DEVICES, REGISTERS = 1883, 20, 100
 UNDER_WAY = 50  # messages of 6 kB: a little more than a round trip of the fast line
 WATCHED_S = 5
+FALLS_MAX = 4  # on a busy machine the line is not always full at the moment of a fall
 
 
 def site(plant_port: int) -> dict[str, Any]:
@@ -88,6 +89,14 @@ def longest_waits_s(listener: PahoListener, from_s: float) -> dict[str, float]:
     return {name: max(own) for name, own in waits.items()}
 
 
+def fall(gateway: Gateway, line: PacketLine, listener: PahoListener) -> dict[str, float]:
+    """Let the line get full, and then slow. As `longest_waits_s`."""
+    line.bytes_per_s, line.queue_bytes = LTE, LTE
+    until(lambda: gateway.uplink("cloud")["in_flight"] > UNDER_WAY, "a full line")
+    line.bytes_per_s, line.queue_bytes = EDGE, MODEM_BYTES
+    return longest_waits_s(listener, time.time())
+
+
 @pytest.mark.interop
 @pytest.mark.kills
 @pytest.mark.long
@@ -104,13 +113,15 @@ def test_on_their_own_connection_they_wait_for_the_modem_only(tmp_path: Path, li
         try:
             gateway.start()
             gateway.await_connected("urgent")
-            until(lambda: gateway.uplink("cloud")["in_flight"] > UNDER_WAY, "a full line")
-            line.bytes_per_s, line.queue_bytes = EDGE, MODEM_BYTES
-            waits_s = longest_waits_s(listener, time.time())
-            print(f"with the values {waits_s['cloud']:.1f} s, by themselves {waits_s['urgent']:.1f} s")
+            for _ in range(FALLS_MAX):
+                waits_s = fall(gateway, line, listener)
+                print(f"with the values {waits_s['cloud']:.1f} s, by themselves {waits_s['urgent']:.1f} s")
+                assert waits_s["urgent"] < 2 * MODEM_BYTES / EDGE + patience(2)  # it may be dropped once
+                if waits_s["cloud"] > 3 * waits_s["urgent"]:
+                    break
+            else:
+                pytest.fail("too little was under way to tell the two apart")
             assert [gateway.uplink(name)["reconnects_total"] for name in waits_s] == [0, 0]
         finally:
             gateway.kill()
     no_tracebacks([gateway])
-    assert waits_s["urgent"] < 2 * MODEM_BYTES / EDGE + patience(2), "more than one try, after a lost one"
-    assert waits_s["urgent"] < waits_s["cloud"] / 2, "too little was under way to tell"
