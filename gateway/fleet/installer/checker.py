@@ -14,6 +14,7 @@ import msgspec
 
 from gateway.config.credentials import FOLDER, PREFIX
 from gateway.config.files import main_file
+from gateway.config.yaml_files import yaml_files
 from gateway.fleet.errors import UpdateRefused
 from gateway.fleet.gateway_user import GatewayUser
 from gateway.fleet.installer.check import Checked, Question
@@ -124,7 +125,11 @@ class Checker:
             top = tempfile.TemporaryDirectory()
         try:
             with self._user.acting():
-                _mirror(Path("/"), Path(top.name), {home / name: one for name, one in changes.items()})
+                by_path = {home / name: one for name, one in changes.items()}
+                files = (*by_path, *yaml_files(home, self._locations.state))  # `**` follows no link
+                _mirror(
+                    Path("/"), Path(top.name), by_path, {folder for file in files for folder in file.parents}
+                )
             yield Path(top.name, *home.parts[1:])
         finally:
             with self._user.acting():
@@ -140,20 +145,18 @@ def refuse_faults(checked: Checked, what: str, *, present: Checked | None = None
         raise UpdateRefused("\n".join([f"{what} has faults:", *lines]))
 
 
-def _mirror(real: Path, copy: Path, changes: Mapping[Path, bytes | Path | None]) -> None:
-    """Folders that lead to a change are made anew; all else is a link to the real thing."""
-    changed = {path.relative_to(real).parts[0] for path in changes if path.is_relative_to(real)}
+def _mirror(real: Path, copy: Path, changes: Mapping[Path, bytes | Path | None], folders: set[Path]) -> None:
+    """`folders` are made anew; all else that does not change is a link to the real thing."""
     try:
-        unchanged = [path for path in real.iterdir() if path.name not in changed]
+        paths = set(real.iterdir())
     except (FileNotFoundError, PermissionError):
-        unchanged = []
-    for path in unchanged:
-        (copy / path.name).symlink_to(path)
-    for name in changed:
-        if real / name not in changes:
-            (copy / name).mkdir()
-            _mirror(real / name, copy / name, changes)
-        elif isinstance(change := changes[real / name], Path):
-            (copy / name).symlink_to(change)
+        paths = set()
+    for path in paths | {path for path in (*changes, *folders) if path.parent == real != path}:
+        change = changes.get(path, path)
+        if path in folders and path not in changes:
+            (copy / path.name).mkdir()
+            _mirror(path, copy / path.name, changes, folders)
+        elif isinstance(change, Path):
+            (copy / path.name).symlink_to(change)
         elif change is not None:
-            (copy / name).write_bytes(change)
+            (copy / path.name).write_bytes(change)

@@ -137,6 +137,11 @@ def test_a_configuration_is_checked_with_the_files_that_it_brings_and_those_besi
     assert (site.home / "keys/b").stat().st_mode & 0o777 == 0o600
 
 
+def test_a_configuration_is_checked_with_the_files_of_the_site_in_any_folder(site: SimulatedSite) -> None:
+    site.write({"own/hall/more.yaml": "scan: {slow: soon}"})
+    assert "own/hall/more.yaml:1:14: found 'soon'" in site.configure(include=["**/more.yaml"]).reason
+
+
 # Maps
 
 
