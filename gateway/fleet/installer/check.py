@@ -49,6 +49,7 @@ class Checked(msgspec.Struct, frozen=True, kw_only=True):
     version: str = ""  # of the configuration
     time_zone: str | None = None
     at_start: str = ""  # a digest of what a reload does not take over
+    idle_uplinks: tuple[str, ...] = ()  # that no rule of `publish` names
     has_fleet_section: bool = False
     keeps_fleet: bool = False
     takes_sticks: bool = True
@@ -85,6 +86,7 @@ def answer(question: Question) -> Checked:
         version=site.version,
         time_zone=site.time_zone,
         at_start=_at_start(site),
+        idle_uplinks=tuple(sorted(site.uplinks.keys() - {rule.uplink for rule in site.publish})),
         has_fleet_section=fleet is not None,
         keeps_fleet=fleet is not None and fleet.server is not None,
         takes_sticks=fleet is None or fleet.stick != "never",

@@ -24,7 +24,7 @@ from gateway.fleet.content.unpacking import needed_pieces, read_piece
 from gateway.fleet.errors import UpdateRefused
 from gateway.fleet.installer.check import Checked
 from gateway.fleet.installer.checker import refuse_faults
-from gateway.fleet.installer.health import Look
+from gateway.fleet.installer.health import Baseline, Look
 from gateway.fleet.installer.kind import KindOfUpdate, Present, UpdateFailed
 from gateway.fleet.installer.machine import Machine
 from gateway.fleet.installer.record import Side, Switch, Version
@@ -57,11 +57,13 @@ class ConfigurationUpdate(KindOfUpdate):
         files = open_configuration(read_piece(machine.inbox, piece), key, gateway)
         sent = {} if present.kept is None else self._load(present.kept.switch.after)
         gone = [name for name, data in sent.items() if data is not None and BY_HAND not in name]
-        return self._switch_to({**dict.fromkeys(gone), **files}, sent, present)
+        return self._switch_to({**dict.fromkeys(gone), **files}, sent, present, is_new=True)
 
     def prepare_undoing(self, kept: Version, present: Present) -> Switch:
         """As `KindOfUpdate.prepare_undoing`."""
-        return self._switch_to(self._load(kept.switch.before), self._load(kept.switch.after), present)
+        return self._switch_to(
+            self._load(kept.switch.before), self._load(kept.switch.after), present, is_new=False
+        )
 
     def apply(self, name: str, switch: Switch, tell: Callable[[str], None]) -> None:  # noqa: ARG002 - as all kinds
         """As `KindOfUpdate.apply`. A secret is there before a file names it, and until none does."""
@@ -93,8 +95,8 @@ class ConfigurationUpdate(KindOfUpdate):
             raise UpdateFailed(f"somebody changed {other} while the configuration was on trial")
         return self._running.absence(switch, look)
 
-    def _switch_to(self, wanted: Files, sent: Files, present: Present) -> Switch:
-        """`sent`: what the fleet wrote last."""
+    def _switch_to(self, wanted: Files, sent: Files, present: Present, *, is_new: bool) -> Switch:
+        """`sent`: what the fleet wrote last. `is_new`: it is not the configuration of before."""
         machine = self._machine
         with machine.user.acting():
             if self._change.pending() is not None:
@@ -107,7 +109,9 @@ class ConfigurationUpdate(KindOfUpdate):
             )
         checked = machine.checker.check(machine.python(), _plain_of(wanted), credentials=_secrets_of(wanted))
         refuse_faults(checked, "the configuration", present=present.checked)
-        _check_stays_in_fleet(checked, present)
+        if is_new:
+            _check_stays_in_fleet(checked, present)
+            _check_still_publishes(checked, present)
         found = self._read(wanted)
         copies = self._copies(found, wanted, sent)
         size = sum(len(data or b"") for files in (found, wanted, copies) for data in files.values())
@@ -222,3 +226,13 @@ def _check_stays_in_fleet(checked: Checked, present: Present) -> None:
     else:
         return
     raise UpdateRefused(f"the configuration would take the gateway out of the fleet: {lacks}")
+
+
+def _check_still_publishes(checked: Checked, present: Present) -> None:
+    """The watch cannot tell an uplink without rules from one whose values do not change."""
+    for name in checked.idle_uplinks:
+        if name in Baseline.of(present.look).delivering and name not in present.checked.idle_uplinks:
+            raise UpdateRefused(
+                f"no values would reach the uplink {name} any more: found no rule of `publish` for it, "
+                "expected one; if that is meant, remove the uplink too"
+            )

@@ -16,6 +16,7 @@ from typing import Any
 
 import pytest
 
+from gateway.demo.ports import free_port
 from gateway.fleet.installer import health
 from gateway.fleet.installer.installer import Installer
 from gateway.fleet.installer.machine import Machine
@@ -149,24 +150,17 @@ def test_a_killed_installer_goes_on_and_a_second_one_is_refused(
 
 
 @pytest.mark.long
-def test_a_configuration_that_delivers_nothing_goes_back(
+def test_a_configuration_with_a_wrong_broker_goes_back(
     gateway: Gateway, site: JoinedSite, config: dict[str, Any], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(health, "PATIENCE_S_MIN", patience(6))
     start(gateway)
     version = gateway.status()["config_version"]
-    number = site.offer(
-        "configuration",
-        "plant",
-        "2",
-        {"gateway.yaml": json.dumps({**config, "publish": []})},
-        Policy(watch_s=3),
-    )
+    config["uplinks"]["broker"]["url"] = f"mqtt://127.0.0.1:{free_port()}"
+    number = site.offer("configuration", "plant", "2", {"gateway.yaml": json.dumps(config)}, BRIEF)
     install(site)
-    assert (site.update(number).phase, site.update(number).reason) == (
-        "failed",
-        "uplink broker delivers no values",
-    )
+    assert site.update(number).phase == "failed"
+    assert site.update(number).reason.startswith("uplink broker is not connected")
     assert gateway.status()["config_version"] == version
 
 

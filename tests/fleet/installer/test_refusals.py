@@ -130,6 +130,10 @@ REFUSED: dict[str, tuple[Callable[[SimulatedSite], Update], str]] = {
         "expected credentials/NAME",
     ),
     "no section fleet": (lambda site: site.configure(fleet=None), "would take the gateway out of the fleet"),
+    "no way to the broker": (
+        lambda site: site.configure(publish=[]),
+        "no values would reach the uplink broker",
+    ),
     "no way back": (faults_on_disk, "there is no way back"),
     "a full disk for maps": (full_disk("maps", MAPS), "the disk is full: found 1.0 MB free"),
     "a full disk for a configuration": (
