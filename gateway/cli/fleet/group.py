@@ -3,12 +3,25 @@
 from __future__ import annotations
 
 import importlib
+from collections.abc import Iterable, Iterator
+from itertools import chain
 from typing import Final
 
 import click
 
-# Modules of this package, in the order of the help. Each lists its commands in `COMMANDS`.
-_MODULES: Final = ("repository", "status", "server", "agent", "stick", "installer", "releases")
+# Sections of the help, with the modules of this package whose `COMMANDS` they list.
+_SECTIONS: Final = {
+    "At the repository": ("repository",),
+    "At the gateway that keeps the fleet": ("status",),
+    "Joining a fleet": ("server",),
+    "With a stick": ("stick",),
+    "At each gateway": ("agent", "installer", "releases"),
+}
+
+
+def _commands_of(modules: Iterable[str]) -> Iterator[click.Command]:
+    for module in modules:
+        yield from importlib.import_module(f"gateway.cli.fleet.{module}").COMMANDS
 
 
 class _FleetCommands(click.Group):
@@ -22,11 +35,18 @@ class _FleetCommands(click.Group):
         """None for an unknown name."""
         return self._loaded().get(cmd_name)
 
+    def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:  # noqa: ARG002 - as above
+        """By where they are typed."""
+        for title, modules in _SECTIONS.items():
+            with formatter.section(title):
+                formatter.write_dl(
+                    [(f"{one.name:10}", one.get_short_help_str(80)) for one in _commands_of(modules)]
+                )
+
     def _loaded(self) -> dict[str, click.Command]:
         if not self.commands:
-            for module in _MODULES:
-                for command in importlib.import_module(f"gateway.cli.fleet.{module}").COMMANDS:
-                    self.add_command(command)
+            for command in _commands_of(chain(*_SECTIONS.values())):
+                self.add_command(command)
         return dict(self.commands)
 
 
