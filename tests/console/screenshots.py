@@ -14,6 +14,7 @@ from typing import Any, Final
 
 from gateway.users.store import Role, UserStore
 from tests.console.console_process import CHROMIUM_ARGUMENTS, PASSWORD
+from tests.fleet.busy_fleet import busy_fleet, served_at
 from tests.peers import PEERS
 from tests.system.waiting import ROOT, until
 
@@ -28,6 +29,7 @@ PICTURES: Final[tuple[tuple[str, str, dict[str, int], str], ...]] = (  # name, p
     ("trend", "trends?tag=boiler/water_temp&tag=boiler/setpoint&tag=tank/level&span=180000", WIDE, ""),
     ("write", "tags/boiler/setpoint", PHONE, "[data-opens=write]"),
     ("configuration", "configuration", WIDE, ""),
+    ("fleet", "system/fleet", WIDE, ""),  # of simulated gateways
 )
 AS_WEBP: Final = """async (png) => {
   const picture = await createImageBitmap(await (await fetch(`data:image/png;base64,${png}`)).blob());
@@ -55,7 +57,7 @@ def main() -> int:
             UserStore(socket.parent).add("anna", Role.ADMINISTRATOR, PASSWORD)
             print(f"gathering values for {DATA_S} s", file=sys.stderr)
             time.sleep(DATA_S)
-            with sync_playwright() as playwright:
+            with sync_playwright() as playwright, served_at(socket.parent, busy_fleet()):
                 program = PEERS["chromium"].find()
                 browser = playwright.chromium.launch(executable_path=program, args=CHROMIUM_ARGUMENTS)
                 sizes = [take(browser, found[1], *picture) for picture in PICTURES]

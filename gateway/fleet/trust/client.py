@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import hashlib
+import logging
 from collections.abc import Callable, Iterator
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
@@ -35,6 +36,8 @@ from gateway.fleet.trust.layout import (
     target_path,
     write_durably,
 )
+
+logging.getLogger("tuf").setLevel(logging.WARNING)  # else it tells of each key that need not have signed
 
 ROOTS_AT_ONCE_MAX: Final = 256  # the next verification goes on from there
 _YEAR_MS: Final = 365 * 86_400_000

@@ -1,0 +1,169 @@
+"""docs/fleet.md with real processes: a repository, a fleet server, two gateways, and the console's pages."""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import subprocess
+import sys
+import threading
+from contextlib import ExitStack
+
+import pytest
+
+from gateway.demo.ports import free_port
+from gateway.fleet.locations import Locations
+from gateway.users.store import UserStore
+from tests.console.conftest import chromium  # noqa: F401 - a fixture
+from tests.console.console_process import PASSWORD, PEOPLE, Console
+from tests.fleet.installer.sites import MAP
+from tests.patience import patience
+from tests.peers import mosquitto
+from tests.system.conftest import background, make_gateway, plant  # noqa: F401 - fixtures
+from tests.system.test_life import site
+from tests.system.waiting import ROOT, until
+
+pytestmark = [pytest.mark.kills, pytest.mark.interop, pytest.mark.long, pytest.mark.timeout(600)]
+
+FLEET = (sys.executable, "-m", "gateway.cli.main", "fleet")
+
+
+class Rig:
+    """Does what systemd does for an installed gateway."""
+
+    def __init__(self, folder, ending):
+        self.folder, self.ending = folder, ending
+        self.options = {"cwd": folder, "env": {**os.environ, "PYTHONPATH": str(ROOT), "HOME": str(folder)}}
+
+    def run(self, *words, at=None):
+        state = () if at is None else (f"--state={at.state}",)
+        done = subprocess.run(
+            [*FLEET, *words, *state], capture_output=True, text=True, check=False, **self.options
+        )
+        assert not done.returncode or words[0] == "status", done.stderr
+        return done.stdout
+
+    def start(self, *words, at):
+        log = at.folder / f"{words[0]}.log"
+        with log.open("ab") as file:
+            process = subprocess.Popen(
+                [*FLEET, *words, f"--state={at.state}"], stdout=file, stderr=file, **self.options
+            )
+        self.ending.callback(lambda: (process.kill(), process.wait()))
+        return process, log
+
+    def install_on_request(self, gateway):
+        ended, request = threading.Event(), Locations.of(gateway.state).request
+
+        def watch():
+            while not ended.wait(0.2):
+                if request.exists():
+                    process, _ = self.start("install", f"--config={gateway.config_dir}", at=gateway)
+                    while process.poll() is None and not ended.wait(0.2):
+                        pass
+
+        thread = threading.Thread(target=watch)
+        thread.start()
+        self.ending.callback(lambda: (ended.set(), thread.join()))
+
+    def console(self, gateway, browser):
+        UserStore(gateway.state).add("anna", PEOPLE["anna"], PASSWORD)
+        console = Console(gateway)
+        console.start()
+        self.ending.callback(console.kill)
+        context = browser.new_context(base_url=console.url)
+        self.ending.callback(context.close)
+        cookies = console.client("anna").cookies
+        context.add_cookies([{"name": one.name, "value": one.value, "url": console.url} for one in cookies])
+        context.set_default_timeout(1000 * patience(30))
+        return context.new_page()
+
+    def publish_map(self, version, tag):
+        maps = self.folder / "maps"
+        maps.mkdir(exist_ok=True)
+        (maps / "acme-meter.yaml").write_text(MAP.format(address=100).replace('at: "hr:100"', tag))
+        self.run("add", "repo", "maps", "maps", "--name", "meters", "--version", version)
+        self.run("publish", "repo", "maps", "meters", version, "--to=plants", "--stages=1,all", "--watch=2s")
+
+
+def test_a_good_map_reaches_all_a_bad_one_only_the_first(tmp_path, make_gateway, plant, chromium):  # noqa: F811
+    (tmp_path / "broker").mkdir()
+    with mosquitto(tmp_path / "broker") as broker, ExitStack() as ending:
+        rig, port = Rig(tmp_path, ending), free_port()
+        rig.run("init", "repo")
+        server = {"listen": f"127.0.0.1:{port}", "repository": str(tmp_path / "repo")}
+        keeper = make_gateway(
+            {"version": 1, "gateway": {"name": "keeper"}, "fleet": {"server": server}}, name="keeper"
+        )
+        keeper.start()
+        _, log = rig.start("serve", at=keeper)
+        until(lambda: "listens" in log.read_text(), "the fleet server")
+        page = rig.console(keeper, chromium)
+        page.goto("system")
+        page.click("a:text('Fleet')")
+
+        def rollout(number, state):
+            def look():
+                found = json.loads(rig.run("status", "--json", at=keeper))["rollouts"]
+                return next((one for one in found if (one["number"], one["state"]) == (number, state)), None)
+
+            return until(look, f"roll-out {number} is {state}", within_s=120)
+
+        gateways, configs = [], []
+        for name in ("pump-1", "pump-2"):
+            configs.append(site({"press": plant}, broker.port, scan={"fast": "200ms"}, fleet={"ask": "2s"}))
+            configs[-1]["gateway"] = {"name": name}
+            gateways.append(gateway := make_gateway(configs[-1], name=name))
+            gateway.start()
+            pairing, said = rig.start("pair", f"https://127.0.0.1:{port}", at=gateway)
+            code = until(lambda: re.search(r"\b(\w{4}-)+\w{4}\b", said.read_text()), "a code")[0]  # noqa: B023
+            if name == "pump-1":
+                rig.run("admit", code, "--group=plants", at=keeper)
+            else:
+                page.click("text=Admit a gateway")
+                page.fill("[name=code]", code.lower().replace("-", " "))
+                page.fill("[name=group]", "plants")
+                page.click("dialog[open] button.main")
+            assert pairing.wait(patience(30)) == 0, said.read_text()
+            rig.start("agent", at=gateway)
+            rig.install_on_request(gateway)
+
+        def values():
+            return [
+                (one["value"], one["quality"]) for one in (each.points()["press/power"] for each in gateways)
+            ]
+
+        plant.setpoints[1, 100], plant.setpoints[1, 101] = 13, 14
+        rig.publish_map("1.3", 'at: "hr:100"')
+        assert rollout(1, "finished")["kept"] == 2
+        for gateway, config in zip(gateways, configs, strict=True):
+            config["devices"]["press"]["use"] = "acme-meter"
+            gateway.configure(config)
+            gateway.reload()
+        until(lambda: values() == [(13, "good")] * 2, "the map is used")
+
+        rig.publish_map("1.4", 'at: "hr:101"')
+        assert rollout(2, "finished")["kept"] == 2
+        assert values() == [(14, "good")] * 2
+        page.reload()
+        page.click("[aria-label='Return: maps meters 1.4']")
+        page.click("dialog[open] button.main")
+        assert rollout(2, "returned")["returned"] == 2
+        until(lambda: values() == [(13, "good")] * 2, "the map of before is used")
+
+        rig.publish_map("1.5", 'at: "hr:100", invalid: [13]')
+        stopped = rollout(3, "stopped")
+        assert (stopped["kept"], stopped["failed"], stopped["waiting"]) == (0, 1, 1)
+        [failure] = stopped["failures"]
+        assert "good" in failure["reason"]
+        until(lambda: values() == [(13, "good")] * 2, "the first gateway is back")
+        own_page = rig.console(
+            next(one for one in gateways if one.folder.name == failure["gateway"]), chromium
+        )
+        own_page.goto("system")
+        own_page.click("a:text('Updates')")
+        assert "failed" in own_page.locator("tr", has_text="maps meters 1.5").inner_text()
+        assert "1.3" in own_page.locator("tr", has_text=re.compile(r"maps meters\s+1\.3")).inner_text()
+    for log in tmp_path.glob("*/*.log"):
+        assert "Traceback" not in log.read_text(), log
