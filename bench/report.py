@@ -200,6 +200,8 @@ RULES = (
           _of("fleet server", _extra("with idle x")), 2.0, "x"),
     _Rule("300 gateways fetch an update, CPU of the fleet server vs nginx", "fleet server",
           _of("fleet server", _extra("update x")), 2.0, "x"),
+    _Rule("an update for 15 gateways of a site, bytes over the line vs one", "fleet swarm",
+          _of("fleet swarm", _extra("one gateway x")), 1.2, "x", is_gate=True),
     _Rule("values stand still at a switch of the release, vs a restart", "fleet switch",
           _of("fleet switch", _extra("restart x")), 1.2, "x"),
     _Rule("10,000 tags, ten tags over time for each device, CPU vs none", "windows site",

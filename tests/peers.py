@@ -91,6 +91,7 @@ PEERS: Final[Mapping[str, Peer]] = MappingProxyType(
         "chromium": Peer("chromium-headless-shell", Source.DEBIAN, "chromium-headless-shell"),
         "mtools": Peer("mcopy", Source.DEBIAN, "mtools"),
         "exfat-fuse": Peer("mount.exfat-fuse", Source.DEBIAN, "exfat-fuse exfatprogs"),
+        "caddy": Peer("caddy", Source.DEBIAN, "caddy"),
         "nginx": Peer("nginx", Source.DEBIAN, "nginx-light"),
         "playwright": Peer("playwright", Source.PYPI, "playwright"),
         "oidc_provider_mock": Peer("oidc_provider_mock", Source.PYPI, "oidc-provider-mock"),

@@ -101,6 +101,6 @@ class Orders(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     publication: Count = 0  # version of the repository's timestamp: higher than the known one, there is news
     start: tuple[Permit, ...] = ()
     go_back: tuple[Count, ...] = ()  # roll-outs
-    neighbours: tuple[Short, ...] = ()  # `shares_at` of all gateways of its site, in the same order for all
+    neighbours: tuple[Short, ...] = ()  # `shares_at` of all gateways of its site; empty: as told before
     ask_again_s: Count = 0  # 0: at the usual time
     turn_in_s: dict[Count, Count] = {}  # by roll-out: its turn comes no sooner, so fetching can wait

@@ -7,6 +7,7 @@ import io
 import os
 import shutil
 import sqlite3
+import stat
 import subprocess
 import tarfile
 from collections.abc import Iterator
@@ -230,6 +231,21 @@ def test_secrets_in_the_state_are_copied_only_when_asked_for(box: Box, other: Bo
     box.save(tmp_path / "with", with_secrets=True)
     other.restore(tmp_path / "with", force=True)
     assert {"opcua/mes/own/key.pem", "users.json"} <= set(tree(other.state))
+
+
+def test_membership_in_a_fleet_is_neither_saved_nor_replaced(box: Box, other: Box, tmp_path: Path) -> None:
+    for one, key in ((box, "of the first"), (other, "of the second")):
+        (one.state / "fleet/inbox").mkdir(parents=True)
+        (one.state / "fleet/key.pem").write_text(key)
+        (one.state / "fleet/inbox" / key).write_text("a piece")
+    (box.state / "fleet-server").mkdir()
+    (box.state / "fleet-server/records").write_text("the registry")
+    os.mknod(box.state / "fleet-server/socket", stat.S_IFSOCK | 0o600)
+    before = tree(other.state / "fleet")
+    box.save(tmp_path / "backup", with_secrets=True)
+    other.restore(tmp_path / "backup", force=True)
+    assert tree(other.state / "fleet") == before
+    assert (other.state / "fleet-server/records").read_text() == "the registry"
 
 
 def test_secrets_are_not_guessed_where_the_configuration_cannot_be_read(box: Box, tmp_path: Path) -> None:

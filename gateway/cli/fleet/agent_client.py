@@ -113,7 +113,7 @@ def _versions(view: AgentView, now_ms: int) -> Iterator[str]:
 
 
 def _state_of(update: Update) -> str:
-    is_partial = 0 < update.fetched_bytes < update.total_bytes
+    is_partial = update.total_bytes / 100 < update.fetched_bytes < update.total_bytes  # more than its recipe
     amount = f" ({size(update.fetched_bytes)} of {size(update.total_bytes)})" if is_partial else ""
     reason = " ".join(update.reason.split())
     return f"{update.phase}{amount}: {reason}" if reason else f"{update.phase}{amount}"

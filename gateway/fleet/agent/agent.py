@@ -25,7 +25,6 @@ from gateway.fleet.agent.requests import Requests
 from gateway.fleet.agent.sharing import ShareServer
 from gateway.fleet.agent.sticks import Sticks
 from gateway.fleet.agent.supply import Supply
-from gateway.fleet.agent.swarm import usable_neighbours
 from gateway.fleet.agent.upstream import certificate_end_ms
 from gateway.fleet.agent.views import AgentView
 from gateway.fleet.errors import FleetError
@@ -74,7 +73,9 @@ class Agent:
             ended=self._question_ended,
         )
         share = gateway.settings.share
-        self._share: Final = share and ShareServer(share, Inbox(gateway.locations.inbox), self.notified)
+        self._share: Final = (
+            None if share is None else ShareServer(share, Inbox(gateway.locations.inbox), self.notified)
+        )
         self._orders: tuple[Orders, int] | None = None  # with the monotonic time at which they came
         self._updates: tuple[Update, ...] = ()
         self._certificate_end_ms = certificate_end_ms(gateway.locations)
@@ -119,7 +120,7 @@ class Agent:
             line_bytes_total=supply.line_bytes,
             neighbour_bytes_total=supply.neighbour_bytes,
             shared_bytes_total=0 if self._share is None else self._share.sent_bytes,
-            neighbours=self._neighbours(),
+            neighbours=supply.neighbours,
             sticks=self.sticks.views,
         )
 
@@ -173,9 +174,7 @@ class Agent:
         updates = updates_of(situation)
         self._ask_installer(situation, updates)
         self._supply.steer(
-            self._plan.fetches(
-                situation, updates, self._supply.checked, self._watch.line, self._neighbours()
-            ),
+            self._plan.fetches(situation, updates, self._supply.checked, self._watch.line),
             [one.rollout for one in updates if one.phase != "kept" and one.rollout in situation.notes],
             is_installing=self._is_inbox_in_use(),
         )
@@ -267,13 +266,6 @@ class Agent:
             return False
         return verified.plan.moves.get(identity.gateway, identity.group) != identity.group
 
-    def _neighbours(self) -> tuple[str, ...]:
-        share = self.gateway.settings.share
-        if share is None:
-            return ()
-        named = [f"http://{one}" for one in share.neighbours] or self._memory.neighbours
-        return usable_neighbours(named, self.gateway.shares_at)
-
     def _trouble(self) -> str:
         found = [self._supply.trouble, *self._troubles.values()]
         if not self.is_installing:
@@ -323,7 +315,7 @@ class Agent:
         if orders is not None:
             note_orders(self._memory.notes, report.updates, orders)
             self._plan.expect_turns(orders.turn_in_s, self._now_ms())
-            self._memory.neighbours = orders.neighbours
+            self._memory.neighbours = orders.neighbours or self._memory.neighbours
             self._certificate_end_ms = certificate_end_ms(self.gateway.locations)
         self._step()
         self._save()

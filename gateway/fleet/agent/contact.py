@@ -101,8 +101,12 @@ class Contact:
         report = await self._report()
         before_s, self._asked_s = self._asked_s, self._now_s()
         self._times.begin(self._asked_s)
+        call = BlockingCall("server", partial(self._question, report))
         try:
-            mark, orders = await BlockingCall("server", partial(self._question, report)).result()
+            mark, orders = await call.result()
+        except asyncio.CancelledError:
+            call.forget(lambda _: None)
+            raise
         except FleetError as error:
             if not self.trouble:
                 _log.warning("the server is not reached", extra={"reason": str(error)})

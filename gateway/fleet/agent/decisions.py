@@ -140,7 +140,7 @@ def _before_installing(situation: Situation, offer: Offer, earlier: list[tuple[O
     elif stock is not None and stock.trouble:
         phase, reason = "refused" if stock.is_refused else "waiting", stock.trouble
     else:
-        reason = situation.postponed.get(number, "")
+        reason = "" if stock is None else situation.postponed.get(number, "")  # its size is found out first
         phase = "waiting" if reason else "fetching"
     return Update(
         rollout=number,

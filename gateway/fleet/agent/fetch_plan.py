@@ -62,7 +62,6 @@ class FetchPlan:
         updates: Iterable[Update],
         checked: Collection[int],
         line: Line,
-        neighbours: tuple[str, ...],
     ) -> dict[int, Fetch]:
         """What is to be fetched or sized up now, the most urgent first."""
         wanted = {one.rollout for one in updates if is_open_update(one)}
@@ -76,7 +75,7 @@ class FetchPlan:
             bytes_max = SMALL_BYTES if is_waiting else None
             if not (is_waiting or number in checked or notes.demanded_by or line.budget_left_bytes is None):
                 bytes_max = max(SMALL_BYTES + 1, line.budget_left_bytes)
-            found[number] = Fetch(manifest=offer.manifest, neighbours=neighbours, missing_bytes_max=bytes_max)
+            found[number] = Fetch(manifest=offer.manifest, missing_bytes_max=bytes_max)
         return found
 
     def _reason(self, rollout: Rollout, missing_bytes: int, line: Line, now_ms: int) -> str:

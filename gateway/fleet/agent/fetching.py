@@ -30,7 +30,13 @@ class Fetcher:
     """Keeps `state` up to date, and calls `tell` when the agent should hear of it."""
 
     def __init__(
-        self, gateway: Gateway, task: Fetch, upstream: Upstream, state: JobState, tell: Callable[[], None]
+        self,
+        gateway: Gateway,
+        task: Fetch,
+        upstream: Upstream,
+        swarm: Swarm,
+        state: JobState,
+        tell: Callable[[], None],
     ) -> None:
         self._gateway: Final = gateway
         self._task: Final = task
@@ -40,9 +46,7 @@ class Fetcher:
         self._inbox: Final = Inbox(gateway.locations.inbox)
         self._source: Final = FolderSource(gateway.locations.inbox)
         self._store: Final = FileStore(gateway.locations.store)
-        # A configuration is small and may be private: its hash stays off the site's network.
-        is_shared = gateway.shares_at and task.manifest.kind != "configuration"
-        self._swarm: Final = Swarm(gateway.shares_at, task.neighbours if is_shared else ())
+        self._swarm: Final = swarm
         self._stock = Stock()
         self._told_s = 0.0
 

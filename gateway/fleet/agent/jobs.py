@@ -33,7 +33,6 @@ class Fetch(msgspec.Struct, frozen=True, kw_only=True, tag=True):
     """Find out what a manifest needs, and fetch what is missing."""
 
     manifest: Manifest
-    neighbours: tuple[str, ...] = ()
     missing_bytes_max: int | None = None  # where more is missing, it only finds out how much
 
 
@@ -71,6 +70,7 @@ class Job(msgspec.Struct, frozen=True):
 
     gateway: Gateway
     task: Task
+    neighbours: tuple[str, ...] = ()
 
 
 class JobState(msgspec.Struct, kw_only=True, omit_defaults=True):

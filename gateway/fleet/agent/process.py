@@ -38,6 +38,7 @@ class AgentProcess:
     def __init__(self, locations: Locations, clock: Clock) -> None:
         self._locations: Final = locations
         self._clock: Final = clock
+        self._release: Final = self._current_release()
         self._agent: Agent | None = None
         self._absence = NOT_JOINED  # why there is none
 
@@ -102,11 +103,14 @@ class AgentProcess:
         """Not for a release on trial: the agent of the last good one is to report its failure."""
         if not any(self._file_marks()):
             return "the gateway has joined no fleet, and its configuration has no section `fleet`"
-        programs, own = self._locations.programs, Path(sys.prefix)
-        if not own.is_relative_to(programs) or (self._agent is not None and self._agent.is_installing):
+        if self._agent is not None and self._agent.is_installing:
             return ""
-        current = linked(str(programs), CURRENT)
-        return "" if current in {None, own.resolve().name} else "it starts again from the current release"
+        return "" if self._current_release() == self._release else "it starts again from the current release"
+
+    def _current_release(self) -> str | None:
+        """None also for an agent that runs from other files than the gateway's releases."""
+        programs = self._locations.programs
+        return linked(str(programs), CURRENT) if Path(sys.prefix).is_relative_to(programs) else None
 
     def _actions(self) -> dict[str, Action]:
         """Each answers with the view."""

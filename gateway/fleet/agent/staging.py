@@ -85,7 +85,8 @@ def fetch_time_ms(line: Line, missing_bytes: int, *, now_ms: int, needed_ms: int
 
     starts = [now_ms, *range((now_ms // STEP_MS + 1) * STEP_MS, end_ms, STEP_MS)]
     step_bytes = line.bytes_per_s * STEP_MS / 1000
-    return min(sorted(starts, key=cost)[: math.ceil(RESERVE * missing_bytes / step_bytes)])
+    chosen: list[int] = sorted(starts, key=cost)[: math.ceil(RESERVE * missing_bytes / step_bytes)]
+    return min(chosen)
 
 
 def _hour_of_week(local: datetime) -> int:

@@ -16,6 +16,7 @@ from gateway.fleet.agent.inbox import Inbox
 from gateway.fleet.agent.jobs import Fetch, Gateway, Import, Job, JobState, Verify, run_job
 from gateway.fleet.agent.memory import Memory, Notes, Stock
 from gateway.fleet.agent.staging import SMALL_BYTES
+from gateway.fleet.agent.swarm import usable_neighbours
 from gateway.fleet.errors import FleetError
 from gateway.fleet.trust.layout import TIMESTAMP_PATH
 
@@ -59,6 +60,15 @@ class Supply:
         self.trouble = ""  # why the newest publication is not taken
         self.protocol = ""
         self.line_bytes = self.neighbour_bytes = 0
+
+    @property
+    def neighbours(self) -> tuple[str, ...]:
+        """Those of the configuration, else those that the fleet server has named."""
+        share = self._gateway.settings.share
+        if share is None:
+            return ()
+        named = [f"http://{one}" for one in share.neighbours] or self._memory.neighbours
+        return usable_neighbours(named, self._gateway.shares_at)
 
     @property
     def is_changing_plan(self) -> bool:
@@ -151,9 +161,10 @@ class Supply:
 
     async def _verify(self) -> None:
         mark = self._mark
-        state = await run_job(Job(self._gateway, Verify()))
+        state = await run_job(Job(self._gateway, Verify(), self.neighbours))
         self._verified.set()
         self.line_bytes += state.line_bytes
+        self.neighbour_bytes += state.neighbour_bytes
         if state.trouble:
             if state.trouble != self.trouble:
                 _log.warning("the repository is not taken", extra={"reason": state.trouble})
@@ -194,7 +205,7 @@ class Supply:
             if not before.trouble or (stock.fetched_bytes > before.fetched_bytes and not before.is_refused):
                 notes.stock = stock
 
-        state = await run_job(Job(self._gateway, task), progressed)
+        state = await run_job(Job(self._gateway, task, self.neighbours), progressed)
         stock = state.stock or replace(before, is_complete=False)
         notes.stock = replace(stock, trouble=state.trouble, is_refused=state.is_refused)
         if state.line_bytes >= MEASURED_BYTES_MIN and state.line_s:

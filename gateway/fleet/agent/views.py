@@ -82,7 +82,7 @@ class AgentView(msgspec.Struct, frozen=True, kw_only=True):
                 f"the server is not reached for {duration(self.unreached_s)}: {self.contact_trouble}"
             )
         for what, expires_ms, advice in (
-            ("the repository", self.repository_expires_ms, "publish it anew"),
+            ("the repository", self.repository_expires_ms, "run `gateway fleet renew` on it"),
             ("its certificate", self.certificate_expires_ms, "the fleet server has not renewed it"),
         ):
             left_s = (expires_ms - now_ms) / 1000

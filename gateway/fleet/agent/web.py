@@ -17,6 +17,7 @@ from gateway.core.figures import size
 from gateway.fleet.errors import SourceUnavailable, UpdateRefused
 from gateway.fleet.pairing.connection import proxy_login, reason_of
 from gateway.fleet.settings import ProxySettings
+from gateway.fleet.trust.layout import TIMESTAMP_PATH
 
 CHUNK_BYTES: Final = 16_384
 HEADER_BYTES_MAX: Final = 32_768
@@ -110,6 +111,7 @@ class WebClient:
         self._throttle: Final = Throttle(bytes_per_s)
         self._patience: Final = patience
         self._connection: http.client.HTTPConnection | None = None
+        self._session: ssl.SSLSession | None = None  # resuming it spares the certificates, 2 kB each time
         self._bytes_left = 0  # of this answer, with its header
         self._seconds_left = 0.0
 
@@ -191,34 +193,41 @@ class WebClient:
         target = f"{server.path}/{quote(path)}"
         if self._proxy is not None and server.scheme == "http":
             target, fields = f"http://{server.netloc}{target}", {**fields, **proxy_login(self._proxy)}
+            if path == TIMESTAMP_PATH:  # the one file that changes under its name
+                fields["Cache-Control"] = "no-cache"
         while True:
             is_kept = self._connection is not None and self._connection.sock is not None
             connection = self._connection if is_kept and self._connection else self._connect(server)
             try:
                 connection.request(method, target, body, dict(fields))
-                return connection.getresponse()
+                sock, response = connection.sock, connection.getresponse()
             except (ConnectionError, ssl.SSLEOFError):
                 self.close()
                 if not is_kept:
                     raise
+            else:
+                self._session = sock.session if isinstance(sock, ssl.SSLSocket) else None
+                return response
 
     def _connect(self, server: SplitResult) -> http.client.HTTPConnection:
-        is_secure, timeout_s = server.scheme == "https", self._patience.silent_s
+        is_secure = server.scheme == "https"
         host, port = server.hostname or "", server.port or (443 if is_secure else 80)
         first = (host, port) if self._proxy is None else (self._proxy.address.host, self._proxy.address.port)
-        connection: http.client.HTTPConnection
-        if is_secure:
-            connection = http.client.HTTPSConnection(*first, timeout=timeout_s, context=self._context)
-            if self._proxy is not None:
-                connection.set_tunnel(host, port, proxy_login(self._proxy))
-        else:
-            connection = http.client.HTTPConnection(*first, timeout=timeout_s)
+        connection = self._connection = http.client.HTTPConnection(*first, timeout=self._patience.silent_s)
+        connection.default_port = 443 if is_secure else 80  # which the field Host leaves out
         connection.response_class = self._guarded_response  # type: ignore[assignment]  # it is only called
-        self._connection = connection
+        if is_secure and self._proxy is not None:
+            connection.set_tunnel(host, port, proxy_login(self._proxy))
         connection.connect()
         if self._throttle.bytes_per_s:  # or the kernel would take megabytes at full speed
             buffer_bytes = max(_RECEIVE_BUFFER_BYTES_MIN, int(self._throttle.bytes_per_s))
             connection.sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, buffer_bytes)
+        if is_secure:
+            assert self._context is not None
+            session, self._session = self._session, None
+            connection.sock = self._context.wrap_socket(
+                connection.sock, server_hostname=host, session=session
+            )
         return connection
 
     def _guarded_response(self, sock: socket.socket, *, method: str) -> http.client.HTTPResponse:

@@ -12,8 +12,11 @@ import msgspec
 from msgspec.structs import replace
 
 from gateway.aio.clock import SystemClock
+from gateway.fleet.agent.inbox import Inbox
 from gateway.fleet.agent.jobs import Fetch, Gateway, Import, Job, JobState, Verify, WriteReport, decode_job
 from gateway.fleet.agent.reporting import MACHINE, PYTHON
+from gateway.fleet.agent.shared_metadata import SharedMetadata
+from gateway.fleet.agent.swarm import Swarm
 from gateway.fleet.agent.upstream import Upstream
 from gateway.fleet.errors import FleetError, UpdateRefused
 from gateway.fleet.source import FolderSource, Source
@@ -27,17 +30,19 @@ def do_job(job: Job, state: JobState) -> None:
     """Each kind loads only what it needs. Raises `FleetError`."""
     gateway = job.gateway
     upstream = Upstream(gateway.locations, gateway.identity, gateway.settings, SystemClock())
+    swarm = Swarm(gateway.shares_at, job.neighbours)
     with contextlib.closing(upstream):
         match job.task:
             case Verify():
+                shared = SharedMetadata(upstream, swarm, Inbox(gateway.locations.inbox))
                 try:
-                    _verify(gateway, upstream, state)
+                    _verify(gateway, shared if job.neighbours else upstream, state)
                 finally:
-                    state.line_bytes = upstream.received_bytes
+                    state.line_bytes, state.neighbour_bytes = upstream.received_bytes, swarm.received_bytes
             case Fetch() as task:
                 from gateway.fleet.agent.fetching import Fetcher
 
-                Fetcher(gateway, task, upstream, state, lambda: _tell(state)).fetch()
+                Fetcher(gateway, task, upstream, swarm, state, lambda: _tell(state)).fetch()
             case Import(folder):
                 from gateway.fleet.stick.importing import import_stick
 
@@ -86,6 +91,7 @@ def _tell(state: JobState) -> None:
 def main() -> None:
     """One job from standard input."""
     set_up_logs()
+    logging.getLogger("tuf").setLevel(logging.WARNING)  # it tells of each key that has not signed
     state = JobState()
     try:
         do_job(decode_job(sys.stdin.buffer.read()), state)

@@ -135,10 +135,15 @@ class FleetState:
             publication=self.publication,
             start=tuple(start),
             go_back=tuple(go_back),
-            neighbours=self.registry.neighbours(report),
+            neighbours=self.registry.neighbours(report) if self._may_fetch(report) else (),
             ask_again_s=min(waits_s, default=0),
             turn_in_s=self._later_turns(report, now),
         )
+
+    def _may_fetch(self, report: Report) -> bool:
+        """False in the many check-ins of a gateway that installs, and has all it needs."""
+        phases = {"fetching" if update is None else update.phase for _, update in self.updates_of(report)}
+        return bool(phases & {"fetching", "waiting"}) or not phases & {"ready", *UNDER_WAY}
 
     def _later_turns(self, report: Report, now: Now) -> dict[int, int]:
         """Of roll-outs that a gateway has yet to fetch, and whose stage has no room for it."""

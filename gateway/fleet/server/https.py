@@ -40,7 +40,7 @@ class Limits(msgspec.Struct, frozen=True, kw_only=True):
     stranger_body_bytes: int = 4096
     handshake_s: float = 30.0
     request_s: float = 120.0  # from its first byte to its last, however it trickles
-    idle_s: float = 75.0
+    idle_s: float = 150.0  # longer than a gateway waits between two check-ins of an update
     stalled_s: float = 300.0  # for a peer that takes no more of its answer
 
 

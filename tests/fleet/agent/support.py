@@ -15,13 +15,12 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Any, Self
 
-import msgspec
-
 from gateway.aio.clock import SystemClock
 from gateway.core.clock import Clock
 from gateway.fleet.agent.fetching import Fetcher
 from gateway.fleet.agent.jobs import Fetch, Gateway, JobState
 from gateway.fleet.agent.memory import read_record, write_record
+from gateway.fleet.agent.swarm import Swarm
 from gateway.fleet.agent.upstream import Upstream
 from gateway.fleet.agent.views import AgentView
 from gateway.fleet.identity import Identity
@@ -34,6 +33,7 @@ from gateway.fleet.report import Installed, Phase, Update
 from gateway.fleet.rollout import Rollout
 from gateway.fleet.settings import FleetSettings
 from tests.fleet.repositories import SignedRepository
+from tests.fleet.server.servers import RunningServer
 from tests.patience import patience
 from tests.system.waiting import until
 
@@ -132,15 +132,17 @@ class JoinedGateway:
     def __init__(
         self,
         state: Path,
-        repository: SignedRepository,
+        repository: SignedRepository | None,
         url: str = "",
         authority: bytes = b"",
         **settings: Any,
     ) -> None:
-        state.mkdir(parents=True, exist_ok=True)
+        """`repository`: None where it has joined already. `settings`: fields of `FleetSettings`."""
         self.locations = Locations.of(state)
-        identity = Identity(gateway=state.name, group="plants", url=url)
-        join(self.locations, identity, root=repository.root, authority=authority)
+        if repository is not None:
+            state.mkdir(parents=True, exist_ok=True)
+            identity = Identity(gateway=state.name, group="plants", url=url)
+            join(self.locations, identity, root=repository.root, authority=authority)
         self.log_path = state / "agent.log"
         self.process: subprocess.Popen[bytes] | None = None
         self.configure(**settings)
@@ -161,11 +163,11 @@ class JoinedGateway:
         with contextlib.closing(upstream):
             yield upstream
 
-    def fetch(self, manifest: Manifest, **task: Any) -> JobState:
+    def fetch(self, manifest: Manifest, swarm: Swarm | None = None, bytes_max: int | None = None) -> JobState:
         """What the agent's process does for it, in this one."""
-        state = JobState()
+        state, task = JobState(), Fetch(manifest=manifest, missing_bytes_max=bytes_max)
         with self.upstream() as upstream:
-            Fetcher(self.gateway, Fetch(manifest=manifest, **task), upstream, state, lambda: None).fetch()
+            Fetcher(self.gateway, task, upstream, swarm or Swarm("", ()), state, lambda: None).fetch()
         return state
 
     @contextlib.contextmanager
@@ -175,7 +177,7 @@ class JoinedGateway:
         with self.log_path.open("ab") as log:
             process = self.process = subprocess.Popen([sys.executable, *words], stdout=log, stderr=log)
         try:
-            until(self._answers, lambda: f"the agent answers\n{self.log}")
+            until(self.answers, lambda: f"the agent answers\n{self.log}")
             yield self
         finally:
             process.terminate()
@@ -234,11 +236,15 @@ class JoinedGateway:
     def inbox_pieces(self) -> set[str]:
         return {path.name for path in self.locations.inbox.glob("pieces/*/*")}
 
-    def _answers(self) -> bool:
+    def answers(self) -> bool:
         with contextlib.suppress(NotRunning):
             return self.ask().report is not None
         return False
 
 
-def as_json(record: object) -> Any:
-    return msgspec.json.decode(msgspec.json.encode(record))
+def paired(server: RunningServer, name: str, url: str = "", **settings: Any) -> JoinedGateway:
+    """With a real fleet server. `url`: where not its own."""
+    pairing = server.begin_pairing(name, url=url)
+    server.admit(pairing.code)
+    pairing.result()
+    return JoinedGateway(pairing.locations.state, None, **settings)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 import shutil
 import subprocess
@@ -9,11 +10,14 @@ import sys
 import time
 from datetime import UTC, datetime
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 from click.testing import CliRunner, Result
 
+from gateway.aio.clock import SystemClock
 from gateway.cli.fleet.group import fleet
+from gateway.fleet.agent import agent, process
 from gateway.fleet.agent.reporting import MACHINE, PYTHON, current_report
 from gateway.fleet.content.store import FileStore
 from gateway.fleet.content.unpacking import unpack
@@ -26,8 +30,10 @@ from gateway.fleet.source import FolderSource
 from gateway.fleet.stick.reports import read_reports
 from gateway.fleet.trust.verified import Verified
 from gateway.fleet.trust.verify import verify
+from tests.fleet import coordinated_fleet
 from tests.fleet.agent.support import JoinedGateway, WebServer, answer, cut_after, noise
 from tests.fleet.repositories import SignedRepository
+from tests.patience import patience
 from tests.system.waiting import until
 
 MAPS = {"meter.yaml": b"tags: {}"}
@@ -91,6 +97,28 @@ def test_a_gateway_outside_any_fleet_is_told_so(tmp_path: Path) -> None:
     for words in (["local"], ["ask-now"], ["update-now", "1"]):
         with pytest.raises(FleetError, match="has joined no fleet"):
             CliRunner().invoke(fleet, [*words, "--state", str(tmp_path)], catch_exceptions=False)
+
+
+def test_it_ends_for_a_new_release_once_the_trial_is_over(
+    tmp_path: Path, repository: SignedRepository, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    gateway = JoinedGateway(tmp_path / "pump-1", repository)
+    programs, release = gateway.locations.programs, coordinated_fleet.rollout(kind="release")
+    monkeypatch.setattr(process, "sys", SimpleNamespace(prefix=str(programs / "releases/old")))
+    monkeypatch.setattr(process, "LOOK_S", 0.01)
+    monkeypatch.setattr(agent, "STEP_S", 0.01)
+    gateway.installer_says(release, "watching")
+
+    async def main() -> None:
+        task = asyncio.create_task(process.AgentProcess(gateway.locations, SystemClock()).run())
+        await asyncio.to_thread(until, gateway.answers, "the agent answers")
+        programs.mkdir()
+        (programs / "current").symlink_to("releases/new")
+        assert not (await asyncio.wait([task], timeout=0.2))[0]
+        gateway.installer_says(release, "kept")
+        await asyncio.wait_for(task, patience(10))
+
+    asyncio.run(main())
 
 
 def test_the_agent_loads_nothing_large() -> None:

@@ -1,0 +1,28 @@
+# What a gateway's agent does, and what proves it. done: proven by the tests named; todo: missing;
+# exempt: left out on purpose, with the reason. The documentation claims nothing beyond `done`.
+protocol: check-ins and downloads over HTTP (RFC 9110) with ranges
+stack: {status: done, how: "http.client, and libcurl for HTTP/2 and HTTP/3, see docs/development/fleet-agent.md"}
+
+asking:
+  times are spread out, and notifications are limited: {status: done, proof: [tests/fleet/agent/test_asking_times.py]}
+  turns, windows, second attempts, going back, clusters: {status: done, proof: [tests/fleet/agent/test_agent_decisions.py]}
+  with a fleet server, its stream, and while it is away: {status: done, proof: [tests/fleet/agent/test_agent_with_server.py]}
+  with a plain web server, sticks, new keys, a move, a new release: {status: done, proof: [tests/fleet/agent/test_agent_process.py]}
+  news by MQTT, status, warnings and metrics in the gateway: {status: done, proof: [tests/fleet/agent/test_fleet_service.py]}
+  the stream of news through a proxy: {status: todo, why: "it connects directly; behind a proxy the gateway asks at its usual times"}
+  a webhook without sharing: {status: todo, why: "it is taken at the address of `share`"}
+
+fetching:
+  goes on after cuts and a kill: {status: done, proof: [tests/fleet/agent/test_agent_process.py::test_a_fetch_goes_on_where_it_was_after_cuts_and_a_kill]}
+  limits of size, speed and room; trickling; wrong dates; proxies: {status: done, proof: [tests/fleet/agent/test_fetching.py]}
+  HTTP/1.1 and HTTP/2 from nginx, HTTP/3 from Caddy: {status: done, proof: [tests/fleet/agent/test_web_servers.py]}
+  HTTP/2 and HTTP/3 in the Debian package: {status: todo, why: "libcurl would add 17 MB to each release"}
+  proxies with NTLM or Kerberos: {status: todo, why: "only Basic; no proxy that others wrote was tried"}
+  redirects: {status: exempt, why: "the message names the new address"}
+  updates count in the uplink's budget: {status: todo, why: "they only wait while they are larger than what it has left"}
+  fetched ahead in cheap and quiet hours, and in time: {status: done, proof: [tests/fleet/agent/test_staging.py]}
+  a backup holds neither keys nor inbox: {status: done, proof: [tests/backup/test_backup.py::test_membership_in_a_fleet_is_neither_saved_nor_replaced]}
+
+swarm:
+  each piece once over the line; bad neighbours cost only time: {status: done, proof: [tests/fleet/agent/test_swarm.py]}
+  encryption between neighbours: {status: exempt, why: "hashes are signed, and private configurations are encrypted"}

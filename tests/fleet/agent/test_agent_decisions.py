@@ -1,0 +1,190 @@
+"""What a gateway says of a roll-out, and when it asks its installer."""
+
+from __future__ import annotations
+
+from datetime import UTC
+from typing import Any
+
+import pytest
+from msgspec.structs import replace
+
+from gateway.fleet.agent.decisions import ClusterSeat, Situation, next_request, note_orders, updates_of
+from gateway.fleet.agent.memory import Notes, Stock
+from gateway.fleet.install_request import InstallerStatus, InstallRequest
+from gateway.fleet.manifest import Manifest, Needs
+from gateway.fleet.report import Installed, Orders, Permit, Report, Update
+from gateway.fleet.rollout import Rollout, Window
+from gateway.fleet.trust.verified import Offer
+from tests.fleet.coordinated_fleet import CoordinatedFleet, rollout
+
+MONDAY_MS = 1_798_416_000_000  # 2026-12-28, 00:00 UTC
+SUNDAYS = (Window(days=(6,), start_minute=120, end_minute=240),)
+COMPLETE = Stock(is_complete=True, fetched_bytes=9, total_bytes=9)
+STAGED = rollout(stages=("1", "all"))
+
+
+class Case:
+    """One gateway that has fetched all that it is offered."""
+
+    def __init__(self, *rollouts: Rollout, needs: str = "", **situation: Any) -> None:
+        self.notes = {one.number: Notes(stock=COMPLETE) for one in rollouts}
+        manifest = Manifest(kind="maps", name="any", version="1", needs=Needs(release_min=needs))
+        usual = {"now_ms": MONDAY_MS, "is_paired": True, "installer": InstallerStatus(), "release": "1.0"}
+        offers = tuple(Offer(one, manifest) for one in rollouts)
+        self.situation = Situation(zone=UTC, notes=self.notes, **{"offers": offers, **usual, **situation})
+
+    def change(self, **fields: Any) -> None:
+        self.situation = replace(self.situation, **fields)
+
+    def installer_says(self, phase: Any, number: int = 1, attempt: int = 1) -> None:
+        update = Update(rollout=number, phase=phase, attempt=attempt, since_ms=self.situation.now_ms)
+        self.change(installer=InstallerStatus(updates=(update,)))
+
+    @property
+    def said(self) -> list[str]:
+        return [f"{one.phase}: {one.reason}".strip(": ") for one in updates_of(self.situation)]
+
+    def request(self, orders: Orders | None = None, *, is_unreached: bool = False) -> InstallRequest | None:
+        if orders is not None:
+            note_orders(self.notes, updates_of(self.situation), orders)
+        return next_request(self.situation, updates_of(self.situation), orders, is_unreached=is_unreached)
+
+    def check_in(self, fleet: CoordinatedFleet, name: str) -> InstallRequest | None:
+        report = Report(gateway=name, group="plants", updates=updates_of(self.situation))
+        return self.request(fleet.check_in(report))
+
+
+def install(number: int = 1, **fields: Any) -> InstallRequest:
+    return InstallRequest(action="install", rollout=number, **fields)
+
+
+def test_only_the_gateway_whose_turn_it_is_begins() -> None:
+    fleet, first, second = CoordinatedFleet(["a", "b"], STAGED), Case(STAGED), Case(STAGED)
+    assert first.request() is first.request(is_unreached=True) is None
+    assert (first.check_in(fleet, "a"), second.check_in(fleet, "b")) == (install(), None)
+
+
+def test_the_server_says_how_long_a_later_stage_is_away() -> None:
+    fleet = CoordinatedFleet(["a", "b"], rollout(stages=("1", "all"), pause_s=86_400))
+    assert fleet.says("b", "fetching").turn_in_s == {}
+    assert fleet.may_start("a")
+    assert fleet.says("b", "fetching").turn_in_s == {1: 86_400}
+    fleet.says("a", "kept")
+    fleet.wait(400)
+    assert fleet.says("b", "waiting").turn_in_s == {1: 86_000}
+
+
+def test_without_stages_it_begins_though_the_server_is_away_unless_that_has_held_it_back() -> None:
+    case = Case(rollout())
+    assert case.request() is None  # the server is asked first
+    assert case.request(is_unreached=True) == install()
+    assert case.request(Orders()) is None
+    assert case.request(is_unreached=True) is None
+    assert Case(rollout(), cluster=ClusterSeat()).request(is_unreached=True) is None
+
+
+def test_a_stick_or_a_plain_web_server_needs_no_permit_but_keeps_the_window() -> None:
+    assert Case(STAGED, is_paired=False).request() == install()
+    case = Case(rollout(stages=("1",), windows=SUNDAYS))
+    case.notes[1].is_imported = True
+    assert (case.said, case.request()) == (["waiting: its window opens on Sun 2027-01-03 02:00 UTC"], None)
+    case.change(now_ms=MONDAY_MS - 22 * 3_600_000)
+    assert case.request() == install()
+
+
+def test_a_person_skips_turn_and_window_but_not_the_first_moment() -> None:
+    case = Case(rollout(stages=("1",), windows=SUNDAYS, not_before_ms=MONDAY_MS + 60_000))
+    case.notes[1].demanded_by = "anna"
+    assert case.request() is None
+    case.change(now_ms=MONDAY_MS + 60_000)
+    assert case.request() == install(by="anna")
+
+
+@pytest.mark.parametrize("phase", ["failed", "refused"])
+def test_a_failure_is_tried_again_only_for_a_higher_attempt(phase: str) -> None:
+    fleet, case = CoordinatedFleet(["a", "b"], STAGED), Case(STAGED)
+    assert case.check_in(fleet, "a") == install()
+    case.installer_says(phase)
+    case.change(now_ms=MONDAY_MS + 10**9)
+    assert case.request(Orders(start=(Permit(rollout=1),))) is None
+    assert (case.check_in(fleet, "a"), case.said) == (None, [phase])
+    fleet.ask("resume", rollout="1", retry="yes")
+    assert case.check_in(fleet, "a") == install(attempt=2)
+
+
+def test_retrying_is_ready_again_after_pauses_that_grow() -> None:
+    case = Case(rollout(), is_paired=False)
+    for requests, pause_s in ((1, 600), (2, 1200), (30, 86_400)):
+        case.notes[1].requests = requests
+        case.installer_says("retrying")
+        case.change(now_ms=case.situation.now_ms + 1000 * pause_s - 1)
+        assert (case.said, case.request()) == (["retrying"], None)
+        case.change(now_ms=case.situation.now_ms + 1)
+        assert case.request() == install()
+
+
+def test_one_at_a_time_in_the_order_of_kinds() -> None:
+    case = Case(rollout(1, kind="firmware"), rollout(2, kind="release"), is_paired=False)
+    assert case.request() == install(2)
+    case.installer_says("watching", 2)
+    assert case.request() is None
+    case.change(
+        installer=InstallerStatus(installed=(Installed(kind="release", name="r", version="2", rollout=2),))
+    )
+    assert (case.said, case.request()) == (["kept", "ready"], install(1))
+
+
+def test_an_update_waits_only_for_what_it_builds_on() -> None:
+    release, maps = rollout(1, kind="release", name="gw", windows=SUNDAYS), rollout(2, windows=SUNDAYS)
+    configuration = rollout(3, kind="configuration")
+    assert Case(release, configuration, needs="1.0").said[1] == "ready"
+    assert Case(release, configuration, needs="1.4").said[1] == "waiting: release gw 1.4 comes first"
+    assert Case(maps, configuration).said[1] == "waiting: maps meters 1.4 comes first"
+    assert Case(replace(maps, number=4), configuration).said[1] == "ready"
+
+
+def test_it_goes_back_from_what_runs_and_does_not_come_again() -> None:
+    case, orders = Case(rollout()), Orders(go_back=(1,))
+    assert case.request(orders) is None
+    for phase in ("watching", "kept"):
+        case.installer_says(phase)
+        assert case.request(orders) == InstallRequest(action="go_back", rollout=1)
+    case.installer_says("returned")
+    case.change(is_paired=False)
+    assert case.request(orders) is None
+
+
+def test_an_update_that_the_plan_has_dropped_is_told_only_while_it_is_under_way() -> None:
+    case = Case(rollout(2), is_paired=False)
+    case.installer_says("watching", 1)
+    assert (case.said, case.request()) == (["watching", "ready"], None)
+    case.installer_says("failed", 1)
+    assert case.said == ["ready"]
+
+
+def test_what_is_not_all_there_says_why() -> None:
+    case = Case(rollout(), postponed={1: "later"})
+    for stock, said in (
+        (None, "fetching"),
+        (Stock(), "waiting: later"),
+        (Stock(trouble="no line"), "waiting: no line"),
+        (Stock(trouble="altered", is_refused=True), "refused: altered"),
+    ):
+        case.notes[1].stock = stock
+        assert (case.said, case.request(Orders(start=(Permit(rollout=1),)))) == ([said], None)
+    assert Case(rollout(), offers=(Offer(rollout(), None, "x" * 9000),)).said == ["refused: " + "x" * 2000]
+    assert Case(rollout(), expires_ms=MONDAY_MS).said == ["waiting: the repository's signatures have expired"]
+
+
+def test_members_without_a_server_never_begin_while_another_may_be_under_way() -> None:
+    cases = [Case(rollout(), is_paired=False, cluster=ClusterSeat(position=at, members=3)) for at in range(3)]
+    may_begin: list[list[int]] = [[], [], []]
+    for time_s in range(0, 5400, 20):
+        for case, times_s in zip(cases, may_begin, strict=True):
+            case.change(now_ms=MONDAY_MS + 1000 * time_s)
+            times_s += [time_s] * bool(case.request())
+    apart_s = [abs(a - b) for at in range(3) for a in may_begin[at] for b in may_begin[at - 1]]
+    assert all(may_begin)
+    assert min(apart_s) > 600 + 200
+    away = Case(rollout(), is_paired=False, cluster=ClusterSeat(members=3, away=(2,)))
+    assert away.said == ["waiting: member 2 of its cluster is away"]

@@ -1,0 +1,117 @@
+"""Agents as processes, with a real fleet server."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from gateway.demo.ports import free_port
+from gateway.fleet.agent.upstream import certificate_end_ms
+from gateway.fleet.errors import SourceUnavailable
+from gateway.fleet.install_request import InstallRequest
+from gateway.fleet.report import Report
+from gateway.fleet.rollout import Policy, Rollout
+from gateway.fleet.server.views import FleetView
+from gateway.fleet.settings import Address, ShareSettings
+from tests.fleet.agent.support import noise, paired
+from tests.fleet.server.servers import RunningServer
+from tests.system.waiting import LOOPBACK, until
+
+DAY_S = 86_400
+MAPS = {"meter.yaml": b"tags: {}"}
+
+
+@pytest.fixture
+def keeper(tmp_path: Path) -> Iterator[RunningServer]:
+    with contextlib.closing(RunningServer(tmp_path, stream=Address(LOOPBACK, 0))) as running:
+        yield running
+
+
+def phases(keeper: RunningServer) -> dict[str, list[str]]:
+    return {
+        one.gateway: [update.phase for update in one.updates] for one in keeper.ask("reports", list[Report])
+    }
+
+
+def await_published(keeper: RunningServer, rollout: Rollout) -> None:
+    until(
+        lambda: rollout.number in [one.number for one in keeper.ask("status", FleetView).rollouts],
+        "published",
+    )
+
+
+def test_a_certificate_is_renewed_in_time_and_also_after_its_end(keeper: RunningServer) -> None:
+    gateway = paired(keeper, "pump-1")
+    first_ms, report = certificate_end_ms(gateway.locations), Report(gateway="pump-1", group="plants")
+    with gateway.upstream() as upstream:
+        for days, later_days in ((50, 0), (70, 70), (400, 400)):
+            keeper.clock.shift_s = days * DAY_S
+            assert upstream.check_in(report).publication
+            assert round((certificate_end_ms(gateway.locations) - first_ms) / 1000 / DAY_S) == later_days
+        keeper.ask("shut-out", gateway="pump-1")
+        with pytest.raises(SourceUnavailable, match="pump-1 is shut out of this fleet"):
+            upstream.check_in(report)
+
+
+@pytest.mark.long
+def test_two_gateways_share_take_their_turns_and_go_back(keeper: RunningServer) -> None:
+    stream = Address(LOOPBACK, int(keeper.view().stream.rpartition(":")[2]))
+    first, second = (
+        paired(keeper, name, stream=stream, share=ShareSettings(listen=Address(LOOPBACK, free_port())))
+        for name in ("pump-1", "pump-2")
+    )
+    with first.running(), second.running():
+        for gateway in (first, second):
+            gateway.ask("ask-now")
+        image, policy = {"image.bin": noise(300_000)}, Policy(stages=("1", "all"))
+        rollout = keeper.repository.roll_out("firmware", "board", "2", image, policy=policy)
+        # Nobody tells them to ask: they hear of it by the stream.
+        until(
+            lambda: phases(keeper) == {"pump-1": ["ready"], "pump-2": ["ready"]},
+            "both are ready",
+            within_s=60,
+        )
+        until(lambda: first.locations.request.exists() or second.locations.request.exists(), "one begins")
+        if second.locations.request.exists():
+            first, second = second, first
+        assert sum(one.ask().line_bytes_total for one in (first, second)) < 1.2 * 300_000
+        assert first.take_request() == InstallRequest(action="install", rollout=rollout.number)
+        first.installer_says(rollout, "watching")
+        until(lambda: ["watching"] in phases(keeper).values(), "the server hears of the trial")
+        second.ask("ask-now")
+        assert not second.locations.request.exists()
+
+        first.installer_says(rollout, "kept")
+        assert second.take_request().rollout == rollout.number
+        second.installer_says(rollout, "failed", "the board is silent")
+        until(lambda: keeper.ask("status", FleetView).rollouts[0].state == "stopped", "the roll-out stops")
+        keeper.ask("return", rollout=str(rollout.number))
+        first.ask("ask-now")
+        assert first.take_request() == InstallRequest(action="go_back", rollout=rollout.number)
+
+
+@pytest.mark.long
+def test_what_happens_while_the_server_is_away_is_told_later(keeper: RunningServer) -> None:
+    """mendersoftware/mender#116."""
+    keeper.stop()
+    keeper.configure(listen=Address(LOOPBACK, free_port()))
+    keeper.start()
+    keeper.await_serving()
+    gateway = paired(keeper, "pump-1", ask_s=2)
+    rollout = keeper.repository.roll_out("maps", "meters", "1.4", MAPS, policy=Policy(stages=("1",)))
+    await_published(keeper, rollout)
+    with gateway.running():
+        assert gateway.take_request().rollout == rollout.number
+        keeper.stop()
+        gateway.installer_says(rollout, "kept")
+        until(lambda: gateway.ask().unreached_s, "it misses the server")
+        assert keeper.url in gateway.ask().contact_trouble
+    keeper.start()
+    with gateway.running():
+        keeper.await_serving()
+        until(lambda: phases(keeper) == {"pump-1": ["kept"]}, "the server is told")
+        until(lambda: not gateway.ask().unreached_s, "it has reached the server")
+        assert not gateway.locations.request.exists()

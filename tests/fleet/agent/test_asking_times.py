@@ -1,0 +1,68 @@
+"""When gateways ask."""
+
+from __future__ import annotations
+
+import random
+from collections import Counter
+
+from gateway.fleet.agent.asking import FIRST_S_MAX, AskingTimes
+
+
+def times_of(seed: int = 1) -> AskingTimes:
+    return AskingTimes(0, 900, FIRST_S_MAX, random.Random(seed).uniform)
+
+
+def ask(times: AskingTimes, *, fails: bool = False, is_hurried: bool = False, again_s: int = 0) -> float:
+    """The next question; returns when it was."""
+    now_s = times.due_s
+    times.begin(now_s)
+    if fails:
+        times.failed(now_s, is_hurried=is_hurried)
+    else:
+        times.answered(now_s, again_s)
+    return now_s
+
+
+def test_a_thousand_gateways_do_not_come_at_once_after_a_power_cut() -> None:
+    """Their server is back ten minutes later."""
+    answered: Counter[int] = Counter()
+    for times in map(times_of, range(1000)):
+        while times.due_s < 3600:
+            answered[int(times.due_s)] += 1
+            ask(times, fails=times.due_s < 600)
+    assert max(count for second, count in answered.items() if second >= 600) <= 12
+    assert max(answered.values()) <= 30
+
+
+def test_it_asks_sooner_where_the_server_says_so() -> None:
+    times = times_of()
+    assert 675 <= -ask(times) + times.due_s <= 1125
+    assert 90 <= -ask(times, again_s=120) + times.due_s <= 120
+
+
+def test_failures_slow_it_down_but_not_while_the_server_waits_for_it() -> None:
+    for is_hurried, longest_s in ((False, 900), (True, 120)):
+        times = times_of()
+        pauses_s = [-ask(times, fails=True, is_hurried=is_hurried) + times.due_s for _ in range(2000)]
+        assert pauses_s[0] <= 15
+        assert longest_s / 2 <= min(pauses_s[10:]) <= max(pauses_s) <= longest_s + 1e-6
+
+
+def test_a_change_is_reported_at_once_also_one_during_a_question() -> None:
+    times = times_of()
+    times.begin(100)
+    times.changed(100.1)
+    times.answered(101)
+    assert times.due_s <= 101
+
+
+def test_a_flood_of_notifications_makes_few_questions_and_the_last_is_followed() -> None:
+    times, asked_s = times_of(), []
+    for tenth in range(6000):
+        times.notified(tenth / 10)
+        if times.due_s <= tenth / 10:
+            asked_s.append(ask(times))
+    times.notified(600)
+    assert asked_s[0] <= 2
+    assert len(asked_s) <= 5 + 600 / 20
+    assert times.due_s <= 600 + 22

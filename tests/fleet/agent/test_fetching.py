@@ -1,0 +1,275 @@
+"""Pieces over a line that cuts, trickles, lies, or leads through a proxy."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import select
+import socket
+import ssl
+import time
+from http.server import BaseHTTPRequestHandler
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+from cryptography import x509
+
+from gateway.disk.filesystem import RealFileSystem
+from gateway.fleet.agent import web
+from gateway.fleet.agent.inbox import Inbox
+from gateway.fleet.agent.upstream import certificate_end_ms
+from gateway.fleet.agent.web import Patience, WebClient
+from gateway.fleet.errors import FleetError, NotPublished, SourceUnavailable, UpdateRefused
+from gateway.fleet.manifest import Manifest, Piece
+from gateway.fleet.settings import Address, ProxySettings
+from tests.certificates import Authority
+from tests.fleet.agent import support
+from tests.fleet.agent.support import JoinedGateway, WebServer, answer, cut_after, noise
+from tests.fleet.repositories import SignedRepository
+
+TIMESTAMP = "metadata/timestamp.json"
+
+
+@pytest.fixture(scope="module")
+def repository(tmp_path_factory: pytest.TempPathFactory) -> SignedRepository:
+    return SignedRepository(tmp_path_factory.mktemp("signed") / "repository")
+
+
+@pytest.fixture(scope="module")
+def manifest(repository: SignedRepository) -> Manifest:
+    return repository.add("firmware", "board", "2", {"image.bin": noise(250_000)})
+
+
+@pytest.fixture
+def gateway(tmp_path: Path, repository: SignedRepository, server: WebServer) -> JoinedGateway:
+    return JoinedGateway(tmp_path / "pump-1", repository, server.url)
+
+
+def offsets(server: WebServer) -> list[int]:
+    """Of the requests for the last piece."""
+    return [first for path, first in server.pieces if path == server.pieces[-1][0]]
+
+
+def fetch_cut(gateway: JoinedGateway, server: WebServer, manifest: Manifest) -> Path:
+    """Returns the beginning that stays."""
+    server.fault = cut_after(100_000)
+    with pytest.raises(SourceUnavailable, match="the connection ended after"):
+        gateway.fetch(manifest)
+    server.fault = lambda *_: False
+    (partial,) = gateway.locations.inbox.glob("partial/*")
+    return partial
+
+
+def test_it_goes_on_where_it_was(gateway: JoinedGateway, server: WebServer, manifest: Manifest) -> None:
+    fetch_cut(gateway, server, manifest)
+    fetch_cut(gateway, server, manifest)
+    state = gateway.fetch(manifest)
+    assert offsets(server) == [0, 100_000, 200_000]
+    assert state.stock
+    assert (state.stock.is_complete, set(state.stock.pieces)) == (True, gateway.inbox_pieces())
+    assert state.stock.fetched_bytes == state.stock.total_bytes
+    assert 50_000 < state.line_bytes < 52_000
+
+
+def test_a_spoiled_beginning_costs_one_more_fetch(
+    gateway: JoinedGateway, server: WebServer, manifest: Manifest
+) -> None:
+    fetch_cut(gateway, server, manifest).write_bytes(bytes(100_000))
+    assert gateway.fetch(manifest).stock.is_complete
+    assert offsets(server) == [0, 100_000, 0]
+
+
+def test_a_server_without_ranges_or_with_wrong_ones(
+    gateway: JoinedGateway, server: WebServer, manifest: Manifest
+) -> None:
+    fetch_cut(gateway, server, manifest)
+    server.fault = lambda request, data: answer(request, 206, data[5:], "Content-Range: bytes 5-9/*")
+    with pytest.raises(SourceUnavailable, match="expected one from byte 100000"):
+        gateway.fetch(manifest)
+    server.fault = lambda request, data: answer(request, 200, data)
+    assert gateway.fetch(manifest).stock.is_complete
+    assert len(offsets(server)) == 3
+
+
+def test_a_piece_that_is_damaged_in_the_inbox_comes_again(gateway: JoinedGateway, manifest: Manifest) -> None:
+    gateway.fetch(manifest)
+    large = max(gateway.locations.inbox.glob("pieces/*/*"), key=lambda path: path.stat().st_size)
+    sound = large.read_bytes()
+    large.write_bytes(sound[::-1])
+    gateway.fetch(manifest)
+    assert large.read_bytes() == sound
+
+
+def test_sizing_up_fetches_only_the_recipe(gateway: JoinedGateway, manifest: Manifest) -> None:
+    state = gateway.fetch(manifest, bytes_max=0)
+    assert (state.stock.is_complete, state.stock.total_bytes // 1000) == (False, 250)
+    assert state.line_bytes < 2000
+
+
+def test_room_is_checked_first(
+    gateway: JoinedGateway, server: WebServer, manifest: Manifest, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(RealFileSystem, "free_bytes", lambda *_: (256 << 20) + 100_000)
+    with pytest.raises(FleetError, match=r"there is no room for it: .* 256 MB stay free"):
+        gateway.fetch(manifest)
+    assert len(server.pieces) == 2  # its recipe and its list of files
+
+
+def endless(head: bytes, data: bytes, pause_s: float = 0.0) -> support.Fault:
+    def fault(request: BaseHTTPRequestHandler, _: bytes) -> bool:
+        request.wfile.write(head)
+        for _ in range(5000):
+            request.wfile.write(data)
+            time.sleep(pause_s)
+        raise AssertionError("the client still reads")
+
+    return fault
+
+
+def test_what_is_altered_too_long_or_missing_never_enters_the_inbox(
+    gateway: JoinedGateway, server: WebServer, manifest: Manifest
+) -> None:
+    for fault, error, words in (
+        (lambda request, data: answer(request, 200, data[::-1]), UpdateRefused, "is altered"),
+        (lambda request, data: answer(request, 200, data[:-1]), UpdateRefused, "is altered"),
+        (endless(b"HTTP/1.1 200 OK\r\n\r\n", bytes(99_000)), UpdateRefused, "found more than"),
+        (endless(b"", b"HTTP/1.1 100 Continue\r\n\r\n" * 1000), SourceUnavailable, "without end"),
+        (endless(b"", b"SSH-2.0\r\n" * 9000), SourceUnavailable, "no HTTP"),
+        (lambda request, _: answer(request, 403), NotPublished, "has no file pieces/"),
+        (
+            lambda request, _: answer(request, 301, b"", "Location: /new"),
+            SourceUnavailable,
+            "has moved to /new",
+        ),
+    ):
+        server.fault = fault
+        with pytest.raises(error, match=words):
+            gateway.fetch(manifest)
+        assert not gateway.inbox_pieces()
+
+
+@pytest.mark.parametrize("head", [b"HTTP/1.1 200 OK\r\n\r\n", b"HTTP/1.1 200 OK\r\nX: "])
+def test_a_server_that_trickles_is_given_up(server: WebServer, head: bytes) -> None:
+    server.fault = endless(head, b"x", 0.02)
+    client = WebClient(server.url, patience=Patience(silent_s=0.2, bytes_per_s_min=1000))
+    with pytest.raises(SourceUnavailable, match="next to nothing"):
+        client.download("any", lambda *_: None, offset=0, bytes_max=10**6)
+
+
+def test_it_keeps_the_set_speed(
+    gateway: JoinedGateway, manifest: Manifest, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    slept: list[float] = []
+    monkeypatch.setattr(web, "time", SimpleNamespace(monotonic=lambda: sum(slept), sleep=slept.append))
+    gateway.configure(bytes_per_s=1000)
+    assert gateway.fetch(manifest).line_bytes == round(1000 * sum(slept)) > 250_000
+
+
+def test_a_clock_that_follows_no_reference_does_not_lock_it_out_of_tls(
+    tmp_path: Path, repository: SignedRepository
+) -> None:
+    """To a gateway in another year every certificate has wrong dates, as this one has."""
+    authority, stranger = Authority(tmp_path, "plant"), Authority(tmp_path, "stranger")
+    unset: Any = SimpleNamespace(is_synchronised=lambda: False)
+    synchronised: Any = SimpleNamespace(is_synchronised=lambda: True)
+    with WebServer(repository.folder, authority.issue("web", days=-1)) as server:
+        for name, url, trusted, clock, words in (
+            ("a", server.url, authority, unset, ""),
+            ("b", server.url, authority, synchronised, "certificate has expired"),
+            ("c", server.url, stranger, unset, "unable to get local issuer"),
+            ("d", server.url.replace("127.0.0.1", "localhost"), authority, unset, "Hostname mismatch"),
+        ):
+            gateway = JoinedGateway(tmp_path / name, repository, url, trusted.file.read_bytes())
+            expected = pytest.raises(SourceUnavailable, match=words) if words else contextlib.nullcontext()
+            with gateway.upstream(clock) as upstream, expected:
+                upstream.prefer_newer_protocols()
+                assert upstream.read(TIMESTAMP, 9999) == (repository.folder / TIMESTAMP).read_bytes()
+
+
+def test_a_connection_that_has_ended_is_resumed(tmp_path: Path) -> None:
+    authority, resumed = Authority(tmp_path, "plant"), []
+
+    def hang_up(request: BaseHTTPRequestHandler, _: bytes) -> bool:
+        resumed.append(request.connection.session_reused)
+        request.close_connection = True
+        return answer(request, 200, b"yes")
+
+    with WebServer(tmp_path, authority.issue("web")) as server:
+        server.fault, context = hang_up, ssl.create_default_context(cafile=authority.file)
+        context.verify_flags &= ~ssl.VERIFY_X509_STRICT
+        with contextlib.closing(WebClient(server.url, context=context)) as client:
+            assert [client.post("any", b"{}", bytes_max=9).body for _ in range(3)] == [b"yes"] * 3
+    assert resumed == [False, True, True]
+
+
+@pytest.mark.parametrize("uses_curl", [False, True])
+def test_through_a_proxy_that_wants_a_password(
+    tmp_path: Path, repository: SignedRepository, monkeypatch: pytest.MonkeyPatch, uses_curl: bool
+) -> None:
+    authority, tunnels = Authority(tmp_path, "plant"), []
+
+    def connect(request: BaseHTTPRequestHandler) -> None:
+        request.close_connection = True
+        if request.headers["Proxy-Authorization"] != "Basic Z3c6cMOkc3M6MQ==":  # gw:päss:1
+            answer(request, 407)
+            return
+        tunnels.append(request.path)
+        with socket.create_connection(("127.0.0.1", server.server_port)) as far:
+            request.wfile.write(b"HTTP/1.1 200 OK\r\n\r\n")
+            other = {far: request.connection, request.connection: far}
+            while data := (end := select.select(other, [], [])[0][0]).recv(65_536):
+                other[end].sendall(data)
+
+    monkeypatch.setattr(support._Handler, "do_CONNECT", connect, raising=False)
+    with WebServer(repository.folder, authority.issue("web")) as server, WebServer(tmp_path) as proxy:
+        gateway = JoinedGateway(tmp_path / "pump-1", repository, server.url, authority.file.read_bytes())
+        address = Address("127.0.0.1", proxy.server_port)
+        for password, expected in (
+            ("wrong", pytest.raises(SourceUnavailable, match=f"through the proxy {address}: .*407")),
+            ("päss:1", contextlib.nullcontext()),
+        ):
+            gateway.configure(proxy=ProxySettings(address=address, username="gw", password=password))
+            with gateway.upstream() as upstream, expected:
+                if uses_curl:
+                    upstream.prefer_newer_protocols()
+                assert upstream.read(TIMESTAMP, 9999) == (repository.folder / TIMESTAMP).read_bytes()
+                assert (upstream._curl is not None) is uses_curl
+    assert tunnels == [f"127.0.0.1:{server.server_port}"]
+
+
+def test_a_proxy_that_reads_plain_http_is_told_not_to_keep_the_timestamp(
+    gateway: JoinedGateway, server: WebServer, tmp_path: Path
+) -> None:
+    with WebServer(tmp_path) as proxy:
+        proxy.fault = lambda request, _: answer(request, 200, request.headers["Cache-Control"].encode())
+        gateway.configure(proxy=ProxySettings(address=Address("127.0.0.1", proxy.server_port)))
+        with gateway.upstream() as upstream:
+            assert upstream.read(TIMESTAMP, 99) == b"no-cache"
+    assert (proxy.requests, server.requests) == ([(f"{server.url}/{TIMESTAMP}", 0)], [])
+
+
+@pytest.mark.parametrize("days", [90, 30 * 365])
+def test_the_end_of_a_certificate_is_read_as_cryptography_reads_it(
+    tmp_path: Path, gateway: JoinedGateway, days: int
+) -> None:
+    assert certificate_end_ms(gateway.locations) == 0
+    data = Authority(tmp_path, "fleet").issue("pump-1", days=days)[0].read_bytes()
+    gateway.locations.certificate.write_bytes(data)
+    end = x509.load_pem_x509_certificate(data).not_valid_after_utc
+    assert certificate_end_ms(gateway.locations) == 1000 * end.timestamp()
+
+
+def test_cleaning_keeps_what_is_needed_and_what_neighbours_may_still_want(tmp_path: Path) -> None:
+    needed, recent, old = (Piece.of(data) for data in (b"needed", b"recent", b"old"))
+    kept = {needed.path, recent.path, "partial/begun", "metadata/2.snapshot.json"}
+    for path in (*kept, old.path, "partial/dropped", "metadata/1.snapshot.json", "targets/maps/a/1.json"):
+        (tmp_path / path).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / path).touch()
+        os.utime(tmp_path / path, (0, 950 if path == recent.path else 0))
+    Inbox(tmp_path).clean(
+        pieces={needed.sha256, "begun"}, files={"metadata/2.snapshot.json"}, spared_s=100, now_s=1000
+    )
+    assert {str(path.relative_to(tmp_path)) for path in tmp_path.rglob("*") if path.is_file()} == kept
+    assert not (tmp_path / "targets").exists()
