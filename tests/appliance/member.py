@@ -108,6 +108,7 @@ class FleetMember(Appliance):
             run("systemctl", "restart", "edge-gateway")
             assert "code that nobody signed runs, as erik allowed" in self.machine.log("-p", "warning")
             assert "as erik allowed for a test" in run("gateway", "service", "status", check=False)
+            until(lambda: "as erik allowed" in str(self.status()), "the agent tells of it", within_s=WAIT_S)
         finally:
             added.unlink()
         run("gateway", "fleet", "release", "forbid-unsigned")

@@ -321,6 +321,8 @@ class Life(FleetMember):
         self.machine.run("sed", "-i", "1s,/opt/edge-gateway,/srv/gateway,", "/srv/gateway/bin/gateway")
         self.machine.run("dpkg", "--remove", "edge-gateway")
         assert not (self.machine.root / "opt/edge-gateway/bin").exists()
+        assert (self.machine.root / "opt/edge-gateway/current").is_dir(), "releases go with purge only"
+        assert "python" not in self.machine.run("ps", "-o", "cmd=", "-u", "edge-gateway", check=False)
         assert (self.machine.root / "etc/edge-gateway/gateway.yaml").exists(), (
             "the configuration goes with purge only"
         )

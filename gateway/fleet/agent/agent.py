@@ -29,6 +29,7 @@ from gateway.fleet.agent.upstream import certificate_end_ms
 from gateway.fleet.agent.views import AgentView
 from gateway.fleet.errors import FleetError
 from gateway.fleet.install_request import InstallerStatus, InstallRequest
+from gateway.fleet.releases.allowance import warning_of_allowance
 from gateway.fleet.report import REASON_CHARACTERS_MAX, UNDER_WAY, Orders, Report, Update, has_news
 from gateway.fleet.settings import Address
 from gateway.fleet.trust.verified import Offer
@@ -267,7 +268,7 @@ class Agent:
         return verified.plan.moves.get(identity.gateway, identity.group) != identity.group
 
     def _trouble(self) -> str:
-        found = [self._supply.trouble, *self._troubles.values()]
+        found = [self._supply.trouble, *self._troubles.values(), warning_of_allowance(self.gateway.locations)]
         if not self.is_installing:
             found.append(self._requests.trouble())
         if self._now_ms() - self._clock.wall_ns() // 1_000_000 > CLOCK_BEHIND_MS_MAX:

@@ -24,9 +24,10 @@ def forbid_unsigned(locations: Locations) -> None:
     _write(locations, "")
 
 
-def allowed_by(locations: Locations) -> str:
-    """Who allows it just now; empty if nobody does."""
-    return launcher.allowed_by(str(locations.programs))
+def warning_of_allowance(locations: Locations) -> str:
+    """For a status; empty while nobody allows it."""
+    by = launcher.allowed_by(str(locations.programs))
+    return f"code that nobody signed may run, as {by} allowed for a test" if by else ""
 
 
 def _write(locations: Locations, text: str) -> None:

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import msgspec
 
+from gateway.fleet.errors import FleetError
 from gateway.fleet.locations import Locations
-from gateway.fleet.releases.allowance import allowed_by
+from gateway.fleet.releases.allowance import warning_of_allowance
 from gateway.fleet.releases.launcher import STARTS_MAX, summary
 from gateway.fleet.releases.releases import Releases
 
@@ -25,8 +26,12 @@ def overview(locations: Locations) -> Overview:
         return Overview()
 
     def title(release: str) -> str:
-        about = releases.describe(release)
-        drivers = f" with {len(about.drivers)} driver{'s' * (len(about.drivers) > 1)}" * bool(about.drivers)
+        try:
+            about = releases.describe(release)
+        except FleetError:
+            return f"damaged ({release[:12]})"
+        count = len(about.drivers)
+        drivers = {0: "", 1: " with 1 driver"}.get(count, f" with {count} drivers")
         return f"{about.version}{drivers} ({release[:12]})"
 
     trial = f", on trial: {state.starts} of {STARTS_MAX} starts" if state.is_on_trial else ""
@@ -39,7 +44,6 @@ def overview(locations: Locations) -> Overview:
     if wrong := releases.faults(state.current):
         found = f"the release is not what was signed: {summary(wrong)}"
         findings.append((found, "undo the change, or install the Debian package again"))
-    if by := allowed_by(locations):
-        found = f"code that nobody signed may run, as {by} allowed for a test"
+    if found := warning_of_allowance(locations):
         findings.append((found, "sudo gateway fleet release forbid-unsigned"))
     return Overview(tuple(lines), tuple(findings))

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import hashlib
+import logging
 import os
 import shutil
 import sys
@@ -24,6 +25,8 @@ from gateway.fleet.locations import INSTALLED_PROGRAMS, Locations
 from gateway.fleet.releases import launcher
 from gateway.fleet.releases.description import DESCRIPTION, Description, parse_description
 from gateway.fleet.releases.launcher import CURRENT, LAST_GOOD, LIST, RETURNED, STARTS
+
+_log = logging.getLogger("gateway.fleet")
 
 PREVIOUS: Final = "previous"  # the last good release before this one: a person may still go back to it
 _SERIES: Final = f"{sys.version_info[0]}.{sys.version_info[1]}"
@@ -189,8 +192,16 @@ class Releases:
         return parse_description(path.read_bytes() if path else None, "the release")
 
     def _drivers_in_use(self) -> list[Tree]:
-        last_good = self._linked(LAST_GOOD)
-        return [self._store.tree(tree) for tree in self.describe(last_good).drivers] if last_good else []
+        """Without those that are damaged: the package must be able to mend any release."""
+        last_good, drivers = self._linked(LAST_GOOD), []
+        try:
+            drivers = [self._store.tree(one) for one in self.describe(last_good).drivers] if last_good else []
+        except FleetError as error:
+            _log.warning("the drivers are left out: publish them anew", extra={"reason": str(error)})
+        whole = [driver for driver in drivers if all(map(self._store.find, driver.files))]
+        if len(whole) < len(drivers):
+            _log.warning("a driver is damaged and left out: publish it anew")
+        return whole
 
     def _write(self, description: Description, base: Tree, drivers: Sequence[Tree]) -> str:
         tree, made = _compose(description, base, drivers)

@@ -123,6 +123,20 @@ def test_drivers_go_along_also_with_a_new_package(programs: Programs) -> None:
     assert driver.digest in programs.releases.trees_in_use()
 
 
+@pytest.mark.parametrize("damaged", ["release.json", "drivers/*/hwmon.py"])
+def test_the_package_mends_any_damage(
+    programs: Programs, caplog: pytest.LogCaptureFixture, damaged: str
+) -> None:
+    wheel = write_wheel(programs.work / "hwmon-1.0-py3-none-any.whl", {"hwmon.py": "NAME = 'sensors'\n"})
+    driver = programs.store.adopt(describe_driver([wheel], programs.work)[0])
+    programs.releases.switch(programs.releases.prepare(programs.tree("2"), [driver]))
+    programs.releases.keep()
+    next(programs.file("").glob(damaged)).write_text("damaged")
+    programs.releases.adopt()
+    assert programs.runs() == "1"
+    assert "left out: publish" in caplog.text
+
+
 def test_a_package_ends_a_trial(programs: Programs) -> None:
     programs.on_trial("2")
     programs.releases.adopt()
