@@ -67,10 +67,12 @@ def describe_driver(wheels: Path | Sequence[Path], work: Path) -> Described:
         raise FleetError("found no wheel, expected files that end in .whl: `pip wheel` makes them")
     folder = work / "driver"
     folder.mkdir(parents=True)
-    versions, machines, pythons = [], set(), set()
+    versions, of_plugins, machines, pythons = [], [], set(), set()
     for file in files:
         version, machine, python = _read_name(file)
-        versions.append((not _unpack_wheel(file, folder), len(versions), version))
+        if _unpack_wheel(file, folder):
+            of_plugins.append(version)
+        versions.append(version)
         machines.add(machine)
         pythons.add(python)
     needs = Needs(machine=_the_one(machines, "processors"), python=_the_one(pythons, "versions of Python"))
@@ -78,7 +80,7 @@ def describe_driver(wheels: Path | Sequence[Path], work: Path) -> Described:
     compileall.compile_dir(
         folder, quiet=2, stripdir=str(folder), invalidation_mode=py_compile.PycInvalidationMode.UNCHECKED_HASH
     )
-    return folder, min(versions)[2], needs, {}
+    return folder, (of_plugins or versions)[0], needs, {}
 
 
 def _read_name(wheel: Path) -> tuple[str, str, str]:
