@@ -156,6 +156,7 @@ class UplinkStatus(msgspec.Struct, frozen=True, kw_only=True):
     in_flight_limit: int = 0
     published_total: int = 0  # messages handed to the wire, repetitions included
     acknowledged_total: int = 0
+    own_acknowledged_total: int = 0  # of those, without values or documents: status, replies, announcements
     messages_per_s: float = 0.0  # acknowledged
     quarantined_total: int = 0  # refused by the far end for good and set aside
     dropped_total: int = 0  # given up because the buffer was full and its policy says so

@@ -48,6 +48,7 @@ class Counters(msgspec.Struct):
 
     published: int = 0
     acknowledged: int = 0
+    own_acknowledged: int = 0
     quarantined: int = 0
     sent_again: int = 0  # records whose connection was lost before the broker had certainly read them
     replies_dropped: int = 0
@@ -66,6 +67,7 @@ class UplinkReport(msgspec.Struct, frozen=True, kw_only=True):
     in_flight_max: int = 0
     published: int = 0  # sent, including repetitions
     acknowledged: int = 0
+    own_acknowledged: int = 0  # of those, without values or documents: its status, replies, announcements
     quarantined: int = 0  # refused by the receiver for good, and set aside
     strays: int = 0  # acknowledgements of messages that were never sent
     connects: int = 0

@@ -383,6 +383,7 @@ class Uplinks(FlowService[Compiled]):
             in_flight_limit=report.in_flight_max,
             published_total=report.published,
             acknowledged_total=report.acknowledged,
+            own_acknowledged_total=report.own_acknowledged,
             messages_per_s=self._rates.of(name),
             quarantined_total=report.quarantined,
             dropped_total=sum(cursor.dropped_records for cursor in cursors)

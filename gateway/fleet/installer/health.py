@@ -19,7 +19,7 @@ class UplinkLook(msgspec.Struct, frozen=True, kw_only=True):
     """One uplink at one moment."""
 
     trouble: str = ""  # why it is not connected
-    acknowledged: int = 0  # messages so far
+    acknowledged: int = 0  # messages with values or documents so far
     is_sending: bool = False  # some were acknowledged within the last seconds
     backlog: int = 0
 

@@ -48,6 +48,7 @@ class _Uplink(msgspec.Struct):
     backlog: int
     acknowledged_total: int
     messages_per_s: float
+    own_acknowledged_total: int = 0  # the status message goes out also where no value does
 
 
 class _Member(msgspec.Struct):
@@ -110,7 +111,7 @@ class RunningGateway:
             uplinks={
                 one.name: UplinkLook(
                     trouble="" if one.state == "up" else one.reason or one.state,
-                    acknowledged=one.acknowledged_total,
+                    acknowledged=one.acknowledged_total - one.own_acknowledged_total,
                     is_sending=one.messages_per_s > 0,
                     backlog=one.backlog,
                 )

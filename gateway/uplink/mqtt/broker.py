@@ -93,6 +93,7 @@ def report_of(
         in_flight_max=in_flight_max,
         published=counters.published,
         acknowledged=counters.acknowledged,
+        own_acknowledged=counters.own_acknowledged,
         quarantined=counters.quarantined,
         strays=session.strays,
         connects=traffic.connects,

@@ -315,6 +315,8 @@ class MqttUplink:
                     entry.outbox.acknowledge(entry)
             elif token.__class__ is DocumentMessage:
                 token.settle()
+            else:
+                self.counters.own_acknowledged += len(list(same))
         self.counters.acknowledged += len(tokens)
         self._flow.acknowledged(len(tokens), self._clock.monotonic_ns())
         if self._hangups.is_waiting and has_values:

@@ -204,6 +204,9 @@ def test_every_record_is_acknowledged_and_small_traffic_waits_for_nothing() -> N
             assert len(sent) == 1
             receive(uplink, puback(sent[0][0]))
         assert outbox.acknowledged == [1, 2, 3, 4, 5]
+        assert (uplink.counters.acknowledged, uplink.counters.own_acknowledged) == (6, 1), (
+            "the status is no value"
+        )
 
     run(main())
 
