@@ -13,8 +13,20 @@ import subprocess
 import sys
 from pathlib import Path
 
+import msgspec
+import zstandard
+
 from bench.rig import ROOT, RigError
+from bench.rows import Figures
+from gateway.fleet.content.packing import pack
+from gateway.fleet.content.pieces import has_piece, read_piece, write_piece
+from gateway.fleet.content.store import FileStore
 from gateway.fleet.content.tree import tree_of
+from gateway.fleet.content.unpacking import needed_pieces
+from gateway.fleet.manifest import Content, Manifest
+from gateway.fleet.source import FolderSource
+from gateway.fleet.trust.verify import begin_trust, verify
+from tests.fleet.repositories import SignedRepository
 
 NEW_COMMIT = "c7d9616a"
 OLDER_LIBRARIES = (
@@ -32,6 +44,95 @@ UPDATES = {
     "large": ("d5359e1d", OLDER_LIBRARIES),
 }
 SITE = "lib/python3/site-packages"
+# In a process of its own, to see its memory. VmHWM begins anew with the program, unlike getrusage.
+INSTALL = """
+import re, sys, time, msgspec
+from pathlib import Path
+from gateway.fleet.content.unpacking import Content, FileStore, unpack
+from gateway.fleet.source import FolderSource
+home, content = Path(sys.argv[1]), msgspec.json.decode(sys.stdin.read(), type=Content)
+store = FileStore(home / "store")
+tree = unpack(content, store, FolderSource(home / "inbox"))
+store.link(tree, home / "release")
+store.verify(tree, home / "release")
+print(re.search(r"VmHWM:\\s*(\\d+)", Path("/proc/self/status").read_text())[1], time.process_time())
+"""
+
+
+class Line(FolderSource):
+    """Counts all that a gateway asks for, and all that it gets."""
+
+    requests = size_bytes = 0
+
+    def read(self, path: str, bytes_max: int) -> bytes:
+        """As `Source.read`."""
+        self.requests += 1
+        data = super().read(path, bytes_max)
+        self.size_bytes += len(data)
+        return data
+
+
+def fleet_bytes(folder: Path) -> Figures:
+    """Each update is fetched from a signed repository and installed; the result must be the new release."""
+    libraries = _libraries(folder)
+    new = _release(folder / "new", libraries, NEW_COMMIT, ())
+    olds = {name: _release(folder / name, libraries, *update) for name, update in UPDATES.items()}
+    return measure(folder, olds, new)
+
+
+def measure(folder: Path, olds: dict[str, Path], new: Path) -> Figures:
+    """The whole is a tar at zstd's level 19, as in the Debian package: smaller than our own whole."""
+    repository = SignedRepository(folder / "repository")
+    contents = {name: pack(old, repository.folder) for name, old in olds.items()}
+    newest = pack(new, repository.folder, list(contents.values()))
+    for name, content in contents.items():
+        _publish(repository, name, content, [name])
+        begin_trust(folder / "gateways" / name / "trust", repository.root)
+        _offer(repository, repository.source, folder / "gateways" / name)
+    _publish(repository, "new", newest, list(olds))
+    whole = len(zstandard.compress(_run("tar", "-c", "--sort=name", "-C", str(new), "."), 19))
+    figures = Figures(row="fleet bytes")
+    figures.lines.append(f"{newest.files:,} files of {newest.size_bytes:,} bytes, whole {whole:,} bytes")
+    for name, old in olds.items():
+        home, rsync = folder / "gateways" / name, _rsync_bytes(old, new, folder / "rsync")
+        FileStore(home / "store").adopt(old)
+        line = _fetch(repository, home)
+        said = _run(sys.executable, "-c", INSTALL, str(home), data=msgspec.json.encode(newest))
+        peak_kb, cpu_s = map(float, said.split())
+        figures.wrong += tree_of(home / "release") != tree_of(new)
+        figures.extra |= {
+            f"{name} rsync x": line.size_bytes / rsync,
+            f"{name} whole x": line.size_bytes / whole,
+        }
+        figures.lines.append(
+            f"{name} update: {line.size_bytes:,} bytes in {line.requests} requests, rsync -z {rsync:,}; "
+            f"written and verified with {peak_kb / 1000:.0f} MB of memory and {cpu_s:.1f} s of CPU"
+        )
+    return figures
+
+
+def _publish(repository: SignedRepository, version: str, content: Content, groups: list[str]) -> None:
+    repository.add_manifest(Manifest(kind="release", name="edge-gateway", version=version, content=content))
+    repository.publish("release", "edge-gateway", version, to=groups)
+
+
+def _offer(repository: SignedRepository, source: FolderSource, home: Path) -> Manifest:
+    verified = verify(
+        source, home / "trust", group=home.name, machine="", python="", now_ms=repository.now_ms
+    )
+    assert verified.offers[0].manifest
+    return verified.offers[0].manifest
+
+
+def _fetch(repository: SignedRepository, home: Path) -> Line:
+    line, inbox, store = Line(repository.folder), FolderSource(home / "inbox"), FileStore(home / "store")
+    manifest = _offer(repository, line, home)
+    while missing := [
+        one for one in needed_pieces(manifest, "one", store, inbox) if not has_piece(inbox, one)
+    ]:
+        for piece in missing:
+            write_piece(inbox.folder, read_piece(line, piece))
+    return line
 
 
 def _libraries(folder: Path) -> Path:

@@ -27,6 +27,7 @@ from bench import (
     dnp3_server,
     durable,
     fhir,
+    fleet_bytes,
     fleet_server,
     fleet_swarm,
     fleet_switch,
@@ -146,6 +147,7 @@ def rows(programs: Programs, folder: Path, plan: Plan) -> dict[str, Callable[[],
         "objects": lambda: objects.objects(programs, folder / "objects", plan),
         "console": lambda: console.console(programs, folder / "console", plan),
         "console pages": lambda: console_pages.console_pages(programs, folder / "console-pages"),
+        "fleet bytes": lambda: fleet_bytes.fleet_bytes(folder / "fleet-bytes"),
         "reload": lambda: reloading.reload(folder, plan),
     }
 
