@@ -154,13 +154,13 @@ class CanWrite(Write):
 
     answer: Name | None = Field(
         None,
-        description="For `verify: readback`: the tag of this device in which it shows what it took. Default: "
-        "the tag itself.",
+        description="For `verify: readback`: the tag in which this device reports the value that it "
+        "accepted. Default: the tag itself.",
     )
     every_ns: Annotated[int, Duration("1ms", "1h")] | None = Field(
         None,
         alias="every",
-        description="Sends the message again and again, as many devices want it. Default: once for each "
+        description="Repeats the message at this interval, as many devices require. Default: once for each "
         "command.",
     )
     for_ns: Annotated[int, Duration("10ms", "1d")] = Field(
@@ -194,8 +194,8 @@ class CanTag(J1939TagKeys, SignalTagKeys, Tag):
     cycle_ns: Annotated[int, Duration("1ms", "1d")] | None = Field(
         None,
         alias="cycle",
-        description="How often the message is sent. Without it for longer the value is stale, then bad. "
-        "Default: as the database says.",
+        description="How often the message is sent. If the message stops coming, the value becomes stale, "
+        "then bad. Default: as the database says.",
     )
     write: CanWrite | None = Field(
         None, description="Makes the tag writable. Without it the tag is read-only."

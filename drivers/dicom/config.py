@@ -87,7 +87,7 @@ class DicomSource(TlsKeys, SourceModel):
     )
     report_to: dict[Title, Annotated[HostPort, Host(default_port=PORT)]] = Field(
         default_factory=dict,
-        description="Where modalities take reports about storage commitment after they have hung up: AE "
+        description="Where storage commitment reports go after a modality has closed its association: AE "
         "titles with their addresses.",
     )
     commit_within_ns: Annotated[int, Duration("1s", "7d")] = Field(
@@ -105,7 +105,7 @@ class DicomSource(TlsKeys, SourceModel):
         "60s",
         validate_default=True,
         alias="timeout",
-        description="An association on which nothing came for so long is ended.",
+        description="An association is ended after this time without data.",
     )
 
     def place(self) -> str | None:
@@ -133,8 +133,8 @@ class WorklistKeys(Model):
     )
     places: dict[Keyword, Texts] = Field(
         default_factory=dict,
-        description="Where orders of this site have an attribute: `{ScheduledStationAETitle: ZPS-3}`. Of "
-        "several places the first that says something counts.",
+        description="Where orders of this site have an attribute: `{ScheduledStationAETitle: ZPS-3}`. With "
+        "several places, the first that has a value is used.",
     )
 
 
@@ -178,7 +178,7 @@ class DicomDestination(TlsKeys, DestinationModel):
     )
     deidentify: bool = Field(
         False,
-        description="Objects are sent without the patient (PS3.15, basic profile), and others are refused.",
+        description="Objects are de-identified (PS3.15, basic profile). Those that cannot be are refused.",
     )
     procedure_steps: bool = Field(
         False,

@@ -91,8 +91,8 @@ class Wiring(Model):
     )
     ca: Annotated[str, FileRef()] | None = Field(
         None,
-        description="File with the certificates from which the other station's must come (PEM). Default, "
-        "if the gateway connects: the system's. Only with tls, like the next three.",
+        description="File with the CA certificates that verify the other station (PEM). Default, if the "
+        "gateway connects: the system's. Only with tls, like the next three.",
     )
     cert: Annotated[str, FileRef()] | None = Field(
         None, description="File with the gateway's certificate (PEM)."

@@ -57,22 +57,23 @@ class FhirSource(SourceModel):
     )
     ca: Annotated[str, FileRef()] | None = Field(
         None,
-        description="Certificates from which those of callers must come (PEM). Default: they need none, only "
-        "a token.",
+        description="CA certificates that verify clients (PEM). Default: clients need only a token, no "
+        "certificate.",
     )
     issuer: Text = Field(
-        description="Who issues the tokens of callers, as it writes itself: "
+        description="Issuer of the clients' tokens, exactly as in the tokens: "
         "`https://login.clinic.example/realms/fhir`."
     )
     issuer_ca: Annotated[str, FileRef()] | None = Field(
-        None, description="Certificates from which that of the issuer must come. Default: the system's."
+        None, description="CA certificates that verify the issuer. Default: the system's."
     )
     keys_file: Annotated[str, FileRef()] | None = Field(
         None,
         description="File with the issuer's public keys (JWK set). Default: the issuer is asked for them.",
     )
     audience: Text = Field(
-        min_length=1, description="For whom tokens must be (`aud`): usually the address of this server."
+        min_length=1,
+        description="Audience that tokens must have (`aud`): usually the address of this server.",
     )
     write: ResourceTypes = Field(
         (),
@@ -81,7 +82,7 @@ class FhirSource(SourceModel):
     )
     packages: list[Annotated[str, FileRef()]] = Field(
         default_factory=list,
-        description="FHIR packages (.tgz) with profiles and codes by which written resources are judged too.",
+        description="FHIR packages (.tgz) with profiles and codes for validating written resources.",
     )
     profiles: list[Text] = Field(
         default_factory=list,
@@ -136,8 +137,8 @@ class FhirDestination(DestinationModel):
     )
     conflict: Literal["overwrite", "refuse"] = Field(
         "overwrite",
-        description="With `write: update`, what happens to a resource that somebody else has changed on the "
-        "server since the version that ours names: it is overwritten, or ours counts as refused.",
+        description="With `write: update`, what happens if the server has a newer version than the document "
+        "names. overwrite: it is replaced; refuse: the document is refused.",
     )
     connections: int = Field(
         1,
@@ -154,8 +155,7 @@ class FhirDestination(DestinationModel):
     )
     ca: Annotated[str, FileRef()] | None = Field(
         None,
-        description="Certificates from which that of the server must come (PEM), and that of `token_url`. "
-        "Default: the system's.",
+        description="CA certificates that verify the server and `token_url` (PEM). Default: the system's.",
     )
     cert: Annotated[str, FileRef()] | None = Field(
         None, description="The gateway's certificate (PEM), for servers that want one."
@@ -173,25 +173,25 @@ class FhirDestination(DestinationModel):
     )
     signing_key: Annotated[str, FileRef(secret=True)] | None = Field(
         None,
-        description="Instead of a secret: private key (PEM) with which the gateway signs who it is, as SMART "
-        "Backend Services want it: P-384 for ES384, or RSA for RS384.",
+        description="Instead of a secret: private key (PEM) with which the gateway authenticates, as in "
+        "SMART Backend Services: P-384 for ES384, or RSA for RS384.",
     )
     key_id: Text = Field("", description="Name of this key at the authorization server (`kid`).")
-    scopes: Texts = Field(("system/*.write", "system/*.read"), description="What is asked for with a token.")
+    scopes: Texts = Field(("system/*.write", "system/*.read"), description="Scopes to request for a token.")
     token_url: Address = Field(
         None,
-        description="Where tokens are issued. Default: as the FHIR server says it (SMART configuration).",
+        description="Where tokens are issued. Default: from the SMART configuration of the FHIR server.",
     )
 
     validation: Literal["none", "report", "refuse"] = Field(
         "none",
         alias="validate",
-        description="Whether resources are judged before they are sent. refuse: one with errors is not sent "
-        "and counts as refused; report: it is sent, and each kind of error is logged once.",
+        description="Whether resources are validated before they are sent. refuse: one with errors is not "
+        "sent and counts as refused; report: it is sent, and each kind of error is logged once.",
     )
     packages: list[Annotated[str, FileRef()]] = Field(
         default_factory=list,
-        description="FHIR packages (.tgz) with profiles and codes by which resources are judged too.",
+        description="FHIR packages (.tgz) with profiles and codes for validating resources.",
     )
     profiles: list[Text] = Field(
         default_factory=list,
@@ -200,8 +200,8 @@ class FhirDestination(DestinationModel):
 
     serve: bool = Field(
         False,
-        description="Resources that come here are kept in the gateway, and its FHIR server, which is a "
-        "source of this driver, shows them. Nothing is sent.",
+        description="Keep the resources in the gateway, for its own FHIR server (a source with this "
+        "driver). Nothing is sent.",
     )
 
     def files(self) -> tuple[str, ...]:

@@ -43,7 +43,7 @@ class Hl7Source(TlsKeys, SourceModel):
         "0s",
         validate_default=True,
         alias="idle",
-        description="Connections on which nothing came for so long are closed; 0s: never.",
+        description="A connection is closed after this time without data; 0s: never.",
     )
     message_max: Annotated[int, Size("1kB", "1GB")] = Field(
         "50MB",
@@ -90,8 +90,8 @@ class Hl7Destination(TlsKeys, DestinationModel):
 
     line_ends: Literal["unchanged", "cr"] = Field(
         "unchanged",
-        description="cr: for receivers that read nothing else, segments that came with LF are sent with CR, "
-        "and byte order marks are left out. Files are always sent so.",
+        description="cr: replace LF by CR and remove byte order marks, for receivers that need it. This is "
+        "always done for messages from files.",
     )
 
     def place(self) -> str | None:

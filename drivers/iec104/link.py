@@ -148,8 +148,8 @@ class Iec104Link(Agreement, Link):
     )
     ca: Annotated[str, FileRef()] | None = Field(
         None,
-        description="File with the certificates from which the station's must come (PEM). Default: the "
-        "system's. Only with tls, like the next three.",
+        description="File with the CA certificates that verify the station (PEM). Default: the system's. "
+        "Only with tls, like the next three.",
     )
     cert: Annotated[str, FileRef()] | None = Field(
         None, description="File with the gateway's certificate (PEM)."

@@ -111,8 +111,7 @@ class Iec104ServerLink(Agreement, EventServerLink):
     )
     ca: Annotated[str, FileRef()] | None = Field(
         None,
-        description="Certificates from which those of the clients must come (PEM). Only with tls, like "
-        "the next two.",
+        description="CA certificates that verify the clients (PEM). Only with tls, like the next two.",
     )
     cert: Annotated[str, FileRef()] | None = Field(None, description="The gateway's certificate (PEM).")
     key_file: Annotated[str, FileRef(secret=True)] | None = Field(

@@ -134,8 +134,8 @@ class ModbusLink(Link):
     )
     ca: Annotated[str, FileRef()] | None = Field(
         None,
-        description="File with the certificates from which the server's must come (PEM). Default: the "
-        "system's. Only with tls, like the next three.",
+        description="File with the CA certificates that verify the server (PEM). Default: the system's. "
+        "Only with tls, like the next three.",
     )
     cert: Annotated[str, FileRef()] | None = Field(
         None, description="File with the gateway's certificate (PEM), which contains its role."
@@ -159,7 +159,7 @@ class ModbusLink(Link):
     max_in_flight: RequestsAtOnce = Field(
         1,
         description="How many requests are sent before the first answer, up to 16. Only with tcp, tls and "
-        "udp. auto: as many as help and the device is found to take, if it is alone behind its address.",
+        "udp. auto: the gateway finds the best number, if only one unit is behind the address.",
     )
     ignore_transaction_id: bool = Field(
         False,

@@ -72,8 +72,7 @@ class ModbusServerLink(ServerLink):
     echo: bool = Field(False, description="Whether the line echoes the sent bytes. Only with rtu and ascii.")
     ca: Annotated[str, FileRef()] | None = Field(
         None,
-        description="Certificates from which those of the clients must come (PEM). Only with tls, like "
-        "the next three.",
+        description="CA certificates that verify the clients (PEM). Only with tls, like the next three.",
     )
     cert: Annotated[str, FileRef()] | None = Field(None, description="The gateway's certificate (PEM).")
     key_file: Annotated[str, FileRef(secret=True)] | None = Field(

@@ -51,14 +51,14 @@ class RtosLink(Link):
     serial: Line = Field(
         LINE,
         validate_default=True,
-        description="Baud rate, data bits, parity, stop bits: `115200-8N1`. Lines are sent no faster than "
-        "this, as boards without room for more lose them. Not with udp.",
+        description="Baud rate, data bits, parity, stop bits: `115200-8N1`. The gateway never sends faster "
+        "than this, because boards with small buffers would lose data. Not with udp.",
     )
     timeout_ns: Annotated[int, Duration("50ms", "60s")] = Field(
         "2s",
         validate_default=True,
         alias="timeout",
-        description="Longest wait for an answer. Questions are repeated three times.",
+        description="Longest wait for an answer. Requests are repeated three times.",
     )
     key_file: Annotated[str, FileRef(secret=True)] | None = Field(
         None,
@@ -70,9 +70,7 @@ class RtosLink(Link):
         description="For updates of its firmware: images have to be signed with this key, as `imgtool "
         "getpub --encoding pem` writes it.",
     )
-    agent_group: int = Field(
-        GROUP, ge=64, le=65535, description="Group of SMP that the agent has in the firmware."
-    )
+    agent_group: int = Field(GROUP, ge=64, le=65535, description="SMP group ID of the agent in the firmware.")
     reconnect: Reconnect = Field(
         default_factory=defaults(Reconnect), description="Waits between attempts to connect."
     )
@@ -122,14 +120,14 @@ class FirmwareKeys(Model):
     )
     when: ConditionField | None = Field(
         None,
-        description="The board is only started anew while this tag is true: `press/stopped`. `not running` "
-        "is the opposite, here of a tag of the board itself. Default: at any time.",
+        description="The board is restarted only while this tag is true: `press/stopped`. `not running` is "
+        "the opposite, here of a tag of the board itself. Default: at any time.",
     )
     trial_ns: Annotated[int, Duration("1s", "1d")] = Field(
         "1m",
         validate_default=True,
         alias="trial",
-        description="For so long the new firmware has to be healthy. Otherwise the one before returns.",
+        description="How long the new firmware must stay healthy. Otherwise the previous firmware returns.",
     )
 
 
@@ -160,14 +158,14 @@ class RtosTag(Tag):
         "`firmware:version`. See the table above."
     )
     type: Literal["float", "int", "bool"] = Field(
-        "float", description="Type of a `point:`. Others have theirs."
+        "float", description="Type of a `point:`. Other addresses have a fixed type."
     )
     lease_ns: Annotated[int, Duration("1s", "10m")] = Field(
         "1m",
         validate_default=True,
         alias="lease",
-        description="Of a suspended task, a changed priority and a masked interrupt: after this time the "
-        "board takes the change back by itself.",
+        description="After this time the board undoes a suspended task, a changed priority or a masked "
+        "interrupt.",
     )
 
     def value_type(self) -> ValueType:

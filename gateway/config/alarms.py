@@ -139,9 +139,13 @@ class TagAlarm(_Alarm):
     high_high: Annotated[AlarmLimit, _OrNumber()] | None = Field(
         None, description="An alarm above this number; or `{limit: 95, priority: urgent, text: …}`."
     )
-    high: Annotated[AlarmLimit, _OrNumber()] | None = Field(None, description="As high_high, below it.")
+    high: Annotated[AlarmLimit, _OrNumber()] | None = Field(
+        None, description="An alarm above this number, which is lower than high_high."
+    )
     low: Annotated[AlarmLimit, _OrNumber()] | None = Field(None, description="An alarm below this number.")
-    low_low: Annotated[AlarmLimit, _OrNumber()] | None = Field(None, description="As low, below it.")
+    low_low: Annotated[AlarmLimit, _OrNumber()] | None = Field(
+        None, description="An alarm below this number, which is lower than low."
+    )
     rate: Annotated[AlarmRate, BeforeValidator(_rate)] | None = Field(
         None, description="An alarm if the value changes by more than this: `{limit: 5, over: 1m}`."
     )
@@ -153,8 +157,8 @@ class TagAlarm(_Alarm):
     deadband: Deadband = Field(
         0,
         validate_default=True,
-        description="How far the value must come back behind a limit before the alarm clears: a number in "
-        "the tag's unit, or a share of `range`.",
+        description="How far the value must return from a limit before the alarm clears: a number in the "
+        "tag's unit, or a share of `range`.",
     )
     on_delay_ns: Annotated[int, Duration(high="1d")] = Field(
         "0s",

@@ -19,8 +19,8 @@ class AnalyzeSection(Model):
     topic: Text | None = Field(
         None,
         min_length=1,
-        description="Topic of the questions, with {gateway} and {site}. Answers come on the same with "
-        "/answer behind it.",
+        description="Topic of the questions, with {gateway} and {site}. Answers come on this topic followed "
+        "by /answer.",
     )
     within_ns: Annotated[int, Duration("1s", "10m")] = Field(
         "30s",

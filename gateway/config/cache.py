@@ -17,13 +17,15 @@ class CacheSection(Model):
     """A copy of what this gateway uses of the store of a cluster."""
 
     cluster: Annotated[str, BeforeValidator(cluster_name), WithJsonSchema({"type": "string"})] = Field(
-        "", description="Name of the cluster. Needed on a gateway that is no member of it."
+        "", description="Name of the cluster. Required on a gateway that is not a member."
     )
     members: Annotated[dict[int, Annotated[HostPort, Host(port_low=1)]], MemberNumbers] = Field(
-        {}, description="Addresses of its members, as in their own section `cluster`. Needed as `cluster` is."
+        {},
+        description="Addresses of its members, as in their own section `cluster`. Required on a gateway "
+        "that is not a member.",
     )
     ca: Annotated[str, FileRef()] | None = Field(
-        None, description="Certificates from which those of the members must come (PEM)."
+        None, description="CA certificates that verify the members (PEM)."
     )
     cert: Annotated[str, FileRef()] | None = Field(
         None, description="Certificate of this gateway, for `client.NAME` (PEM)."
@@ -35,13 +37,13 @@ class CacheSection(Model):
         "100MB",
         validate_default=True,
         alias="max",
-        description="Size of the copy. What nobody asks for goes first.",
+        description="Largest size of the copy. Unused keys are dropped first.",
     )
     keep_ns: Annotated[int, Duration("1m", "3650d")] = Field(
         "7d",
         validate_default=True,
         alias="keep",
-        description="What nobody asked for in this time goes.",
+        description="Keys that nobody asked for in this time are dropped.",
     )
     write: Literal["through", "back"] = Field(
         "through",

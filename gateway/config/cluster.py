@@ -75,8 +75,7 @@ class ClusterSection(Model):
     )
     ca: Annotated[str, FileRef()] | None = Field(
         None,
-        description="Certificates from which those of the members must come (PEM). With cert and "
-        "key_file: TLS.",
+        description="CA certificates that verify the members (PEM). With cert and key_file: TLS.",
     )
     cert: Annotated[str, FileRef()] | None = Field(None, description="Certificate of this member (PEM).")
     key_file: Annotated[str, FileRef(secret=True)] | None = Field(

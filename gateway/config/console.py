@@ -20,7 +20,8 @@ class ConsoleProxy(Model):
 
     addresses: list[Text] = Field(
         min_length=1,
-        description="Addresses of the proxy, such as 10.0.0.5 or 10.0.0.0/28. Nobody else is believed.",
+        description="Addresses of the proxy, such as 10.0.0.5 or 10.0.0.0/28. The header is ignored from "
+        "other addresses.",
     )
     user_header: Text = Field(
         "X-Forwarded-User",
@@ -39,9 +40,10 @@ class ConsoleOpenId(Model):
     """Where people log in instead: a provider of OpenID Connect."""
 
     issuer: Text = Field(
-        description="Its address, as it writes it itself: `https://login.plant.example/realms/ot`."
+        description="The provider's issuer URL, exactly as in its tokens: "
+        "`https://login.plant.example/realms/ot`."
     )
-    client: Text = Field(min_length=1, description="The name under which it knows this gateway.")
+    client: Text = Field(min_length=1, description="The gateway's client ID at the provider.")
     secret_file: Annotated[str, FileRef(secret=True)] | None = Field(
         None, description="File with the secret of this client, or credential:NAME. Default: it has none."
     )
@@ -50,14 +52,15 @@ class ConsoleOpenId(Model):
     )
     groups: dict[str, Literal["viewer", "operator", "engineer", "administrator"]] = Field(
         min_length=1,
-        description="Groups there, and the role here: `{ot-shift: operator}`. The highest counts.",
+        description="The provider's groups, each with its role: `{ot-shift: operator}`. The highest role "
+        "applies.",
     )
     label: Text = Field("your organisation", description="What the button says: Log in with …")
-    scopes: list[Text] = Field(["profile"], description="What is asked for besides openid.")
-    name_claim: Text = Field("preferred_username", description="Where the provider writes the name.")
-    groups_claim: Text = Field("groups", description="Where it writes the groups.")
+    scopes: list[Text] = Field(["profile"], description="Scopes to request besides openid.")
+    name_claim: Text = Field("preferred_username", description="Claim that has the user's name.")
+    groups_claim: Text = Field("groups", description="Claim that has the user's groups.")
     ca: Annotated[str, FileRef()] | None = Field(
-        None, description="Certificates from which that of the provider must come. Default: the system's."
+        None, description="CA certificates that verify the provider. Default: the system's."
     )
 
     def problems(self) -> Iterable[Problem]:
@@ -95,16 +98,19 @@ class ConsoleSection(Model):
         "30m",
         validate_default=True,
         alias="lock",
-        description="Pages without input for so long ask for the password again, and go on where they were.",
+        description="After this time without input, a page asks for the password again. Nothing that was "
+        "typed is lost.",
     )
     session_ns: Annotated[int, Duration("10m", "30d")] = Field(
         "12h",
         validate_default=True,
         alias="session",
-        description="How long a login holds.",
+        description="How long a login lasts.",
     )
-    openid: ConsoleOpenId | None = Field(None, description="A provider at which people log in.")
-    proxy: ConsoleProxy | None = Field(None, description="A proxy that says who the user is.")
+    openid: ConsoleOpenId | None = Field(
+        None, description="An OpenID Connect provider at which people log in."
+    )
+    proxy: ConsoleProxy | None = Field(None, description="A proxy that authenticates users.")
 
     def problems(self) -> Iterable[Problem]:
         for key, one in (("openid", self.openid), ("proxy", self.proxy)):

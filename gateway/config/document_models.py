@@ -80,8 +80,8 @@ class DestinationModel(EndOfRoutes):
     )
     refused: Literal["aside", "hold"] = Field(
         "aside",
-        description="What happens when the destination refuses a document: it is put aside and the others go "
-        "on, or the queue is held until somebody releases it.",
+        description="What happens when the destination refuses a document: it is set aside and the next "
+        "ones are sent, or the queue is held until somebody releases it.",
     )
 
     def wanted(self) -> Mapping[str, tuple[str, ...]]:
@@ -107,15 +107,15 @@ class DocumentRoute(Model):
     type: Texts = Field(None, description="Types of documents. Default: all.")
     where: dict[str, Texts] = Field(
         default_factory=dict,
-        description="What must stand at places of the document: `{MSH-9.1: [ADT, ORM], MSH-4: LAB*}`. `*` is "
-        "any text, `!` in front excludes.",
+        description="Values that the document must have at these places: `{MSH-9.1: [ADT, ORM], MSH-4: "
+        "LAB*}`. `*` is any text, `!` in front excludes.",
     )
     map: str | None = Field(
         None,
         min_length=1,
         max_length=128,
-        description="Name of a map: what it writes is sent instead of the document. Documents that it is not "
-        "for do not take this route.",
+        description="Name of a map: what it writes is sent instead of the document. Documents that the map "
+        "does not apply to do not take this route.",
     )
 
 
@@ -151,12 +151,12 @@ class DocumentsSection(Model):
         "show`. Default: nobody.",
     )
     patients: PatientsSection | None = Field(
-        None, description="Whose values devices measure, for maps that write results of patients."
+        None, description="Which patient has which device, for maps that write results of patients."
     )
     systems: dict[str, SystemAddress] = Field(
         default_factory=dict,
-        description="Names that messages have for who gives numbers, and for lists of codes → their "
-        'addresses, for maps: `{CLINIC: "https://clinic.example/patients"}`.',
+        description="URIs of the assigning authorities and code systems that messages name, for maps: "
+        '`{CLINIC: "https://clinic.example/patients"}`.',
     )
     sources: dict[Any, Any] = Field(default_factory=dict, description="Where documents come from.")
     destinations: dict[Any, Any] = Field(default_factory=dict, description="Where documents go.")

@@ -42,7 +42,7 @@ class MailServer(Model):
         None, description="File with the password, or credential:NAME."
     )
     ca: Annotated[str, FileRef()] | None = Field(
-        None, description="Certificates from which that of the server must come. Default: the system's."
+        None, description="CA certificates that verify the server. Default: the system's."
     )
 
     def problems(self) -> Iterable[Problem]:
@@ -82,16 +82,18 @@ class Recipient(Model):
         "0s",
         validate_default=True,
         alias="after",
-        description="How long an alarm must wait for somebody before they are told.",
+        description="How long an alarm must stay unacknowledged before the recipient is notified.",
     )
     repeat_ns: Annotated[int, Duration("1m", "7d")] | None = Field(
         None, alias="repeat", description="Time between reminders until it is acknowledged. Default: none."
     )
     hours: DayHours | None = Field(
-        None, description="Hours of the day in which they are told, such as 06:00-18:00. Default: always."
+        None,
+        description="Hours of the day in which the recipient is notified, such as 06:00-18:00. Default: "
+        "always.",
     )
     days: list[Literal["monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday"]] = Field(
-        [], description="Days on which they are told. Default: every day."
+        [], description="Days on which the recipient is notified. Default: every day."
     )
 
     def problems(self) -> Iterable[Problem]:
@@ -127,7 +129,7 @@ class NotifySection(Model):
     server: MailServer | None = Field(None, description="The server for mails.")
     console: Text = Field("", description="Address of the web console, for the links in messages.")
     to: dict[Name, Recipient] = Field(
-        default_factory=dict, description="Names of people, groups or services that are told."
+        default_factory=dict, description="The recipients, by name: people, groups or services."
     )
 
     def problems(self) -> Iterable[Problem]:

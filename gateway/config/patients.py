@@ -26,7 +26,7 @@ class PatientsSection(Model):
     )
     beds: dict[str, Devices] = Field(
         min_length=1,
-        description="Beds as PV1-3 has them, with the devices that stand there: `{ICU^3^A: [monitor-3]}`.",
+        description="Beds as written in PV1-3, each with its devices: `{ICU^3^A: [monitor-3]}`.",
     )
     assign: Literal["confirmed", "adt"] = Field(
         "confirmed",

@@ -34,12 +34,10 @@ class SiteLine(Model):
     addresses: list[Annotated[HostPort, Host(default_port=PORT)]] = Field(
         min_length=1,
         max_length=16,
-        description="Those of its gateways that are reached over this line: where one does not answer, the "
-        "next one is asked.",
+        description="The other site's gateways that this line reaches. If one does not answer, the next is "
+        "tried.",
     )
-    price: float = Field(
-        0, ge=0, le=1e6, description="What a gigabyte costs. Cheaper lines are used first, see below."
-    )
+    price: float = Field(0, ge=0, le=1e6, description="What a gigabyte costs. Cheaper lines are used first.")
     budget: float | None = Field(
         None,
         ge=0,
@@ -51,7 +49,7 @@ class SiteLine(Model):
         "0s",
         validate_default=True,
         alias="round_trip",
-        description="What a question and its answer take on this line. An `rpo` must allow for it.",
+        description="Round-trip time of this line. An `rpo` must allow for it.",
     )
     bytes_per_s: Annotated[int, Size("1B")] | None = Field(
         None, alias="per_second", description="What the line carries in a second, such as 250kB: see `burst`."
@@ -65,16 +63,16 @@ class SiteLine(Model):
 class OtherSite(Model):
     """Another site, with a cluster of its own."""
 
-    lines: dict[Name, SiteLine] = Field(min_length=1, description="The ways to it, by name.")
+    lines: dict[Name, SiteLine] = Field(min_length=1, description="The lines to this site, by name.")
 
 
 class SendByLabel(Model):
     """What becomes of keys whose label has one of these values. All others do as `send` says."""
 
     label: Text = Field(min_length=1, description="The name of the label.")
-    wait: list[Text] = Field([], max_length=100, description="Values with which keys do as `send: wait`.")
-    later: list[Text] = Field([], max_length=100, description="Values with which keys do as `send: later`.")
-    never: list[Text] = Field([], max_length=100, description="Values with which keys do as `send: never`.")
+    wait: list[Text] = Field([], max_length=100, description="Label values that mean `send: wait`.")
+    later: list[Text] = Field([], max_length=100, description="Label values that mean `send: later`.")
+    never: list[Text] = Field([], max_length=100, description="Label values that mean `send: never`.")
 
     @property
     def choices(self) -> Mapping[str, list[str]]:
@@ -102,15 +100,15 @@ class SiteRule(Model):
     """Which keys other sites have, and how they get there."""
 
     match: Text = Field(
-        description="The keys: `recipes/*` for all that begin so, or one key. The first rule that matches "
-        "counts. Keys without a rule stay at their site."
+        description="The keys: `recipes/*` for all with this prefix, or one key. The first matching rule "
+        "applies. Keys without a rule stay at their site."
     )
     at: list[Name] = Field(min_length=1, description="The sites where these keys may lie.")
     always_at: list[Name] = Field(
         [],
         max_length=SITES_MAX,
-        description="With the policy `adaptive`: the sites that always have a copy. The others give theirs "
-        "up while nobody uses it. Without it all sites keep theirs.",
+        description="With the policy `adaptive`: the sites that always have a copy. Other sites remove a "
+        "copy that nobody uses. Default: all sites keep their copies.",
     )
     send: Literal["wait", "later", "never"] = Field(
         "later",
@@ -128,8 +126,8 @@ class SiteRule(Model):
     )
     alone: Literal["refuse", "continue"] = Field(
         "refuse",
-        description="With `send: wait`, while no other site answers. refuse: writes are refused. continue: "
-        "they go on, and a warning says so.",
+        description="What happens with `send: wait` while no other site answers. refuse: writes are "
+        "refused. continue: they go on, and a warning says so.",
     )
     all_or_none: Literal[True, False, "undo"] = Field(
         False,
@@ -147,38 +145,37 @@ class SiteRule(Model):
     )
     take_over: Literal["by_hand", "automatic"] = Field(
         "by_hand",
-        description="When the site that leads is lost. by_hand: `gateway cluster take-over` at another one. "
-        "automatic: another one goes on as soon as `witness` allows it.",
+        description="What happens when the leading site is lost. by_hand: run `gateway cluster take-over` "
+        "at another site. automatic: another site takes over as soon as the `witness` allows it.",
     )
     witness: Text = Field(
-        "", description="With `take_over: automatic`: a site at a third place, which knows who leads."
+        "", description="With `take_over: automatic`: a third site that confirms which site leads."
     )
     rto_ns: Annotated[int, Duration(high="365d")] = Field(
         "0s",
         validate_default=True,
         alias="rto",
-        description="Recovery time: how soon another site must write these keys when the one that leads is "
-        "lost. 0s: as soon as somebody sees to it.",
+        description="Recovery time objective: how soon another site must write these keys after the leading "
+        "site is lost. 0s: no objective.",
     )
     priority: Urgency = Field("normal", description="What goes first on a full line. Nothing waits for ever.")
     both_changed: Text = Field(
         "ask",
-        description="What counts where two sites changed the same key without knowing of each other. ask: "
-        "each site keeps its own until somebody decides. newest, fields, sum, set, or the name of a site.",
+        description="Which value wins if two sites changed the same key independently. ask: each site keeps "
+        "its own until a person decides. Also: newest, fields, sum, set, or the name of a site.",
     )
 
     together: Text = Field(
         "",
-        description="What shows up as a whole at other sites: `recipes/{name}/*` for all keys that begin "
-        "with the same name. What was written in one transaction does anyway.",
+        description="Keys that arrive together at other sites: `recipes/{name}/*` groups the keys with the "
+        "same name. Keys of one transaction always arrive together.",
     )
 
     keep_ns: Annotated[int, Duration(high="36500d")] = Field(
         "0s",
         validate_default=True,
         alias="keep",
-        description="For so long nobody can remove or replace what was written, such as 3650d. 0s: at any "
-        "time.",
+        description="How long a written key cannot be deleted or replaced, such as 3650d. 0s: no protection.",
     )
     delete_after_ns: Annotated[int, Duration(high="36500d")] = Field(
         "0s",
@@ -190,18 +187,19 @@ class SiteRule(Model):
         "0s",
         validate_default=True,
         alias="rpo",
-        description="Recovery point: for how long other sites may lack a change. 0s: as long as it takes.",
+        description="Recovery point objective: how long a change may be missing at other sites. 0s: no "
+        "objective.",
     )
     burst: Annotated[int, Size()] = Field(
         "0B",
         validate_default=True,
-        description="The most that changes of these keys at once, such as 20MB. A line must carry it within "
-        "the `rpo`.",
+        description="Largest amount of data that changes at once in these keys, such as 20MB. A line must "
+        "carry it within the `rpo`.",
     )
     policies: list[Policy] = Field(
         [],
         max_length=6,
-        description="What may decide about these keys beside the rule: see [Policies](#policies).",
+        description="Policies that adapt this rule to cost and use: see [Policies](#policies).",
     )
 
     def is_spare_at(self, site: str) -> bool:
@@ -314,9 +312,7 @@ class SitesSection(Model):
         validate_default=True,
         description="Address and port to which other sites connect, on each gateway of this site.",
     )
-    ca: Annotated[str, FileRef()] = Field(
-        description="Certificates from which those of other sites must come (PEM)."
-    )
+    ca: Annotated[str, FileRef()] = Field(description="CA certificates that verify the other sites (PEM).")
     cert: Annotated[str, FileRef()] = Field(description="Certificate of this site, for `site.NAME` (PEM).")
     key_file: Annotated[str, FileRef(secret=True)] = Field(
         description="Private key of this certificate (PEM)."
@@ -325,7 +321,7 @@ class SitesSection(Model):
         min_length=1, max_length=SITES_MAX, description="The other sites, by their names."
     )
     rules: list[SiteRule] = Field(
-        [], max_length=RULES_MAX, description="Which keys go where. Without rules nothing does."
+        [], max_length=RULES_MAX, description="Which keys go to which sites. Without rules nothing is shared."
     )
 
     def problems_at(self, own: str) -> Iterable[Problem]:

@@ -23,7 +23,7 @@ class EtcdSection(Model):
         description="All its members: where one does not answer, the next one is asked.",
     )
     ca: Annotated[str, FileRef()] | None = Field(
-        None, description="Certificates from which those of etcd must come (PEM). With it TLS is used."
+        None, description="CA certificates that verify etcd (PEM). Setting this turns TLS on."
     )
     cert: Annotated[str, FileRef()] | None = Field(
         None, description="Certificate of this gateway, where etcd wants one (PEM)."
@@ -65,10 +65,10 @@ class NatsSection(Model):
     monitoring: list[Annotated[str, AfterValidator(_http_url)]] = Field(
         min_length=1,
         max_length=5,
-        description="Where they tell how they are set, for each one: `http://10.0.0.21:8222`.",
+        description="The monitoring address of each server: `http://10.0.0.21:8222`.",
     )
     ca: Annotated[str, FileRef()] | None = Field(
-        None, description="Certificates from which those of NATS must come (PEM). With it TLS is used."
+        None, description="CA certificates that verify NATS (PEM). Setting this turns TLS on."
     )
     cert: Annotated[str, FileRef()] | None = Field(
         None, description="Certificate of this gateway, where NATS wants one (PEM)."
@@ -97,20 +97,20 @@ class S3Section(Model):
     """An S3 store of the site, such as Garage or SeaweedFS."""
 
     url: Annotated[str, AfterValidator(_http_url)] = Field(
-        description="Where it answers: `https://s3.plant.example:3900`."
+        description="Address of the store: `https://s3.plant.example:3900`."
     )
     bucket: Annotated[str, Field(pattern=r"^[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]$")] = Field(
         description="An existing bucket. Several clusters can share one."
     )
     region: Annotated[str, Field(pattern=r"^[A-Za-z0-9-]{1,64}$")] = Field(
-        "us-east-1", description="As the store is set: for Garage `garage`."
+        "us-east-1", description="The region that is set in the store; `garage` for Garage."
     )
     access_key: Text = Field(description="Name of the key with which the bucket is read and written.")
     secret_file: Annotated[str, FileRef(secret=True)] = Field(
         description="File with the secret of this key, or credential:NAME."
     )
     ca: Annotated[str, FileRef()] | None = Field(
-        None, description="Certificates from which that of the store must come (PEM). Default: the machine's."
+        None, description="CA certificates that verify the store (PEM). Default: the machine's."
     )
 
 
@@ -128,8 +128,8 @@ class StorageSection(Model):
     )
     tls: Literal["auto", "always", "off"] = Field(
         "auto",
-        description="auto: with TLS, unless only this machine can connect. always: there too. off: without, "
-        "for a proxy that has a certificate of its own.",
+        description="auto: with TLS, unless only this machine can connect. always: with TLS in every case. "
+        "off: without, for a proxy that has a certificate of its own.",
     )
     names: list[Text] = Field(
         [],
@@ -139,7 +139,7 @@ class StorageSection(Model):
     )
     cert: Annotated[str, FileRef()] | None = Field(
         None,
-        description="Certificate of the site's own (PEM). Default: one that the gateway makes and renews.",
+        description="Your site's certificate (PEM). Default: one that the gateway makes and renews.",
     )
     key_file: Annotated[str, FileRef(secret=True)] | None = Field(
         None, description="Private key of this certificate (PEM)."
@@ -148,8 +148,8 @@ class StorageSection(Model):
         None,
         ge=1,
         le=MEMBERS_MAX,
-        description="On how many members' disks an object is before it is there. Default: 2, or 1 in a "
-        "cluster of one.",
+        description="How many members must have an object on disk before its upload is confirmed. Default: "
+        "2, or 1 in a cluster of one.",
     )
 
     copies_min: int | None = Field(
@@ -168,15 +168,15 @@ class StorageSection(Model):
         description="What keeps the keys. embedded: the gateways themselves, as `cluster` says. etcd, nats: "
         "the site's own.",
     )
-    etcd: EtcdSection | None = Field(None, description="With `engine: etcd`: where that is, see below.")
-    nats: NatsSection | None = Field(None, description="With `engine: nats`: where that is, see below.")
+    etcd: EtcdSection | None = Field(None, description="With `engine: etcd`: how to reach etcd.")
+    nats: NatsSection | None = Field(None, description="With `engine: nats`: how to reach NATS.")
 
     objects: Literal["members", "s3"] = Field(
         "members",
         description="What keeps the content of objects. members: the disks of the gateways. s3: a store of "
         "the site.",
     )
-    s3: S3Section | None = Field(None, description="With `objects: s3`: where that is, see below.")
+    s3: S3Section | None = Field(None, description="With `objects: s3`: how to reach the S3 store.")
 
     def problems(self) -> Iterable[Problem]:
         if self.objects == "s3" and self.s3 is None:

@@ -32,16 +32,16 @@ class Sync(Model):
 
     match: Patterns = Field(
         (),
-        description="Patterns of device/tag, as in `publish`: their shadows are shared. Tags that switch "
-        "cannot be there.",
+        description="Patterns of device/tag, as in `publish`: their shadows are shared. They must not match "
+        "switches.",
     )
     documents: Name | None = Field(
         None, description="Instead of match: JSON files in `shared/NAME` of the state directory are shared."
     )
     configuration: bool = Field(
         False,
-        description="Instead of match: the YAML files of the configuration are shared. What the other end "
-        "wants of them is checked, and taken over by a person.",
+        description="Instead of match: the YAML files of the configuration are shared. Changes from the "
+        "other end are checked, and a person applies them.",
     )
     uplink: Name = Field(
         description="Name of the uplink; or `cluster`: the gateways of the cluster share it by their store."
@@ -49,24 +49,25 @@ class Sync(Model):
     topic: Text = Field(
         min_length=1,
         description="Topic of a device's shadow, with {device}; or that of the documents. The other end "
-        "writes to the same with /set behind it.",
+        "publishes to this topic followed by /set.",
     )
     both_changed: Literal["newest", "gateway", "cloud", "fields", "sum", "set", "ask"] = Field(
         "newest",
-        description="What counts if both ends changed a wanted value without knowing of each other: the "
-        "newest one, that of the gateway or of the cloud, each field of an object by itself, the sum, the "
-        "union of lists, or what somebody chooses. See shadow.md.",
+        description="Which value wins if both ends changed a wanted value independently: the newest one, "
+        "that of the gateway or of the cloud, each field of an object by itself, the sum, the union of "
+        "lists, or what somebody chooses. See shadow.md.",
     )
     when: Literal["always", "leading"] = Field(
         "always",
-        description="leading: if several gateways of a cluster share the same devices with a cloud, only the "
-        "leader writes and tells.",
+        description="leading: if several gateways of a cluster share the same devices with a cloud, only "
+        "the leader writes values and sends messages.",
     )
     within_ns: Annotated[int, Duration("1s", "1h")] = Field(
         "10s",
         validate_default=True,
         alias="within",
-        description="How old a wanted value may be to be written without somebody who confirms it.",
+        description="A wanted value up to this age is written automatically. An older one needs a "
+        "confirmation.",
     )
 
     @property

@@ -105,8 +105,8 @@ class Write(Model):
     role: Literal["viewer", "operator", "engineer", "administrator"] = Field(
         "operator",
         description="The least role of a person who may write the tag, on the web console and through "
-        "servers with users. viewer: whoever may look. Programs that the configuration admits are not asked "
-        "for a role.",
+        "servers with users. viewer: every user. Programs that the configuration admits are not asked for a "
+        "role.",
     )
 
     def problems(self) -> Iterable[Problem]:

@@ -19,7 +19,7 @@ class TlsKeys(Model):
         "tcp", description="tcp, or tls: both ends show certificates, and everything is encrypted."
     )
     ca: Annotated[str, FileRef()] | None = Field(
-        None, description="Certificates from which that of the other end must come (PEM). Only with tls."
+        None, description="CA certificates that verify the other end (PEM). Only with tls."
     )
     cert: Annotated[str, FileRef()] | None = Field(
         None, description="The gateway's certificate (PEM). Only with tls."

@@ -50,22 +50,23 @@ class VirtualTag(Tag):
 
     every: Text | None = Field(
         None,
-        description="The outermost function is over time, for each span: 15m, 1h, day or month.",
+        description="Aggregates over fixed spans: 15m, 1h, day or month.",
     )
     over: Annotated[int | None, Duration("10s", "31d")] = Field(
-        None, description="The outermost function is over the time just past: 1h."
+        None, description="Aggregates over a sliding window: 1h."
     )
     while_: Text | None = Field(
         None,
         alias="while",
         min_length=1,
         max_length=1000,
-        description="The outermost function is over each time in which this is true: `running`.",
+        description="Aggregates over each period during which this is true: `running`.",
     )
     so_far: bool = Field(False, description="With `every` or `while`: shows the span that is under way.")
     late: Annotated[int | None, Duration("1s", "31d")] = Field(
         None,
-        description="With `every`: for so long a finished span is told again when late values change it.",
+        description="With `every`: for this long, a finished span is reported again when late values change "
+        "it.",
     )
 
     def value_type(self) -> ValueType:

@@ -47,7 +47,7 @@ def test_the_configurations_load(tmp_path: Path) -> None:
     outside = load(tmp_path, kinds()).cache
     assert outside is not None
     assert (outside.max_bytes, outside.write) == (2 * 10**9, "back")
-    [of_member] = re.findall(r"needs nothing of this: `(.*?)`", TEXT)
+    [of_member] = re.findall(r"needs no addresses or certificates: `(.*?)`", TEXT)
     (tmp_path / "gateway.yaml").write_text(SITE + first + of_member)
     inside = load(tmp_path, kinds()).cache
     assert inside is not None

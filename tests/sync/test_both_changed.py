@@ -41,7 +41,7 @@ def both(rule: BothChanged, before: Any, by_gateway: Any, by_cloud: Any) -> tupl
         ("newest", "| 80 |", (80, ())),
         ("gateway", "70, 80", (70, ())),
         ("cloud", "70, 80", (80, ())),
-        ("sum", "from 50, 100", (100, ())),
+        ("sum", "from 50 to 100", (100, ())),
         ("ask", "neither", (None, (70, 80))),
     ],
 )

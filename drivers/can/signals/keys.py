@@ -48,8 +48,8 @@ class MessageKeys(Model):
     counter: Text | None = Field(
         None,
         min_length=1,
-        description="Signal that counts the frames, or its bits such as `8|4@1+`. A frame whose "
-        "counter is not the next one is dropped; what the gateway sends is counted.",
+        description="Signal that counts the frames, or its bits such as `8|4@1+`. A frame whose counter is "
+        "not the next one is dropped. The gateway increments the counter in the frames that it sends.",
     )
     checksum: Text | None = Field(
         None,
@@ -64,7 +64,7 @@ class MessageKeys(Model):
     data_id: Annotated[DataId, PlainValidator(_data_id), WithJsonSchema(_DATA_ID_SCHEMA)] | None = Field(
         None,
         description="The message's data ID: a number up to 0xFFFF, with e2e-2 a list of 16 numbers. With "
-        "sae-j1850 it is optional, and its bytes are counted in behind the data.",
+        "sae-j1850 it is optional, and its bytes follow the data in the checksum.",
     )
     data_id_mode: Literal["both", "alternating", "low", "nibble"] = Field(
         "both", description="With e2e-1: which bytes of the data ID are in the checksum."
@@ -90,8 +90,8 @@ class SignalTagKeys(Model):
     invalid: list[int] = Field(
         default_factory=list,
         max_length=32,
-        description="Raw values with which the device says that it has no value: `[1022, 1023]`. Those that "
-        "the standard or the database's value table has for it are known.",
+        description="Raw values with which the device says that it has no value: `[1022, 1023]`. Values "
+        "that the standard or the database's value table define for this need not be listed.",
     )
 
 

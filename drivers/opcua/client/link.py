@@ -154,8 +154,8 @@ class OpcUaDevice(Device):
     )
     match: Patterns = Field(
         (),
-        description="Has the gateway find the tags by itself: all variables whose path fits, `/Press*/**`. "
-        "`*` stands for any text in a name, `**` for any number of names.",
+        description="Finds the tags automatically: all variables whose path fits, `/Press*/**`. `*` stands "
+        "for any text in a name, `**` for any number of names.",
     )
     commands_at_once: int = Field(
         4, ge=1, le=32, description="How many writes may be in progress. Further ones wait; switches do not."

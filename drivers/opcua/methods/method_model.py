@@ -32,5 +32,5 @@ class MethodModel(Model):
         description="What it returns, each an expression of the arguments: `{total: a + b}`.",
     )
     role: Literal["viewer", "operator", "engineer", "administrator"] = Field(
-        "operator", description="Who may call it, and everybody above."
+        "operator", description="Lowest role that may call it."
     )

@@ -108,8 +108,7 @@ class BrokerUplink(Uplink):
     )
     ca: Annotated[str, FileRef()] | None = Field(
         None,
-        description="File with the certificates from which the broker's must come (PEM). Default: the "
-        "system's.",
+        description="File with the CA certificates that verify the broker (PEM). Default: the system's.",
     )
     cert: Annotated[str, FileRef()] | None = Field(
         None, description="File with the client certificate (PEM)."
