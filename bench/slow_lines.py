@@ -18,6 +18,7 @@ STEPS: Final = {"2G": 2_500, "EDGE": 15_000, "3G": 250_000, "LTE": 2_500_000, "E
 """Bytes a second."""
 LEARN_S: Final = 10.0
 LOOK_S: Final = 8.0
+LOOK_BYTES: Final = 150_000  # at least: one large message more or less is then under 1 % of them
 SHARED: Final = ("2G", "EDGE")  # faster ones carry all small messages, and later ones what LTE had begun
 DEVICES, REGISTERS = 20, 100
 PROCESS: Final = 80  # percent of the line for small messages; large ones get the rest
@@ -59,7 +60,7 @@ def _measure(wire: SlowWire, gateway: Gateway, listener: PahoListener, figures: 
         said = gateway.uplink("cloud")["line_bytes_per_s"]
         listener.heard.clear()
         before, began = wire.carried_bytes, time.monotonic()
-        time.sleep(LOOK_S)
+        time.sleep(max(LOOK_S, LOOK_BYTES / bytes_per_s))
         got = (wire.carried_bytes - before) / (time.monotonic() - began)
         worst = max(worst, abs(said / got - 1) * 100)
         share = _small_share(listener)

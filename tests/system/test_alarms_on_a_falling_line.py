@@ -25,6 +25,7 @@ MODEM_BYTES = 64_000  # four seconds of the slow line
 PORT, DEVICES, REGISTERS = 1883, 20, 100
 UNDER_WAY = 50  # messages of 6 kB: a little more than a round trip of the fast line
 WATCHED_S = 5
+TRIPS_MAX = 4  # through the full modem: it drops packets of alarms too, and TCP sends them again
 FALLS_MAX = 4  # on a busy machine the line is not always full at the moment of a fall
 
 
@@ -116,7 +117,7 @@ def test_on_their_own_connection_they_wait_for_the_modem_only(tmp_path: Path, li
             for _ in range(FALLS_MAX):
                 waits_s = fall(gateway, line, listener)
                 print(f"with the values {waits_s['cloud']:.1f} s, by themselves {waits_s['urgent']:.1f} s")
-                assert waits_s["urgent"] < 2 * MODEM_BYTES / EDGE + patience(2)  # it may be dropped once
+                assert waits_s["urgent"] < TRIPS_MAX * MODEM_BYTES / EDGE + patience(2)
                 if waits_s["cloud"] > 3 * waits_s["urgent"]:
                     break
             else:
