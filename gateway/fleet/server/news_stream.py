@@ -31,39 +31,48 @@ _OPTIONS: Final = (
 
 
 class NewsStream:
-    """`start` it, then `stop`."""
+    """Have it `listen`, then `stop` it."""
 
-    def __init__(self, news: News, authority: Authority, member_behind: Callable[[Peer], str]) -> None:
+    def __init__(
+        self, address: Address, news: News, authority: Authority, member_behind: Callable[[Peer], str]
+    ) -> None:
         self._news: Final = news
         self._authority: Final = authority
         self._member_behind: Final = member_behind
         self._streams: Final[dict[asyncio.Task[None], Peer]] = {}  # oldest first
-        self._server: Final = grpc.aio.server(options=_OPTIONS, maximum_concurrent_rpcs=STREAMS_MAX)
+        self._server: grpc.aio.Server | None = None
+        self._shown = b""  # the hash of its certificate
+        self.address = address  # with the port that it got, once it listens
+
+    async def listen(self) -> None:
+        """Anew where the server's certificate is another; gateways connect again. Raises `FleetError`.
+
+        With dynamic credentials grpcio crashes where handshakes overlap while the certificate is replaced.
+        """
+        if self._server is not None and self._shown == self._authority.server_sha256:
+            return
+        await self.stop()
+        server = grpc.aio.server(options=_OPTIONS, maximum_concurrent_rpcs=STREAMS_MAX)
         watch: Any = grpc.unary_stream_rpc_method_handler(
             self._watch,
             request_deserializer=WatchRequest.FromString,
             response_serializer=WatchResponse.SerializeToString,
         )
         service = DESCRIPTOR.services_by_name["NewsService"].full_name
-        self._server.add_generic_rpc_handlers(
-            (grpc.method_handlers_generic_handler(service, {"Watch": watch}),)
-        )
-
-    async def start(self, address: Address) -> int:
-        """The port. Raises `FleetError`."""
-        credentials = grpc.dynamic_ssl_server_credentials(
-            self._certificates(), self._certificates, require_client_authentication=True
-        )
+        server.add_generic_rpc_handlers((grpc.method_handlers_generic_handler(service, {"Watch": watch}),))
         try:
-            port = self._server.add_secure_port(str(address), credentials)
+            port = server.add_secure_port(str(self.address), self._credentials())
         except RuntimeError as error:
-            raise FleetError(f"stream: cannot listen on {address}: is the port taken?") from error
-        await self._server.start()
-        return port
+            raise FleetError(f"stream: cannot listen on {self.address}: is the port taken?") from error
+        await server.start()
+        self._server, self._shown = server, self._authority.server_sha256
+        self.address = Address(self.address.host, port)
 
     async def stop(self) -> None:
         """With all streams."""
-        await self._server.stop(0)
+        server, self._server = self._server, None
+        if server is not None:
+            await server.stop(0)
 
     def drop_former_members(self) -> None:
         """As `HttpsServer.drop_former_members`."""
@@ -71,11 +80,12 @@ class NewsStream:
             if not self._member_behind(peer):
                 stream.cancel()
 
-    def _certificates(self) -> grpc.ServerCertificateConfiguration:
-        """Asked for each connection, so that a renewed certificate is shown."""
+    def _credentials(self) -> grpc.ServerCredentials:
         server = self._authority.server
         own = (Path(server.key_file).read_bytes(), Path(server.file).read_bytes())
-        return grpc.ssl_server_certificate_configuration([own], self._authority.certificate.encode())
+        return grpc.ssl_server_credentials(
+            [own], self._authority.certificate.encode(), require_client_auth=True
+        )
 
     async def _watch(self, _request: WatchRequest, context: grpc.aio.ServicerContext[Any, Any]) -> None:
         (certificate,) = context.auth_context()["x509_pem_cert"]

@@ -7,7 +7,7 @@ import logging
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from msgspec.structs import replace
 
@@ -18,7 +18,6 @@ from gateway.fleet.errors import FleetError
 from gateway.fleet.identity import Member
 from gateway.fleet.joining import read_name
 from gateway.fleet.local_socket import Action, Question
-from gateway.fleet.news import News
 from gateway.fleet.pairing.code import read_code
 from gateway.fleet.pairing.exchange import Admission
 from gateway.fleet.repository.published import Published
@@ -36,6 +35,9 @@ from gateway.fleet.server.server_view import ServerView
 from gateway.fleet.server.views import FleetView
 from gateway.fleet.settings import Address, ServerSettings
 from gateway.fleet.stick.handing_in import hand_in
+
+if TYPE_CHECKING:  # grpcio is loaded only for a stream
+    from gateway.fleet.server.news_stream import NewsStream
 
 _log = logging.getLogger("gateway.fleet")
 
@@ -76,10 +78,10 @@ class FleetServer:
             clock=clock,
         )
         self._https: Final = HttpsServer(authority.context, self._routes, self._tasks.launch, limits)
-        self._droppers: Final[list[Callable[[], None]]] = [self._https.drop_former_members]
+        self._stream: NewsStream | None = None
         self._published: Published
         self._troubles: Final[dict[str, str]] = {}  # by task
-        self._address = self._stream_address = ""
+        self._address = ""
 
     @asynccontextmanager
     async def serving(self) -> AsyncIterator[None]:
@@ -91,7 +93,7 @@ class FleetServer:
             at_end.push_async_callback(self._tasks.__aexit__, None, None, None)  # errors pass as they are
             at_end.callback(self._https.close)
             if self._settings.stream is not None:
-                await self._start_stream(self._settings.stream, self._announcements.marks, at_end)
+                await self._start_stream(self._settings.stream, at_end)
             await self._listen(self._settings.listen)
             self._repeat("connections", self._each_second, self._tick_s)
             self._repeat("roll-outs", self._coordinator.each_second, self._tick_s)
@@ -107,16 +109,17 @@ class FleetServer:
         self._address = str(Address(address.host, port))
         _log.info("the fleet server listens", extra={"address": self._address})
 
-    async def _start_stream(self, address: Address, news: News, at_end: AsyncExitStack) -> None:
+    async def _start_stream(self, address: Address, at_end: AsyncExitStack) -> None:
         try:
             from gateway.fleet.server.news_stream import NewsStream
         except ImportError as error:
             self._note("stream", f"stream: found no {error.name}: pip install 'edge-gateway[storage]'")
             return
-        stream = NewsStream(news, self._authority, self._routes.member_behind)
-        at_end.push_async_callback(stream.stop)
-        self._stream_address = str(Address(address.host, await stream.start(address)))
-        self._droppers.append(stream.drop_former_members)
+        self._stream = NewsStream(
+            address, self._announcements.marks, self._authority, self._routes.member_behind
+        )
+        at_end.push_async_callback(self._stream.stop)
+        await self._stream.listen()
 
     # By itself
 
@@ -163,6 +166,8 @@ class FleetServer:
             self._authority.renew_server()
         except OSError as error:
             raise FleetError(f"the server's certificate cannot be renewed: {error}") from error
+        if self._stream is not None:
+            await self._stream.listen()
 
     # For people
 
@@ -170,7 +175,7 @@ class FleetServer:
         """From memory."""
         return ServerView(
             address=self._address,
-            stream=self._stream_address,
+            stream="" if self._stream is None else str(self._stream.address),
             publication=self._published.publication,
             groups=tuple(sorted({*self._published.plans, *self._published.awaiting})),
             connections=len(self._https.members) + len(self._https.strangers),
@@ -209,8 +214,9 @@ class FleetServer:
         return act
 
     def _drop_former_members(self) -> None:
-        for drop in self._droppers:
-            drop()
+        self._https.drop_former_members()
+        if self._stream is not None:
+            self._stream.drop_former_members()
 
     async def _hand_in(self, question: Question) -> object:
         return await hand_in(self._coordinator, question, self._clock.wall_ns() // 1_000_000)

@@ -169,7 +169,7 @@ class RunningServer(ServerClient):
         self.repository = repository or SignedRepository(folder / "repository")
         self.clock = ShiftedClock()
         self._limits = limits
-        self._background = Background()
+        self.background = Background()
         self.locations.server.mkdir(parents=True, exist_ok=True)
         self.configure(**settings)
         self.start()
@@ -188,17 +188,17 @@ class RunningServer(ServerClient):
 
     def start(self) -> None:
         self._process = ServerProcess(self.locations, clock=self.clock, limits=self._limits, tick_s=TICK_S)
-        self.end = self._background.launch(self._process.run())
+        self.end = self.background.launch(self._process.run())
 
     def stop(self) -> None:
-        self._background.do(self._process.stop)
+        self.background.do(self._process.stop)
         self.end.result(patience(10))
 
     def close(self) -> None:
         try:
             self.stop()
         finally:
-            self._background.close()
+            self.background.close()
 
 
 @contextmanager

@@ -6,21 +6,23 @@ import asyncio
 import base64
 import http.server
 import json
+import ssl
 import subprocess
 import sys
 import threading
 from collections.abc import Iterator
-from contextlib import aclosing, closing
+from contextlib import aclosing, closing, suppress
 from pathlib import Path
 from typing import Any
 
 import pytest
 
+from gateway.api.certificates import SELF_MADE
 from gateway.fleet.report import Update
 from gateway.fleet.rollout import Policy
-from gateway.fleet.server import webhooks
+from gateway.fleet.server import service, webhooks
 from gateway.fleet.settings import Address, WebhookSettings
-from tests.fleet.server.servers import RunningServer, ShiftedClock
+from tests.fleet.server.servers import TICK_S, RunningServer, ShiftedClock
 from tests.patience import patience
 from tests.peers import require
 from tests.system.waiting import LOOPBACK, ROOT, Background, until
@@ -145,7 +147,42 @@ def test_the_stream_tells_of_news_until_the_gateway_is_shut_out(tmp_path: Path) 
                     with pytest.raises(grpc.aio.AioRpcError, match="PERMISSION_DENIED"):
                         _ = [mark async for mark in stream]
 
-        server._background.call(listen(), within_s=30)  # grpc.aio works on one loop of a process
+        server.background.call(listen(), within_s=30)  # grpc.aio works on one loop of a process
+
+
+@pytest.mark.long
+def test_handshakes_overlap_while_the_servers_certificate_is_renewed(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    import grpc
+
+    from gateway.fleet.agent.news_stream import watch_news
+
+    monkeypatch.setattr(service, "CERTIFICATE_LOOK_S", TICK_S)
+    with closing(RunningServer(tmp_path, stream=Address(LOOPBACK, 0))) as server:
+        gateway, address = server.pair("pump-7"), stream_of(server)
+        mark, certificate = server.ask("await-news", seen=""), server.locations.server / SELF_MADE
+
+        async def first_mark() -> str | None:
+            with suppress(grpc.aio.AioRpcError):
+                async with aclosing(watch_news(gateway, address)) as marks:
+                    return await anext(marks, None)
+
+        async def connect_in_bursts() -> None:
+            for burst in range(40):
+                if burst % 10 == 0:
+                    certificate.unlink(missing_ok=True)
+                while mark not in await asyncio.gather(*(first_mark() for _ in range(8))):
+                    continue  # it listens anew just now
+
+        server.background.call(connect_in_bursts(), within_s=40)
+        until(certificate.exists, "a new certificate")
+
+        def shows_the_new_one() -> bool:
+            with suppress(OSError):
+                return ssl.get_server_certificate((address.host, address.port)) in certificate.read_text()
+
+        until(shows_the_new_one, "the stream has the new certificate")
 
 
 @pytest.mark.long
