@@ -94,7 +94,7 @@ class DicomSource(TlsKeys, SourceModel):
         "1h",
         validate_default=True,
         alias="commit_within",
-        description="How long an archive may take to commit, before modalities are told that it does not.",
+        description="How long an archive may take to commit, before modalities get a failure report.",
     )
     worklist: dict[Title, list[Place]] = Field(
         default_factory=dict,

@@ -41,7 +41,7 @@ class FolderSource(SourceModel):
         "2s",
         validate_default=True,
         alias="settled",
-        description="A file is complete if it has not changed for so long.",
+        description="A file is complete if it has not changed for this time.",
     )
 
     def place(self) -> str:

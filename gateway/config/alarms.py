@@ -109,7 +109,8 @@ class _Alarm(Model):
     silent_ns: Annotated[int, Duration("1s", "30d")] | None = Field(
         None,
         alias="silent",
-        description="An alarm if there is no value for so long: the device does not answer, or says nothing.",
+        description="An alarm if there is no value for this time: the device does not answer, or says "
+        "nothing.",
     )
     priority: Priority = Field(
         "medium",

@@ -80,7 +80,7 @@ class ConsoleSection(Model):
     listen: Annotated[HostPort, Host(port_low=0)] = Field(
         "127.0.0.1:8081",
         validate_default=True,
-        description="Address and port of its pages: `0.0.0.0:8443` for all who reach this machine.",
+        description="Address and port of its pages: `0.0.0.0:8443` to accept other machines.",
     )
     tls: Literal["auto", "off"] = Field(
         "auto",

@@ -120,7 +120,7 @@ class StorageSection(Model):
     listen: Annotated[HostPort, Host(port_low=0)] = Field(
         "127.0.0.1:7410",
         validate_default=True,
-        description="Address and port for programs: `0.0.0.0:7410` for all who reach this machine.",
+        description="Address and port for programs: `0.0.0.0:7410` to accept other machines.",
     )
     http: Annotated[HostPort, Host(port_low=0)] | None = Field(
         None,

@@ -99,7 +99,7 @@ class OpcUaLink(Link):
         validate_default=True,
         alias="keep_alive",
         description="The server reports at least this often, also if nothing changes. Without a report for "
-        "this time and `timeout` its values are bad, and the gateway connects anew.",
+        "this time and `timeout` its values are bad, and the gateway reconnects.",
     )
     reconnect: OpcUaReconnect = Field(
         default_factory=defaults(OpcUaReconnect), description="Waits between attempts to connect."
