@@ -59,13 +59,13 @@ def replace(home: str, name: str, *, text: str = "", release: str = "") -> None:
 
 @contextlib.contextmanager
 def locked(home: str) -> Iterator[None]:
-    """Installer and launcher change the links one after the other."""
-    folder = os.open(home, os.O_RDONLY)
+    """Installer and launcher change the links one after the other. No other user can hold the lock."""
+    lock = os.open(f"{home}/lock", os.O_RDONLY | os.O_CREAT, 0o600)
     try:
-        fcntl.flock(folder, fcntl.LOCK_EX)
+        fcntl.flock(lock, fcntl.LOCK_EX)
         yield
     finally:
-        os.close(folder)
+        os.close(lock)
 
 
 def read(path: str) -> str:

@@ -24,6 +24,7 @@ formats:
   and logs only operations that it knows: {status: done, proof: [tests/cluster/test_refusals.py::test_a_release_on_trial_logs_nothing_that_the_one_before_cannot_read]}
   members of two releases take each other: {status: done, proof: [tests/fleet/releases/test_formats.py::test_members_take_each_other_where_they_share_a_version]}
   newer operations wait until all members know them: {status: todo, why: "a member asks only its own last good release; once kept, it may log what a member that is not updated yet reads otherwise"}
+  members without the table of formats beside newer ones: {status: todo, why: "they ignore the needs of a transaction: update all members before programs use the storage platform"}
   versions of small state files and of the protocol between sites: {status: todo, why: "they are not in the table; fields are only added"}
 
 sealed images:

@@ -111,6 +111,11 @@ def test_it_returns_after_three_starts_on_trial(programs: Programs) -> None:
     assert (programs.releases.state().starts, programs.releases.state().returned) == (0, "")
 
 
+def test_no_other_user_can_hold_up_a_start(programs: Programs) -> None:
+    programs.releases.begin()
+    assert (programs.home / "lock").stat().st_mode & 0o077 == 0
+
+
 def test_starts_of_a_kept_release_are_not_counted(programs: Programs) -> None:
     programs.on_trial("2")
     programs.releases.keep()
