@@ -14,7 +14,7 @@ from gateway.fleet.agent.reporting import NOT_JOINED, current_view
 from gateway.fleet.agent.views import AgentView
 from gateway.fleet.errors import FleetError
 from gateway.fleet.joining import read_identity
-from gateway.fleet.local_socket import ANSWER_S, NotRunning, Question, ask
+from gateway.fleet.local_socket import NotRunning, Question, ask
 from gateway.fleet.locations import Locations
 from gateway.fleet.report import Update
 from gateway.terminal.access_audit import who
@@ -22,12 +22,12 @@ from gateway.terminal.http_client import usual_state
 from gateway.terminal.text import table, write_out
 
 
-def ask_agent(state: Path | None, action: str, *, within_s: float = ANSWER_S, **arguments: str) -> AgentView:
+def ask_agent(state: Path | None, action: str, **arguments: str) -> AgentView:
     """Raises `FleetError`, and `NotRunning` where the gateway has joined a fleet."""
     locations = Locations.of(state or usual_state())
     question = Question(action=action, by=who(), arguments=arguments)
     try:
-        return asyncio.run(ask(locations.agent_socket, question, AgentView, within_s=within_s))
+        return asyncio.run(ask(locations.agent_socket, question, AgentView))
     except NotRunning as error:
         if read_identity(locations) is None:
             raise FleetError(NOT_JOINED) from None

@@ -12,9 +12,11 @@ import msgspec
 import pytest
 
 from gateway.aio.clock import SystemClock
+from gateway.aio.supervisor import Supervisor
 from gateway.api.control_socket import SOCKET, open_control_socket
 from gateway.api.source import ClusterView, MemberView, UplinkStatus
 from gateway.config.load import check, load
+from gateway.disk.filesystem import RealFileSystem
 from gateway.fleet.agent.decisions import ClusterSeat
 from gateway.fleet.agent.gateway_watch import GatewayWatch
 from gateway.fleet.agent.jobs import Gateway
@@ -26,7 +28,7 @@ from gateway.fleet.report import ClusterPresence, Report, Update
 from gateway.fleet.server.process import ServerProcess
 from gateway.fleet.settings import Address, FleetSettings, ProxySettings, ShareSettings, read_settings
 from gateway.plan.kinds import kinds
-from gateway.runtime.fleet import agent_settings
+from gateway.runtime.fleet import FleetService, agent_settings
 from tests.api.fake_source import plant_status
 from tests.fleet.agent.support import JoinedGateway
 from tests.fleet.coordinated_fleet import SteppedClock
@@ -106,6 +108,38 @@ def test_warnings_name_what_a_person_should_see_to() -> None:
         report=Report(gateway="gw1", group="plants"), unreached_s=3600, repository_expires_ms=DAY_MS * 15
     )
     assert well.warnings(0) == []
+
+
+def test_a_gateway_that_has_joined_warns_of_an_agent_that_does_not_run(tmp_path: Path) -> None:
+    (tmp_path / "gateway.yaml").write_text(f"{SITE}fleet:\n")
+    clock, locations = SteppedClock(), Locations.of(tmp_path)
+    locations.updates.mkdir()
+    locations.identity.touch()
+
+    async def at_once(work: Any) -> None:
+        work()
+
+    async def main() -> None:
+        async with Supervisor() as supervisor:
+            unused: Any = dict.fromkeys(("publish", "member"))
+            service = FleetService(
+                state=tmp_path,
+                filesystem=RealFileSystem(),
+                clock=clock,
+                supervisor=supervisor,
+                run_in_thread=at_once,
+                **unused,
+            )
+            await service.start(load(tmp_path, kinds()).fleet)
+            await asyncio.sleep(0.05)
+            assert service.health().warnings == ()
+            clock.now_s += 61
+            (warning,) = await asyncio.to_thread(until, lambda: service.health().warnings, "a warning")
+            assert warning.startswith("the agent does not run")
+            await service.stop()
+
+    asyncio.run(main())
+    assert locations.settings.stat().st_mode & 0o777 == 0o600
 
 
 def test_the_agent_learns_cluster_and_traffic_from_the_status(tmp_path: Path) -> None:

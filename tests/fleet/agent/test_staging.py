@@ -93,6 +93,12 @@ def test_it_is_there_in_time_also_on_a_line_half_as_fast_as_thought(line: Line, 
     assert fetch(line, gets=CARRIES // 4, not_before_ms=needed_ms).ended_ms <= needed_ms
 
 
+def test_cheap_hours_that_are_too_few_and_too_late_are_not_waited_for(line: Line) -> None:
+    needed_ms = PUBLISHED_MS + 20 * HOUR_MS  # at 06:00
+    cheap = replace(line, cheap_minutes=(4 * 60 + 30, 5 * 60))
+    assert fetch(cheap, gets=CARRIES // 4, not_before_ms=needed_ms).ended_ms <= needed_ms
+
+
 def test_a_night_without_a_line_is_made_up_for_by_day(line: Line) -> None:
     needed_ms = PUBLISHED_MS + 30 * HOUR_MS
     assert fetch(line, down_ms=PUBLISHED_MS + 21 * HOUR_MS, not_before_ms=needed_ms).ended_ms <= needed_ms
