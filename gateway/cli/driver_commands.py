@@ -16,8 +16,8 @@ import click
 class Commands(MutableMapping[str, click.Command]):
     """Commands by name: the gateway's own, and behind them those of drivers.
 
-    `part`: which part of a driver they are, by its name in `DriverPlugin`. `made`: what makes the commands of
-    the gateway that depend on drivers.
+    `part`: which part of a driver they are, by its name in `DriverPlugin`. `made`: what makes or imports the
+    commands of the gateway, when they are asked for.
     """
 
     def __init__(self, part: str, made: Mapping[str, Callable[[], click.Command]] | None = None) -> None:

@@ -75,6 +75,3 @@ def _ask(method: str, tag: str | None, state: Path | None, **fields: str | None)
         fields["for"] = fields.pop("duration")
     for line in ask(method, tag, state, {name: text for name, text in fields.items() if text}):
         echo(line)
-
-
-OPERATOR_COMMANDS: Final = (substitute, block, inhibit, release)

@@ -1,0 +1,57 @@
+"""`gateway check` on the command line."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import click
+
+from gateway.cli.parameters import EXIT_CONFIG, config_argument
+from gateway.disk.state_directory import (
+    usual_state,
+)
+from gateway.terminal.text import echo
+
+
+@click.command(short_help="Report all errors of a configuration, with file and line.")
+@config_argument
+def check(config: Path) -> None:
+    """Report all errors of the configuration in DIR, with file, line and column. Opens no connection.
+
+    The exit code is 78 if there are errors.
+    """
+    from gateway.cli.site_summary import summary
+    from gateway.config.found_tags import origins
+    from gateway.config.load import ConfigErrors
+    from gateway.config.load import check as check_config
+    from gateway.core.driver import DoubtfulLink
+    from gateway.plan.compiled import compile_site
+    from gateway.plan.document_disk import unencrypted_documents
+    from gateway.plan.kinds import kinds
+    from gateway.plan.open_doors import open_doors
+    from gateway.plan.plugins import plugin_faults
+    from gateway.plan.uplink_plugins import uplink_faults
+
+    report = check_config(config, kinds())
+    errors = list(report.errors)
+    warnings = [*plugin_faults(), *uplink_faults(), *report.warnings]
+    if report.site is not None:
+        try:
+            for link in compile_site(report.site).links.values():
+                warnings += link.warnings if isinstance(link, DoubtfulLink) else ()
+        except ConfigErrors as found:
+            errors += found.errors
+    if report.site is not None:
+        warnings += report.site.located(open_doors(report.site))
+        warnings += report.site.located(unencrypted_documents(report.site, usual_state(config)))
+    for line in warnings:
+        echo(f"{line} (warning)")
+    for line in errors:
+        echo(line)
+    if errors:
+        echo(f"{len(errors)} {'error' if len(errors) == 1 else 'errors'}", err=True)
+        raise SystemExit(EXIT_CONFIG)
+    assert report.site is not None
+    for line in origins(report.site.devices.values()):
+        echo(line)
+    echo(f"{config}: no errors: {summary(report.site)} (version {report.site.version})")

@@ -1,0 +1,44 @@
+"""`gateway maps` and `gateway test-maps` on the command line."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Final
+
+import click
+
+_MAPS_CONFIG: Final = click.option(
+    "--config",
+    type=click.Path(path_type=Path),
+    metavar="DIR",
+    help="Configuration with maps of its own. Default: this directory, else /etc/edge-gateway.",
+)
+
+
+@click.command("maps", short_help="List the device maps that `use:` takes.")
+@click.argument("name", required=False)
+@_MAPS_CONFIG
+def maps_(name: str | None, config: Path | None) -> None:
+    """List the device maps that `use:` takes, or show the one called NAME."""
+    from gateway.cli.backup import configuration
+    from gateway.cli.maps import print_map, print_maps
+
+    where = configuration(config)
+    if name is None:
+        print_maps(where)
+    else:
+        print_map(name, where)
+
+
+@click.command("test-maps", short_help="Run the test cases of maps and of a configuration.")
+@click.argument("names", metavar="[DIR|NAME|FILE.yaml]...", nargs=-1)
+@_MAPS_CONFIG
+def test_maps(names: tuple[str, ...], config: Path | None) -> None:
+    """Run the test cases of a configuration (without devices and brokers), of a map, or of a single file.
+
+    Default: all maps, and the configuration in this directory. The exit code is 1 if a case fails.
+    """
+    from gateway.cli.backup import configuration
+    from gateway.cli.maps import check_cases
+
+    raise SystemExit(check_cases(names, configuration(config)))

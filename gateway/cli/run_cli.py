@@ -1,0 +1,77 @@
+"""`gateway run` on the command line."""
+
+from __future__ import annotations
+
+import faulthandler
+import logging
+import os
+import sys
+from pathlib import Path
+
+import click
+
+from gateway.cli.parameters import config_argument
+from gateway.disk.state_directory import (
+    INTENT,
+    RESTORE_REQUEST,
+    configuration_change,
+    state_directory,
+)
+
+
+@click.command(short_help="Run the gateway.")
+@config_argument
+@click.option(
+    "--state",
+    type=click.Path(path_type=Path, file_okay=False),
+    help="Directory of the journal and the audit. Default: $STATE_DIRECTORY, else ./state.",
+)
+@click.option(
+    "--log-level",
+    type=click.Choice(["debug", "info", "warning", "error"]),
+    default="info",
+    show_default=True,
+    help="Lowest level of log lines.",
+)
+def run(config: Path, state: Path | None, log_level: str) -> None:
+    """Run the gateway with the configuration in DIR, until Ctrl-C or SIGTERM."""
+    from gateway.aio.heap import LongLived, expect_much
+
+    expect_much()  # also of the modules that follow
+
+    from gateway.aio.clock import SystemClock
+    from gateway.aio.loop import run as run_loop
+    from gateway.config.load import load
+    from gateway.plan.kinds import kinds
+    from gateway.plan.plugins import missing_drivers
+    from gateway.runtime.runtime import EXIT_RESTART, Gateway
+    from gateway.status.logs import set_up_logs
+
+    set_up_logs(level=log_level.upper())
+    faulthandler.enable(2)  # the watchdog ends us with SIGABRT: the log then shows where each thread was
+    home = state or state_directory()
+    if (home / INTENT).exists():
+        from gateway.backup.swap import finish_if_begun
+
+        if (intent := finish_if_begun(home)) is not None:
+            logging.getLogger("gateway").warning("a restore is finished", extra={"backup": intent.backup})
+    if (home / RESTORE_REQUEST).exists():
+        from gateway.management.restore_at_start import restore_at_start
+
+        restore_at_start(config, home)
+    if configuration_change(home).exists():
+        from gateway.management.revert import revert_at_start
+
+        revert_at_start(home)
+    for kind in missing_drivers():
+        logging.getLogger("gateway").warning("a driver has no folder any more", extra={"driver": kind})
+
+    async def main() -> int:
+        gateway = Gateway(config, state=home, clock=SystemClock(), loaded=LongLived().settle)
+        return await gateway.run(load(config, kinds(state=home)))  # kept by nobody else: a reload replaces it
+
+    code = run_loop(main())
+    if code == EXIT_RESTART:
+        sys.stderr.flush()
+        os.execv(sys.executable, [sys.executable, *sys.orig_argv[1:]])  # noqa: S606 - as it was started
+    raise SystemExit(code)
