@@ -262,7 +262,7 @@ class SimulatedAgent:
             return SESSION_OVER, {}
         if number > session.last:
             session.last = number
-            session.answer = self._carry_out(command, body)
+            session.answer = self._execute(command, body)
         return session.answer
 
     def _is_signed(self, body: Mapping[str, Value], message: bytes) -> bool:
@@ -272,7 +272,7 @@ class SimulatedAgent:
         expected = hmac.digest(self._key, self._nonce + message[:-MAC_BYTES], "sha256")
         return isinstance(mac, bytes) and message.endswith(mac) and hmac.compare_digest(mac, expected)
 
-    def _carry_out(self, command: int, body: Mapping[str, Value]) -> tuple[int, Mapping[str, Value]]:
+    def _execute(self, command: int, body: Mapping[str, Value]) -> tuple[int, Mapping[str, Value]]:
         if command == asked.SET:
             return self._set_point(_whole(body, "point"), body.get("value")), {}
         if command == asked.START:

@@ -67,7 +67,7 @@ class BlockingCall(Generic[T]):
         answer: asyncio.Future[_Outcome[T]] = loop.create_future()
         self._answer = answer
 
-        def carry_out() -> None:
+        def execute() -> None:
             try:
                 outcome: _Outcome[T] = (self._work(), None)
             except OSError as error:
@@ -77,7 +77,7 @@ class BlockingCall(Generic[T]):
                 return
             _tell(loop, answer.set_result, outcome)
 
-        threading.Thread(target=carry_out, name=self._name, daemon=True).start()
+        threading.Thread(target=execute, name=self._name, daemon=True).start()
         return answer
 
 

@@ -111,7 +111,7 @@ class Worker:
         """Like `run` without a task: exactly one of the callbacks is called, on the loop."""
         loop = asyncio.get_running_loop()
 
-        def carry_out() -> None:
+        def execute() -> None:
             try:
                 result = work()
             except BaseException as error:  # noqa: BLE001 - handed to the loop, which decides
@@ -119,7 +119,7 @@ class Worker:
             else:
                 loop.call_soon_threadsafe(done, result)
 
-        self._pool.submit(carry_out)
+        self._pool.submit(execute)
 
     def level(self, jobs_max: int) -> Level:
         """How many wait; `jobs_max`: how many those who ask may have asked for."""

@@ -66,7 +66,7 @@ class CommandsWithAlarms(BesideCommands):
             self._under_way -= 1
             answer(found)
 
-        alarms.fulfil(request, done=settle, refused=lambda _code, why: settle(Refusal(why)))
+        alarms.execute(request, done=settle, refused=lambda _code, why: settle(Refusal(why)))
 
 
 def _fields(message: CommandMessage) -> dict[str, Any]:

@@ -53,7 +53,7 @@ class OperatorActions:
         """Why it would be refused now; empty if it would not."""
         return objection(request, alarm.state, shelve_max_ns=self.shelve_max_ns)
 
-    async def fulfil(self, request: Request, names: Sequence[str]) -> Mapping[str, str]:
+    async def execute(self, request: Request, names: Sequence[str]) -> Mapping[str, str]:
         """By name, why it was refused; empty if it was done. All that are done are on disk together."""
         async with self.turn:
             refused: dict[str, str] = {}

@@ -336,7 +336,7 @@ class AlarmService(FlowService[AlarmPlan]):
         return await self._do(name, Request(action=AlarmAction.IN_SERVICE, by=by, comment=comment))
 
     async def _do(self, name: str, request: Request) -> str:
-        refused = await self._requests.fulfil(request, [name])
+        refused = await self._requests.execute(request, [name])
         self._settle()
         return refused[name]
 
@@ -346,15 +346,15 @@ class AlarmService(FlowService[AlarmPlan]):
         """As `AlarmSource.listed`."""
         return self._pages.listed()
 
-    def fulfil(
+    def execute(
         self,
         request: AlarmRequest,
         *,
         done: Callable[[AlarmsDone], None],
         refused: Callable[[int, str], None],
     ) -> None:
-        """As `AlarmSource.fulfil`."""
-        self._pages.fulfil(request, done=done, refused=refused)
+        """As `AlarmSource.execute`."""
+        self._pages.execute(request, done=done, refused=refused)
 
     # What is said of it
 

@@ -86,17 +86,17 @@ class AlarmPages:
         """As `AlarmSource.listed`."""
         return AlarmList(alarms=tuple(map(alarm_view, self.current())), flood=self._register.flood.is_flood)
 
-    def fulfil(
+    def execute(
         self,
         request: AlarmRequest,
         *,
         done: Callable[[AlarmsDone], None],
         refused: Callable[[int, str], None],
     ) -> None:
-        """As `AlarmSource.fulfil`."""
-        self._launch("alarms", self._fulfil(request, done, refused))
+        """As `AlarmSource.execute`."""
+        self._launch("alarms", self._execute(request, done, refused))
 
-    async def _fulfil(
+    async def _execute(
         self, request: AlarmRequest, done: Callable[[AlarmsDone], None], refused: Callable[[int, str], None]
     ) -> None:
         wanted = Request(
@@ -108,7 +108,7 @@ class AlarmPages:
         )
         try:
             names, unknown = self._chosen(wanted, request.names)
-            results = await self._requests.fulfil(wanted, names)
+            results = await self._requests.execute(wanted, names)
         except Exception:
             refused(500, "it failed; the log of the gateway has the details")
             raise

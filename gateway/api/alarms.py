@@ -142,7 +142,7 @@ class AlarmSource(Protocol):
         """As they are now."""
         ...
 
-    def fulfil(
+    def execute(
         self,
         request: AlarmRequest,
         *,

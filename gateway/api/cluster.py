@@ -115,7 +115,7 @@ class ClusterSource(Protocol):
         """The cluster as this member sees it."""
         ...
 
-    def fulfil(
+    def execute(
         self,
         wish: Wish,
         *,
@@ -132,7 +132,7 @@ class ClusterSource(Protocol):
         done: Callable[[ChangesView], None],
         refused: Callable[[int, str], None],
     ) -> None:
-        """As `fulfil`, once something changed, or after a while."""
+        """As `execute`, once something changed, or after a while."""
         ...
 
 
@@ -156,7 +156,7 @@ def answer_cluster(
         if path == CHANGES:
             source.follow(interest_of(method, query), done=done, refused=refused)
         else:
-            source.fulfil(wish_of(method, path, query), done=done, refused=refused)
+            source.execute(wish_of(method, path, query), done=done, refused=refused)
     except ValueError as error:
         return refusal(400, str(error))
     return pending

@@ -88,10 +88,10 @@ class ClusterFiles:
         if method not in {b"GET", b"HEAD"}:
             return refusal(405, f"found {method.decode('ascii')}, expected GET or PUT", ("Allow", "GET, PUT"))
         pending = Pending()
-        self.launch("file of the cluster", self.carry_out(pending, self._read(key)))
+        self.launch("file of the cluster", self.execute(pending, self._read(key)))
         return pending
 
-    async def carry_out(self, pending: Pending, work: Coroutine[Any, Any, Response]) -> None:
+    async def execute(self, pending: Pending, work: Coroutine[Any, Any, Response]) -> None:
         """Answer with what comes of it."""
         try:
             response = await work
@@ -107,7 +107,7 @@ class ClusterFiles:
         pending.answer(response)
 
     async def _read(self, key: str) -> Response:
-        found = await self._fulfil(Wish(deed="get", key=key, is_exact=True))
+        found = await self._execute(Wish(deed="get", key=key, is_exact=True))
         assert isinstance(found, KeyView)
         if found.value is None:
             raise _Refused(404, f"there is no key {key}")
@@ -128,7 +128,7 @@ class ClusterFiles:
         digest = await self.files.worker.run(content.keep)
         reference = FileReference(digest, content.size, content_type)
         await self.files.add(reference)
-        done = await self._fulfil(Wish(deed="put", key=key, value=reference.line()))
+        done = await self._execute(Wish(deed="put", key=key, value=reference.line()))
         return Response(200, msgspec.json.encode(done))
 
     async def keep(self, data: bytes, content_type: str) -> str:
@@ -158,7 +158,7 @@ class ClusterFiles:
             lambda: self.files.contents.read(reference.digest, 0, reference.size)
         )
 
-    async def _fulfil(self, wish: Wish) -> KeyView | KeysView | Done:
+    async def _execute(self, wish: Wish) -> KeyView | KeysView | Done:
         answer: asyncio.Future[KeyView | KeysView | Done] = asyncio.get_running_loop().create_future()
 
         def done(found: KeyView | KeysView | Done) -> None:
@@ -169,7 +169,7 @@ class ClusterFiles:
             if not answer.done():
                 answer.set_exception(_Refused(code, why))
 
-        self._source.fulfil(wish, done=done, refused=refused)
+        self._source.execute(wish, done=done, refused=refused)
         return await answer
 
 
@@ -241,7 +241,7 @@ class FileUpload(Upload):
 
     def end(self) -> None:
         """As `Upload.end`."""
-        self._files.launch("file for the cluster", self._files.carry_out(self, self._finish()))
+        self._files.launch("file for the cluster", self._files.execute(self, self._finish()))
 
     async def _finish(self) -> Response:
         await self._files.files.worker.run(lambda: None)  # all pieces are written

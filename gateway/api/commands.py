@@ -54,7 +54,7 @@ class CommandSource(Protocol):
         """Write down that somebody without a valid token wanted to set a tag."""
         ...
 
-    def carry_out(
+    def execute(
         self, caller: str, target: str, payload: bytes, *, done: Callable[[int | None, CommandResult], None]
     ) -> None:
         """Have a command carried out. Calls back once: with its result, or after a while with how far it is.
@@ -131,7 +131,7 @@ class CommandRoute:
             body = build_reply(result, now_ns=self._source.wall_ns())
             pending.answer(Response(code or _CODES[result.outcome], body))
 
-        self._source.carry_out(caller, target, payload, done=done)
+        self._source.execute(caller, target, payload, done=done)
         return pending
 
 

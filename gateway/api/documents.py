@@ -174,7 +174,7 @@ class DocumentsSource(Protocol):
         """One document with its content. Who looked is written down first. Raises `MayNotLook`."""
         ...
 
-    async def fulfil(self, request: DocumentRequest) -> DocumentsDone:
+    async def execute(self, request: DocumentRequest) -> DocumentsDone:
         """Written down first, then done, then what became of it."""
         ...
 
@@ -208,8 +208,8 @@ class PassingDocuments(Protocol):
         """As above, byte for byte: some from `begin` on, and how many the document has."""
         ...
 
-    async def fulfil(self, request: DocumentRequest) -> DocumentsDone:
-        """As `DocumentsSource.fulfil`."""
+    async def execute(self, request: DocumentRequest) -> DocumentsDone:
+        """As `DocumentsSource.execute`."""
         ...
 
 
@@ -234,7 +234,7 @@ def answer_documents(
             work = source.content(content_of(query, who=who))
         elif method == b"PUT":
             name = unquote(path.removeprefix(PATH).removeprefix("/"))
-            work = source.fulfil(request_of(name, query, now_ns, who=who))
+            work = source.execute(request_of(name, query, now_ns, who=who))
         else:
             return refusal(405, f"found {method.decode('ascii')}, expected GET of {LIST}, or PUT of a queue")
     except ValueError as error:

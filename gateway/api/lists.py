@@ -19,7 +19,7 @@ class ChangeableList(Protocol[Request_contra]):
         """As they are now."""
         ...
 
-    def fulfil(
+    def execute(
         self, request: Request_contra, *, done: Callable[[Any], None], refused: Callable[[int, str], None]
     ) -> None:
         """Calls back exactly one, once it is done."""
@@ -54,7 +54,7 @@ def answer_list(
     except ValueError as error:
         return refusal(400, str(error))
     pending = Pending(is_brief=is_brief)
-    source.fulfil(
+    source.execute(
         request,
         done=lambda found: pending.answer(Response(200, msgspec.json.encode(found))),
         refused=lambda code, why: pending.answer(refusal(code, why)),

@@ -68,7 +68,7 @@ class OperatorSource(Protocol):
         """All that hold."""
         ...
 
-    def fulfil(
+    def execute(
         self, wish: Wish, *, done: Callable[[Held], None], refused: Callable[[int, str], None]
     ) -> None:
         """Calls back once it is on disk and holds; or says why not."""

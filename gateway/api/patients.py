@@ -56,7 +56,7 @@ class PatientSource(Protocol):
         """Answer the list, once it is written down who looked."""
         ...
 
-    def fulfil(self, request: PatientRequest, answer: Callable[[Response], None]) -> None:
+    def execute(self, request: PatientRequest, answer: Callable[[Response], None]) -> None:
         """Do it, and answer later."""
         ...
 
@@ -82,7 +82,7 @@ def answer_patients(
     except ValueError as error:
         return refusal(400, str(error))
     pending = Pending(is_brief=True)
-    source.fulfil(request, pending.answer)
+    source.execute(request, pending.answer)
     return pending
 
 

@@ -213,7 +213,7 @@ def _intervened(source: OperatorSource, method: bytes, path: str, query: str, wh
     def done(held: Held) -> None:
         pending.answer(Response(200, msgspec.json.encode(held)))
 
-    source.fulfil(wish, done=done, refused=lambda code, why: pending.answer(refusal(code, why)))
+    source.execute(wish, done=done, refused=lambda code, why: pending.answer(refusal(code, why)))
     return pending
 
 

@@ -69,7 +69,7 @@ class ShadowSource(Protocol):
         """As they are now."""
         ...
 
-    def fulfil(
+    def execute(
         self, request: ShadowRequest, *, done: Callable[[Shadows], None], refused: Callable[[int, str], None]
     ) -> None:
         """Calls back exactly one, once it is done."""

@@ -364,7 +364,7 @@ def _findings(said: dict[str, str]) -> list[Finding]:
     return found
 
 
-def carry_out(steps: Sequence[Step], host: Host, *, is_dry: bool, say: Callable[[str], None]) -> None:
+def execute(steps: Sequence[Step], host: Host, *, is_dry: bool, say: Callable[[str], None]) -> None:
     """Say and take each step. Raises `GatewayError` at the first that fails."""
     for number, step in enumerate(steps, 1):
         say(f"{number}. {step.why}")

@@ -27,7 +27,7 @@ def service() -> None:
 @click.option("--dry-run", "is_dry", is_flag=True, help=_DRY)
 def install(config: Path, is_dry: bool) -> None:  # noqa: FBT001 - click hands flags over as they are
     """Install and start a systemd service with the configuration in DIR. Run it again after an update."""
-    from gateway.cli.service import carry_out, install_steps, problems, this_program
+    from gateway.cli.service import execute, install_steps, problems, this_program
     from gateway.config.load import load
     from gateway.plan.compiled import compile_site
     from gateway.plan.kinds import kinds
@@ -42,7 +42,7 @@ def install(config: Path, is_dry: bool) -> None:  # noqa: FBT001 - click hands f
     except ConfigError as error:
         raise ConfigError(f"{error}\nnothing was installed: mend the configuration first") from error
     _require_root(is_dry=is_dry)
-    carry_out(install_steps(program, config), host, is_dry=is_dry, say=click.echo)
+    execute(install_steps(program, config), host, is_dry=is_dry, say=click.echo)
     echo(_after(is_dry=is_dry, text="it runs: gateway service status, journalctl -u edge-gateway -f"))
 
 
@@ -51,14 +51,14 @@ def install(config: Path, is_dry: bool) -> None:  # noqa: FBT001 - click hands f
 @click.option("--dry-run", "is_dry", is_flag=True, help=_DRY)
 def uninstall(is_purge: bool, is_dry: bool) -> None:  # noqa: FBT001 - click hands flags over as they are
     """Stop and remove the service. Its data stay, unless --purge is given."""
-    from gateway.cli.service import PACKAGED_UNIT, STATE, UNIT_FILE, carry_out, uninstall_steps
+    from gateway.cli.service import PACKAGED_UNIT, STATE, UNIT_FILE, execute, uninstall_steps
 
     host = _host()
     if not host.at(UNIT_FILE).exists():
         how = "apt-get remove edge-gateway" if host.at(PACKAGED_UNIT).exists() else "nothing to do"
         raise GatewayError(f"{UNIT_FILE} is not there, so `service install` was not used here: {how}")
     _require_root(is_dry=is_dry)
-    carry_out(uninstall_steps(host, is_purge=is_purge), host, is_dry=is_dry, say=click.echo)
+    execute(uninstall_steps(host, is_purge=is_purge), host, is_dry=is_dry, say=click.echo)
     kept = "all of it is gone but the configuration" if is_purge else f"what it kept stays in {STATE}"
     echo(_after(is_dry=is_dry, text=kept))
 

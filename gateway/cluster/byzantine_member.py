@@ -103,7 +103,7 @@ class ByzantineMember:
         problem = problem_of(request.operation)
         if problem:
             return  # an honest member has said so itself, and asks nobody
-        outcome = _carry_out(index, request, store, time_ms)
+        outcome = _execute(index, request, store, time_ms)
         if asked.client == self._node:
             self._finish(request.id, outcome)
 
@@ -174,10 +174,10 @@ def replay(entry: Record, store: Store, members: Collection[NodeId]) -> None:
             with suppress(msgspec.MsgspecError):  # as when it was applied: it changes nothing
                 own = decode_request(command)
                 if not problem_of(own.operation):
-                    _carry_out(entry.index, own, store, batch.time_ms)
+                    _execute(entry.index, own, store, batch.time_ms)
 
 
-def _carry_out(index: int, request: Ordered, store: Store, time_ms: int) -> Outcome:
+def _execute(index: int, request: Ordered, store: Store, time_ms: int) -> Outcome:
     """Leases run out by the time that members agree on: nobody can end one of another too soon."""
     operation, leases = request.operation, store.leases()
     if isinstance(operation, Revoke) and operation.renewals is not None:
@@ -203,4 +203,4 @@ def _apply_wanted(index: int, command: bytes, store: Store, time_ms: int) -> Tol
     problem = problem_of(wanted)
     if problem:
         return Told(Outcome(store.revision, is_done=False, error=problem))
-    return Told(_carry_out(index, Ordered(0, wanted), store, time_ms))
+    return Told(_execute(index, Ordered(0, wanted), store, time_ms))

@@ -23,7 +23,7 @@ ANSWER_NS: Final = 5_000_000_000  # then the client hears that the outcome is no
 _Told = Callable[[Reply], None]
 
 
-def carry_out(
+def execute(
     member: Member, watchers: Watchers, ask: Ask, reply: _Told, now_ns: int, *, keys: Keys | None = None
 ) -> None:
     """`reply` is called exactly once. `keys`: where members do not trust each other."""

@@ -324,13 +324,13 @@ class Member:
     def pump(self, now_ns: int) -> None:
         """Carry out everything there is to do now."""
         while (ready := self.strategy.ready(now_ns)) is not None:
-            self._carry_out(ready, now_ns)
+            self._execute(ready, now_ns)
         self._received.clear()  # what was not taken is not needed
         for id_ in self._changes:  # not refused: it is under way
             self._requests.finish(id_, Outcome(self.store.revision))
         self._changes.clear()
 
-    def _carry_out(self, ready: Ready, now_ns: int) -> None:
+    def _execute(self, ready: Ready, now_ns: int) -> None:
         if ready.snapshot is not None:
             self._install(ready.snapshot)
         if ready.records:

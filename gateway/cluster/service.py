@@ -20,7 +20,7 @@ from gateway.aio.supervisor import Supervisor
 from gateway.aio.threads import Worker
 from gateway.cluster.admission import BACK_S, NEW_S, Admission, Advice
 from gateway.cluster.channels import Channels
-from gateway.cluster.clients import carry_out, deafness
+from gateway.cluster.clients import deafness, execute
 from gateway.cluster.condition import Removed, Standing
 from gateway.cluster.incoming import Identity, IncomingConnections
 from gateway.cluster.log import GroupId
@@ -432,7 +432,7 @@ class ClusterMember:
                 else:
                     self.files.answer(ask.id, ask.what, reply)
                 continue
-            carry_out(member, self.watchers, ask, reply, now_ns, keys=keys)
+            execute(member, self.watchers, ask, reply, now_ns, keys=keys)
         self.wake()
 
     def reminded(self, by: NodeId, reason: str) -> None:

@@ -138,7 +138,7 @@ class Store:
         state = self._state
         state.applied = index
         if not request.session:
-            return self._carry_out(request.operation)
+            return self._execute(request.operation)
         session = state.sessions.get(request.session)
         if session is None:
             return Outcome(state.revision, is_done=False, error="the session is not known: open a new one")
@@ -151,7 +151,7 @@ class Store:
             return Outcome(state.revision, is_done=False, error="answered before, and the answer was settled")
         if len(session.answers) >= ANSWERS_MAX:
             return Outcome(state.revision, is_done=False, error=f"{ANSWERS_MAX} answers are not settled")
-        outcome = self._carry_out(request.operation)
+        outcome = self._execute(request.operation)
         session.answers[request.serial] = outcome
         return outcome
 
@@ -161,7 +161,7 @@ class Store:
             for serial in [serial for serial in session.answers if serial <= upto]:
                 del session.answers[serial]
 
-    def _carry_out(self, operation: Operation) -> Outcome:
+    def _execute(self, operation: Operation) -> Outcome:
         state = self._state
         if isinstance(operation, Put | Delete):
             return self._change((operation,), is_done=True)

@@ -192,11 +192,11 @@ class CommandDispatcher(Part):
     ) -> CommandResult:
         """What a client of one of our servers wants written: it waits for the answer."""
         said = _asked(device, tag, value, issued_ns)
-        return await self.carry_out(
+        return await self.execute(
             said, issuer=issuer, arrival=arrival, policy=policy, selection=selection, role=role
         )
 
-    async def carry_out(
+    async def execute(
         self,
         said: ParsedCommand | Refusal,
         *,
@@ -249,7 +249,7 @@ class CommandDispatcher(Part):
 
     async def refuse(self, refusal: Refusal, *, issuer: str) -> None:
         """Write down what is no command, or may not be one."""
-        await self.carry_out(refusal, issuer=issuer)
+        await self.execute(refusal, issuer=issuer)
 
     def known(self, identity: str, *, issuer: str) -> CommandResult | None:
         """What became of a command, by its id; None where nobody remembers it."""

@@ -74,10 +74,10 @@ class HttpCommands:
 
         self._launch("command", write_down())
 
-    def carry_out(
+    def execute(
         self, caller: str, target: str, payload: bytes, *, done: Callable[[int | None, CommandResult], None]
     ) -> None:
-        """As `CommandSource.carry_out`."""
+        """As `CommandSource.execute`."""
         said, code = self._commands.callers.understood(caller, target, payload)
 
         def give(late_code: int | None, result: CommandResult) -> None:
@@ -86,11 +86,11 @@ class HttpCommands:
 
         answer = _Answer(give, patience_s=WAIT_S if self._waiting < WAITING_MAX else 0.0)
         self._waiting += 1
-        self._launch("command", begun(self._carry_out(said, _issuer(caller), answer)))
+        self._launch("command", begun(self._execute(said, _issuer(caller), answer)))
 
-    async def _carry_out(self, said: ParsedCommand | Refusal, issuer: str, answer: _Answer) -> None:
+    async def _execute(self, said: ParsedCommand | Refusal, issuer: str, answer: _Answer) -> None:
         try:
-            result = await self._commands.carry_out(
+            result = await self._commands.execute(
                 said,
                 issuer=issuer,
                 arrival=_LIVE,

@@ -48,7 +48,7 @@ _KINDS: Final = {
 
 
 class _No(Exception):
-    """A wish that is not fulfilled: (code, why)."""
+    """A wish that is refused: (code, why)."""
 
     def __init__(self, code: int, why: str) -> None:
         super().__init__(why)
@@ -129,13 +129,13 @@ class ManualOverrides(Part):
         """All that hold."""
         return Held(interventions=tuple(map(self._view, self._held.all())))
 
-    def fulfil(
+    def execute(
         self, wish: Wish, *, done: Callable[[Held], None], refused: Callable[[int, str], None]
     ) -> None:
         """Calls back once it is on disk and holds; or says why not."""
-        self._launch("intervention", self._fulfil(wish, done, refused))
+        self._launch("intervention", self._execute(wish, done, refused))
 
-    async def _fulfil(
+    async def _execute(
         self, wish: Wish, done: Callable[[Held], None], refused: Callable[[int, str], None]
     ) -> None:
         try:

@@ -117,7 +117,7 @@ class ManualCommands:
             self._under_way[issuer, result.id] = result
 
         work = asyncio.ensure_future(
-            self._commands.carry_out(
+            self._commands.execute(
                 said, issuer=issuer, arrival=_LIVE, policy=_TIMED, on_progress=go_on, role=role
             )
         )

@@ -233,7 +233,7 @@ class DocumentResource:
             why=why,
             query=DocumentQuery(ids=tuple(_id("ids", one) for one in ids)),
         )
-        return answer(await _done(self._service().fulfil(wanted)))
+        return answer(await _done(self._service().execute(wanted)))
 
     async def _content(self, request: Request) -> Answer:
         look = self._service().readable(_look(request), may_look=request.caller.reads_documents)

@@ -136,11 +136,11 @@ class AssignedDevices:
                 )
         return DeviceList(tuple(views))
 
-    def fulfil(self, request: PatientRequest, answer: Callable[[Response], None]) -> None:
-        """As `PatientSource.fulfil`."""
-        self._spawn(self._fulfil(request, answer))
+    def execute(self, request: PatientRequest, answer: Callable[[Response], None]) -> None:
+        """As `PatientSource.execute`."""
+        self._spawn(self._execute(request, answer))
 
-    async def _fulfil(self, request: PatientRequest, answer: Callable[[Response], None]) -> None:
+    async def _execute(self, request: PatientRequest, answer: Callable[[Response], None]) -> None:
         register = self.register
         try:
             if register is None:

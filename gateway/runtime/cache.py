@@ -223,14 +223,14 @@ class CacheService(Service[CacheSection]):
             revision=self._store.revision, members=members,
         )  # fmt: skip
 
-    def fulfil(
+    def execute(
         self,
         wish: Wish,
         *,
         done: Callable[[KeyView | KeysView | Done], None],
         refused: Callable[[int, str], None],
     ) -> None:
-        """As `ClusterSource.fulfil`."""
+        """As `ClusterSource.execute`."""
         deeds: dict[str, Callable[[Wish], Coroutine[Any, Any, KeyView | KeysView | Done]]] = {
             "get": self._get, "list": self._list, "put": self._change, "delete": self._change,
         }  # fmt: skip

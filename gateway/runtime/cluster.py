@@ -309,14 +309,14 @@ class EmbeddedMember(Service[ClusterSection]):
         )
         return f"no other member may fail now: {'; '.join(missing) or 'members change'}"
 
-    def fulfil(
+    def execute(
         self,
         wish: Wish,
         *,
         done: Callable[[KeyView | KeysView | Done], None],
         refused: Callable[[int, str], None],
     ) -> None:
-        """As `ClusterSource.fulfil`."""
+        """As `ClusterSource.execute`."""
         try:
             member = self._member()
         except GatewayError as error:

@@ -150,12 +150,12 @@ class DocumentRequests:
             raise MayNotLook(reason)
         return await self._written_down(request)
 
-    async def fulfil(self, request: DocumentRequest) -> DocumentsDone:
-        """As `DocumentsSource.fulfil`."""
+    async def execute(self, request: DocumentRequest) -> DocumentsDone:
+        """As `DocumentsSource.execute`."""
         self._check_places(request.query)
         await self._audit.write(request, "asked")
         try:
-            result = await _carry_out(self._operations, request)
+            result = await _execute(self._operations, request)
         except GatewayError as error:
             await self._audit.write(request, "failed", reason=str(error))
             raise
@@ -207,7 +207,7 @@ def _reader(kind: DocumentKind | None, places: Iterable[str]) -> FieldReader | N
         return None
 
 
-async def _carry_out(operations: DocumentOperations, request: DocumentRequest) -> DocumentsDone:
+async def _execute(operations: DocumentOperations, request: DocumentRequest) -> DocumentsDone:
     name, ids = request.destination, request.query.ids
     by = request.by.removeprefix("user:")  # as the audit has users of the gateway
     match request.deed:

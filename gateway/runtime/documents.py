@@ -179,9 +179,9 @@ class Documents(Service[DocumentsSpec]):
         """As `DocumentRequests.original`."""
         return await self._served().original(request, may_look=may_look, begin=begin)
 
-    async def fulfil(self, request: DocumentRequest) -> DocumentsDone:
-        """As `DocumentRequests.fulfil`."""
-        return await self._served().fulfil(request)
+    async def execute(self, request: DocumentRequest) -> DocumentsDone:
+        """As `DocumentRequests.execute`."""
+        return await self._served().execute(request)
 
     def _served(self) -> DocumentRequests:
         if self._requests is None:

@@ -88,7 +88,7 @@ class InstallerRequests:
             device=device, tag=tag, value=version, id=None, issued_ns=None, ttl_ns=None, reply_topic=None
         )
         try:
-            result = await self._commands.carry_out(said, issuer=ISSUER)
+            result = await self._commands.execute(said, issuer=ISSUER)
             if result.outcome in {Outcome.REJECTED, Outcome.EXPIRED}:
                 self._refusals[device] = result.reason
         finally:

@@ -109,7 +109,7 @@ async def _serve(served: Sequence[Stations], *, for_s: float | None) -> int:
     loop = asyncio.get_running_loop()
     for number in (signal.SIGINT, signal.SIGTERM):
         loop.add_signal_handler(number, stop.set)
-    on_lines(lambda line: _obey(line, served, stop))
+    on_lines(lambda line: _execute(line, served, stop))
     async with asyncio.TaskGroup() as group:
         tasks = [
             group.create_task(one.values.run(one.server, lambda one=one: _ready(one)))  # type: ignore[misc]  # bound now
@@ -128,7 +128,7 @@ def _ready(one: Stations) -> None:
     say(f"listening on {one.server.address} for link {one.server.name}, stations {one.names}")
 
 
-def _obey(line: str, served: Sequence[Stations], stop: asyncio.Event) -> None:
+def _execute(line: str, served: Sequence[Stations], stop: asyncio.Event) -> None:
     """`set pump-07/speed 12.5`, `release pump-07/speed`, `quit`."""
     verb, _, rest = line.strip().partition(" ")
     name, _, text = rest.strip().partition(" ")

@@ -52,7 +52,7 @@ class EmbeddedEngine:
             patience_s=PATIENCE_S,
             connect=self._connect,
         )
-        self._own: Final = OwnSession(self.open_session, self._carry_out)
+        self._own: Final = OwnSession(self.open_session, self._execute)
 
     async def _connect(self, _member: NodeId) -> Link | str:
         async def open_socket(new_pump: Callable[[], Pump]) -> None:
@@ -73,9 +73,9 @@ class EmbeddedEngine:
         """As `Engine.change`."""
         if identity is None:
             return await self._own.change(operation)
-        return await self._carry_out(operation, identity)
+        return await self._execute(operation, identity)
 
-    async def _carry_out(self, operation: Operation, identity: WriteIdentity) -> Outcome:
+    async def _execute(self, operation: Operation, identity: WriteIdentity) -> Outcome:
         try:
             return await self._client.change_as(
                 operation, identity.session, identity.serial, identity.settled

@@ -16,10 +16,10 @@ class OwnSession:
     def __init__(
         self,
         open_session: Callable[[], Awaitable[int]],
-        carry_out: Callable[[Operation, WriteIdentity], Awaitable[Outcome]],
+        execute: Callable[[Operation, WriteIdentity], Awaitable[Outcome]],
     ) -> None:
         self._open_session: Final = open_session
-        self._carry_out: Final = carry_out
+        self._execute: Final = execute
         self._number = 0
         self._serial = 0
         self._unanswered: Final[dict[int, None]] = {}  # serials, rising
@@ -37,7 +37,7 @@ class OwnSession:
         self._unanswered[serial] = None
         try:
             settled = next(iter(self._unanswered)) - 1
-            return await self._carry_out(operation, WriteIdentity(session, serial, settled))
+            return await self._execute(operation, WriteIdentity(session, serial, settled))
         except SessionEnded:
             if self._number == session:
                 self._number = 0  # the next one opens another

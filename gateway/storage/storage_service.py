@@ -358,7 +358,7 @@ class StorageService:
         plan.begin_otherwise()
         _plan(plan, request.otherwise, "otherwise")
         try:
-            outcome = await self._carry_out(plan.transaction, request, call)
+            outcome = await self._execute(plan.transaction, request, call)
         except NeedsChanged:
             await self._copy.catch_up()
             raise changed_meanwhile() from None
@@ -371,13 +371,13 @@ class StorageService:
         """All of the plan, or a `Failure`."""
         if not plan.transaction.then:
             raise invalid("request", "nothing", "at least one key")
-        outcome = await self._carry_out(plan.transaction, request, call)
+        outcome = await self._execute(plan.transaction, request, call)
         if not outcome.is_done:
             await self._copy.catch_up()
             raise plan.changed()
         return outcome
 
-    async def _carry_out(self, operation: Operation, request: _Identified, call: Call) -> Outcome:
+    async def _execute(self, operation: Operation, request: _Identified, call: Call) -> Outcome:
         identity = None
         if request.HasField("identity"):
             identity = self._sessions.identity(request.identity, call.application.name)
@@ -418,7 +418,7 @@ class StorageService:
             raise invalid(
                 "ttl", f"{ttl_ms / 1000:g} s", f"{LEASE_MS_MIN // 1000} s to {LEASE_MS_MAX // 1000} s"
             )
-        outcome = await self._carry_out(Grant(ttl_ms), request, call)
+        outcome = await self._execute(Grant(ttl_ms), request, call)
         await self._leases.own(outcome.revision, call.application.name)
         return messages.GrantLeaseResponse(lease=outcome.revision)
 

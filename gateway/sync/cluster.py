@@ -181,7 +181,7 @@ class ClusterExchange:
 
     async def _ask(self, wish: Wish) -> KeyView | KeysView | Done:
         return await self._answer(
-            lambda done, refused: self._source().fulfil(wish, done=done, refused=refused)
+            lambda done, refused: self._source().execute(wish, done=done, refused=refused)
         )
 
     async def _follow(self, interest: Interest) -> ChangesView:

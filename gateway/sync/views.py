@@ -95,13 +95,13 @@ class ShadowPages:
                 if names is None or f"{shadow.device}/{tag}" in names:
                     yield view_of(place, shadow, tag)
 
-    def fulfil(
+    def execute(
         self, request: ShadowRequest, *, done: Callable[[Shadows], None], refused: Callable[[int, str], None]
     ) -> None:
-        """As `ShadowSource.fulfil`."""
-        self._launch("shadow", self._fulfil(request, done, refused))
+        """As `ShadowSource.execute`."""
+        self._launch("shadow", self._execute(request, done, refused))
 
-    async def _fulfil(
+    async def _execute(
         self, request: ShadowRequest, done: Callable[[Shadows], None], refused: Callable[[int, str], None]
     ) -> None:
         why_not = []
@@ -160,7 +160,7 @@ class ShadowPages:
         said = ParsedCommand(
             device=device, tag=tag, value=target, id=None, issued_ns=None, ttl_ns=None, reply_topic=None
         )
-        result = await self._commands.carry_out(said, issuer=f"shadow:{request.by}", policy=Policy())
+        result = await self._commands.execute(said, issuer=f"shadow:{request.by}", policy=Policy())
         return "" if result.outcome in DONE else _why(result)
 
 

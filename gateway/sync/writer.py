@@ -32,7 +32,7 @@ AT_ONCE_MAX: Final = 16  # commands of all shadows
 class Commands(Protocol):
     """The command service."""
 
-    async def carry_out(self, said: ParsedCommand, *, issuer: str, policy: Policy) -> CommandResult:
+    async def execute(self, said: ParsedCommand, *, issuer: str, policy: Policy) -> CommandResult:
         """Judge, write down and carry out one command. The result is final."""
         ...
 
@@ -164,7 +164,7 @@ class DesiredWriter:
             reply_topic=None,
         )
         try:
-            result = await self._commands.carry_out(said, issuer=issuer, policy=Policy(ttl_ns=within_ns))
+            result = await self._commands.execute(said, issuer=issuer, policy=Policy(ttl_ns=within_ns))
         finally:
             one.is_running = False
             self._running -= 1

@@ -35,7 +35,7 @@ class Store(ClusterSource):
         self.contents = Contents(folder / "files", RealFileSystem())
         self.worker = Worker("test")
 
-    def fulfil(self, wish: Any, *, done: Any, refused: Any) -> None:
+    def execute(self, wish: Any, *, done: Any, refused: Any) -> None:
         if wish.deed == "put":
             self.keys[wish.key] = wish.value
             done(Done(done="put is done", revision=len(self.keys)))

@@ -41,7 +41,7 @@ class Source:
         self.looked.append(request)
         return b'"MSH|"'
 
-    async def fulfil(self, request) -> DocumentsDone:
+    async def execute(self, request) -> DocumentsDone:
         self.done.append(request)
         return DocumentsDone(done="so it is")
 

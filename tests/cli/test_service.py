@@ -11,7 +11,7 @@ from gateway.cli.service import (
     UNIT_FILE,
     Answer,
     Host,
-    carry_out,
+    execute,
     install_steps,
     look,
     problems,
@@ -62,7 +62,7 @@ def machine(tmp_path: Path) -> Machine:
 def test_install_writes_user_and_unit_and_starts_it(machine: Machine) -> None:
     assert problems(PROGRAM, CONFIG, machine.host) == []
     said: list[str] = []
-    carry_out(install_steps(PROGRAM, CONFIG), machine.host, is_dry=False, say=said.append)
+    execute(install_steps(PROGRAM, CONFIG), machine.host, is_dry=False, say=said.append)
     assert machine.ran == [
         "systemd-sysusers /etc/sysusers.d/edge-gateway.conf",
         "chgrp edge-gateway /srv/site",
@@ -91,7 +91,7 @@ def test_install_writes_user_and_unit_and_starts_it(machine: Machine) -> None:
 def test_a_dry_run_says_the_same_and_does_nothing(machine: Machine) -> None:
     said: list[str] = []
     before = sorted(machine.root.rglob("*"))
-    carry_out(install_steps(PROGRAM, CONFIG), machine.host, is_dry=True, say=said.append)
+    execute(install_steps(PROGRAM, CONFIG), machine.host, is_dry=True, say=said.append)
     assert (machine.ran, sorted(machine.root.rglob("*"))) == ([], before)
     assert "     write /etc/systemd/system/edge-gateway.service" in said
 
@@ -99,7 +99,7 @@ def test_a_dry_run_says_the_same_and_does_nothing(machine: Machine) -> None:
 def test_a_step_that_fails_is_named_and_the_last(machine: Machine) -> None:
     machine.refuses = "daemon-reload"
     with pytest.raises(GatewayError, match="systemd reads the unit: `systemctl daemon-reload` says: no"):
-        carry_out(install_steps(PROGRAM, CONFIG), machine.host, is_dry=False, say=lambda _: None)
+        execute(install_steps(PROGRAM, CONFIG), machine.host, is_dry=False, say=lambda _: None)
     assert not any("restart" in command for command in machine.ran)
 
 
@@ -137,12 +137,10 @@ def test_an_environment_under_home_is_seen_and_odd_paths_are_quoted() -> None:
 
 @pytest.mark.parametrize("is_purge", [False, True])
 def test_uninstall_keeps_what_was_kept_unless_purged(machine: Machine, is_purge: bool) -> None:
-    carry_out(install_steps(PROGRAM, CONFIG), machine.host, is_dry=False, say=lambda _: None)
+    execute(install_steps(PROGRAM, CONFIG), machine.host, is_dry=False, say=lambda _: None)
     state = machine.root / "var/lib/edge-gateway/journal"
     state.mkdir(parents=True)
-    carry_out(
-        uninstall_steps(machine.host, is_purge=is_purge), machine.host, is_dry=False, say=lambda _: None
-    )
+    execute(uninstall_steps(machine.host, is_purge=is_purge), machine.host, is_dry=False, say=lambda _: None)
     assert not (machine.root / UNIT_FILE.relative_to("/")).exists()
     assert state.exists() is not is_purge
     assert ("userdel edge-gateway" in machine.ran) is is_purge

@@ -153,7 +153,7 @@ def test_a_person_below_the_role_of_a_tag_is_refused_unless_it_was_carried_out_b
         said = ParsedCommand(
             device="d", tag="t", value=1, id=identity, issued_ns=None, ttl_ns=None, reply_topic=None
         )
-        result = run(service.carry_out(said, issuer="user:otto", role=role))
+        result = run(service.execute(said, issuer="user:otto", role=role))
         return result.outcome, result.cause
 
     assert outcome(None, Role.OPERATOR) == (Outcome.REJECTED, RefusalCause.ROLE)

@@ -35,7 +35,7 @@ class _Service:
     def flooded(self) -> None:
         self.unwritten += 1
 
-    async def carry_out(
+    async def execute(
         self, said: object, *, on_progress: Callable[[CommandResult], None], **_: object
     ) -> CommandResult:
         accepts_s, ends_s = self.times
@@ -72,7 +72,7 @@ def answers(count: int, *, accepts_s: float, ends_s: float) -> list[tuple[float,
             found.append((round(loop.time() - began_s, 3), code, result.outcome))
 
         for _ in range(count):
-            requests.carry_out("hmi", "d/t", b"1", done=done)
+            requests.execute("hmi", "d/t", b"1", done=done)
         await asyncio.gather(*tasks)
 
     run(main())

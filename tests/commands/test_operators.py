@@ -190,7 +190,7 @@ def wish(deed: Any, tag: str = "d/t", **more: Any) -> Wish:
 
 async def fulfilled(setup: Setup, wanted: Wish) -> Held | tuple[int, str]:
     said: list[Any] = []
-    setup.setup.fulfil(wanted, done=said.append, refused=lambda code, why: said.append((code, why)))
+    setup.setup.execute(wanted, done=said.append, refused=lambda code, why: said.append((code, why)))
     await setup.settle()
     [answer] = said
     return answer  # type: ignore[no-any-return]  # one of the two

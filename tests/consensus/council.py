@@ -118,9 +118,9 @@ class Council:
             for node, core in self.cores.items():
                 while (ready := core.ready(self.now_ns)) is not None:
                     is_busy = True
-                    self._carry_out(node, core, ready)
+                    self._execute(node, core, ready)
 
-    def _carry_out(self, node: NodeId, core: Any, ready: Ready) -> None:
+    def _execute(self, node: NodeId, core: Any, ready: Ready) -> None:
         if self.is_writing:
             self.logs[node] += ready.records
             core.persisted(ready.id)

@@ -99,7 +99,7 @@ def test_a_request_is_carried_out_once_in_whatever_order(seed: int, monkeypatch:
         names = [name, name]  # a primary may propose it twice
         batch = Batch(chance.randrange(1000), tuple(Request(*name, (b"x",)) for name in names))
         before = {name: clients.is_done(*name) for name in names}
-        counts = clients.carry_out(batch)
+        counts = clients.execute(batch)
         time_ms = max(time_ms, batch.time_ms)
         assert counts.time_ms == time_ms
         first = [(one.client, one.timestamp) for one in counts.requests]
@@ -204,7 +204,7 @@ def test_a_snapshot_ends_only_the_requests_that_it_has() -> None:
         assert requests.read(read) == ""
         made.append(requests.make(0))
     clients = Clients()
-    clients.carry_out(Batch(0, (made[0],)))
+    clients.execute(Batch(0, (made[0],)))
     assert requests.skip(clients) == (5,)
     assert list(requests.pending.values()) == made[1:]
     assert requests.executed(1, made[1].timestamp) == (6,)
@@ -214,7 +214,7 @@ def test_a_request_that_comes_late_is_carried_out() -> None:
     """Some later ones were there before: only what is very old counts as done."""
     clients = Clients()
     for timestamp in (5, 3, 4, 3):
-        counts = clients.carry_out(Batch(0, (Request(7, timestamp, (b"x",)),))).requests
+        counts = clients.execute(Batch(0, (Request(7, timestamp, (b"x",)),))).requests
         assert len(counts) == (timestamp != 3 or not clients.is_done(7, 4)), timestamp
 
 
@@ -247,7 +247,7 @@ def test_a_member_that_was_removed_has_nothing_carried_out_whoever_proposes_it()
     clients = Clients()
     clients.roll.gone.append(3)
     requests = tuple(Request(client, 1, (b"x",)) for client in (2, 3))
-    assert clients.carry_out(Batch(0, requests)).requests == requests[:1]
+    assert clients.execute(Batch(0, requests)).requests == requests[:1]
 
 
 def test_a_proof_counts_though_one_of_its_members_told_us_something_else_before() -> None:

@@ -173,7 +173,7 @@ class Shut:
     def view(self) -> ClusterView:
         return ClusterView(name="plant", member=1, state="follower")
 
-    def fulfil(self, wish: Wish, **_: object) -> None:
+    def execute(self, wish: Wish, **_: object) -> None:
         raise AssertionError(f"{wish} was let through")
 
     def follow(self, interest: Interest, **_: object) -> None:

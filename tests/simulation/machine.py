@@ -149,11 +149,11 @@ class Machine:
         """Do it later, if this run lasts."""
         run = self.run
 
-        def carry_out() -> None:
+        def execute() -> None:
             if self.run == run:
                 self.do(call)
 
-        self.world.after(delay_ns, carry_out)
+        self.world.after(delay_ns, execute)
 
     def do(self, call: Callable[[], object]) -> None:
         """Now, if anything runs, or when it runs on.

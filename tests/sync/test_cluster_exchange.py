@@ -43,7 +43,7 @@ class Store:
             raise GatewayError("no member has it")
         return self.files.get(value)
 
-    def fulfil(
+    def execute(
         self, wish: Wish, *, done: Callable[[KeyView | KeysView | Done], None], refused: object
     ) -> None:
         if wish.deed == "put":

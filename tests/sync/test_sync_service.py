@@ -99,7 +99,7 @@ class Room:
             values = [self.values[point.tag] if not quality else None for point in layout.points]
             self.rig.put(layout, *values, quality=quality)
 
-    async def carry_out(self, said: ParsedCommand, *, issuer: str, policy: Policy) -> CommandResult:
+    async def execute(self, said: ParsedCommand, *, issuer: str, policy: Policy) -> CommandResult:
         if self.refuses is not None:
             outcome, cause, reason = self.refuses
             return CommandResult(id="", outcome=outcome, cause=cause, reason=reason)

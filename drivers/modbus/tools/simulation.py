@@ -136,7 +136,7 @@ class _Run:
 
     def _take(self, line: str) -> None:
         try:
-            answer = self._words.obey(line)
+            answer = self._words.execute(line)
         except Quit:
             self._stop.set()
             return

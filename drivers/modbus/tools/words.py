@@ -24,7 +24,7 @@ class Words:
         self._faults: Final = faults
         self._units: Final = tuple(units)
 
-    def obey(self, line: str) -> str:
+    def execute(self, line: str) -> str:
         """What was done, or what is wrong with the line; "" for an empty one. Raises `Quit`."""
         verb, _, rest = line.strip().partition(" ")
         rest = rest.strip()
@@ -55,7 +55,7 @@ class Words:
                 case "quit" | "exit":
                     raise Quit
                 case _ if "=" in line:
-                    return self.obey(f"fault {line}")
+                    return self.execute(f"fault {line}")
                 case _:
                     known = ("fault", "clear", "faults", "set", "release", "quit")
                     return f"found {verb!r}, expected {choice(verb, known)}"

@@ -79,7 +79,7 @@ async def simulate(board: SimulatedBoard, listen: HostPort, *, for_s: float | No
     try:
         host, port, *_ = transport.get_extra_info("sockname")
         say(f"listening on {socket_address(host, port)}, UDP")
-        on_lines(lambda line: obey(line, board, stop.set))
+        on_lines(lambda line: execute(line, board, stop.set))
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(for_s):
                 while not stop.is_set():
@@ -93,7 +93,7 @@ async def simulate(board: SimulatedBoard, listen: HostPort, *, for_s: float | No
     return 0
 
 
-def obey(line: str, board: SimulatedBoard, stop: Callable[[], object]) -> None:
+def execute(line: str, board: SimulatedBoard, stop: Callable[[], object]) -> None:
     """One line of standard input."""
     match line.split():
         case ["quit"]:

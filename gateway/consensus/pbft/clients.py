@@ -45,7 +45,7 @@ class Clients:
         """Whether he was a member, and has no say any more."""
         return client in self.roll.gone
 
-    def carry_out(self, batch: Batch) -> Batch:
+    def execute(self, batch: Batch) -> Batch:
         """What of a batch counts, at a time that never goes back."""
         self._book.time_ms = max(self._book.time_ms, batch.time_ms)
         return Batch(self._book.time_ms, tuple(filter(self._is_first, batch.requests)))

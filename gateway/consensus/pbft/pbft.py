@@ -137,7 +137,7 @@ class Pbft:
         while self._next is None and (data := era.agreement.decided(reached.executed + 1)) is not None:
             reached.executed += 1
             proposed = decode_batch(data)
-            batch = reached.clients.carry_out(proposed)
+            batch = reached.clients.execute(proposed)
             found.append(Record(Kind.BATCH, reached.executed, 0, ENCODER.encode(batch)))
             for request in proposed.requests:
                 reads = self._requests.executed(request.client, request.timestamp)

@@ -66,7 +66,7 @@ class EtcdEngine:
         """`cluster`: its keys lie under this name."""
         self._client: Final = EtcdClient(settings)
         self._layout: Final = Layout(cluster)
-        self._own: Final = OwnSession(self.open_session, self._carry_out)
+        self._own: Final = OwnSession(self.open_session, self._execute)
         self._renewed_s: Final[dict[int, float]] = {}  # sessions
         self._guards: KnownGuards | None = None
 
@@ -163,9 +163,9 @@ class EtcdEngine:
             raise GatewayError(problem)
         if identity is None:
             return await self._own.change(operation)
-        return await self._carry_out(operation, identity)
+        return await self._execute(operation, identity)
 
-    async def _carry_out(self, operation: Operation, identity: WriteIdentity) -> Outcome:
+    async def _execute(self, operation: Operation, identity: WriteIdentity) -> Outcome:
         if isinstance(operation, Put | Delete | Transaction):
             return await self._write(operation, identity)
         if isinstance(operation, Grant):

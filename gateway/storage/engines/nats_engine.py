@@ -53,7 +53,7 @@ class NatsEngine:
             return (await log.state()).servers
 
         self._servers: Final = ServerCheck(settings.monitoring, keepers, tls=tls_of(settings))
-        self._own: Final = OwnSession(self.open_session, self._carry_out)
+        self._own: Final = OwnSession(self.open_session, self._execute)
         self._running: Final = asyncio.create_task(self._run())
 
     async def _run(self) -> None:
@@ -130,9 +130,9 @@ class NatsEngine:
             raise GatewayError(problem)
         if identity is None:
             return await self._own.change(operation)
-        return await self._carry_out(operation, identity)
+        return await self._execute(operation, identity)
 
-    async def _carry_out(self, operation: Operation, identity: WriteIdentity) -> Outcome:
+    async def _execute(self, operation: Operation, identity: WriteIdentity) -> Outcome:
         return await self._write(operation, identity)
 
     async def _write(self, operation: Operation, identity: WriteIdentity = NOBODY) -> Outcome:

@@ -6,7 +6,7 @@ import pytest
 
 from drivers.rtos.assemble import compile_link
 from drivers.rtos.substitute import Substitute
-from drivers.rtos.tools.simulate import make_board, obey
+from drivers.rtos.tools.simulate import execute, make_board
 from gateway.config.load import load
 from gateway.core import quality as q
 from gateway.core.errors import ConfigError
@@ -74,7 +74,7 @@ def test_it_is_simulated_by_hand_too(site, capsys):
     with pytest.raises(ConfigError, match="--link: found 'other', expected board"):
         make_board(site, "other", None)
     for line in ("fault hang", "fault none", "clear", "dance"):
-        obey(line, board, lambda: None)
+        execute(line, board, lambda: None)
     said = capsys.readouterr().out.splitlines()
     assert said[0].startswith("hang: the most urgent job never ends")
     assert said[1:] == [

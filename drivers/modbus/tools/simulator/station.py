@@ -23,7 +23,7 @@ class Gate:
         self._faults: Final = faults
         self._seen: Final = seen
 
-    def answer(self, unit: int, pdu: bytes, carry_out: Callable[[int, bytes], Reply | None]) -> Reply | None:
+    def answer(self, unit: int, pdu: bytes, execute: Callable[[int, bytes], Reply | None]) -> Reply | None:
         """The answer, a refusal, or None."""
         struck = self._faults.strike(self._link, unit, pdu[0], of_request=True)
         reply: Reply | None
@@ -32,7 +32,7 @@ class Gate:
         elif struck:
             reply = exception_response(pdu[0], struck[-1].code)
         else:
-            reply = carry_out(unit, pdu)
+            reply = execute(unit, pdu)
         self._seen(unit, pdu, reply if isinstance(reply, bytes) else None)
         return reply
 
