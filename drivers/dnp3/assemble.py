@@ -21,13 +21,13 @@ from drivers.dnp3.command import (
 )
 from drivers.dnp3.config import Dnp3Device
 from drivers.dnp3.control import Output, Relay
+from drivers.dnp3.device import Device
 from drivers.dnp3.driver import Dnp3Driver
 from drivers.dnp3.intake import Intake
 from drivers.dnp3.keys import UserKey
 from drivers.dnp3.link import Dnp3Link
 from drivers.dnp3.place import FAMILIES
 from drivers.dnp3.poll_settings import PollSettings
-from drivers.dnp3.remote import Remote
 from drivers.dnp3.renewing import Renewals
 from drivers.dnp3.session import make_renewals, make_session, open_authorities, open_keys
 from drivers.dnp3.tag import Dnp3Tag, Dnp3Write, Pulse
@@ -155,9 +155,9 @@ def make_driver(parts: LinkParts, *, sink: Sink, clock: Clock) -> Dnp3Driver:
 
     line = SharedLine()
 
-    def remotes(driver: Dnp3Driver) -> list[Remote]:
+    def remotes(driver: Dnp3Driver) -> list[Device]:
         return [
-            Remote(
+            Device(
                 name=one.device.name,
                 address=_device(one.device).remote,
                 session=ways[one.device.name].session,

@@ -8,9 +8,9 @@ from collections.abc import Callable, Sequence
 from typing import Final
 
 from drivers.dnp3.command import Executor, OutstationCommands
+from drivers.dnp3.device import Device
 from drivers.dnp3.intake import Mark
 from drivers.dnp3.journal_writer import JournalWriter
-from drivers.dnp3.remote import Remote
 from drivers.dnp3.renewing import Renewals
 from drivers.dnp3.task import TASKS, TASKS_MAX
 from drivers.dnp3.wire.channel import Channel, Told
@@ -51,7 +51,7 @@ class Dnp3Driver:
         name: str,
         channel: Channel,
         endpoint: Endpoint,
-        make_remotes: Callable[[Dnp3Driver], Sequence[Remote]],
+        make_remotes: Callable[[Dnp3Driver], Sequence[Device]],
         make_commands: Callable[[Dnp3Driver], tuple[OutstationCommands, Executor]],
         make_renewals: Callable[[Dnp3Driver], Renewals | None] = lambda _: None,
         sink: Sink,
@@ -185,7 +185,7 @@ class Dnp3Driver:
     def link_events(self, events: list[Told]) -> None:
         """Values as one burst for each outstation, answers in their order."""
         now_ns = self._clock.monotonic_ns()
-        values: dict[Remote, list[Received | Mark]] = {}
+        values: dict[Device, list[Received | Mark]] = {}
         answers: list[Told] = []
         for told in events:
             event = told.event
@@ -225,7 +225,7 @@ class Dnp3Driver:
 
     # --- events -----------------------------------------------------------------------------------
 
-    def _answer(self, remote: Remote, told: Told, now_ns: int) -> None:
+    def _answer(self, remote: Device, told: Told, now_ns: int) -> None:
         event = told.event
         if isinstance(event, Indicated):
             remote.indicated(event, now_ns)
@@ -249,13 +249,13 @@ class Dnp3Driver:
         else:
             self._commands.sent(event)
 
-    def mark(self, remote: Remote, mark: Mark) -> None:
+    def mark(self, remote: Device, mark: Mark) -> None:
         """Some of its points are no better than that, behind all that came."""
         self._writer.take(remote, [mark], self._clock.monotonic_ns())
 
     # --- loss -------------------------------------------------------------------------------------
 
-    def gone(self, remote: Remote) -> None:
+    def gone(self, remote: Device) -> None:
         """It does not answer any more."""
         self._lost.expect(remote.intake, self._clock.monotonic_ns())
         if self._is_dropped and all(one.is_demoted for one in self.devices.values()):

@@ -12,8 +12,8 @@ from typing import Final
 
 import msgspec
 
+from drivers.dnp3.device import Device
 from drivers.dnp3.intake import Mark
-from drivers.dnp3.remote import Remote
 from drivers.dnp3.task import Task
 from drivers.dnp3.wire.events import AcknowledgementDue, Received
 from drivers.dnp3.wire.master import MasterSession
@@ -40,7 +40,7 @@ HELD: Final = Bound(
 
 
 class _Held(msgspec.Struct, frozen=True, eq=False):
-    remote: Remote
+    remote: Device
     received: Received | Mark
 
 
@@ -53,7 +53,7 @@ class JournalWriter:
         *,
         sink: Sink,
         clock: Clock,
-        remotes: Sequence[Remote],
+        remotes: Sequence[Device],
         wake: Callable[[], None],
         waits_for_disk: bool,
     ) -> None:
@@ -64,7 +64,7 @@ class JournalWriter:
         self._wake: Final = wake
         self._waits_for_disk: Final = waits_for_disk
         self._held: Final[HeldBack[_Held]] = HeldBack(link, sink, most=HELD_MAX)
-        self._unsafe: Final[dict[Remote, CommitAcknowledger[list[int]]]] = {
+        self._unsafe: Final[dict[Device, CommitAcknowledger[list[int]]]] = {
             remote: CommitAcknowledger(partial(self._confirm, remote.session)) for remote in remotes
         }
         self._paused_ns: int | None = None  # since when outstations are asked for nothing
@@ -78,14 +78,14 @@ class JournalWriter:
         """What is held."""
         return HELD.at(len(self._held), HELD_MAX, self._held.dropped)
 
-    def take(self, remote: Remote, received: Sequence[Received | Mark], now_ns: int) -> None:
+    def take(self, remote: Device, received: Sequence[Received | Mark], now_ns: int) -> None:
         """Values of one outstation, and what is wrong with some, in their order."""
         if not self._held.must_wait():
             self._put(remote, received, now_ns)
         elif not self._held.add([_Held(remote, one) for one in received], now_ns):
             self._pause(now_ns)  # everything is asked for again when it goes on
 
-    def give_up(self, remote: Remote, event: AcknowledgementDue, now_ns: int) -> None:
+    def give_up(self, remote: Device, event: AcknowledgementDue, now_ns: int) -> None:
         """The outstation reports it again, later: what waited here for storage is not needed."""
         self._held.keep(
             lambda one: (
@@ -125,7 +125,7 @@ class JournalWriter:
 
     # --- parts ----------------------------------------------------------------------------------------------
 
-    def _put(self, remote: Remote, received: Sequence[Received | Mark], now_ns: int) -> None:
+    def _put(self, remote: Device, received: Sequence[Received | Mark], now_ns: int) -> None:
         intake, received_ns = remote.intake, self._clock.wall_ns()
         for one in received:
             if isinstance(one, Mark):

@@ -11,7 +11,7 @@ import msgspec
 
 from drivers.dnp3.exposed import FROZEN, Dnp3Exposed, Dnp3Exposure, favourite
 from drivers.dnp3.notes import Note
-from drivers.dnp3.place import COMMANDS, FAMILIES, Place
+from drivers.dnp3.place import COMMANDS, FAMILIES, PointAddress
 from drivers.dnp3.reporting import EventsOf
 from drivers.dnp3.shown import Shown
 from drivers.dnp3.tag import Dnp3Tag
@@ -57,7 +57,7 @@ def place_points(
     """The points of the outstation that `rules` are about, and those that cannot be."""
     problems: list[Problem] = []
     shown: dict[int, Shown] = {}  # by identity of what is exposed
-    taken: dict[Place, ExposedPoint] = {}
+    taken: dict[PointAddress, ExposedPoint] = {}
     for one in (one for rule in rules for one in rule.points):
         if one.point.name not in places:
             continue  # its device has a fault of its own

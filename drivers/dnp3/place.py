@@ -92,7 +92,7 @@ FAMILY_OF: Final = MappingProxyType(
 EXPECTED: Final = f"a kind of point and its index, such as bi:4; kinds are {one_of(FAMILIES)}"
 
 
-class Place(msgspec.Struct, frozen=True):
+class PointAddress(msgspec.Struct, frozen=True):
     """A point of an outstation."""
 
     family: Family
@@ -102,9 +102,9 @@ class Place(msgspec.Struct, frozen=True):
         return f"{self.family.key}:{self.index}"
 
 
-def parse_place(value: object) -> Place:
+def parse_place(value: object) -> PointAddress:
     """`ai:12`; raises a fault that says what was found and expected."""
-    if isinstance(value, Place):
+    if isinstance(value, PointAddress):
         return value
     key, colon, digits = value.partition(":") if isinstance(value, str) else ("", "", "")
     family = FAMILIES.get(key)
@@ -114,11 +114,11 @@ def parse_place(value: object) -> Place:
     is_number = digits.isascii() and digits.isdigit() and len(digits) <= 5
     if not is_number or int(digits) > INDEX_MAX:
         raise fault(shown(value), f"{key}: and an index from 0 to {INDEX_MAX}")
-    return Place(family, int(digits))
+    return PointAddress(family, int(digits))
 
 
 PlaceField = Annotated[
-    Place,
+    PointAddress,
     PlainValidator(parse_place),
     WithJsonSchema({"type": "string", "pattern": f"^({'|'.join(FAMILIES)}):[0-9]{{1,5}}$"}),
 ]

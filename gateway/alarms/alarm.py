@@ -12,7 +12,7 @@ from gateway.core.alarms import AlarmPriority, AlarmState, AlarmValue
 from gateway.core.quality import BAD, GOOD, NOT_YET_READ, Quality
 
 
-class Moment(msgspec.Struct, frozen=True, gc=False):
+class ClockReading(msgspec.Struct, frozen=True, gc=False):
     """Now, by both clocks. Delays go by the monotonic one, what people read by the other."""
 
     wall_ns: int

@@ -11,7 +11,7 @@ from itertools import compress
 from operator import ne
 from typing import Any, Final, TypeAlias
 
-from gateway.alarms.alarm import Alarm, Change, Limit, Moment, Rate, Reading, State
+from gateway.alarms.alarm import Alarm, Change, ClockReading, Limit, Rate, Reading, State
 from gateway.alarms.register import AlarmRegister
 from gateway.core.batch import Batch
 from gateway.core.quality import BAD, INVALID, Quality
@@ -46,7 +46,7 @@ class LayoutAlarms:
         self._quality: Quality | tuple[Quality, ...] = 0
         self.has_begun = False  # it has seen a value
 
-    def take(self, batch: Batch, clock: Callable[[], Moment]) -> bool:
+    def take(self, batch: Batch, clock: Callable[[], ClockReading]) -> bool:
         """A batch of the layout. Whether any alarm was looked at."""
         if batch.columns is not None:
             return self._take_part(batch, batch.columns, clock)
@@ -71,7 +71,7 @@ class LayoutAlarms:
             self._look(row, reading_at(batch, self._columns[row]), now)
         return True
 
-    def _take_part(self, batch: Batch, columns: Sequence[int], clock: Callable[[], Moment]) -> bool:
+    def _take_part(self, batch: Batch, columns: Sequence[int], clock: Callable[[], ClockReading]) -> bool:
         """Single points, in their order."""
         rows = [
             (row, place)
@@ -86,7 +86,7 @@ class LayoutAlarms:
             self._look(place, reading_at(batch, row), now)
         return True
 
-    def each_second(self, now: Moment) -> None:
+    def each_second(self, now: ClockReading) -> None:
         """A value that comes only when it changes stands still meanwhile."""
         for place, changes in self._changes.items():
             if any(alarm.state.is_active for alarm, _ in changes):
@@ -105,7 +105,7 @@ class LayoutAlarms:
         except TypeError:  # a text where a number was, or the other way round
             return list(range(len(values)))
 
-    def _look(self, place: int, reading: Reading, now: Moment) -> None:
+    def _look(self, place: int, reading: Reading, now: ClockReading) -> None:
         """Have each alarm of a point judged, and work out the range in which they stay as they are."""
         self.has_begun = True
         value = reading.value

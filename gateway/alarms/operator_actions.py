@@ -10,7 +10,7 @@ from typing import Final
 import msgspec
 
 from gateway.alarms.actions import Request, changes, objection
-from gateway.alarms.alarm import Alarm, Moment
+from gateway.alarms.alarm import Alarm, ClockReading
 from gateway.alarms.register import AlarmRegister
 from gateway.alarms.storage import AlarmLine, AlarmStorage, SavedAlarms
 from gateway.core.alarms import AlarmAction, AlarmState
@@ -36,7 +36,7 @@ class OperatorActions:
         register: AlarmRegister,
         storage: AlarmStorage,
         *,
-        now: Callable[[], Moment],
+        now: Callable[[], ClockReading],
         run_in_thread: Callable[[Callable[[], None]], Awaitable[None]],
         saved: Callable[[Iterable[AlarmState]], SavedAlarms],
     ) -> None:
@@ -94,7 +94,7 @@ class OperatorActions:
         return why
 
 
-def _line(request: Request, state: AlarmState, now: Moment) -> AlarmLine:
+def _line(request: Request, state: AlarmState, now: ClockReading) -> AlarmLine:
     until_ns = state.shelved_until_ns if request.action is AlarmAction.SHELVE else None
     return AlarmLine(
         time=rfc3339(now.wall_ns) or str(now.wall_ns),

@@ -13,7 +13,7 @@ from typing import Any, Final
 
 import msgspec
 
-from gateway.alarms.alarm import Alarm, AlarmSpec, Moment, Reading
+from gateway.alarms.alarm import Alarm, AlarmSpec, ClockReading, Reading
 from gateway.alarms.flood import FloodCounter
 from gateway.core.alarms import AlarmPriority, AlarmState
 from gateway.core.quality import BAD
@@ -58,7 +58,7 @@ class AlarmRegister:
         """One that is surely there."""
         return self._alarms[name]
 
-    def set(self, specs: Iterable[AlarmSpec], now: Moment, *, known: Iterable[AlarmState] = ()) -> None:
+    def set(self, specs: Iterable[AlarmSpec], now: ClockReading, *, known: Iterable[AlarmState] = ()) -> None:
         """These are the alarms from now on. Those that stay keep their state; those that are gone end.
 
         `known`: states from before a restart.
@@ -91,7 +91,7 @@ class AlarmRegister:
         alarm.wait_for_value()
         return alarm
 
-    def remove(self, alarm: Alarm, now: Moment) -> None:
+    def remove(self, alarm: Alarm, now: ClockReading) -> None:
         """It is there no longer. Who saw it in the list is told."""
         self._alarms.pop(alarm.spec.name, None)
         alarm.turned_ns = None
@@ -109,7 +109,7 @@ class AlarmRegister:
 
     # What the plant does
 
-    def judge(self, alarm: Alarm, reading: Reading, now: Moment, *, holds: bool) -> None:
+    def judge(self, alarm: Alarm, reading: Reading, now: ClockReading, *, holds: bool) -> None:
         """A value that can be used says whether the condition holds."""
         alarm.reading = reading
         is_active = alarm.state.is_active
@@ -126,13 +126,13 @@ class AlarmRegister:
         if alarm.state.quality & BAD and alarm.is_listed:
             self._put(alarm, now, quality=reading.quality)
 
-    def doubt(self, alarm: Alarm, reading: Reading, now: Moment) -> None:
+    def doubt(self, alarm: Alarm, reading: Reading, now: ClockReading) -> None:
         """Its value is bad, so nobody knows whether the condition holds. The alarm stays, and says so."""
         alarm.reading = reading
         if alarm.is_listed and not alarm.state.quality & BAD:
             self._put(alarm, now, quality=reading.quality)
 
-    def _turn(self, alarm: Alarm, now: Moment) -> None:
+    def _turn(self, alarm: Alarm, now: ClockReading) -> None:
         """The alarm becomes active, or clears."""
         alarm.turned_ns = None
         state, reading = alarm.state, alarm.reading
@@ -164,7 +164,7 @@ class AlarmRegister:
         self._set(alarm, msgspec.structs.replace(state, onset_sequence=state.sequence), now)
         self._look_at_flood(now)
 
-    def _is_first(self, alarm: Alarm, now: Moment) -> bool:
+    def _is_first(self, alarm: Alarm, now: ClockReading) -> bool:
         """Whether no other one of its group came before it and waits for somebody. Those of one scan tie."""
         group = alarm.spec.group
         return bool(group) and not any(
@@ -173,7 +173,7 @@ class AlarmRegister:
             if one is not alarm and not one.state.is_silenced_by_people
         )
 
-    def _look_at_flood(self, now: Moment) -> None:
+    def _look_at_flood(self, now: ClockReading) -> None:
         alarm = self._flood_alarm
         if alarm is not None and self.flood.is_flood is not alarm.state.is_active:
             alarm.reading = Reading(value=self.flood.count)
@@ -190,7 +190,7 @@ class AlarmRegister:
             alarm.due_ns = due_ns
             heapq.heappush(self._due, (due_ns, next(self._pushes), alarm))
 
-    def due(self, now: Moment) -> None:
+    def due(self, now: ClockReading) -> None:
         """Delays that are over. With a bad value nobody knows: the next good one decides."""
         while self._due and self._due[0][0] <= now.monotonic_ns:
             due_ns, _, alarm = heapq.heappop(self._due)
@@ -205,7 +205,7 @@ class AlarmRegister:
             else:
                 self._look_again(alarm, alarm.turned_ns + delay_ns)
 
-    def each_second(self, now: Moment) -> None:
+    def each_second(self, now: ClockReading) -> None:
         """Shelving that ends, and floods."""
         over = [name for name, until_ns in self._shelved.items() if until_ns <= now.monotonic_ns]
         for name in over:
@@ -216,12 +216,12 @@ class AlarmRegister:
 
     # What people do
 
-    def accept(self, state: AlarmState, now: Moment) -> None:
+    def accept(self, state: AlarmState, now: ClockReading) -> None:
         """What `proposed` worked out is true from now on."""
         alarm = self._alarms[state.name]
         self._set(alarm, state, now)
 
-    def proposed(self, alarm: Alarm, now: Moment, **changes: Any) -> AlarmState:
+    def proposed(self, alarm: Alarm, now: ClockReading, **changes: Any) -> AlarmState:
         """Its next state with these changes. Nothing is changed yet."""
         return msgspec.structs.replace(
             alarm.state, **changes, changed_ns=now.wall_ns, sequence=self._number()
@@ -233,10 +233,10 @@ class AlarmRegister:
         self.last += 1
         return self.last
 
-    def _put(self, alarm: Alarm, now: Moment, **changes: Any) -> None:
+    def _put(self, alarm: Alarm, now: ClockReading, **changes: Any) -> None:
         self._set(alarm, self.proposed(alarm, now, **changes), now)
 
-    def _set(self, alarm: Alarm, state: AlarmState, now: Moment) -> None:
+    def _set(self, alarm: Alarm, state: AlarmState, now: ClockReading) -> None:
         before, alarm.state = alarm.state, state
         if state.shelved_until_ns != before.shelved_until_ns:
             self._shelved.pop(alarm.spec.name, None)
@@ -247,7 +247,7 @@ class AlarmRegister:
             self._shelved.pop(alarm.spec.name, None)
         self._told(state, before)
 
-    def _list(self, alarm: Alarm, now: Moment) -> None:
+    def _list(self, alarm: Alarm, now: ClockReading) -> None:
         name, until_ns = alarm.spec.name, alarm.state.shelved_until_ns
         self._listed[name] = alarm
         if until_ns is None:

@@ -7,7 +7,7 @@ from typing import Final
 
 import msgspec
 
-from gateway.alarms.alarm import Alarm, AlarmSpec, Moment, Reading
+from gateway.alarms.alarm import Alarm, AlarmSpec, ClockReading, Reading
 from gateway.alarms.register import AlarmRegister
 from gateway.core.alarms import AlarmState, Fault
 from gateway.core.quality import BAD, COMM_LOST
@@ -34,7 +34,7 @@ class ReportedFaults:
     def __len__(self) -> int:
         return self._count
 
-    def report(self, device: str, faults: Collection[Fault], part: str, now: Moment) -> None:
+    def report(self, device: str, faults: Collection[Fault], part: str, now: ClockReading) -> None:
         """As `ReportedAlarms.report`."""
         known = self._sets.setdefault((device, part), {})
         codes = {fault.code: fault for fault in faults}
@@ -56,19 +56,19 @@ class ReportedFaults:
             reading = Reading(value=fault.value, source_time_ns=fault.source_time_ns)
             self._register.judge(found, reading, now, holds=True)
 
-    def lost(self, device: str, now: Moment) -> None:
+    def lost(self, device: str, now: ClockReading) -> None:
         """As `ReportedAlarms.lost`."""
         for (name, _part), known in self._sets.items():
             for alarm in known.values() if name == device else ():
                 self._register.doubt(alarm, Reading(quality=BAD | COMM_LOST), now)
 
-    def forget_normal(self, now: Moment) -> None:
+    def forget_normal(self, now: ClockReading) -> None:
         """Those that cleared and were acknowledged since."""
         for known in self._sets.values():
             for code in list(known):
                 self._forget_normal(known, code, now)
 
-    def _forget_normal(self, known: dict[str, Alarm], code: str, now: Moment) -> None:
+    def _forget_normal(self, known: dict[str, Alarm], code: str, now: ClockReading) -> None:
         if not known[code].is_listed:
             self._register.remove(known.pop(code), now)
             self._count -= 1

@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from gateway.aio.alarm import Alarm as Timer
 from gateway.alarms.actions import Request
-from gateway.alarms.alarm import Moment
+from gateway.alarms.alarm import ClockReading
 from gateway.alarms.events import AlarmEvents
 from gateway.alarms.history import AlarmChange, AlarmHistory
 from gateway.alarms.layout_alarms import LayoutAlarms
@@ -204,7 +204,7 @@ class AlarmService(FlowService[AlarmPlan]):
         self._settle()
 
     def _on_deadline(self, now_ns: int) -> None:
-        self._register.due(Moment(self._clock.wall_ns(), now_ns))
+        self._register.due(ClockReading(self._clock.wall_ns(), now_ns))
         self._settle()
 
     def _settle(self) -> None:
@@ -239,8 +239,8 @@ class AlarmService(FlowService[AlarmPlan]):
         snapshot = self._hub.image.snapshot(layout)
         return Known(snapshot.quality, snapshot.monotonic_ns)
 
-    def _now(self) -> Moment:
-        return Moment(self._clock.wall_ns(), self._clock.monotonic_ns())
+    def _now(self) -> ClockReading:
+        return ClockReading(self._clock.wall_ns(), self._clock.monotonic_ns())
 
     # The disk
 

@@ -7,7 +7,7 @@ from typing import Final
 
 import msgspec
 
-from gateway.alarms.alarm import Alarm, Moment, Reading, Silence
+from gateway.alarms.alarm import Alarm, ClockReading, Reading, Silence
 from gateway.alarms.register import AlarmRegister
 from gateway.core.point import Layout
 from gateway.core.quality import BAD, COMM_LOST, GOOD, Quality
@@ -31,7 +31,7 @@ class Known(msgspec.Struct, frozen=True):
 class SilenceWatch:
     """One alarm, looked at each second."""
 
-    def __init__(self, alarm: Alarm, sources: Sequence[Source], now: Moment) -> None:
+    def __init__(self, alarm: Alarm, sources: Sequence[Source], now: ClockReading) -> None:
         self.alarm: Final = alarm
         self.sources: Final = tuple(sources)
         check = alarm.spec.check
@@ -40,7 +40,7 @@ class SilenceWatch:
         # After a start there is time to speak, but who was silent before it still is.
         self._heard_ns = now.monotonic_ns - (check.after_ns if alarm.state.is_active else 0)
 
-    def look(self, register: AlarmRegister, known: Callable[[Layout], Known], now: Moment) -> None:
+    def look(self, register: AlarmRegister, known: Callable[[Layout], Known], now: ClockReading) -> None:
         """Whether it has been silent for too long."""
         if any(_is_there(one, known(one.layout), now.monotonic_ns) for one in self.sources):
             self._heard_ns = now.monotonic_ns

@@ -21,7 +21,7 @@ PATH: Final = "/v1/cluster"
 KEYS: Final = f"{PATH}/keys/"
 CHANGES: Final = f"{PATH}/changes"
 FILES: Final = f"{PATH}/files/"  # see `cluster_files`
-Deed: TypeAlias = Literal["get", "list", "put", "delete", "transfer", "remove", "snapshot"]
+ClusterAction: TypeAlias = Literal["get", "list", "put", "delete", "transfer", "remove", "snapshot"]
 
 
 def takes_upload(method: bytes, target: bytes) -> bool:
@@ -77,10 +77,10 @@ class Interest(msgspec.Struct, frozen=True, kw_only=True):
     after: int | None = None
 
 
-class Wish(msgspec.Struct, frozen=True, kw_only=True):
+class ClusterRequest(msgspec.Struct, frozen=True, kw_only=True):
     """What somebody wants of the cluster."""
 
-    deed: Deed
+    action: ClusterAction
     key: str = ""
     value: str = ""
     member: int = 0
@@ -88,7 +88,7 @@ class Wish(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def text_of(value: bytes, *, is_exact: bool = False) -> str:
-    """A value as text; see `Wish.is_exact`."""
+    """A value as text; see `ClusterRequest.is_exact`."""
     return value.decode("latin-1") if is_exact else value.decode(errors="backslashreplace")
 
 
@@ -117,7 +117,7 @@ class ClusterSource(Protocol):
 
     def execute(
         self,
-        wish: Wish,
+        request: ClusterRequest,
         *,
         done: Callable[[KeyView | KeysView | Done], None],
         refused: Callable[[int, str], None],
@@ -156,7 +156,7 @@ def answer_cluster(
         if path == CHANGES:
             source.follow(interest_of(method, query), done=done, refused=refused)
         else:
-            source.execute(wish_of(method, path, query), done=done, refused=refused)
+            source.execute(request_of(method, path, query), done=done, refused=refused)
     except ValueError as error:
         return refusal(400, str(error))
     return pending
@@ -180,7 +180,7 @@ def interest_of(method: bytes, query: str) -> Interest:
     )
 
 
-def wish_of(method: bytes, path: str, query: str) -> Wish:
+def request_of(method: bytes, path: str, query: str) -> ClusterRequest:
     """What a request asks for. Raises `ValueError`, for people."""
     fields = {name: texts[-1] for name, texts in parse_qs(query, keep_blank_values=True).items()}
     if f"{path}/" == KEYS:
@@ -188,7 +188,7 @@ def wish_of(method: bytes, path: str, query: str) -> Wish:
             raise ValueError("expected GET with prefix=…, which may be empty")
         if fields["prefix"].startswith("\0"):
             raise ValueError("prefix: found keys of the gateway itself, expected others")
-        return Wish(deed="list", key=fields["prefix"])
+        return ClusterRequest(action="list", key=fields["prefix"])
     if path.startswith(KEYS):
         key = unquote(path.removeprefix(KEYS))
         if not key or key.startswith("\0"):
@@ -196,13 +196,13 @@ def wish_of(method: bytes, path: str, query: str) -> Wish:
             raise ValueError(f"found {found}, expected one behind /keys/")
         if method == b"PUT" and "value" not in fields:
             raise ValueError("found no value, expected value=…")
-        deeds: dict[bytes, Deed] = {b"GET": "get", b"PUT": "put", b"DELETE": "delete"}
-        if method not in deeds:
+        actions: dict[bytes, ClusterAction] = {b"GET": "get", b"PUT": "put", b"DELETE": "delete"}
+        if method not in actions:
             raise ValueError(f"found {method.decode('ascii')}, expected GET, PUT or DELETE")
-        return Wish(deed=deeds[method], key=key, value=fields.get("value", ""))
-    deed, member = fields.get("do", ""), fields.get("member", "0")
-    if method != b"PUT" or deed not in {"transfer", "remove", "snapshot"}:
-        raise ValueError(f"found {deed!r}, expected PUT with do=transfer, remove or snapshot")
-    if not member.isascii() or not member.isdigit() or (deed != "snapshot") != (int(member) > 0):
+        return ClusterRequest(action=actions[method], key=key, value=fields.get("value", ""))
+    action, member = fields.get("do", ""), fields.get("member", "0")
+    if method != b"PUT" or action not in {"transfer", "remove", "snapshot"}:
+        raise ValueError(f"found {action!r}, expected PUT with do=transfer, remove or snapshot")
+    if not member.isascii() or not member.isdigit() or (action != "snapshot") != (int(member) > 0):
         raise ValueError(f"member: found {member!r}, expected a member's number with transfer and remove")
-    return Wish(deed=deed, member=int(member))  # type: ignore[arg-type]  # one of them, see above
+    return ClusterRequest(action=action, member=int(member))  # type: ignore[arg-type]  # one of them, see above

@@ -17,7 +17,7 @@ import msgspec
 from gateway.aio.threads import Worker
 from gateway.api.answers import FileBody, Pending, Response, Upload, refusal
 from gateway.api.cluster import FILES as PATH
-from gateway.api.cluster import ClusterSource, Done, KeysView, KeyView, Wish
+from gateway.api.cluster import ClusterRequest, ClusterSource, Done, KeysView, KeyView
 from gateway.cluster.contents import Contents, NewContent
 from gateway.cluster.link import NoAnswer
 from gateway.cluster.wire.commands import KEY_BYTES_MAX
@@ -107,7 +107,7 @@ class ClusterFiles:
         pending.answer(response)
 
     async def _read(self, key: str) -> Response:
-        found = await self._execute(Wish(deed="get", key=key, is_exact=True))
+        found = await self._execute(ClusterRequest(action="get", key=key, is_exact=True))
         assert isinstance(found, KeyView)
         if found.value is None:
             raise _Refused(404, f"there is no key {key}")
@@ -128,7 +128,7 @@ class ClusterFiles:
         digest = await self.files.worker.run(content.keep)
         reference = FileReference(digest, content.size, content_type)
         await self.files.add(reference)
-        done = await self._execute(Wish(deed="put", key=key, value=reference.line()))
+        done = await self._execute(ClusterRequest(action="put", key=key, value=reference.line()))
         return Response(200, msgspec.json.encode(done))
 
     async def keep(self, data: bytes, content_type: str) -> str:
@@ -158,7 +158,7 @@ class ClusterFiles:
             lambda: self.files.contents.read(reference.digest, 0, reference.size)
         )
 
-    async def _execute(self, wish: Wish) -> KeyView | KeysView | Done:
+    async def _execute(self, request: ClusterRequest) -> KeyView | KeysView | Done:
         answer: asyncio.Future[KeyView | KeysView | Done] = asyncio.get_running_loop().create_future()
 
         def done(found: KeyView | KeysView | Done) -> None:
@@ -169,7 +169,7 @@ class ClusterFiles:
             if not answer.done():
                 answer.set_exception(_Refused(code, why))
 
-        self._source.execute(wish, done=done, refused=refused)
+        self._source.execute(request, done=done, refused=refused)
         return await answer
 
 

@@ -28,7 +28,7 @@ CONTENT: Final = f"{PATH}/content"
 WHY_CHARACTERS_MAX: Final = 200
 LISTED_MAX: Final = 10_000
 LISTED: Final = 100
-Deed: TypeAlias = Literal["hold", "release", "aside", "replay", "retry", "delete", "forget"]
+DocumentAction: TypeAlias = Literal["hold", "release", "aside", "replay", "retry", "delete", "forget"]
 QueueState: TypeAlias = Literal["ok", "held", "waiting", "removed"]
 """`waiting`: the destination takes nothing now. `removed`: the configuration has it no longer."""
 _ONE: Final = frozenset({"do", "why", "by", "for", "outcome", "from", "to", "limit"})
@@ -116,7 +116,7 @@ class DocumentsDone(msgspec.Struct, frozen=True, kw_only=True):
 class DocumentRequest(msgspec.Struct, frozen=True, kw_only=True):
     """What somebody wants done at a destination."""
 
-    deed: Deed
+    deed: DocumentAction
     destination: str
     by: str
     why: str = ""
@@ -278,8 +278,8 @@ def list_of(query: str, now_ns: int) -> tuple[DocumentQuery, int]:
 def request_of(name: str, query: str, now_ns: int, *, who: str) -> DocumentRequest:
     """What a request asks for; `who` is the user it came from. Raises `ValueError`, for people."""
     deed = parse_qs(query).get("do", [""])[-1]
-    if deed not in get_args(Deed):
-        raise ValueError(f"do: found {deed!r}, expected one of {', '.join(get_args(Deed))}")
+    if deed not in get_args(DocumentAction):
+        raise ValueError(f"do: found {deed!r}, expected one of {', '.join(get_args(DocumentAction))}")
     fields = _fields(query, deed)
     why, claimed = _said(fields)
     wanted = _query({key: texts for key, texts in fields.items() if key in _QUERY}, now_ns)

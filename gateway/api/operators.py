@@ -19,7 +19,7 @@ PATH: Final = "/v1/interventions"
 EVERY_TAG: Final = "*/*"
 NAME_CHARACTERS_MAX: Final = 64
 WHY_CHARACTERS_MAX: Final = 200
-Deed: TypeAlias = Literal["substitute", "block", "inhibit", "release"]
+OverrideAction: TypeAlias = Literal["substitute", "block", "inhibit", "release"]
 _KEYS: Final = ("do", "value", "why", "for", "by")
 
 
@@ -50,10 +50,10 @@ class Held(msgspec.Struct, frozen=True, kw_only=True):
     interventions: tuple[InterventionView, ...]
 
 
-class Wish(msgspec.Struct, frozen=True, kw_only=True):
+class OverrideRequest(msgspec.Struct, frozen=True, kw_only=True):
     """What somebody wants done to a tag."""
 
-    deed: Deed
+    action: OverrideAction
     tag: str
     by: str
     value: str | None = None
@@ -69,33 +69,33 @@ class OperatorSource(Protocol):
         ...
 
     def execute(
-        self, wish: Wish, *, done: Callable[[Held], None], refused: Callable[[int, str], None]
+        self, request: OverrideRequest, *, done: Callable[[Held], None], refused: Callable[[int, str], None]
     ) -> None:
         """Calls back once it is on disk and holds; or says why not."""
         ...
 
 
-class WrongWish(ValueError):
+class InvalidOverride(ValueError):
     """What is asked for cannot be understood."""
 
 
-def wish_of(method: bytes, path: str, query: str, *, who: str) -> Wish:
-    """What a request asks for; `who` is the user it came from. Raises `WrongWish`."""
+def override_request_of(method: bytes, path: str, query: str, *, who: str) -> OverrideRequest:
+    """What a request asks for; `who` is the user it came from. Raises `InvalidOverride`."""
     tag = unquote(path.removeprefix(PATH).removeprefix("/"))
     fields = {name: texts[-1] for name, texts in parse_qs(query, keep_blank_values=True).items()}
     unknown = sorted(set(fields) - set(_KEYS))
     if unknown:
-        raise WrongWish(f"unknown parameter {unknown[0]!r}, expected {', '.join(_KEYS)}")
+        raise InvalidOverride(f"unknown parameter {unknown[0]!r}, expected {', '.join(_KEYS)}")
     if tag.count("/") != 1:
-        raise WrongWish(f"found the tag {tag!r}, expected device/tag")
-    deed = fields.get("do", "release" if method == b"DELETE" else "")
-    if deed not in {"substitute", "block", "inhibit"} and not (method == b"DELETE" and deed == "release"):
-        raise WrongWish(f"do: found {deed!r}, expected substitute, block or inhibit")
-    if (deed == "substitute") != ("value" in fields):
-        raise WrongWish("value: goes with do=substitute, and only with it")
+        raise InvalidOverride(f"found the tag {tag!r}, expected device/tag")
+    action = fields.get("do", "release" if method == b"DELETE" else "")
+    if action not in {"substitute", "block", "inhibit"} and not (method == b"DELETE" and action == "release"):
+        raise InvalidOverride(f"do: found {action!r}, expected substitute, block or inhibit")
+    if (action == "substitute") != ("value" in fields):
+        raise InvalidOverride("value: goes with do=substitute, and only with it")
     why, claimed = _text(fields, "why", WHY_CHARACTERS_MAX), _text(fields, "by", NAME_CHARACTERS_MAX)
-    return Wish(
-        deed="release" if method == b"DELETE" else deed,  # type: ignore[arg-type]  # one of them, see above
+    return OverrideRequest(
+        action="release" if method == b"DELETE" else action,  # type: ignore[arg-type]  # one of them, see above
         tag=tag,
         by=who if claimed in {"", who} else f"{claimed} ({who})",
         value=fields.get("value"),
@@ -107,7 +107,7 @@ def wish_of(method: bytes, path: str, query: str, *, who: str) -> Wish:
 def _text(fields: dict[str, str], name: str, most: int) -> str:
     text = fields.get(name, "").strip()
     if len(text) > most or not text.isprintable():
-        raise WrongWish(f"{name}: found {len(text)} characters, expected {most} at most, all printable")
+        raise InvalidOverride(f"{name}: found {len(text)} characters, expected {most} at most, all printable")
     return text
 
 
@@ -117,4 +117,4 @@ def _duration(text: str | None) -> int | None:
     try:
         return duration_ns(text)
     except PydanticCustomError as error:
-        raise WrongWish(f"for: {error.message()}") from None
+        raise InvalidOverride(f"for: {error.message()}") from None

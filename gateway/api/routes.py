@@ -18,7 +18,7 @@ from gateway.api.explain import question_of as explain_question_of
 from gateway.api.history import HistorySource, QuestionError, answer_of, question_of
 from gateway.api.http_frames import BadQuestion, frames, link_of
 from gateway.api.operators import PATH as INTERVENTIONS_PATH
-from gateway.api.operators import Held, OperatorSource, WrongWish, wish_of
+from gateway.api.operators import Held, InvalidOverride, OperatorSource, override_request_of
 from gateway.api.source import StatusSource
 from gateway.journal.historian import Page
 
@@ -205,15 +205,15 @@ def _intervened(source: OperatorSource, method: bytes, path: str, query: str, wh
     if not who:
         return refusal(403, "who changes things comes by the socket `control` in the state directory")
     try:
-        wish = wish_of(method, path, query, who=who)
-    except WrongWish as wrong:
+        override = override_request_of(method, path, query, who=who)
+    except InvalidOverride as wrong:
         return refusal(400, str(wrong))
     pending = Pending(is_brief=True)
 
     def done(held: Held) -> None:
         pending.answer(Response(200, msgspec.json.encode(held)))
 
-    source.execute(wish, done=done, refused=lambda code, why: pending.answer(refusal(code, why)))
+    source.execute(override, done=done, refused=lambda code, why: pending.answer(refusal(code, why)))
     return pending
 
 

@@ -111,7 +111,7 @@ class IncomingConnections:
             "cluster",
             host,
             port,
-            accept=lambda connection: _Guest(self, connection),
+            accept=lambda connection: _IncomingConnection(self, connection),
             clock=clock,
             over=Over.TLS if identity.server is not None else Over.TCP,
             tls=identity.server,
@@ -122,8 +122,8 @@ class IncomingConnections:
         """For a client on this machine, whom its user proves instead of a certificate."""
         peer = Peer("local", 0, names=(client_name_of(self.identity.cluster),))
         connection = Connection(peer, self.clock.monotonic_ns())
-        loop, guest = asyncio.get_running_loop(), _Guest(self, connection)
-        pump = Pump(guest, clock=self.clock, loop=loop, traffic=connection.traffic)
+        loop, incoming = asyncio.get_running_loop(), _IncomingConnection(self, connection)
+        pump = Pump(incoming, clock=self.clock, loop=loop, traffic=connection.traffic)
         connection.adopt(pump)
         return pump
 
@@ -174,7 +174,7 @@ class IncomingConnections:
         return f"member {sender} has forgotten what it promised: {reason}"
 
 
-class _Guest:
+class _IncomingConnection:
     """A connection to us. An `Owner`."""
 
     def __init__(self, incoming: IncomingConnections, connection: Connection) -> None:

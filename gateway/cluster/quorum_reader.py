@@ -11,7 +11,7 @@ from gateway.cluster.wire.watch import Course, Update
 from gateway.consensus.strategy import NodeId
 
 
-class _Teller(msgspec.Struct):
+class _MemberUpdates(msgspec.Struct):
     """One member. What it told lies behind `QuorumReader.after`, and nothing is missing in between."""
 
     course: Course
@@ -29,25 +29,25 @@ class QuorumReader:
         self._keys: Final = (first, end)
         self._faults: Final = faults
         self.after = after  # up to there all is known
-        self._tellers: Final = {node: _Teller(Course(first, end, after=after)) for node in members}
+        self._updates: Final = {node: _MemberUpdates(Course(first, end, after=after)) for node in members}
 
     def course(self, node: NodeId) -> Course:
         """Where a member is asked next."""
-        return self._tellers[node].course
+        return self._updates[node].course
 
     def is_ahead(self, node: NodeId) -> bool:
         """Whether a member told more than others confirm: then it is not asked for more."""
-        return bool(self._tellers[node].told)
+        return bool(self._updates[node].told)
 
     def hear(self, node: NodeId, updates: list[Update]) -> None:
         """What its course took."""
-        teller = self._tellers[node]
-        teller.oldest = 0
-        teller.told += [one for one in updates if one.changes and one.revision > self.after]
+        member = self._updates[node]
+        member.oldest = 0
+        member.told += [one for one in updates if one.changes and one.revision > self.after]
 
     def forget(self, node: NodeId, *, oldest: int = 0) -> None:
         """It made no sense, or does not keep what comes next: it is asked anew from what is known."""
-        self._tellers[node] = _Teller(Course(*self._keys, after=self.after), oldest=oldest)
+        self._updates[node] = _MemberUpdates(Course(*self._keys, after=self.after), oldest=oldest)
 
     def believe(self) -> list[Update]:
         """What is certain now and was not before, in order."""
@@ -63,22 +63,22 @@ class QuorumReader:
 
     def _confirmed(self) -> Update | None:
         """The next change as f + 1 members have it: an honest one leaves out none before it."""
-        heads = [teller.told[0] for teller in self._tellers.values() if teller.told]
+        heads = [member.told[0] for member in self._updates.values() if member.told]
         return next((head for head in heads if heads.count(head) > self._faults), None)
 
     def _quiet(self) -> int:
         """Up to which revision f + 1 members say that nothing changed."""
         said = [
-            teller.told[0].revision - 1 if teller.told else teller.course.after
-            for teller in self._tellers.values()
+            member.told[0].revision - 1 if member.told else member.course.after
+            for member in self._updates.values()
         ]
         return sorted(said, reverse=True)[self._faults]
 
     def _go_on(self, after: int) -> None:
         self.after = after
-        for teller in self._tellers.values():
-            teller.told = [update for update in teller.told if update.revision > after]
+        for member in self._updates.values():
+            member.told = [update for update in member.told if update.revision > after]
 
     def oldest(self) -> int:
         """Where too few still keep what comes next: the revision from which on f + 1 do; else 0."""
-        return sorted(teller.oldest for teller in self._tellers.values())[self._faults]
+        return sorted(member.oldest for member in self._updates.values())[self._faults]

@@ -10,7 +10,7 @@ from typing import Any, Final, TypeAlias
 
 import msgspec
 
-from gateway.api.operators import EVERY_TAG, Held, InterventionView, Wish
+from gateway.api.operators import EVERY_TAG, Held, InterventionView, OverrideRequest
 from gateway.core.bounded import Bound, Level
 from gateway.core.clock import Clock
 from gateway.core.errors import StorageError
@@ -48,7 +48,7 @@ _KINDS: Final = {
 
 
 class _No(Exception):
-    """A wish that is refused: (code, why)."""
+    """A request that is refused: (code, why)."""
 
     def __init__(self, code: int, why: str) -> None:
         super().__init__(why)
@@ -56,7 +56,7 @@ class _No(Exception):
 
 
 class ManualOverrides(Part):
-    """Implements `OperatorSource`. One wish after the other: each sees what the one before did."""
+    """Implements `OperatorSource`. One request after the other: each sees what the one before did."""
 
     def __init__(
         self,
@@ -130,17 +130,17 @@ class ManualOverrides(Part):
         return Held(interventions=tuple(map(self._view, self._held.all())))
 
     def execute(
-        self, wish: Wish, *, done: Callable[[Held], None], refused: Callable[[int, str], None]
+        self, request: OverrideRequest, *, done: Callable[[Held], None], refused: Callable[[int, str], None]
     ) -> None:
         """Calls back once it is on disk and holds; or says why not."""
-        self._launch("intervention", self._execute(wish, done, refused))
+        self._launch("intervention", self._execute(request, done, refused))
 
     async def _execute(
-        self, wish: Wish, done: Callable[[Held], None], refused: Callable[[int, str], None]
+        self, request: OverrideRequest, done: Callable[[Held], None], refused: Callable[[int, str], None]
     ) -> None:
         try:
             async with self._turn:
-                await (self._release(wish) if wish.deed == "release" else self._do(wish))
+                await (self._release(request) if request.action == "release" else self._do(request))
         except _No as no:
             refused(no.code, str(no))
         except StorageError as error:
@@ -149,27 +149,27 @@ class ManualOverrides(Part):
             refused(500, "it failed; the log of the gateway has the details")
             raise
         else:
-            found = self._held.all() if wish.tag == EVERY_TAG else self._held.of(wish.tag)
+            found = self._held.all() if request.tag == EVERY_TAG else self._held.of(request.tag)
             done(Held(interventions=tuple(map(self._view, found))))
 
-    async def _do(self, wish: Wish) -> None:
+    async def _do(self, request: OverrideRequest) -> None:
         if self.damage:
             raise _No(409, f"{self.damage}; `gateway release --all` first")
-        point = self._hub.image.point(*wish.tag.split("/"))
+        point = self._hub.image.point(*request.tag.split("/"))
         if point is None:
-            raise _No(404, f"there is no tag {wish.tag}")
-        kind = _KINDS[wish.deed]
+            raise _No(404, f"there is no tag {request.tag}")
+        kind = _KINDS[request.action]
         if kind is Kind.INHIBITED and not point.writable:
-            raise _No(409, f"{wish.tag} is read-only: there is no control to inhibit")
+            raise _No(409, f"{request.tag} is read-only: there is no control to inhibit")
         now_ns = self._clock.wall_ns()
         new = Intervention(
-            tag=wish.tag,
+            tag=request.tag,
             kind=kind,
-            value=_value(point, wish.value) if wish.value is not None else None,  # type: ignore[arg-type]  # no bytes
-            by=wish.by,
-            why=wish.why,
+            value=_value(point, request.value) if request.value is not None else None,  # type: ignore[arg-type]  # no bytes
+            by=request.by,
+            why=request.why,
             since_ns=now_ns,
-            until_ns=None if wish.for_ns is None else now_ns + wish.for_ns,
+            until_ns=None if request.for_ns is None else now_ns + request.for_ns,
         )
         held = self._held.with_one(new)
         if len(held) > INTERVENTIONS_MAX:
@@ -177,13 +177,13 @@ class ManualOverrides(Part):
             raise _No(409, f"{INTERVENTIONS_MAX} interventions hold, more may not")
         await self._change(held, [_line(new, new.kind.value, by=new.by, why=new.why, now_ns=now_ns)])
 
-    async def _release(self, wish: Wish) -> None:
-        gone = self._held.all() if wish.tag == EVERY_TAG else self._held.of(wish.tag)
-        if not gone and not (self.damage and wish.tag == EVERY_TAG):
-            what = "nothing is held" if wish.tag == EVERY_TAG else f"nobody holds {wish.tag}"
+    async def _release(self, request: OverrideRequest) -> None:
+        gone = self._held.all() if request.tag == EVERY_TAG else self._held.of(request.tag)
+        if not gone and not (self.damage and request.tag == EVERY_TAG):
+            what = "nothing is held" if request.tag == EVERY_TAG else f"nobody holds {request.tag}"
             raise _No(404, what)
-        await self._let_go(gone, by=wish.by, why=wish.why)
-        if wish.tag == EVERY_TAG:
+        await self._let_go(gone, by=request.by, why=request.why)
+        if request.tag == EVERY_TAG:
             self.damage = ""
 
     async def _end(self, over: list[Intervention]) -> None:

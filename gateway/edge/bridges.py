@@ -17,7 +17,7 @@ from gateway.core.clock import Clock
 from gateway.core.point import Layout, Value
 from gateway.core.ports import AutomaticCommands
 from gateway.edge.echo import Echo
-from gateway.edge.lane import Lane, Launch, Passage, Read, Wish
+from gateway.edge.lane import Lane, Launch, Passage, PendingValue, Read
 from gateway.edge.route import Bridge, BridgePlan, Route
 from gateway.edge.status import BridgeStatus, bridge_status
 from gateway.flow.service import FlowService, Subscription
@@ -189,7 +189,7 @@ class Bridges(FlowService[BridgePlan]):
                 self._stop(passage)
                 return
             passage.not_before_ns = now_ns + hold_ns
-        passage.lane.ask(passage, Wish(wanted, now_ns))
+        passage.lane.ask(passage, PendingValue(wanted, now_ns))
 
     def _stop(self, passage: Passage) -> None:
         passage.state = "loop"

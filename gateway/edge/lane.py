@@ -35,7 +35,7 @@ Launch: TypeAlias = Callable[[str, Coroutine[Any, Any, None]], None]
 Read: TypeAlias = Callable[[str, str], Reading | None]
 
 
-class Wish(msgspec.Struct, frozen=True):
+class PendingValue(msgspec.Struct, frozen=True):
     """A value on its way."""
 
     value: Value
@@ -45,7 +45,7 @@ class Wish(msgspec.Struct, frozen=True):
 class _Doubt(msgspec.Struct, frozen=True):
     """A command without an answer."""
 
-    wish: Wish
+    wish: PendingValue
     since_ns: int
 
 
@@ -116,7 +116,7 @@ class Lane:
         """`is_open`: whether tasks may be launched yet; else values wait for `open`."""
         self.device: Final = device
         self._is_open = is_open
-        self.waiting: Final[dict[Passage, Wish]] = {}
+        self.waiting: Final[dict[Passage, PendingValue]] = {}
         self._commands = commands
         self._read = read
         self._doubts: dict[Passage, _Doubt] = {}
@@ -127,7 +127,7 @@ class Lane:
         self.idle: Final = asyncio.Event()  # no command is under way
         self.idle.set()
 
-    def ask(self, passage: Passage, wish: Wish) -> None:
+    def ask(self, passage: Passage, wish: PendingValue) -> None:
         """Write this next, instead of what still waits for the same tag."""
         if passage in self.waiting:
             passage.replaced += 1
@@ -207,7 +207,7 @@ class Lane:
                     self.waiting[passage] = doubt.wish
                     passage.state = "waiting"
 
-    async def _write(self, passage: Passage, wish: Wish) -> None:
+    async def _write(self, passage: Passage, wish: PendingValue) -> None:
         route = passage.route
         passage.echo.sent(self._clock.monotonic_ns())
         result = await self._commands.command_automatically(

@@ -10,7 +10,7 @@ import msgspec
 from gateway.api.documents import (
     WHY_CHARACTERS_MAX,
     ContentRequest,
-    Deed,
+    DocumentAction,
     DocumentContent,
     DocumentPage,
     DocumentRequest,
@@ -222,7 +222,9 @@ class DocumentResource:
             raise Refused(400, "found no document", field="id", expected="ids, or all=true")
         return await self._do(request, "delete", ids=tuple(wanted.id))
 
-    async def _do(self, request: Request, deed: Deed, *, ids: tuple[str, ...] = (), why: str = "") -> Answer:
+    async def _do(
+        self, request: Request, deed: DocumentAction, *, ids: tuple[str, ...] = (), why: str = ""
+    ) -> Answer:
         if not why.isprintable():
             raise Refused(400, "found control characters", field="why", expected="one line of text")
         wanted = DocumentRequest(

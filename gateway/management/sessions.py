@@ -37,7 +37,7 @@ class Session(msgspec.Struct, kw_only=True):
     is_locked: bool = False
 
 
-class _Kept(msgspec.Struct, kw_only=True):
+class _StoredSession(msgspec.Struct, kw_only=True):
     """A session in the file: ages instead of times, which mean nothing after a restart."""
 
     digest: bytes
@@ -47,7 +47,7 @@ class _Kept(msgspec.Struct, kw_only=True):
 class _File(msgspec.Struct, kw_only=True):
     version: int = 1
     device_key: bytes
-    sessions: list[_Kept] = []
+    sessions: list[_StoredSession] = []
 
 
 class Sessions:
@@ -160,7 +160,7 @@ class Sessions:
         """The file as it is to be now."""
         now_ns = self._saved_ns = self._clock.monotonic_ns()
         kept = [
-            _Kept(
+            _StoredSession(
                 digest=digest,
                 session=msgspec.structs.replace(
                     session,

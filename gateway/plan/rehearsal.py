@@ -87,7 +87,7 @@ class _Still:
         return True
 
 
-class _Kept:
+class _ReportCollector:
     """The journal's place: what was reported since somebody looked."""
 
     def __init__(self) -> None:
@@ -147,7 +147,7 @@ class Rehearsal:
         A value is reported where it changed, whatever the rule's `report` says of times. Raises ValueError,
         for people.
         """
-        site, clock, kept = self.compiled.site, _Still(), _Kept()
+        site, clock, kept = self.compiled.site, _Still(), _ReportCollector()
         layouts = self.compiled.layouts
         hub = Hub(clock=clock, journal=kept, epoch=1, image=Image(()), set_alarm=lambda _deadline_ns: None)
         hub.calculate(compile_expressions(site, layouts).blocks)

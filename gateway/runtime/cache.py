@@ -17,11 +17,11 @@ from gateway.api.cluster import (
     FILES,
     PATH,
     ChangesView,
+    ClusterRequest,
     Done,
     Interest,
     KeysView,
     KeyView,
-    Wish,
     answer_cluster,
     text_of,
 )
@@ -225,20 +225,20 @@ class CacheService(Service[CacheSection]):
 
     def execute(
         self,
-        wish: Wish,
+        request: ClusterRequest,
         *,
         done: Callable[[KeyView | KeysView | Done], None],
         refused: Callable[[int, str], None],
     ) -> None:
         """As `ClusterSource.execute`."""
-        deeds: dict[str, Callable[[Wish], Coroutine[Any, Any, KeyView | KeysView | Done]]] = {
+        actions: dict[str, Callable[[ClusterRequest], Coroutine[Any, Any, KeyView | KeysView | Done]]] = {
             "get": self._get, "list": self._list, "put": self._change, "delete": self._change,
         }  # fmt: skip
-        if wish.deed not in deeds:
-            refused(409, f"this gateway is no member of the cluster: ask a member for {wish.deed}")
+        if request.action not in actions:
+            refused(409, f"this gateway is no member of the cluster: ask a member for {request.action}")
             return
 
-        self._answer(deeds[wish.deed](wish), done, refused)
+        self._answer(actions[request.action](request), done, refused)
 
     def follow(
         self,
@@ -281,19 +281,19 @@ class CacheService(Service[CacheSection]):
             revision=update.revision, changes=tuple([view_of(change) for change in update.changes])
         )
 
-    async def _get(self, wish: Wish) -> KeyView:
-        answer = await self._store.get(wish.key.encode())
-        return _view(answer.copy, answer.age_s, is_exact=wish.is_exact)
+    async def _get(self, request: ClusterRequest) -> KeyView:
+        answer = await self._store.get(request.key.encode())
+        return _view(answer.copy, answer.age_s, is_exact=request.is_exact)
 
-    async def _list(self, wish: Wish) -> KeysView:
-        copies, age_s, is_all = await self._store.find(wish.key.encode())
+    async def _list(self, request: ClusterRequest) -> KeysView:
+        copies, age_s, is_all = await self._store.find(request.key.encode())
         keys = tuple([_view(one, age_s) for one in copies])
         return KeysView(revision=self._store.revision, keys=keys, is_all=is_all)
 
-    async def _change(self, wish: Wish) -> Done:
-        value = wish.value.encode() if wish.deed == "put" else None
-        revision = await self._store.change(wish.key.encode(), value)
-        text = f"{wish.deed} is {'done' if revision else 'on disk here, and goes to the store'}"
+    async def _change(self, request: ClusterRequest) -> Done:
+        value = request.value.encode() if request.action == "put" else None
+        revision = await self._store.change(request.key.encode(), value)
+        text = f"{request.action} is {'done' if revision else 'on disk here, and goes to the store'}"
         return Done(done=text, revision=revision)
 
 

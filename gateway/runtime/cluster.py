@@ -20,11 +20,11 @@ from gateway.api.cluster import (
     FILES,
     PATH,
     ChangesView,
+    ClusterRequest,
     Done,
     Interest,
     KeysView,
     KeyView,
-    Wish,
     answer_cluster,
     text_of,
 )
@@ -311,7 +311,7 @@ class EmbeddedMember(Service[ClusterSection]):
 
     def execute(
         self,
-        wish: Wish,
+        request: ClusterRequest,
         *,
         done: Callable[[KeyView | KeysView | Done], None],
         refused: Callable[[int, str], None],
@@ -328,32 +328,32 @@ class EmbeddedMember(Service[ClusterSection]):
         def answered(answer: Answer) -> None:
             if (
                 isinstance(answer, Outcome)
-                and wish.deed == "delete"
+                and request.action == "delete"
                 and not answer.count
                 and not answer.error
             ):
-                refused(404, f"there is no key {wish.key}")
+                refused(404, f"there is no key {request.key}")
             elif isinstance(answer, Outcome) and not answer.error:
                 done(
                     Done(
-                        done=f"{wish.deed} is {'under way' if wish.member else 'done'}",
+                        done=f"{request.action} is {'under way' if request.member else 'done'}",
                         revision=answer.revision,
                     )
                 )
             else:
                 refused(*_why_not(answer))
 
-        if wish.deed in {"get", "list"}:
-            self._read(member, wish, done, refused)
-        elif wish.deed in {"put", "delete"}:
-            key = wish.key.encode()
-            change = Put(key, wish.value.encode()) if wish.deed == "put" else Delete(key)
+        if request.action in {"get", "list"}:
+            self._read(member, request, done, refused)
+        elif request.action in {"put", "delete"}:
+            key = request.key.encode()
+            change = Put(key, request.value.encode()) if request.action == "put" else Delete(key)
             asked = partial(self._written, change, answered)
             if reason := why_not_here(member, key, now_ns=now_ns):
                 refused(503, reason)
             else:
                 member.ask(change, asked, now_ns, until_ns=until_ns)
-        elif wish.deed == "snapshot":
+        elif request.action == "snapshot":
             if member.store.applied:
                 member.take_snapshot(
                     lambda: done(Done(done="snapshot is on disk", revision=member.store.revision))
@@ -362,12 +362,12 @@ class EmbeddedMember(Service[ClusterSection]):
                 refused(409, "nothing was decided yet")
         else:
             members = member.strategy.audit().members
-            if wish.deed == "transfer":
-                member.change(Transfer(wish.member), answered, now_ns, until_ns=until_ns)
-            elif wish.member not in quorum.everybody(members):
-                refused(404, f"found member {wish.member}, which takes no part")
+            if request.action == "transfer":
+                member.change(Transfer(request.member), answered, now_ns, until_ns=until_ns)
+            elif request.member not in quorum.everybody(members):
+                refused(404, f"found member {request.member}, which takes no part")
             else:
-                member.change(_without(members, wish.member), answered, now_ns, until_ns=until_ns)
+                member.change(_without(members, request.member), answered, now_ns, until_ns=until_ns)
         assert self._service is not None
         self._service.wake()
 
@@ -396,7 +396,7 @@ class EmbeddedMember(Service[ClusterSection]):
     def _read(
         self,
         member: Member,
-        wish: Wish,
+        request: ClusterRequest,
         done: Callable[[KeyView | KeysView], None],
         refused: Callable[[int, str], None],
     ) -> None:
@@ -404,7 +404,7 @@ class EmbeddedMember(Service[ClusterSection]):
             if problem is not None:
                 refused(*_why_unread(problem))
                 return
-            key, is_one = wish.key.encode(), wish.deed == "get"
+            key, is_one = request.key.encode(), request.action == "get"
             look = Look(key) if is_one else Look(first_of(key), end_of(key), FOUND_MAX)
             if reason := why_not_here(member, look.first, look.end, now_ns=self._clock.monotonic_ns()):
                 refused(503, reason)
@@ -415,14 +415,14 @@ class EmbeddedMember(Service[ClusterSection]):
             keys = tuple(
                 KeyView(
                     key=held.key.decode(errors="backslashreplace"),
-                    value=text_of(held.value, is_exact=wish.is_exact),
+                    value=text_of(held.value, is_exact=request.is_exact),
                     revision=held.revision,
                     member=member.node,
                 )
                 for held in found
             )
             if is_one:
-                done(keys[0] if keys else KeyView(key=wish.key, member=member.node))
+                done(keys[0] if keys else KeyView(key=request.key, member=member.node))
             else:
                 done(KeysView(revision=member.store.revision, keys=keys, is_all=is_all))
 

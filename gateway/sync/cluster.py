@@ -13,7 +13,7 @@ import time
 from collections.abc import Callable, Collection, Coroutine
 from typing import Any, Final, TypeVar
 
-from gateway.api.cluster import ChangesView, ClusterSource, Done, Interest, KeysView, KeyView, Wish
+from gateway.api.cluster import ChangesView, ClusterRequest, ClusterSource, Done, Interest, KeysView, KeyView
 from gateway.cluster.wire.commands import VALUE_BYTES_MAX
 from gateway.core.errors import GatewayError
 from gateway.sync.messages import WrongMessage, decode, encode_news
@@ -88,7 +88,7 @@ class ClusterExchange:
         try:
             revision = 0
             for topic in sorted(topics):
-                found = await self._ask(Wish(deed="list", key=f"{topic}/"))
+                found = await self._ask(ClusterRequest(action="list", key=f"{topic}/"))
                 assert isinstance(found, KeysView)
                 revision = found.revision if not revision else min(revision, found.revision)
                 for one in found.keys:
@@ -159,7 +159,7 @@ class ClusterExchange:
                     if is_file:
                         self._file_s[topic] = time.monotonic()
                         value = await self._as_file(data)
-                    await self._ask(Wish(deed="put", key=f"{topic}/{self._gateway}", value=value))
+                    await self._ask(ClusterRequest(action="put", key=f"{topic}/{self._gateway}", value=value))
                 except _Refused as refused:
                     self._due.setdefault(topic, side)
                     self.trouble = str(refused)
@@ -179,9 +179,9 @@ class ClusterExchange:
         except GatewayError as error:
             raise _Refused(str(error)) from error
 
-    async def _ask(self, wish: Wish) -> KeyView | KeysView | Done:
+    async def _ask(self, request: ClusterRequest) -> KeyView | KeysView | Done:
         return await self._answer(
-            lambda done, refused: self._source().execute(wish, done=done, refused=refused)
+            lambda done, refused: self._source().execute(request, done=done, refused=refused)
         )
 
     async def _follow(self, interest: Interest) -> ChangesView:

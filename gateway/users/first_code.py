@@ -22,7 +22,7 @@ LENGTH: Final = 8
 _BOOT: Final = Path("/proc/sys/kernel/random/boot_id")
 
 
-class _Kept(msgspec.Struct, frozen=True):
+class _StoredCode(msgspec.Struct, frozen=True):
     digest: str
     boot: str
     until_ns: int  # of this machine's running time: a clock that is set changes nothing
@@ -38,7 +38,7 @@ class FirstCode:
         """A new one, as people read it. Raises `GatewayError`."""
         code = "".join(secrets.choice(LETTERS) for _ in range(LENGTH))
         until_ns = time.monotonic_ns() + MINUTES * 60_000_000_000
-        data = msgspec.json.encode(_Kept(_digest(code), boot_id(), until_ns))
+        data = msgspec.json.encode(_StoredCode(_digest(code), boot_id(), until_ns))
         new = self._path.with_name(self._path.name + UNFINISHED)
         try:
             replace_file(RealFileSystem(), self._path, new, data, mode=0o600)
@@ -50,7 +50,7 @@ class FirstCode:
     def is_right(self, typed: str) -> bool:
         """However somebody types it. False too where there is none, or it has expired."""
         try:
-            kept = msgspec.json.decode(self._path.read_bytes(), type=_Kept)
+            kept = msgspec.json.decode(self._path.read_bytes(), type=_StoredCode)
         except (OSError, msgspec.MsgspecError):
             return False
         is_valid = kept.boot == boot_id() and time.monotonic_ns() < kept.until_ns

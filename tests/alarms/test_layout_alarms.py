@@ -7,7 +7,7 @@ from typing import Any
 from hypothesis import given
 from hypothesis import strategies as st
 
-from gateway.alarms.alarm import AlarmSpec, Limit, Moment, Rate, State
+from gateway.alarms.alarm import AlarmSpec, ClockReading, Limit, Rate, State
 from gateway.alarms.layout_alarms import LayoutAlarms, reading_at
 from gateway.alarms.register import AlarmRegister
 from gateway.core.alarms import AlarmState
@@ -46,7 +46,7 @@ class Room:
         self.told: list[tuple[str, bool, Any, int]] = []
         self.register = AlarmRegister(self._tell)
         own = [specs(column, on_delay_ns) for column in range(COUNT)]
-        self.register.set([one for each in own for one in each], Moment(0, 0))
+        self.register.set([one for each in own for one in each], ClockReading(0, 0))
         alarms = [[self.register.get(one.name) for one in each] for each in own]
         self.layout = LayoutAlarms(self.register, range(COUNT), alarms)
 
@@ -57,7 +57,7 @@ class Room:
 class EachByItself(Room):
     """Looks at every value of every scan."""
 
-    def take(self, batch: Batch, now: Moment) -> None:
+    def take(self, batch: Batch, now: ClockReading) -> None:
         columns = batch.columns or range(COUNT)
         for row, column in enumerate(columns):
             self.layout._look(column, reading_at(batch, row), now)
@@ -73,7 +73,7 @@ EVENT = st.tuples(st.integers(0, COUNT - 1), VALUES, QUALITIES).map(lambda cell:
 def test_nothing_is_missed(steps: list[Any], on_delay_ns: int) -> None:
     quick, slow = Room(on_delay_ns), EachByItself(on_delay_ns)
     for number, (kind, what) in enumerate(steps, 1):
-        now = Moment(number * S, number * S)
+        now = ClockReading(number * S, number * S)
         if kind == "scan":
             cells, columns = what, None
         else:
@@ -99,11 +99,11 @@ def test_a_text_and_a_value_of_another_type_stop_nobody() -> None:
     told: list[AlarmState] = []
     register = AlarmRegister(lambda state, _: told.append(state))
     spec = AlarmSpec(source="d/t", condition="state", check=State(values=("fault", "")))
-    register.set([spec], Moment(0, 0))
+    register.set([spec], ClockReading(0, 0))
     layout = LayoutAlarms(register, [0], [[register.get(spec.name)]])
     for number, value in enumerate(["ok", "fault", "ok", 5, "fault", float("nan"), float("nan"), None, ""]):
         batch = Batch(layout=LAYOUT, values=(value,), received_ns=0, quality=LOST if value is None else 0)
-        layout.take(batch, lambda number=number: Moment(number, number))
+        layout.take(batch, lambda number=number: ClockReading(number, number))
     assert len(told) == 5  # bad values are told once
     assert [(one.value, one.is_active) for one in told[:4]] == [
         ("fault", True), ("ok", False), ("fault", True), ("fault", True)
@@ -114,12 +114,12 @@ def test_a_rate_is_over_once_the_value_stood_still_for_its_time() -> None:
     told: list[AlarmState] = []
     register = AlarmRegister(lambda state, _: told.append(state))
     spec = AlarmSpec(source="d/t", condition="rate", check=Rate(limit=5, over_ns=60 * S))
-    register.set([spec], Moment(0, 0))
+    register.set([spec], ClockReading(0, 0))
     layout = LayoutAlarms(register, [0], [[register.get(spec.name)]])
 
     def event(value: float, seconds: int) -> None:
         batch = Batch(layout=LAYOUT, values=(value,), received_ns=0, kind=Kind.EVENT, columns=(0,))
-        layout.take(batch, lambda: Moment(seconds * S, seconds * S))
+        layout.take(batch, lambda: ClockReading(seconds * S, seconds * S))
 
     for second in range(0, 120, 10):
         event(second * 0.05, second)  # 3 in a minute
@@ -127,7 +127,7 @@ def test_a_rate_is_over_once_the_value_stood_still_for_its_time() -> None:
     event(12.0, 120)
     assert [one.is_active for one in told] == [True]
     for second in range(121, 200):
-        layout.each_second(Moment(second * S, second * S))
+        layout.each_second(ClockReading(second * S, second * S))
     assert [one.is_active for one in told] == [True, False]
     assert 179 * S <= told[1].changed_ns <= 182 * S
 
@@ -136,13 +136,13 @@ def test_a_value_that_moved_slowly_while_nobody_could_read_it_is_no_fast_change(
     """A tank cools by 20 °C in an hour without connection."""
     register = AlarmRegister(lambda _state, _before: None)
     spec = AlarmSpec(source="d/t", condition="rate", check=Rate(limit=5, over_ns=60 * S))
-    register.set([spec], Moment(0, 0))
+    register.set([spec], ClockReading(0, 0))
     alarms = LayoutAlarms(register, (0,), [[register.get(spec.name)]])
     for at_s, value, quality in ((0, 80, 0), (10, None, LOST), (3600, 60, 0), (3610, 60, 0)):
-        now = Moment(at_s * S, at_s * S)
+        now = ClockReading(at_s * S, at_s * S)
         batch = Batch(layout=LAYOUT, values=(value, 0, 0), received_ns=now.wall_ns, quality=quality)
         alarms.take(batch, lambda now=now: now)
         assert not register.get(spec.name).state.is_active
-    now = Moment(3620 * S, 3620 * S)
+    now = ClockReading(3620 * S, 3620 * S)
     alarms.take(Batch(layout=LAYOUT, values=(66, 0, 0), received_ns=now.wall_ns), lambda: now)
     assert register.get(spec.name).state.is_active

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from gateway.alarms.actions import Request, changes, objection
-from gateway.alarms.alarm import AlarmSpec, Limit, Moment, Reading
+from gateway.alarms.alarm import AlarmSpec, ClockReading, Limit, Reading
 from gateway.alarms.flood import WINDOW_NS
 from gateway.alarms.register import GONE, AlarmRegister
 from gateway.alarms.views import AlarmPages
@@ -20,8 +20,8 @@ LOST = Reading(quality=BAD | COMM_LOST)
 WALL_NS = 1_800_000_000 * S
 
 
-def at(seconds: float) -> Moment:
-    return Moment(WALL_NS + int(seconds * S), int(seconds * S))
+def at(seconds: float) -> ClockReading:
+    return ClockReading(WALL_NS + int(seconds * S), int(seconds * S))
 
 
 def spec(source: str = "tank/level", **fields: Any) -> AlarmSpec:

@@ -35,12 +35,12 @@ class Store(ClusterSource):
         self.contents = Contents(folder / "files", RealFileSystem())
         self.worker = Worker("test")
 
-    def execute(self, wish: Any, *, done: Any, refused: Any) -> None:
-        if wish.deed == "put":
-            self.keys[wish.key] = wish.value
+    def execute(self, request: Any, *, done: Any, refused: Any) -> None:
+        if request.action == "put":
+            self.keys[request.key] = request.value
             done(Done(done="put is done", revision=len(self.keys)))
         else:
-            done(KeyView(key=wish.key, value=self.keys.get(wish.key)))
+            done(KeyView(key=request.key, value=self.keys.get(request.key)))
 
     async def add(self, reference: FileReference) -> None:
         assert self.contents.size(reference.digest) == reference.size

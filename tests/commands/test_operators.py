@@ -16,7 +16,7 @@ from hypothesis import strategies as st
 
 from gateway.api.control_socket import SOCKET
 from gateway.api.http import HttpServer
-from gateway.api.operators import Held, Wish, WrongWish, wish_of
+from gateway.api.operators import Held, InvalidOverride, OverrideRequest, override_request_of
 from gateway.commands.overrides import ManualOverrides
 from gateway.core.errors import GatewayError
 from gateway.core.point import Layout, Point, ValueType
@@ -184,11 +184,11 @@ def test_where_no_gateway_answers_it_is_said_what_to_do(tmp_path: Path) -> None:
         ask("GET", None, tmp_path, {})
 
 
-def wish(deed: Any, tag: str = "d/t", **more: Any) -> Wish:
-    return Wish(deed=deed, tag=tag, by="anna", **more)
+def wish(action: Any, tag: str = "d/t", **more: Any) -> OverrideRequest:
+    return OverrideRequest(action=action, tag=tag, by="anna", **more)
 
 
-async def fulfilled(setup: Setup, wanted: Wish) -> Held | tuple[int, str]:
+async def fulfilled(setup: Setup, wanted: OverrideRequest) -> Held | tuple[int, str]:
     said: list[Any] = []
     setup.setup.execute(wanted, done=said.append, refused=lambda code, why: said.append((code, why)))
     await setup.settle()
@@ -278,7 +278,7 @@ def test_where_it_is_not_known_what_is_inhibited_nothing_is_written(tmp_path: Pa
 
 @given(st.sampled_from([b"PUT", b"DELETE"]), st.text(max_size=40), st.text(max_size=80))
 def test_any_request_is_a_wish_or_is_refused(method: bytes, path: str, query: str) -> None:
-    with contextlib.suppress(WrongWish):
-        made = wish_of(method, f"/v1/interventions/{path}", query, who="anna")
+    with contextlib.suppress(InvalidOverride):
+        made = override_request_of(method, f"/v1/interventions/{path}", query, who="anna")
         assert made.tag.count("/") == 1
         assert "anna" in made.by

@@ -9,7 +9,7 @@ import pytest
 from gateway.aio.clock import SystemClock
 from gateway.aio.supervisor import Supervisor
 from gateway.api.answers import Pending, Response
-from gateway.api.cluster import Interest, Wish, answer_cluster, interest_of, wish_of
+from gateway.api.cluster import ClusterRequest, Interest, answer_cluster, interest_of, request_of
 from gateway.api.source import ClusterView
 from gateway.config.cluster import ClusterSection
 from gateway.config.load import load
@@ -120,19 +120,19 @@ def test_a_spoiled_snapshot_begins_nothing(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("method", "path", "query", "wish"),
+    ("method", "path", "query", "expected"),
     [
-        (b"GET", "/v1/cluster/keys/a%2Fb", "", Wish(deed="get", key="a/b")),
-        (b"GET", "/v1/cluster/keys", "prefix=", Wish(deed="list")),
-        (b"GET", "/v1/cluster/keys", "prefix=a%2F", Wish(deed="list", key="a/")),
-        (b"PUT", "/v1/cluster/keys/a", "value=1%202", Wish(deed="put", key="a", value="1 2")),
-        (b"DELETE", "/v1/cluster/keys/a", "", Wish(deed="delete", key="a")),
-        (b"PUT", "/v1/cluster", "do=transfer&member=2", Wish(deed="transfer", member=2)),
-        (b"PUT", "/v1/cluster", "do=snapshot", Wish(deed="snapshot")),
+        (b"GET", "/v1/cluster/keys/a%2Fb", "", ClusterRequest(action="get", key="a/b")),
+        (b"GET", "/v1/cluster/keys", "prefix=", ClusterRequest(action="list")),
+        (b"GET", "/v1/cluster/keys", "prefix=a%2F", ClusterRequest(action="list", key="a/")),
+        (b"PUT", "/v1/cluster/keys/a", "value=1%202", ClusterRequest(action="put", key="a", value="1 2")),
+        (b"DELETE", "/v1/cluster/keys/a", "", ClusterRequest(action="delete", key="a")),
+        (b"PUT", "/v1/cluster", "do=transfer&member=2", ClusterRequest(action="transfer", member=2)),
+        (b"PUT", "/v1/cluster", "do=snapshot", ClusterRequest(action="snapshot")),
     ],
 )
-def test_wishes_are_understood(method: bytes, path: str, query: str, wish: Wish) -> None:
-    assert wish_of(method, path, query) == wish
+def test_requests_are_understood(method: bytes, path: str, query: str, expected: ClusterRequest) -> None:
+    assert request_of(method, path, query) == expected
 
 
 @pytest.mark.parametrize(
@@ -149,7 +149,7 @@ def test_wishes_are_understood(method: bytes, path: str, query: str, wish: Wish)
 )
 def test_other_wishes_are_refused(method: bytes, path: str, query: str, found: str) -> None:
     with pytest.raises(ValueError, match=found):
-        wish_of(method, path, query)
+        request_of(method, path, query)
 
 
 @pytest.mark.parametrize(
@@ -173,8 +173,8 @@ class Shut:
     def view(self) -> ClusterView:
         return ClusterView(name="plant", member=1, state="follower")
 
-    def execute(self, wish: Wish, **_: object) -> None:
-        raise AssertionError(f"{wish} was let through")
+    def execute(self, request: ClusterRequest, **_: object) -> None:
+        raise AssertionError(f"{request} was let through")
 
     def follow(self, interest: Interest, **_: object) -> None:
         raise AssertionError(f"{interest} was let through")

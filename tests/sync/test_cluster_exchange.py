@@ -8,7 +8,16 @@ from typing import Any
 
 import pytest
 
-from gateway.api.cluster import ChangesView, ChangeView, Done, Interest, KeysView, KeyView, LargeValues, Wish
+from gateway.api.cluster import (
+    ChangesView,
+    ChangeView,
+    ClusterRequest,
+    Done,
+    Interest,
+    KeysView,
+    KeyView,
+    LargeValues,
+)
 from gateway.config.load import check
 from gateway.core.errors import GatewayError
 from gateway.plan.kinds import kinds
@@ -44,10 +53,12 @@ class Store:
         return self.files.get(value)
 
     def execute(
-        self, wish: Wish, *, done: Callable[[KeyView | KeysView | Done], None], refused: object
+        self, request: ClusterRequest, *, done: Callable[[KeyView | KeysView | Done], None], refused: object
     ) -> None:
-        if wish.deed == "put":
-            self.changes.append(ChangeView(revision=len(self.changes) + 1, key=wish.key, value=wish.value))
+        if request.action == "put":
+            self.changes.append(
+                ChangeView(revision=len(self.changes) + 1, key=request.key, value=request.value)
+            )
             self.changed.set()
             done(Done(done="", revision=len(self.changes)))
         else:

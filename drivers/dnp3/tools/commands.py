@@ -70,7 +70,7 @@ def probe(
       gateway probe dnp3 site sub7 control bo:2 on --select --op pulse_on
     """
     from drivers.dnp3.link import Dnp3Link
-    from drivers.dnp3.tools.probe import ACTIONS, Wish
+    from drivers.dnp3.tools.probe import ACTIONS, ProbeOptions
     from drivers.dnp3.tools.probe import probe as ask
     from drivers.dnp3.transport import open_tls
     from gateway.probe.links import link_of_config, link_of_options
@@ -95,7 +95,7 @@ def probe(
         link, tls = link_of_options("dnp3", wire, Dnp3Link, open_tls)
     else:
         link, tls = link_of_config(directory, name, Dnp3Link, open_tls, what="DNP3 master")
-    wish = Wish(action=action, arguments=tuple(behind), **options)
+    wish = ProbeOptions(action=action, arguments=tuple(behind), **options)
     raise SystemExit(ask(link, tls, wish, remote=remote, is_sure=is_sure))
 
 

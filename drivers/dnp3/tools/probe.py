@@ -44,7 +44,7 @@ from gateway.probe.links import is_meant, shown
 Echo: TypeAlias = Callable[[str], None]
 
 
-class Wish(msgspec.Struct, frozen=True, kw_only=True):
+class ProbeOptions(msgspec.Struct, frozen=True, kw_only=True):
     """What was typed besides the link."""
 
     action: str
@@ -88,7 +88,7 @@ class ProbeSession:
 def probe(
     link: Dnp3Link,
     tls: ssl.SSLContext | None,
-    wish: Wish,
+    wish: ProbeOptions,
     *,
     remote: int,
     is_sure: bool,
@@ -150,13 +150,13 @@ Work: TypeAlias = Callable[[ProbeSession], Awaitable[bool]]
 class Action(msgspec.Struct, frozen=True):
     """`plan(wish)` raises `click.UsageError` before anything is opened."""
 
-    plan: Callable[[Wish], Work]
+    plan: Callable[[ProbeOptions], Work]
     changes: bool = False
     takes_events: bool = False  # they are confirmed, for otherwise it would not send the rest
 
 
-def _one(make: Callable[[Wish], Request]) -> Callable[[Wish], Work]:
-    def plan(wish: Wish) -> Work:
+def _one(make: Callable[[ProbeOptions], Request]) -> Callable[[ProbeOptions], Work]:
+    def plan(wish: ProbeOptions) -> Work:
         request = make(wish)
 
         async def work(session: ProbeSession) -> bool:
@@ -168,18 +168,18 @@ def _one(make: Callable[[Wish], Request]) -> Callable[[Wish], Work]:
     return plan
 
 
-def _integrity(wish: Wish) -> Request:
+def _integrity(wish: ProbeOptions) -> Request:
     _count(wish, 0, "no more")
     return requests.integrity()
 
 
-def _events(wish: Wish) -> Request:
+def _events(wish: ProbeOptions) -> Request:
     if any(one not in {"1", "2", "3"} for one in wish.arguments):
         raise click.UsageError(f"events: found {' '.join(wish.arguments)}, expected classes from 1 to 3")
     return requests.events(*map(int, wish.arguments))
 
 
-def _read(wish: Wish) -> Request:
+def _read(wish: ProbeOptions) -> Request:
     _count(wish, 1, "POINTS, such as ai:0-15")
     try:
         span = parse_span(wish.arguments[0])
@@ -188,28 +188,28 @@ def _read(wish: Wish) -> Request:
     return requests.read(codec.span(span.family.static, span.start, span.stop))
 
 
-def _attributes(wish: Wish) -> Request:
+def _attributes(wish: ProbeOptions) -> Request:
     _count(wish, 0, "no more")
     return requests.read(codec.span(0, 0, 0, ALL))
 
 
-def _data_sets(wish: Wish) -> Request:
+def _data_sets(wish: ProbeOptions) -> Request:
     _count(wish, 0, "no more")
     return requests.read(*(codec.everything(group) for group in (85, 86, 87)))
 
 
-def _freeze(wish: Wish) -> Request:
+def _freeze(wish: ProbeOptions) -> Request:
     _count(wish, 0, "no more")
     return requests.freeze(clear=wish.clears)
 
 
-def _restart(wish: Wish) -> Request:
+def _restart(wish: ProbeOptions) -> Request:
     if wish.arguments not in {("cold",), ("warm",)}:
         raise click.UsageError("restart: expected cold (the device) or warm (its DNP3 alone) behind it")
     return requests.cold_restart() if wish.arguments == ("cold",) else requests.warm_restart()
 
 
-def _control(wish: Wish) -> Work:
+def _control(wish: ProbeOptions) -> Work:
     _count(wish, 2, "POINT and VALUE, such as bo:2 on")
     try:
         place = parse_place(wish.arguments[0])
@@ -261,7 +261,7 @@ def _judge(session: ProbeSession, control: Objects, answered: Answered | None) -
     return said[0] is Status.SUCCESS
 
 
-def _time(wish: Wish) -> Work:
+def _time(wish: ProbeOptions) -> Work:
     _count(wish, 0, "no more")
     clock = SystemClock()
     if not clock.is_synchronised():
@@ -294,7 +294,7 @@ async def _transfer(session: ProbeSession, transfer: Download | Upload) -> bool:
     return transfer.status is FileStatus.SUCCESS
 
 
-def _file(wish: Wish) -> Work:
+def _file(wish: ProbeOptions) -> Work:
     _count(wish, 1, "NAME")
     name = wish.arguments[0]
     out = wish.file or Path(Path(name.replace("\\", "/")).name or "file")
@@ -310,7 +310,7 @@ def _file(wish: Wish) -> Work:
     return work
 
 
-def _directory(wish: Wish) -> Work:
+def _directory(wish: ProbeOptions) -> Work:
     if len(wish.arguments) > 1:
         raise click.UsageError("directory: expected one NAME behind it, or none for the root")
 
@@ -326,7 +326,7 @@ def _directory(wish: Wish) -> Work:
     return work
 
 
-def _send_file(wish: Wish) -> Work:
+def _send_file(wish: ProbeOptions) -> Work:
     _count(wish, 1, "NAME, and --file for what it is to hold")
     if wish.file is None:
         raise click.UsageError("send-file: found no --file, expected what is sent")
@@ -337,7 +337,7 @@ def _send_file(wish: Wish) -> Work:
     return lambda session: _transfer(session, upload)
 
 
-def _delete_file(wish: Wish) -> Work:
+def _delete_file(wish: ProbeOptions) -> Work:
     _count(wish, 1, "NAME")
 
     async def work(session: ProbeSession) -> bool:
@@ -366,7 +366,7 @@ ACTIONS: Final[Mapping[str, Action]] = MappingProxyType(
 )
 
 
-def _count(wish: Wish, expected: int, words: str) -> None:
+def _count(wish: ProbeOptions, expected: int, words: str) -> None:
     if len(wish.arguments) != expected:
         found = " ".join(wish.arguments) or "nothing"
         raise click.UsageError(f"{wish.action}: found {found} behind it, expected {words}")

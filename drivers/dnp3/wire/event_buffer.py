@@ -62,7 +62,7 @@ class Choice(msgspec.Struct):
     left: int | None = None  # so many more; None: all
 
 
-class _Kept:
+class _BufferedEvents:
     """Events with how far the master has them: those before `start` are done with, those before `told` are in
     the response that waits for its CONFIRM.
     """
@@ -96,10 +96,14 @@ class EventBuffer:
         self.lost = 0  # events that fell out, ever
         self.refill: Callable[[], None] = lambda: None
         self.elsewhere: set[int] = set()  # classes of which the owner has more than is here
-        self._kept: Final[dict[int, dict[int, _Kept]]] = {one: {} for one in CLASSES}  # oldest first
+        self._kept: Final[dict[int, dict[int, _BufferedEvents]]] = {
+            one: {} for one in CLASSES
+        }  # oldest first
         self._count: Final = dict.fromkeys(CLASSES, 0)  # of events, by class
         self._number = 0
-        self._reported: list[_Kept] = []  # what the response that waits for its CONFIRM has something of
+        self._reported: list[
+            _BufferedEvents
+        ] = []  # what the response that waits for its CONFIRM has something of
         self._overflown: set[int] = set()  # classes that lost something and are still full
         self._latest: dict[tuple[int, int], int] = {}  # group and point → number; of those that `replace`
 
@@ -115,7 +119,7 @@ class EventBuffer:
             if one.group not in OCTETS_BY_VARIATION and (one.group, one.variation) not in LAYOUTS:
                 raise LocalProtocolError(f"event g{one.group}v{one.variation}: there is no such variation")
             self._number += 1
-            kept[self._number] = _Kept(self._number, event_class, now_ns, one)
+            kept[self._number] = _BufferedEvents(self._number, event_class, now_ns, one)
             self._count[event_class] += len(one.points)
         fallen = []
         while (excess := self._count[event_class] - self.limits[event_class]) > 0:
@@ -248,7 +252,7 @@ class EventBuffer:
         """Events of a class that are in the response that waits."""
         return sum(one.told - one.start for one in self._reported if one.event_class == event_class)
 
-    def _take(self, kept: _Kept, count: int, choice: Choice) -> None:
+    def _take(self, kept: _BufferedEvents, count: int, choice: Choice) -> None:
         """These are in the response."""
         if kept.told == kept.start:
             self._reported.append(kept)
@@ -256,7 +260,7 @@ class EventBuffer:
         if choice.left is not None:
             choice.left -= count
 
-    def _chosen(self, choice: Choice) -> Iterator[_Kept]:
+    def _chosen(self, choice: Choice) -> Iterator[_BufferedEvents]:
         kept = [self._kept[one].values() for one in choice.classes if self._kept[one]]
         for one in kept[0] if len(kept) == 1 else heapq.merge(*kept, key=_since):
             if choice.left == 0:
@@ -265,7 +269,7 @@ class EventBuffer:
                 yield one
 
 
-def _since(kept: _Kept) -> tuple[int, int]:
+def _since(kept: _BufferedEvents) -> tuple[int, int]:
     """When it happened: of what waited elsewhere one class may have come here before another."""
     return kept.events.times_ms[0], kept.number
 

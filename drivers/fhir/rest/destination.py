@@ -17,7 +17,7 @@ from drivers.fhir.rest.delivery import ResourceDelivery
 from drivers.fhir.rest.judging import ResourceJudge
 from drivers.fhir.rest.refusals import RefusalFiles, over_lines
 from drivers.fhir.rest.tokens import Credentials, TokenSource
-from drivers.fhir.study_gathering import StudyGathering, study_bundle
+from drivers.fhir.study_batcher import StudyBatcher, study_bundle
 from gateway.aio.clock import SystemClock
 from gateway.aio.patient_thread import PatientThread
 from gateway.aio.tls import TlsFiles
@@ -67,7 +67,7 @@ class FhirDestination:
                     thread=self._thread,
                 )
             )
-        self._studies: Final = StudyGathering(self._deliver, self._thread.run)
+        self._studies: Final = StudyBatcher(self._deliver, self._thread.run)
 
     def store_in(self, state: Path) -> None:
         """As `Storing.store_in`: an identity that outlives restarts, also on another machine."""

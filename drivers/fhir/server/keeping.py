@@ -19,7 +19,7 @@ from drivers.fhir.server.queries import WrongQuery, read_query
 from drivers.fhir.server.search_parameters import PARAMETERS
 from drivers.fhir.server.store import ResourceStore, is_held
 from drivers.fhir.studies import TYPE, has_objects, lacks_objects_of, with_objects_of
-from drivers.fhir.study_gathering import StudyGathering, study_bundle
+from drivers.fhir.study_batcher import StudyBatcher, study_bundle
 from gateway.aio.clock import SystemClock
 from gateway.aio.patient_thread import PatientThread
 from gateway.core.clock import Clock
@@ -38,7 +38,7 @@ class KeepingDestination:
         self._thread: Final = PatientThread("documents-fhir-kept")
         self._folder = Path("state") / "fhir"
         self._store: ResourceStore | None = None
-        self._studies: Final = StudyGathering(self._keep_bytes, self._thread.run)
+        self._studies: Final = StudyBatcher(self._keep_bytes, self._thread.run)
 
     def store_in(self, state: Path) -> None:
         """As `Storing.store_in`."""

@@ -61,7 +61,7 @@ def plan(asked: structures.AggregateFilter, kind: BuiltInType, sampling_ns: int,
     return Plan(aggregate, begin_ns, every_ns, sampling_ns)
 
 
-class SampleTaker(MonitoredItem):
+class SamplingItem(MonitoredItem):
     """Takes each sample as a value, whether it changed or not."""
 
     __slots__ = ("take",)
@@ -94,7 +94,7 @@ class AggregatedPoint:
         self, source: Source, column: int, plan: Plan, *, name: str, wall_ns: Callable[[], int]
     ) -> None:
         """`source`, `column`: where the samples come from. `name`: of the tag."""
-        self.samples: Final = SampleTaker(source, column, name, plan.sampling_ns, self._take)
+        self.samples: Final = SamplingItem(source, column, name, plan.sampling_ns, self._take)
         self._plan: Final = plan
         self._wall_ns: Final = wall_ns
         self._interval = Interval(plan.begin_ns, None)

@@ -15,7 +15,7 @@ from gateway.cluster.wire.commands import Request
 from gateway.core.errors import GatewayError
 from gateway.storage.engine import NoAnswer
 from gateway.storage.engines.nats_log import Entry, Gap, JetStream
-from gateway.storage.engines.nats_snapshots import Kept, Snapshot, Snapshots
+from gateway.storage.engines.nats_snapshots import Snapshot, SnapshotList, Snapshots
 from gateway.storage.engines.nats_writer import LogWriter
 
 _log = logging.getLogger("gateway.storage")
@@ -43,7 +43,7 @@ class StoreReplica:
         self._writer: Final = writer
         self._log_bytes: Final = log_bytes
         self._bytes = 0  # of the log, since the newest snapshot that is known here
-        self._kept = Kept(0, (Snapshot(),))
+        self._kept = SnapshotList(0, (Snapshot(),))
         self._saving: asyncio.Task[None] | None = None
         self._changed = asyncio.Event()
         self.store = Store()

@@ -29,7 +29,7 @@ class Snapshot(msgspec.Struct, frozen=True, array_like=True):
     parts: tuple[int, ...] = ()  # messages of the stream
 
 
-class Kept(msgspec.Struct, frozen=True):
+class SnapshotList(msgspec.Struct, frozen=True):
     """Which there are. `number`: of the message that says so."""
 
     number: int
@@ -57,7 +57,7 @@ class Snapshots:
         """Of the stream."""
         return (f"{subject}.list", f"{subject}.parts")
 
-    async def kept(self) -> Kept:
+    async def kept(self) -> SnapshotList:
         """Before the first one: the empty store, with which the log begins."""
         await self._stream.state()  # makes it
         try:
@@ -65,8 +65,8 @@ class Snapshots:
         except Refused as error:
             if error.number != _NONE:
                 raise
-            return Kept(0, (Snapshot(),))
-        return Kept(message["seq"], _decode(base64.b64decode(message["data"])))
+            return SnapshotList(0, (Snapshot(),))
+        return SnapshotList(message["seq"], _decode(base64.b64decode(message["data"])))
 
     async def load(self, snapshot: Snapshot) -> bytes:
         """Raises `Refused` where it was removed meanwhile."""
@@ -76,7 +76,7 @@ class Snapshots:
             raise GatewayError(f"the snapshot of message {snapshot.applied} is damaged: its SHA-256 differs")
         return data
 
-    async def add(self, applied: int, data: bytes, kept: Kept) -> Kept | None:
+    async def add(self, applied: int, data: bytes, kept: SnapshotList) -> SnapshotList | None:
         """`kept`: what there was before. None where somebody else was faster."""
         parts = [
             await self._stream.append(self._parts, data[first : first + PART_BYTES])
@@ -93,4 +93,4 @@ class Snapshots:
                 raise
             return None
         await self._stream.remove_before(min((*snapshots[0].parts, *parts)))
-        return Kept(number, snapshots)
+        return SnapshotList(number, snapshots)

@@ -64,7 +64,7 @@ class UseHere(SiteRequest, frozen=True, array_like=True):
     delays: dict[str, float]  # round trips in seconds from there, by site
 
 
-class Kept(msgspec.Struct, kw_only=True):
+class PolicyState(msgspec.Struct, kw_only=True):
     """What the next agent goes on with."""
 
     rules: dict[str, dict[str, Memory]] = {}  # by rule and site
@@ -384,7 +384,7 @@ class Policies:
         if item is None:
             return
         try:
-            kept = msgspec.msgpack.decode(item.value, type=Kept)
+            kept = msgspec.msgpack.decode(item.value, type=PolicyState)
         except msgspec.MsgspecError as error:
             _log.warning("policies begin anew", extra={"reason": str(error)})
             return
@@ -398,7 +398,7 @@ class Policies:
             self._ahead[site] = self._new_ahead(site, costs)
 
     async def _keep(self) -> None:
-        kept = Kept(spent=self._spent, habits=self._habits, unused=self._unused.hours)
+        kept = PolicyState(spent=self._spent, habits=self._habits, unused=self._unused.hours)
         for (site, match), policies in self._policies.items():
             if policies.rule.policies:
                 kept.rules.setdefault(match, {})[site] = policies.memory()

@@ -13,7 +13,7 @@ import msgspec
 import pytest
 
 from drivers.dicom.documents import KIND
-from drivers.fhir import study_gathering
+from drivers.fhir import study_batcher
 from drivers.fhir.config import FhirDestination
 from drivers.fhir.rest import delivery
 from drivers.fhir.rest.destinations import make_destination
@@ -63,8 +63,8 @@ def check(study: dict[str, Any]) -> None:
 
 @pytest.fixture(autouse=True)
 def _brief_pauses(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(study_gathering, "PAUSE_S", 0.02)
-    monkeypatch.setattr(study_gathering, "PAUSE_FACTOR", 0)
+    monkeypatch.setattr(study_batcher, "PAUSE_S", 0.02)
+    monkeypatch.setattr(study_batcher, "PAUSE_FACTOR", 0)
     monkeypatch.setattr(delivery, "SETTLE_S", 0.02)
 
 

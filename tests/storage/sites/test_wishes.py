@@ -11,7 +11,7 @@ import msgspec
 import pytest
 
 from gateway.cluster.replication.predictive import SHIFTS, Habit
-from gateway.storage.sites.policies import MEMORY, Kept
+from gateway.storage.sites.policies import MEMORY, PolicyState
 from tests.storage.objects.uploads import Content, Uploader
 from tests.storage.sites.far_line import FarLine
 from tests.storage.sites.site_processes import RealSite, RealSites
@@ -124,6 +124,6 @@ def test_recipes_of_a_shift_are_there_before_anybody_reads_them(plants: Plants) 
     assert not south.cluster("get", "shifts/afternoon").startswith("7")
     north.storages[1].kill()
     habit = Habit(shifts=dict.fromkeys(range(SHIFTS), 1.0), past=[1.0])
-    north.put(MEMORY, msgspec.msgpack.encode(Kept(habits={"south": {"shifts/*": habit}})))
+    north.put(MEMORY, msgspec.msgpack.encode(PolicyState(habits={"south": {"shifts/*": habit}})))
     north.storages[1].start()
     until(lambda: south.cluster("get", "shifts/afternoon").startswith("7"), "the recipe", within_s=60)

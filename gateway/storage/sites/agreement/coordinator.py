@@ -21,7 +21,7 @@ from gateway.core.errors import GatewayError
 from gateway.storage.engine import NoAnswer
 from gateway.storage.entries import DETAILS, Details
 from gateway.storage.sites.agent_store import AgentStore, NotAgent
-from gateway.storage.sites.agreement.messages import DecideWrite, Kept, Prepare, Promised, State
+from gateway.storage.sites.agreement.messages import DecideWrite, DecisionStored, Prepare, Promised, State
 from gateway.storage.sites.agreement.records import (
     BEGUN,
     KEYS_MAX,
@@ -323,7 +323,9 @@ class Coordinator:
     async def _tell_site(self, site: str, write: str, begun: Begun) -> None:
         while True:
             try:
-                answer: Kept = await self._lines.ask(site, DecideWrite(write, begun.is_done), within_s=TELL_S)
+                answer: DecisionStored = await self._lines.ask(
+                    site, DecideWrite(write, begun.is_done), within_s=TELL_S
+                )
                 if answer.is_known:
                     return
                 share = begun.shares[site]

@@ -11,7 +11,7 @@ from gateway.storage.sites.agreement.records import Changes
 from gateway.storage.sites.ports import SiteRequest
 
 
-class Kept(msgspec.Struct, frozen=True, array_like=True):
+class DecisionStored(msgspec.Struct, frozen=True, array_like=True):
     """It is in the store. `is_known`: the site knew what this is about."""
 
     is_known: bool = True
@@ -52,7 +52,7 @@ class Prepare(SiteRequest, frozen=True, array_like=True):
 class DecideWrite(SiteRequest, frozen=True, array_like=True):
     """Do what you promised, or drop it."""
 
-    answer: ClassVar = Kept
+    answer: ClassVar = DecisionStored
     name: str
     is_done: bool
 

@@ -20,7 +20,7 @@ from gateway.storage.sites.agent_store import AgentStore
 from gateway.storage.sites.agreement.messages import (
     AskStates,
     DecideWrite,
-    Kept,
+    DecisionStored,
     Prepare,
     Promised,
     State,
@@ -147,11 +147,11 @@ class Participant:
         is_done = await self._store.change(then, checks=checks) is not None
         return Promised("" if is_done else "somebody changed it in the same instant")
 
-    async def decide(self, _sender: str, request: DecideWrite) -> Kept:
+    async def decide(self, _sender: str, request: DecideWrite) -> DecisionStored:
         """Raises `NoAnswer`: then it is told again."""
         while (found := await self._settle(request.name, is_done=request.is_done, by="")) is None:
             pass
-        return Kept(found)
+        return DecisionStored(found)
 
     async def states(self, _sender: str, request: AskStates) -> States:
         """As far as it is known here."""

@@ -47,14 +47,14 @@ class Lacks(SiteRequest, frozen=True, array_like=True):
     digests: bytes
 
 
-class Kept(msgspec.Struct, frozen=True, array_like=True):
+class ChunkStored(msgspec.Struct, frozen=True, array_like=True):
     """It is durable."""
 
 
 class Keep(SiteRequest, frozen=True, array_like=True):
     """A chunk of an object to come."""
 
-    answer: ClassVar = Kept
+    answer: ClassVar = ChunkStored
     data: bytes
 
 
@@ -83,10 +83,10 @@ class ChunkExchange:
         missing = await self._chunks.claim(digests)
         return Lacking(b"".join(digest for digest in digests if digest in missing))
 
-    async def hear_keep(self, _site: str, keep: Keep) -> Kept:
+    async def hear_keep(self, _site: str, keep: Keep) -> ChunkStored:
         """Answers `Keep`."""
         await self._chunks.keep(digest_of(keep.data), keep.data)
-        return Kept()
+        return ChunkStored()
 
 
 class LostChunk(GatewayError):

@@ -42,7 +42,7 @@ Write: TypeAlias = Callable[[bytes, Sequence[str]], Awaitable[str | None]]
 """(bundle, documents whose objects it brings) → as `DocumentDestination.send`."""
 
 
-class StudyGathering:
+class StudyBatcher:
     """For one destination."""
 
     def __init__(self, write: Write, aside: Callable[[Callable[[], bytes]], Awaitable[bytes]]) -> None:

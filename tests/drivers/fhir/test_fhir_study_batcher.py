@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable, Sequence
 
 import pytest
 
-from drivers.fhir.study_gathering import StudyGathering, study_bundle
+from drivers.fhir.study_batcher import StudyBatcher, study_bundle
 from gateway.core.document_transport import ConfirmationFollows
 from gateway.core.errors import LinkError
 from tests.virtual_time import run
@@ -63,7 +63,7 @@ async def at_once(work: Callable[[], bytes]) -> bytes:
     return work()
 
 
-async def answer_of(gathering: StudyGathering, data: bytes, name: str) -> Awaitable[str | None] | str | None:
+async def answer_of(gathering: StudyBatcher, data: bytes, name: str) -> Awaitable[str | None] | str | None:
     found = study_bundle(data)
     assert found is not None
     try:
@@ -81,7 +81,7 @@ def written_for(count: int, *, every_s: float) -> int:
 
     async def main() -> int:
         server = Server()
-        gathering = StudyGathering(server.write, at_once)
+        gathering = StudyBatcher(server.write, at_once)
         answers = []
         for number in range(count):
             answers.append(await answer_of(gathering, bundle(number), str(number)))
@@ -104,7 +104,7 @@ def test_the_work_for_a_study_grows_with_its_size_and_not_with_the_square(every_
 def test_an_object_that_comes_alone_does_not_wait() -> None:
     async def main() -> None:
         server = Server()
-        gathering = StudyGathering(server.write, at_once)
+        gathering = StudyBatcher(server.write, at_once)
         assert await answer_of(gathering, bundle(1), "1") is None
         assert await answer_of(gathering, bundle(1, "1.2.4"), "2") is None  # another study
         await asyncio.sleep(5)
@@ -117,7 +117,7 @@ def test_an_object_that_comes_alone_does_not_wait() -> None:
 def test_while_the_server_is_down_all_are_sent_again() -> None:
     async def main() -> None:
         server = Server()
-        gathering = StudyGathering(server.write, at_once)
+        gathering = StudyBatcher(server.write, at_once)
         answers = [await answer_of(gathering, bundle(number), str(number)) for number in range(5)]
         server.is_down = True
         for one in answers[1:]:
@@ -138,7 +138,7 @@ def test_one_that_is_wrong_is_found_among_many() -> None:
     async def main() -> None:
         server = Server()
         server.wrong = {"1.2.3.1.37"}
-        gathering = StudyGathering(server.write, at_once)
+        gathering = StudyBatcher(server.write, at_once)
         answers = [await answer_of(gathering, bundle(number), str(number)) for number in range(100)]
         found = await settled(answers)
         assert [number for number, refusal in enumerate(found) if refusal] == [37]
@@ -149,7 +149,7 @@ def test_one_that_is_wrong_is_found_among_many() -> None:
 
 def test_what_closes_leaves_nobody_waiting() -> None:
     async def main() -> None:
-        gathering = StudyGathering(Server().write, at_once)
+        gathering = StudyBatcher(Server().write, at_once)
         _, second = [await answer_of(gathering, bundle(number), str(number)) for number in range(2)]
         gathering.close()
         with pytest.raises(LinkError, match="closes"):

@@ -37,7 +37,7 @@ READ_AGAIN_NS: Final = 600_000_000_000  # the same where something could not be 
 _TROUBLE: Final = Indications.DEVICE_TROUBLE | Indications.CONFIGURATION_CORRUPT
 
 
-class Remote:
+class Device:
     """The driver tells it of the link, and hands it what its session says.
 
     Start-up: unsolicited responses off, the restart acknowledged, classes and deadbands, all events and
@@ -54,8 +54,8 @@ class Remote:
         settings: PollSettings,
         clock: Clock,
         health: DeviceHealth,
-        gone: Callable[[Remote], None],
-        mark: Callable[[Remote, Mark], None],
+        gone: Callable[[Device], None],
+        mark: Callable[[Device, Mark], None],
         wake: Callable[[], None],
     ) -> None:
         """`gone(remote)`: it does not answer any more.
