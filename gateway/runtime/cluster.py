@@ -1,6 +1,6 @@
 """The gateway as a member of a cluster.
 
-From the configuration to a member that runs, and what people ask of it.
+It starts and stops the member, shows its state, and executes what people ask of it.
 """
 
 from __future__ import annotations
@@ -14,7 +14,6 @@ from typing import TYPE_CHECKING, Final, Literal
 
 from gateway.aio.pump import Pump
 from gateway.aio.supervisor import Supervisor
-from gateway.aio.tls import TlsFiles
 from gateway.api.answers import Handler, refusal
 from gateway.api.cluster import (
     FILES,
@@ -30,20 +29,17 @@ from gateway.api.cluster import (
 )
 from gateway.api.cluster_files import ClusterFiles
 from gateway.api.source import ClusterView, MemberView
-from gateway.cluster.algorithm import Algorithm
 from gateway.cluster.asked_writes import COMMANDS, is_for_agent
-from gateway.cluster.incoming import Identity, contexts
 from gateway.cluster.member import Member
 from gateway.cluster.node import GroupSpec
 from gateway.cluster.peers import MemberAddress
 from gateway.cluster.queries import FOUND_MAX, look_up
 from gateway.cluster.requests import Answer, Answered, Refusal, Unknown
-from gateway.cluster.service import CLIENTS_GROUP, ClusterMember
+from gateway.cluster.service import ClusterMember
 from gateway.cluster.wire.changes import end_of, first_of
 from gateway.cluster.wire.commands import Delete, Outcome, Put
 from gateway.cluster.wire.frames import Look
 from gateway.config.cluster import ClusterSection, survivors
-from gateway.config.credentials import credential_name, credential_path
 from gateway.consensus import quorum
 from gateway.consensus.strategy import NOBODY, Members, NodeId, Transfer
 from gateway.core.bounded import Level
@@ -55,6 +51,14 @@ from gateway.runtime.cluster_advice import advice_for
 from gateway.runtime.cluster_birth import DIRECTORY, read_birth
 from gateway.runtime.cluster_changes import follow
 from gateway.runtime.cluster_reads import read, why_not_here
+from gateway.runtime.cluster_settings import (
+    GROUP,
+    algorithm_of,
+    identity_of,
+    keyring_of,
+    places_of,
+    read_keys,
+)
 
 if TYPE_CHECKING:
     from gateway.cluster.keyring import Keyring
@@ -62,37 +66,8 @@ if TYPE_CHECKING:
 _log = logging.getLogger("gateway.cluster")
 
 TASK: Final = "cluster"
-GROUP: Final = CLIENTS_GROUP  # the one group that there is so far
 LEADS_NS: Final = 2_000_000_000  # for a majority to confirm who leads
 ANSWER_NS: Final = 10_000_000_000  # for what people ask
-
-
-def algorithm_of(section: ClusterSection, keys: Keyring | None, clock: Clock) -> Algorithm:
-    """As configured; the others are not even loaded."""
-    heartbeat_ns, election_ns = section.heartbeat_ns, section.election_ns
-    if keys is not None:
-        from gateway.cluster.algorithms.pbft import PbftAlgorithm
-        from gateway.consensus.pbft.settings import Settings as PbftSettings
-
-        settings = PbftSettings(heartbeat_ns=heartbeat_ns, election_ns=election_ns)
-        return PbftAlgorithm(settings, keys, wall_ms=lambda: clock.wall_ns() // 1_000_000)
-    if section.algorithm == "paxos":
-        from gateway.cluster.algorithms.paxos import PaxosAlgorithm
-        from gateway.consensus.paxos.settings import Settings as PaxosSettings
-
-        return PaxosAlgorithm(PaxosSettings(heartbeat_ns=heartbeat_ns, election_ns=election_ns))
-    if section.algorithm == "zab":
-        from gateway.cluster.algorithms.zab import ZabAlgorithm
-        from gateway.consensus.zab.settings import Settings as ZabSettings
-
-        settle_ns = min(2 * heartbeat_ns, election_ns)
-        return ZabAlgorithm(
-            ZabSettings(heartbeat_ns=heartbeat_ns, election_ns=election_ns, settle_ns=settle_ns)
-        )
-    from gateway.cluster.algorithms.raft import RaftAlgorithm
-    from gateway.consensus.raft.settings import Settings
-
-    return RaftAlgorithm(Settings(heartbeat_ns=heartbeat_ns, election_ns=election_ns))
 
 
 class EmbeddedMember(Service[ClusterSection]):
@@ -476,52 +451,6 @@ def _reason_of(view: ClusterView) -> str:
     if view.leader is None:
         return f"nobody leads, nothing can be written{f': {view.reason}' if view.reason else ''}"
     return view.reason
-
-
-def keyring_of(section: ClusterSection, home: Path) -> Keyring | None:
-    """None without pbft. Raises `ConfigError` where a key is not ours, or somebody's is missing."""
-    if section.secret_file is None or section.public_file is None:
-        return None
-    # Here, because only a cluster with pbft should pay for the cryptography.
-    from gateway.cluster.keyring import Keyring, name_of_member, public_line, read_secret
-
-    name = credential_name(section.secret_file)
-    secret_file = credential_path(name, home) if name else home / section.secret_file
-    secret, public = read_secret(secret_file), read_keys(section, home)
-    own = name_of_member(section.member)
-    if secret.name != own:
-        raise ConfigError(f"{secret_file}: found the key of {secret.name}, expected that of {own}")
-    if secret.public_line() != public_line(own, public[own]):
-        raise ConfigError(
-            f"{section.public_file}: the line of {own} does not belong to the key in {secret_file}"
-        )
-    return Keyring(secret, public, cluster=section.name, group=GROUP)
-
-
-def read_keys(section: ClusterSection, home: Path) -> Mapping[str, tuple[bytes, bytes]]:
-    """The public ones of all members, and of clients. Raises `ConfigError` where one is missing."""
-    from gateway.cluster.keyring import name_of_member, read_public
-
-    assert section.public_file is not None
-    public_file = home / section.public_file
-    public = read_public(public_file)
-    for name in map(name_of_member, section.members):
-        if name not in public:
-            raise ConfigError(f"{public_file}: found no line for {name}, expected one for each member")
-    return public
-
-
-def places_of(section: ClusterSection) -> dict[NodeId, MemberAddress]:
-    """Where members are reached."""
-    return {number: MemberAddress(at.host, at.port) for number, at in section.members.items()}
-
-
-def identity_of(section: ClusterSection, home: Path) -> Identity:
-    """With TLS where the section has certificates. Raises `ConfigError`."""
-    if section.ca is None or section.cert is None or section.key_file is None:
-        return Identity(section.name, section.member)
-    files = TlsFiles(ca=home / section.ca, cert=home / section.cert, key_file=home / section.key_file)
-    return Identity(section.name, section.member, *contexts(files))
 
 
 def _trouble_of(service: ClusterMember, number: NodeId, now_ns: int) -> str:

@@ -18,8 +18,8 @@ from gateway.disk.filesystem import RealFileSystem
 from gateway.disk.state_directory import LOCK, usual_state
 from gateway.disk.whole import WholeFile, give_to_owner
 from gateway.plan.kinds import kinds
-from gateway.runtime.cluster import GROUP
 from gateway.runtime.cluster_birth import DIRECTORY, Birth, birth_file, is_begun
+from gateway.runtime.cluster_settings import GROUP
 
 
 def begin(config: Path, state: Path | None, *, is_joining: bool, snapshot: Path | None = None) -> str:

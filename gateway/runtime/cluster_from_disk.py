@@ -18,9 +18,9 @@ from gateway.cluster.wire.commands import decode_request
 from gateway.consensus.strategy import ENTRY_KIND_MAX, Kind, Members, Record, Snapshot
 from gateway.core.errors import GatewayError
 from gateway.disk.filesystem import RealFileSystem
-from gateway.runtime.cluster import GROUP
 from gateway.runtime.cluster_begin import locked
 from gateway.runtime.cluster_birth import DIRECTORY, Birth, birth_file
+from gateway.runtime.cluster_settings import GROUP
 
 
 class _Entries:

@@ -12,7 +12,7 @@ from gateway.cluster.keyring import Keyring, Secret, is_name, number_of, read_pu
 from gateway.config.load import load
 from gateway.core.errors import ConfigError, GatewayError
 from gateway.plan.kinds import kinds
-from gateway.runtime.cluster import GROUP, identity_of, places_of
+from gateway.runtime.cluster_settings import GROUP, identity_of, places_of
 
 
 def make_key(name: str, file: Path) -> str:
