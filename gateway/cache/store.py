@@ -35,7 +35,6 @@ FRESH_NS: Final = 5_000_000_000  # without a word of any member, nobody knows wh
 PAUSE_S: Final = 1.0  # before members are asked again
 SWEEP_S: Final = 600.0  # how often what is old goes
 WAITING_MAX: Final = 10_000  # changes
-HEARD_TOGETHER: Final = 100  # changes that are noted at once
 
 
 class Client(Protocol):

@@ -2,11 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Final
-
 import msgspec
-
-PARITIES: Final = {"N": "none", "E": "even", "O": "odd", "M": "mark", "S": "space"}
 
 
 class SerialLine(msgspec.Struct, frozen=True):

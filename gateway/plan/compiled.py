@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import msgspec
 
 from gateway.commands.dispatcher import check_commands
 from gateway.commands.writables import Writables
-from gateway.config.load import ConfigErrors, check
+from gateway.config.load import ConfigErrors
 from gateway.config.site import LinkSpec, Site
 from gateway.config.sources import Sources
 from gateway.config.whole_file import digest_of_file
@@ -27,7 +26,6 @@ from gateway.plan.alarms import alarm_layouts, plan_alarms
 from gateway.plan.bridges import compile_bridges
 from gateway.plan.expressions import Expressions, compile_expressions
 from gateway.plan.history_rule import history_streams
-from gateway.plan.kinds import kinds
 from gateway.plan.notes import note_layouts
 from gateway.plan.packages import PluginFault
 from gateway.plan.plugins import client_of, server_of
@@ -212,21 +210,6 @@ def _grouped_windows(site: Site, known: Iterable[Layout]) -> Sequence[Grouped]:
     from gateway.plan.windows import group_windows
 
     return group_windows(site, known)
-
-
-def errors_in(directory: Path, *, state: Path | None = None) -> Sequence[str]:
-    """Everything that is wrong with the configuration there, a line each, as `gateway check` says it.
-
-    `state`: as for `kinds`.
-    """
-    report = check(directory, kinds(state=state))
-    if report.site is None:
-        return report.errors
-    try:
-        compile_site(report.site)
-    except ConfigErrors as found:
-        return found.errors
-    return ()
 
 
 def says_the_same(compiled: Compiled) -> bool:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import functools
 from collections.abc import Callable, Iterable, Iterator
-from typing import Any, Final, TypeAlias
+from typing import Any, TypeAlias
 
 import msgspec
 
@@ -22,7 +22,6 @@ from gateway.translate.rule import RuleSpec
 from gateway.translate.topic import fill, names_of
 
 Shape: TypeAlias = tuple[bytes, tuple[int, ...], NumberTexts]
-SAID: Final = (Source.VALUE, Source.QUALITY, Source.TIME_ORIGIN)
 
 
 class SenmlPlan:

@@ -72,7 +72,6 @@ from gateway.config.notify import MailServer, MessageTopic, NotifySection, Recip
 from gateway.config.patients import PatientsSection
 from gateway.config.publish import AlarmBuffer, Buffer, Publish, PublishReport, Replay
 from gateway.config.reconnect import Reconnect
-from gateway.config.reference import key_table
 from gateway.config.sites import OtherSite, SendByLabel, SiteLine, SiteRule, SitesSection
 from gateway.config.slow_lines import Budget, SlowReport
 from gateway.config.storage import EtcdSection, NatsSection, S3Section, StorageSection
@@ -81,6 +80,7 @@ from gateway.config.tag import HomeAssistantTag, Tag, Write
 from gateway.config.virtual import VirtualTag
 from gateway.uplink.mqtt.config import Backoff, BrokerUplink, HomeAssistant, Limits, MqttUplink
 from gateway.uplink.sparkplug.config import SparkplugUplink
+from tests.config.key_table import key_table
 
 ROOT = Path(__file__).parents[2]
 SHARED = (

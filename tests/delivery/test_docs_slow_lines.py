@@ -9,7 +9,7 @@ import pytest
 
 from gateway.api.lines import LineView
 from gateway.cli.uplinks_client import lines_of
-from gateway.plan.compiled import errors_in
+from tests.plan.site_errors import errors_in
 
 PAGE = (Path(__file__).parents[2] / "docs" / "slow-lines.md").read_text()
 AROUND = "version: 1\ngateway: {name: gw}\n"

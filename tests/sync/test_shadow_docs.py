@@ -10,10 +10,10 @@ import pytest
 
 from gateway.api.shadows import ShadowView
 from gateway.cli.shadow_client import _row
-from gateway.plan.compiled import errors_in
 from gateway.sync.messages import decode, encode_news
 from gateway.sync.replica import News
 from gateway.terminal.text import table
+from tests.plan.site_errors import errors_in
 
 PAGE = (Path(__file__).parents[2] / "docs" / "shadow.md").read_text()
 AROUND = """

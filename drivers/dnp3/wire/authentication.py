@@ -22,7 +22,6 @@ from gateway.core.errors import LocalProtocolError, RemoteProtocolError
 
 GROUP: Final = 120
 USER_MAX: Final = 65_535
-DEFAULT_USER: Final = 1  # "Common"
 CHALLENGE_SIZES: Final = range(4, 65)  # octets of random data
 SESSION_KEY_SIZES: Final = range(16, 33)
 UPDATE_KEY_SIZES: Final = (16, 32)

@@ -117,7 +117,6 @@ QOI_STATION: Final = 20  # 21..36 group 1 to 16 (§7.2.6.22)
 QCC_GENERAL: Final = 5  # RQT; 1..4 counter group 1 to 4 (§7.2.6.23)
 RQT_MASK: Final = 0x3F
 FREEZE_SHIFT: Final = 6
-TEST_PATTERN: Final = 0x55AA  # FBP of C_TS_NA_1 (§7.2.6.14)
 
 
 def step_position(vti: int) -> tuple[int, bool]:

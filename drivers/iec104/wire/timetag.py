@@ -9,7 +9,6 @@ import datetime
 import struct
 from typing import Final, NamedTuple
 
-CP56_SIZE: Final = 7
 CP24_SIZE: Final = 3
 MILLISECONDS_MAX: Final = 59_999
 CENTURY: Final = 2000  # the tag has two digits of the year

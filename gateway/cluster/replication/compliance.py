@@ -48,11 +48,6 @@ class Compliance:
         at = self._rules.find(key)
         return None if at is None else self._laws[at]
 
-    def may_lie(self, key: bytes, site: str) -> bool:
-        """Whether a key of another site may go to this one."""
-        law = self.law(key)
-        return law is not None and site in law.sites
-
     def may_change(self, key: bytes, age_s: float) -> bool:
         """Whether somebody may remove or replace it at that age."""
         law = self.law(key)

@@ -56,11 +56,6 @@ def sign(claims: Claims, key: Ed25519PrivateKey, key_id: str) -> str:
     return f"{text}.{base64url(key.sign(text.encode()))}"
 
 
-def key_id_of(token: str) -> str:
-    """By which key it says that it was signed. Raises `WrongToken`."""
-    return _header_of(_parts_of(token)[0]).kid
-
-
 def check(
     token: str, *, audience: str, key_of: Callable[[str], Ed25519PublicKey | None], now_s: float
 ) -> Claims:

@@ -6,13 +6,13 @@ from pathlib import Path
 
 import pytest
 
-from drivers.can.canopen.sheet_writing import data_sheet_of
 from drivers.can.canopen.simulated_node import TARGET_VELOCITY, simulated_drive
 from drivers.can.tools.import_eds import read_eds
 from gateway.config.draft import map_text
 from gateway.config.maps import load_map
 from gateway.core.errors import ConfigError
 from gateway.maps.trial import run_cases, try_map, untested
+from tests.drivers.can.canopen_data_sheet import data_sheet_of
 from tests.drivers.can.canopen_network import Network, of
 
 SHEET = data_sheet_of(simulated_drive(5), "Simulated drive")
