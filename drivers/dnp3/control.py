@@ -13,6 +13,7 @@ from drivers.dnp3.wire.controls import analog_output, crob
 from drivers.dnp3.wire.objects import Objects
 from drivers.dnp3.wire.terms import Operation, Status, TripClose
 from gateway.core.command import Outcome, RefusalCause
+from gateway.core.figures import range_text
 from gateway.core.point import Value
 from gateway.core.single import as_singles
 
@@ -61,7 +62,7 @@ def control_of(output: Output, value: Value) -> Objects:
         raise ValueError(f"found {value!r}, expected a number")
     low, high = output.low, output.high
     if (low is not None and value < low) or (high is not None and value > high):
-        raise ValueError(f"found {value!r}, expected {_span(low, high)}")
+        raise ValueError(f"found {value!r}, expected {range_text(low, high)}")
     limit = _WHOLE_MAX.get(output.variation)
     if limit is None:
         shown = as_singles([value])[0] if output.variation == _SINGLE_VARIATION else float(value)
@@ -69,12 +70,6 @@ def control_of(output: Output, value: Value) -> Objects:
     if value != round(value) or not -limit - 1 <= value <= limit:
         raise ValueError(f"found {value!r}, expected a whole number from {-limit - 1} to {limit}")
     return analog_output(output.index, round(value), output.variation)
-
-
-def _span(low: float | None, high: float | None) -> str:
-    if low is None:
-        return f"{high:g} at most"
-    return f"{low:g} at least" if high is None else f"{low:g} to {high:g}"
 
 
 NATIVE: Final = "dnp3 "  # in front of a status in `CommandResult.native`

@@ -16,6 +16,7 @@ from drivers.dnp3.reporting import EventsOf
 from drivers.dnp3.shown import Shown
 from drivers.dnp3.tag import Dnp3Tag
 from drivers.dnp3.wire.attributes import Value
+from gateway.client.served_columns import served_columns
 from gateway.config.calculated import TallyTag
 from gateway.config.notes import Noted, noted_of
 from gateway.config.site import ExposedPoint, ExposeRule, Site
@@ -48,7 +49,8 @@ class OutstationParts(msgspec.Struct, frozen=True, kw_only=True):
 
     def events_of(self) -> EventsOf:
         """Where the points of a layout show, by name: the journal also has those of configurations before."""
-        return _events_of([*self.shown, *(one.shown for one in self.notes)])
+        shown = [*self.shown, *(one.shown for one in self.notes)]
+        return served_columns((one.point.name, one) for one in shown if one.event_class)
 
 
 def place_points(
@@ -83,25 +85,6 @@ def place_points(
         files={file: Path(path) for rule in rules for file, path in exposure_of(rule).files.items()},
     )
     return parts, problems
-
-
-def _events_of(shown: Sequence[Shown]) -> EventsOf:
-    """Where the points of a layout show, by name: the journal also has layouts of configurations before."""
-    by_name: dict[str, tuple[Shown, ...]] = {}
-    for one in shown:
-        if one.event_class:
-            by_name[one.point.name] = (*by_name.get(one.point.name, ()), one)
-    known: dict[Layout, Mapping[int, tuple[Shown, ...]]] = {}  # as many as the journal knows
-
-    def events_of(layout: Layout) -> Mapping[int, tuple[Shown, ...]]:
-        found = known.get(layout)
-        if found is None:
-            columns = enumerate(layout.points)
-            found = {column: by_name[point.name] for column, point in columns if point.name in by_name}
-            known[layout] = found
-        return found
-
-    return events_of
 
 
 def _shown(site: Site, one: ExposedPoint, layout: Layout, column: int) -> Shown:

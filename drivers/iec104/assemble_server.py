@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import ssl
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import Final, TypeAlias
 
 import msgspec
 
 from drivers.iec104.centre import Client
-from drivers.iec104.event_encoder import Objects
 from drivers.iec104.requests import Plant, Policy
 from drivers.iec104.served import Send, Served, Station, event_type_of, plain_type_of
 from drivers.iec104.server import Iec104Server
@@ -19,6 +18,7 @@ from drivers.iec104.timestamps import Zone
 from drivers.iec104.wire.settings import Acknowledgement
 from gateway.aio.listener import Connection, Full, Limits, Listener, Over
 from gateway.client.link_keys import open_tls, tls_files
+from gateway.client.served_columns import served_columns
 from gateway.config.site import ExposedPoint, ExposeRule, LinkSpec, Site
 from gateway.core.clock import Clock
 from gateway.core.driver import Launch
@@ -131,7 +131,9 @@ def make_server(
         name=name,
         plant=plant,
         groups=model.networks(),
-        objects_of=_objects_of(parts.served),
+        objects_of=served_columns(
+            (one.point.name, one) for one in parts.served if one.send in {Send.SPONTANEOUS, Send.BACKGROUND}
+        ),
         settings=model.settings(Acknowledgement.ON_RECEIPT),
         codec=codec,
         command_service=command_service,
@@ -162,25 +164,6 @@ def _listener(
         tls=tls,
         limits=limits,
     )
-
-
-def _objects_of(served: Sequence[Served]) -> Callable[[Layout], Objects]:
-    """Where the points of a layout show, by name: the journal also has layouts of configurations before."""
-    by_name: dict[str, tuple[Served, ...]] = {}
-    for one in served:
-        if one.send in {Send.SPONTANEOUS, Send.BACKGROUND}:
-            by_name[one.point.name] = (*by_name.get(one.point.name, ()), one)
-    known: dict[Layout, Mapping[int, tuple[Served, ...]]] = {}  # as many as the journal knows
-
-    def objects_of(layout: Layout) -> Objects:
-        found = known.get(layout)
-        if found is None:
-            columns = enumerate(layout.points)
-            found = {column: by_name[point.name] for column, point in columns if point.name in by_name}
-            known[layout] = found
-        return found
-
-    return objects_of
 
 
 def _served(site: Site, rule: ExposeRule, one: ExposedPoint, layout: Layout, column: int) -> Served:

@@ -25,6 +25,7 @@ from gateway.client.commands import CommandExecutor, DeviceCommands, command_bou
 from gateway.client.read_back import ReadBack
 from gateway.core.clock import UNSYNCHRONISED, Clock
 from gateway.core.command import Command, CommandResult, Outcome, RefusalCause
+from gateway.core.figures import range_text
 from gateway.core.point import Value
 from gateway.core.single import as_singles
 
@@ -84,7 +85,7 @@ def elements(target: Target, value: Value, *, select: bool) -> tuple[Any, ...]:
     if isinstance(value, int | float) and (
         (low is not None and not value >= low) or (high is not None and not value <= high)
     ):
-        raise ValueError(f"found {value!r}, expected {_span(low, high)}")
+        raise ValueError(f"found {value!r}, expected {range_text(low, high)}")
     if family in _STATES:
         words, states = _STATES[family]
         state = states.get(value) if isinstance(value, int | float) else None
@@ -297,9 +298,3 @@ def _refusal(asdu: Asdu, target: Target) -> Answer:
 async def _within(awaited: asyncio.Future[Answer], within_ns: int) -> Answer:
     done, _ = await asyncio.wait([awaited], timeout=within_ns / 1e9)
     return awaited.result() if done else (Reply.SILENT, "")
-
-
-def _span(low: float | None, high: float | None) -> str:
-    if low is None:
-        return f"{high:g} at most"
-    return f"{low:g} at least" if high is None else f"{low:g} to {high:g}"

@@ -18,6 +18,7 @@ import msgspec
 
 from gateway.backup.archive import MEMBERS_MAX, ArchiveReader, ArchiveWriter, BackupError, Member
 from gateway.disk.filesystem import RealFileSystem
+from gateway.disk.whole import give_to_owner
 
 OBJECTS: Final = "objects"  # the top of their names in a backup
 FILES_MAX: Final = MEMBERS_MAX // 2  # that a backup takes: nearly as many MiB
@@ -98,14 +99,14 @@ def restore_object(home: Path, member: Member, reader: ArchiveReader) -> None:
     for folder in reversed([path.parent, *path.parent.parents]):
         if not folder.exists():
             folder.mkdir(mode=0o700)
-            _give(folder)
+            give_to_owner(folder)
     new = path.with_name(f"{secrets.token_hex(8)}{_NEW}")
     with new.open("xb") as file:
         os.fchmod(file.fileno(), 0o600)
         file.write(data)
         file.flush()
         os.fsync(file.fileno())
-    _give(new)
+    give_to_owner(new)
     new.replace(path)
 
 
@@ -120,10 +121,3 @@ def _folders(home: Path) -> Iterator[Path]:
         if folder.is_dir():
             yield from folder.glob("??")
             yield folder
-
-
-def _give(path: Path) -> None:
-    """As root: to the owner of what it lies in. systemd gives a new home to the storage platform."""
-    if os.geteuid() == 0:
-        status = path.parent.stat()
-        os.chown(path, status.st_uid, status.st_gid)

@@ -16,7 +16,7 @@ from gateway.api.history import GapRow, HistoryAnswer, Row, SpanRow, ValueRow
 from gateway.api.source import PlainValue
 from gateway.core.figures import duration
 from gateway.core.quality import REASON_NAMES, SPAN_START
-from gateway.plan.spreadsheet import text_cell
+from gateway.plan.spreadsheet import csv_cell
 
 _VALUE_COLUMNS: Final = (
     "kind", "name", "time", "time_origin", "time_quality", "value", "text", "unit", "quality", "received",
@@ -179,18 +179,25 @@ def _shown(value: PlainValue) -> str:
 def _cells(row: Row) -> tuple[object, ...]:
     """In the order of the columns: `_VALUE_COLUMNS`, or `_SPAN_COLUMNS` for aggregates."""
     if isinstance(row, ValueRow):
-        said = (_cell(row.value), _cell(row.text), _cell(row.unit), row.quality, row.received, row.missing)
+        said = (
+            csv_cell(row.value),
+            csv_cell(row.text),
+            csv_cell(row.unit),
+            row.quality,
+            row.received,
+            row.missing,
+        )
         place = (row.e, row.n, None, None, None)
-        return "value", _cell(row.name), row.time, row.time_origin, row.time_quality, *said, *place
+        return "value", csv_cell(row.name), row.time, row.time_origin, row.time_quality, *said, *place
     if isinstance(row, GapRow):
         return "gap", *(None,) * 12, row.from_, row.to, row.reason
-    numbers = (row.count, row.not_good, row.min, row.max, row.mean, _cell(row.first), _cell(row.last))
+    numbers = (row.count, row.not_good, row.min, row.max, row.mean, csv_cell(row.first), csv_cell(row.last))
     return (
         "span",
-        _cell(row.name),
+        csv_cell(row.name),
         row.from_,
         row.to,
-        _cell(row.unit),
+        csv_cell(row.unit),
         *numbers,
         row.good,
         *_more(row).values(),
@@ -200,11 +207,3 @@ def _cells(row: Row) -> tuple[object, ...]:
 def _more(row: Row) -> dict[str, bool | float | None]:
     """What `--with` asked for."""
     return row.more if isinstance(row, SpanRow) and isinstance(row.more, dict) else {}
-
-
-def _cell(value: object) -> object:
-    if isinstance(value, list | dict):
-        value = msgspec.json.encode(value).decode()
-    if isinstance(value, bool):
-        return str(value).lower()
-    return text_cell(value) if isinstance(value, str) else value

@@ -15,7 +15,7 @@ from starlette.responses import Response, StreamingResponse
 
 from gateway.console.answers import response_of
 from gateway.console.page import Asked
-from gateway.plan.spreadsheet import text_cell
+from gateway.plan.spreadsheet import csv_cell
 
 ROWS: Final = 5000  # asked for at once
 _VALUES: Final = ("time", "tag", "value", "text", "unit", "quality")
@@ -42,7 +42,7 @@ async def _lines(asked: Asked, page: dict[str, Any], zone: ZoneInfo) -> AsyncIte
         out = StringIO()
         writer = csv.writer(out)
         for row in page["rows"]:
-            writer.writerow([_cell(cell) for cell in _cells(row, columns, zone)])
+            writer.writerow([csv_cell(cell) for cell in _cells(row, columns, zone)])
         yield out.getvalue()
         if page["after"] is None:
             return
@@ -69,11 +69,3 @@ def _cells(row: Mapping[str, Any], columns: tuple[str, ...], zone: ZoneInfo) -> 
     if row["kind"] == "gap":
         return [time, *[None] * (len(columns) - 2), row["reason"]]
     return [time, *(row["name"] if name == "tag" else row.get(name) for name in columns[1:])]
-
-
-def _cell(cell: Any) -> Any:
-    if isinstance(cell, list | dict):
-        cell = msgspec.json.encode(cell).decode()
-    if isinstance(cell, bool):
-        return str(cell).lower()
-    return text_cell(cell) if isinstance(cell, str) else cell

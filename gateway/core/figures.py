@@ -40,3 +40,10 @@ def size(size_bytes: int) -> str:
             return f"{amount:.0f} {unit}" if unit == "B" else f"{amount:.1f} {unit}"
         amount /= 1000
     return f"{amount:.1f} TB"
+
+
+def range_text(low: float | None, high: float | None) -> str:
+    """`0 to 10`, `10 at most` or `0 at least`. One of the two limits must be given."""
+    if low is None:
+        return f"{high:g} at most"
+    return f"{low:g} at least" if high is None else f"{low:g} to {high:g}"

@@ -7,6 +7,8 @@ from collections.abc import Iterable, Sequence
 from io import BytesIO
 from typing import Final, TypeAlias
 
+import msgspec
+
 Cell: TypeAlias = str | int | float | None
 _FORMULA_SIGNS: Final = ("=", "+", "-", "@", "\t", "\r", "\n")
 WIDTH_MAX: Final = 60  # characters of a column
@@ -59,3 +61,12 @@ class _Lines:
     def write(self, text: str) -> int:
         self.written.append(text)
         return len(text)
+
+
+def csv_cell(value: object) -> object:
+    """A value for a CSV file: lists, mappings and booleans as in JSON, and text as `text_cell` gives it."""
+    if isinstance(value, list | dict):
+        value = msgspec.json.encode(value).decode()
+    if isinstance(value, bool):
+        return str(value).lower()
+    return text_cell(value) if isinstance(value, str) else value

@@ -17,6 +17,8 @@ from gateway.storage.limits import (
     LABEL_NAME_BYTES_MAX,
     LABEL_TEXT_BYTES_MAX,
     LABELS_MAX,
+    PAGE_DEFAULT,
+    PAGE_MAX,
 )
 
 FIRST_KEY: Final = b"\x01"  # of those that programs may name
@@ -137,3 +139,10 @@ def content_type_of(text: str, field: str) -> str:
     if len(text.encode()) > CONTENT_TYPE_BYTES_MAX or not text.isprintable():
         raise invalid(field, text, f"a type such as image/png, of at most {CONTENT_TYPE_BYTES_MAX} bytes")
     return text
+
+
+def page_size_of(wanted: int) -> int:
+    """The entries of one page: the default for 0. Refuses a size beyond the limit."""
+    if not 0 <= wanted <= PAGE_MAX:
+        raise invalid("page_size", wanted, f"1 to {PAGE_MAX}")
+    return wanted or PAGE_DEFAULT

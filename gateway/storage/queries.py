@@ -13,11 +13,11 @@ import msgspec
 
 from gateway.cluster.wire.changes import Item, end_of
 from gateway.storage.entries import LabelValue, Time
-from gateway.storage.entry_messages import range_of
+from gateway.storage.entry_messages import page_size_of, range_of
 from gateway.storage.errors import invalid
 from gateway.storage.generated import entry_pb2, storage_service_pb2
 from gateway.storage.index import NUMBER, TEXT, TIME, column_of
-from gateway.storage.limits import PAGE_BYTES, PAGE_DEFAULT, PAGE_MAX
+from gateway.storage.limits import PAGE_BYTES
 
 CONDITIONS_MAX: Final = 64
 DEPTH_MAX: Final = 16
@@ -77,7 +77,7 @@ class Query:
         self._conditions = 0
         self._joined: list[str] = []  # names of labels by which entries are sorted
         self._identity: Final = _identity(request)
-        self.page_size: Final = _page_size(request.page_size)
+        self.page_size: Final = page_size_of(request.page_size)
         self._where = "e.key>=? AND e.key<?"
         self._values: list[Scalar | str] = [*range_of(request.range, "range")]
         if request.HasField("filter"):
@@ -285,12 +285,6 @@ def _label(name: str, field: str) -> str:
     if name.startswith("@") and name not in _FIELDS:
         raise invalid(field, repr(name[:80]), f"a label, or one of {', '.join(_FIELDS)}")
     return name
-
-
-def _page_size(wanted: int) -> int:
-    if not 0 <= wanted <= PAGE_MAX:
-        raise invalid("page_size", wanted, f"1 to {PAGE_MAX}")
-    return wanted or PAGE_DEFAULT
 
 
 def _identity(request: storage_service_pb2.QueryRequest) -> bytes:

@@ -21,7 +21,7 @@ from gateway.storage.engine import (
     WriteIdentity,
     change_each,
 )
-from gateway.storage.entry_messages import FIRST_KEY, entry_of, fill, key_of, name_of, range_of
+from gateway.storage.entry_messages import FIRST_KEY, entry_of, fill, key_of, name_of, page_size_of, range_of
 from gateway.storage.errors import Failure, invalid
 from gateway.storage.generated import storage_service_pb2 as messages
 from gateway.storage.generated.entry_pb2 import Entry, StorageAddress
@@ -40,8 +40,6 @@ from gateway.storage.limits import (
     LEASES_MAX,
     MESSAGE_BYTES_MAX,
     PAGE_BYTES,
-    PAGE_DEFAULT,
-    PAGE_MAX,
     PART_BYTES,
     RANGES_MAX,
     READS_MAX,
@@ -137,7 +135,7 @@ class StorageService:
         copy, may_read = self._copy, call.application.may_read
         first, end = range_of(request.range, "range")
         begin = next_key(request.page_token, first, end) if request.page_token else first
-        limit = _page_size(request.page_size)
+        limit = page_size_of(request.page_size)
         await self._prepare(request.freshness)
         if self._given_up is not None:
             await self._given_up.need(begin, end)
@@ -483,12 +481,6 @@ def _plan(plan: WritePlan, operations: Iterable[messages.Operation], field: str)
 def _count(given: Sized, most: int, field: str) -> None:
     if len(given) > most:
         raise invalid(field, len(given), f"at most {most} in one call")
-
-
-def _page_size(wanted: int) -> int:
-    if not 0 <= wanted <= PAGE_MAX:
-        raise invalid("page_size", wanted, f"1 to {PAGE_MAX}")
-    return wanted or PAGE_DEFAULT
 
 
 def _not_loaded(copy: StoreCopy) -> Failure:
