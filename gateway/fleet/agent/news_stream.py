@@ -16,6 +16,7 @@ from gateway.fleet.settings import Address
 
 _log = logging.getLogger("gateway.fleet")
 
+FIRST_ANSWER_S: Final = 60.0
 RETRY_FIRST_S: Final = 2.0
 RETRY_LIMIT_S: Final = 600.0
 WATCH: Final = f"/{DESCRIPTOR.services_by_name['NewsService'].full_name}/Watch"
@@ -63,5 +64,11 @@ async def watch_news(locations: Locations, server: Address) -> AsyncIterator[str
             request_serializer=WatchRequest.SerializeToString,
             response_deserializer=WatchResponse.FromString,
         )
-        async for response in watch(WatchRequest()):
+        call = watch(WatchRequest())
+        try:  # a call that meets a server as it stops is neither answered nor ended
+            response = await asyncio.wait_for(call.read(), FIRST_ANSWER_S)
+        except TimeoutError:
+            raise TimeoutError(f"no answer within {FIRST_ANSWER_S:g} s") from None
+        while isinstance(response, WatchResponse):
             yield response.mark
+            response = await call.read()

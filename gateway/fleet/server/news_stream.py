@@ -39,7 +39,7 @@ class NewsStream:
         self._news: Final = news
         self._authority: Final = authority
         self._member_behind: Final = member_behind
-        self._streams: Final[dict[asyncio.Task[None], Peer]] = {}  # oldest first
+        self._streams: Final[dict[asyncio.Future[None], Peer]] = {}  # oldest first; cancelled to end one
         self._server: grpc.aio.Server | None = None
         self._shown = b""  # the hash of its certificate
         self.address = address  # with the port that it got, once it listens
@@ -91,23 +91,33 @@ class NewsStream:
         (certificate,) = context.auth_context()["x509_pem_cert"]
         peer = Peer(context.peer(), ssl.PEM_cert_to_DER_cert(certificate.decode()))
         if self._member_behind(peer):
-            own = [stream for stream, other in self._streams.items() if other.certificate == peer.certificate]
+            own = [
+                stream
+                for stream, other in self._streams.items()
+                if other.certificate == peer.certificate and not stream.done()
+            ]
             if len(own) >= OF_ONE_GATEWAY_MAX:
                 own[0].cancel()
-            stream = asyncio.create_task(self._tell(context))
+            stream = asyncio.get_running_loop().create_future()
             self._streams[stream] = peer
             try:
-                await asyncio.wait([stream])
+                await self._tell(context, stream)
             finally:
-                stream.cancel()
                 del self._streams[stream]
         if not self._member_behind(peer):
             await context.abort(grpc.StatusCode.PERMISSION_DENIED, "this gateway is no member of the fleet")
 
-    async def _tell(self, context: grpc.aio.ServicerContext[Any, Any]) -> None:
+    async def _tell(self, context: grpc.aio.ServicerContext[Any, Any], stream: asyncio.Future[None]) -> None:
+        """Only the wait for news is cut short: after a cancelled write grpcio cannot end the call."""
         told = "nothing yet"
-        while True:
-            mark = await self._news.await_news(Question(action=ACTION, arguments={"seen": told}))
-            if mark != told:
-                await context.write(WatchResponse(mark=mark))
-                told = mark
+        while not stream.done():
+            news = asyncio.create_task(
+                self._news.await_news(Question(action=ACTION, arguments={"seen": told}))
+            )
+            try:
+                await asyncio.wait((news, stream), return_when=asyncio.FIRST_COMPLETED)
+            finally:
+                news.cancel()
+            if not stream.done() and news.result() != told:
+                told = news.result()
+                await context.write(WatchResponse(mark=told))

@@ -158,13 +158,14 @@ def test_handshakes_overlap_while_the_servers_certificate_is_renewed(
 
     from gateway.fleet.agent.news_stream import watch_news
 
+    monkeypatch.setattr("gateway.fleet.agent.news_stream.FIRST_ANSWER_S", patience(0.5))
     monkeypatch.setattr(service, "CERTIFICATE_LOOK_S", TICK_S)
     with closing(RunningServer(tmp_path, stream=Address(LOOPBACK, 0))) as server:
         gateway, address = server.pair("pump-7"), stream_of(server)
         mark, certificate = server.ask("await-news", seen=""), server.locations.server / SELF_MADE
 
         async def first_mark() -> str | None:
-            with suppress(grpc.aio.AioRpcError):
+            with suppress(grpc.aio.AioRpcError, TimeoutError):
                 async with aclosing(watch_news(gateway, address)) as marks:
                     return await anext(marks, None)
 
