@@ -22,7 +22,8 @@ def groups(command: click.Command, path: tuple[str, ...] = ()) -> Iterator[tuple
 def test_the_list_of_commands_is_whole_sentences_on_a_narrow_terminal(path: tuple[str, ...]) -> None:
     said = CliRunner().invoke(cli, [*path, "--help"], terminal_width=80)
     assert said.exit_code == 0
-    listed = said.output.partition("Commands:\n")[2].splitlines()
+    sections = said.output.partition("Options:\n")[2].split("\n\n")[1:]  # each begins with its heading
+    listed = [line for section in sections for line in section.splitlines()[1:]]
     assert listed
     assert [line for line in listed if not line.endswith(".") or line.endswith("...")] == []
     assert max(map(len, said.output.splitlines())) <= 80

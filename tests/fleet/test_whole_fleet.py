@@ -164,6 +164,6 @@ def test_a_good_map_reaches_all_a_bad_one_only_the_first(tmp_path, make_gateway,
         own_page.goto("system")
         own_page.click("a:text('Updates')")
         assert "failed" in own_page.locator("tr", has_text="maps meters 1.5").inner_text()
-        assert "1.3" in own_page.locator("tr", has_text=re.compile(r"maps meters\s+1\.3")).inner_text()
+        assert "maps meters\t1.3" in own_page.locator("table").last.inner_text()
     for log in tmp_path.glob("*/*.log"):
         assert "Traceback" not in log.read_text(), log
