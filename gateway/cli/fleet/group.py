@@ -38,10 +38,9 @@ class _FleetCommands(click.Group):
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:  # noqa: ARG002 - as above
         """By where they are typed."""
         for title, modules in _SECTIONS.items():
+            shown = [one for one in _commands_of(modules) if not one.hidden]
             with formatter.section(title):
-                formatter.write_dl(
-                    [(f"{one.name:10}", one.get_short_help_str(80)) for one in _commands_of(modules)]
-                )
+                formatter.write_dl([(f"{one.name:10}", one.get_short_help_str(80)) for one in shown])
 
     def _loaded(self) -> dict[str, click.Command]:
         if not self.commands:
