@@ -45,6 +45,9 @@ def fleet_switch(folder: Path) -> Figures:
 def measure(package: Path) -> Figures:
     """Medians. Restarts and switches take turns."""
     with running_site(package) as site:
+        # A container has a boot id of its own, which hardened units do not see: the launcher would take each
+        # start for the first one after a boot.
+        site.machine.run("umount", "/proc/sys/kernel/random/boot_id")
         site.install()
         alone_s = statistics.median(_restart_s(site) for _ in range(RUNS))
         site.pairs()

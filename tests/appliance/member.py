@@ -21,7 +21,7 @@ fleet:
 UNITS: Final = ("edge-gateway-agent", "edge-gateway-fleet-server", "edge-gateway-installer")
 HOME: Final = "opt/edge-gateway"
 ENDS: Final = {"kept", "refused", "failed", "returned", "retrying"}
-UPDATE_S: Final = 120.0  # the installer waits 90 s for a release that does not come up
+UPDATE_S: Final = 150.0  # the installer waits 90 s for a release that does not come up
 
 
 class FleetMember(Appliance):

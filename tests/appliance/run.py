@@ -390,7 +390,6 @@ def check_all(machine: Machine, table: Table, packages: list[Path]) -> None:
     table.check("upgrade with a backlog", it.upgrades)
     table.check("pairing with a fleet", it.pairs)
     table.check("an update from the fleet", it.takes_maps)
-    table.check("only signed code runs", it.runs_only_signed_code)
     table.check("a wrong configuration", it.refuses_nonsense)
     table.check("all of this lost nothing", it.loses_nothing)
     table.check("remove", it.removes)

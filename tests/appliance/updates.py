@@ -216,6 +216,7 @@ def main(package: str, *only: str) -> int:
     with running_site(Path(package)) as site:
         it, sealed = Updates(site), SealedImages(site)
         checks = {
+            "only signed code runs": site.runs_only_signed_code,
             "a new release": it.updates,
             "a driver": it.takes_a_driver,
             "a release that crashes": lambda: it.fails("3", "started 3 times", before=CRASHES),

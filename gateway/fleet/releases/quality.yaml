@@ -17,6 +17,7 @@ launcher:
   an administrator allows unsigned code for a test: {status: done, proof: [tests/fleet/releases/test_launcher.py, tests/fleet/releases/test_release_commands.py]}
   return after three starts: {status: done, proof: [tests/fleet/releases/test_launcher.py::test_it_returns_after_three_starts_on_trial]}
   a kept release that is damaged is fetched anew: {status: todo, why: "nothing of it runs, not the agent either; the Debian package mends it"}
+  quick later starts in a container: {status: todo, why: "hardened units see another boot id there than root does, so each start reads all files"}
   protection against root: {status: exempt, why: "it needs a sealed image with secure boot"}
 
 formats:
