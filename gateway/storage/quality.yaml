@@ -38,6 +38,7 @@ the server:
   reflection, deadlines, a stop in order: {status: done, proof: *server}
   TLS with a certificate of its own or of the site: {status: done, proof: [tests/storage/test_storage_tls.py]}
   a new certificate without closing connections: {status: done, proof: [tests/storage/test_storage_tls.py]}
+  a new certificate while handshakes overlap: {status: todo, why: "not tested here. In that case grpcio's dynamic credentials crashed the fleet's stream of news, which no longer uses them"}
 
 applications:
   each right and each call of the schema: {status: done, proof: [tests/storage/applications/test_each_right.py]}
