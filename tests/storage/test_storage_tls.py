@@ -38,11 +38,9 @@ def channel_to(storage: Storage, authority: bytes, name: str) -> grpc.Channel:
 
 
 def is_served(channel: grpc.Channel) -> bool:
+    """A handshake that fails ends the call at once, as UNAVAILABLE."""
     try:
-        grpc.channel_ready_future(channel).result(timeout=patience(5))
         StorageServiceStub(channel).List(m.ListRequest(), timeout=patience(10))
-    except grpc.FutureTimeoutError:
-        return False
     except grpc.RpcError as error:
         return error.code() is grpc.StatusCode.UNAUTHENTICATED  # type: ignore[attr-defined]  # every call has one
     return True
