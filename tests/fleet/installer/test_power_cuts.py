@@ -100,9 +100,8 @@ def switch_on(site: SimulatedSite, image: Image, firmware_version: str) -> None:
     site.gateway.board = FirmwareState(version=firmware_version)
 
 
-@pytest.mark.parametrize(
-    ("scenario", "outcome"), [CASES[0], *(pytest.param(*case, marks=pytest.mark.long) for case in CASES[1:])]
-)
+@pytest.mark.long
+@pytest.mark.parametrize(("scenario", "outcome"), CASES)
 def test_a_power_cut_at_any_change_leaves_the_old_version_or_the_new_one(
     site: SimulatedSite, scenario: Scenario, outcome: str
 ) -> None:
