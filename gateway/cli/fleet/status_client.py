@@ -11,6 +11,7 @@ from typing import Final, TypeVar
 import msgspec
 
 from gateway.core.figures import duration
+from gateway.fleet.agent.views import EXPIRY_WARNING_S
 from gateway.fleet.errors import FleetError
 from gateway.fleet.local_socket import NotRunning, Question, ask
 from gateway.fleet.locations import Locations
@@ -21,7 +22,6 @@ from gateway.terminal.text import table
 
 GATEWAYS_SHOWN: Final = 10
 FAILURES_SHOWN: Final = 5
-EXPIRY_WARNING_S: Final = 14 * 86_400
 
 T = TypeVar("T")
 

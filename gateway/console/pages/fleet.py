@@ -12,11 +12,12 @@ from gateway.management.request import Refused
 
 GATEWAYS_SHOWN: Final = 100
 AUDIT_LINES_SHOWN: Final = 500
-EXPIRY_WARNING_MS: Final = 14 * 86_400_000
 
 
 async def show_fleet(asked: Asked) -> dict[str, Any]:
     """Roll-outs, versions, and the gateways that fit the filter."""
+    from gateway.fleet.agent.views import EXPIRY_WARNING_S  # only a site in a fleet loads it
+
     parameters = asked.request.query_params
     find, attention = parameters.get("find", "")[:200], "attention" in parameters
     query = urlencode({"find": find, "attention": attention, "limit": GATEWAYS_SHOWN})
@@ -27,7 +28,7 @@ async def show_fleet(asked: Asked) -> dict[str, Any]:
         "find": find,
         "attention": attention,
         "query": asked.request.url.query,
-        "expires_soon": fleet and 0 < fleet["expires_ms"] < fleet["now_ms"] + EXPIRY_WARNING_MS,
+        "expires_soon": fleet and 0 < fleet["expires_ms"] < fleet["now_ms"] + 1000 * EXPIRY_WARNING_S,
     }
 
 
