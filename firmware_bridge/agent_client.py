@@ -53,7 +53,7 @@ _CONTROLS: Final[dict[Control, int]] = {"suspend": 1, "priority": 2, "mask": 4}
 T = TypeVar("T")
 
 
-class About(msgspec.Struct, frozen=True, kw_only=True):
+class BoardInfo(msgspec.Struct, frozen=True, kw_only=True):
     """The board, since its last start."""
 
     agent: str
@@ -143,11 +143,11 @@ class AgentClient:
         self._group = group
         self._is_searched = False  # for a group with another number
         self._key: Final = key
-        self._about: About | None = None
+        self._about: BoardInfo | None = None
         self._session = 0
         self._number = 0
 
-    async def about(self) -> About:
+    async def about(self) -> BoardInfo:
         """Raises `NoAgent`."""
         try:
             about = await self._ask_about()
@@ -165,7 +165,7 @@ class AgentClient:
         self._about = about
         return about
 
-    async def _ask_about(self) -> About:
+    async def _ask_about(self) -> BoardInfo:
         try:
             answer = await self._board.ask(self._group, ABOUT)
         except BoardRefusal as refusal:
@@ -173,7 +173,7 @@ class AgentClient:
                 raise
             raise NoAgent("the firmware has no agent of the gateway") from refusal
         try:
-            return msgspec.convert(answer, About)
+            return msgspec.convert(answer, BoardInfo)
         except msgspec.ValidationError as error:
             raise NoAgent(f"group {self._group} is somebody else's: {error}") from error
 

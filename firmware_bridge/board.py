@@ -10,7 +10,7 @@ from typing import Final
 from firmware_bridge.wire.cbor import Value
 from firmware_bridge.wire.errors import NOT_SUPPORTED
 from firmware_bridge.wire.session import Request, SmpSession
-from gateway.aio.endpoint import Back, Backoff, Endpoint, Opener
+from gateway.aio.endpoint import Backoff, Endpoint, Opener, RestoredWhen
 from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError, LinkError
 from gateway.core.wire_counts import WireCounts
@@ -61,7 +61,7 @@ class Board:
         """`line_byte_ns`: as `SmpSession` has it."""
         first = random.randrange(256)  # noqa: S311 - tells answers apart, guards nothing
         self.session: Final = SmpSession(line_byte_ns=line_byte_ns, first_number=first)
-        back = Back.HEARD if line_byte_ns is None else Back.OPEN
+        back = RestoredWhen.HEARD if line_byte_ns is None else RestoredWhen.OPEN
         self.endpoint: Final = Endpoint(name, opener, clock=clock, backoff=backoff, back=back)
         self.timeout_ns: Final = timeout_ns
         self._asked: Final[dict[Request, asyncio.Future[Request]]] = {}

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import gc
+import os
+import signal
 import threading
 from collections import Counter
 from collections.abc import Callable
@@ -14,10 +16,11 @@ import pytest
 from hypothesis import HealthCheck, settings
 from pytest_timeout import timeout_timer
 
+from gateway.aio.backports import correct_asyncio
 from tests.patience import Limit
 from tests.peers import in_ci
 
-pytest_plugins = ["tests.fuzz", "tests.planted_patients"]
+pytest_plugins = ["tests.costs", "tests.fuzz", "tests.planted_patients"]
 
 # No property fails because the machine has something else to do.
 settings.register_profile("unhurried", deadline=None, suppress_health_check=[HealthCheck.too_slow])
@@ -147,10 +150,30 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     items[:] = [item for item in items if not item.get_closest_marker("long")]
 
 
+def pytest_runtest_setup() -> None:
+    """Commands that tests run in this process leave their signal handlers: nothing could end the run."""
+    signal.signal(signal.SIGINT, signal.default_int_handler)
+    signal.signal(signal.SIGTERM, signal.SIG_DFL)
+
+
+def pytest_sessionstart() -> None:
+    """What commands in this process change for good is the same for the first test as for the last."""
+    os.nice = lambda _step: 0  # after `gateway backup`, tests would get only the time that others leave
+    correct_asyncio()
+
+
 @pytest.hookimpl(tryfirst=True)
 def pytest_timeout_set_timer(item: pytest.Item, settings: Any) -> bool:
     """A test that hangs ends the run and shows its stacks; one that a busy machine holds up does not."""
-    item.config.stash[_WATCH].begin(Limit(settings.timeout), lambda: timeout_timer(item, settings))
+
+    def give_up() -> None:
+        terminal = item.config.pluginmanager.get_plugin("terminalreporter")
+        item.config.pluginmanager.get_plugin("capturemanager").suspend_global_capture()
+        terminal.summary_failures()  # of the tests before it: the run has no regular end
+        terminal.write_line(f"\nFAILED {item.nodeid} - it hangs")
+        timeout_timer(item, settings)
+
+    item.config.stash[_WATCH].begin(Limit(settings.timeout), give_up)
     item.cancel_timeout = item.config.stash[_WATCH].end  # what pytest-timeout calls at the end
     return True
 

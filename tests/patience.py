@@ -6,8 +6,12 @@ matters, stands for a slow processor as for one that others use too.
 
 from __future__ import annotations
 
+import asyncio
 import time
-from typing import Final
+from collections.abc import Awaitable
+from typing import Final, TypeVar
+
+T = TypeVar("T")
 
 _PIECE: Final = 1_000_000  # additions that take _PIECE_S on the idle machine for which limits are written
 _PIECE_S: Final = 0.035
@@ -33,6 +37,12 @@ def slowness() -> float:
 def patience(seconds: float) -> float:
     """A time limit for this machine, from one for an idle machine."""
     return seconds * _MARGIN * slowness()
+
+
+async def within(seconds: float, awaited: Awaitable[T]) -> T:
+    """What comes of `awaited`, in `seconds` of an idle machine. Raises TimeoutError."""
+    async with asyncio.timeout(patience(seconds)):
+        return await awaited
 
 
 class Limit:

@@ -42,6 +42,7 @@ class Source(enum.Enum):
     DEBIAN = "apt-get install"
     PYPI = "pip install"
     NPM = "script/setup --test installs, with node and npm,"
+    NPM_LONG = "script/test all installs, with node and npm,"
     OWN = "script/setup --test installs, in an environment of its own,"
     FETCHED = "script/setup --test fetches"
     CONDA = "script/test all installs, with micromamba,"
@@ -61,7 +62,7 @@ class Peer(msgspec.Struct, frozen=True):
             return shutil.which(self.look_for) or shutil.which(
                 self.look_for, path="/usr/sbin:/usr/local/sbin"
             )
-        if self.source is Source.NPM:
+        if self.source in {Source.NPM, Source.NPM_LONG}:
             folder = ROOT / self.look_for
             return str(folder) if shutil.which("node") and (folder / "node_modules").is_dir() else None
         if self.source is Source.CONDA:
@@ -119,10 +120,10 @@ PEERS: Final[Mapping[str, Peer]] = MappingProxyType(
         "hl7": Peer("hl7", Source.PYPI, "hl7"),
         "hl7apy": Peer("hl7apy", Source.PYPI, "hl7apy"),
         "hl7-node": Peer("tests/drivers/hl7/peer", Source.NPM, "@medplum/hl7 and node-hl7"),
-        "dcmjs-dimse": Peer("tests/drivers/dicom/peer", Source.NPM, "dcmjs-dimse"),
+        "dcmjs-dimse": Peer("tests/drivers/dicom/peer", Source.NPM_LONG, "dcmjs-dimse"),
         "asyncua": Peer("asyncua", Source.PYPI, "asyncua"),
         "canopen": Peer("canopen", Source.PYPI, "canopen"),
-        "node-opcua": Peer("tests/drivers/opcua/peer", Source.NPM, "node-opcua"),
+        "node-opcua": Peer("tests/drivers/opcua/peer", Source.NPM_LONG, "node-opcua"),
         "smpclient": Peer("smpclient", Source.PYPI, "smpclient"),
         "mcumgr_toolkit": Peer("mcumgr_toolkit", Source.PYPI, "mcumgr-toolkit"),
         "can-j1939": Peer("j1939", Source.PYPI, "can-j1939"),
@@ -132,8 +133,10 @@ PEERS: Final[Mapping[str, Peer]] = MappingProxyType(
         ),
         "fhirpy": Peer(".venv-peers", Source.OWN, "fhirpy"),
         "fhir": Peer("tests/drivers/fhir/peer", Source.NPM, "fhir and @medplum/core"),
-        "fhir-repository": Peer("tests/drivers/fhir/repository_peer", Source.NPM, "@medplum/fhir-router"),
-        "fhirpath": Peer("tests/drivers/fhir/fhirpath/peer", Source.NPM, "fhirpath"),
+        "fhir-repository": Peer(
+            "tests/drivers/fhir/repository_peer", Source.NPM_LONG, "@medplum/fhir-router"
+        ),
+        "fhirpath": Peer("tests/drivers/fhir/fhirpath/peer", Source.NPM_LONG, "fhirpath"),
         "jose": Peer("tests/storage/applications/peer", Source.NPM, "jose and oauth4webapi"),
         "axe-core": Peer("tests/console/peer", Source.NPM, "axe-core"),
         "grpcurl": Peer("grpcurl", Source.CONDA, "grpcurl"),
@@ -146,6 +149,7 @@ PEERS: Final[Mapping[str, Peer]] = MappingProxyType(
         "pysparkplug": Peer(".venv-peers", Source.OWN, "pysparkplug"),
         "snap7": Peer(".venv-peers", Source.OWN, "python-snap7 2, with Snap7 in C++"),
         "statsmodels": Peer(".venv-peers", Source.OWN, "statsmodels"),
+        "swinging-door": Peer(".venv-peers", Source.OWN, "swinging_door"),
         "sparkplug-payload": Peer("tests/uplink/sparkplug/peer", Source.NPM, "sparkplug-payload"),
     }
 )

@@ -145,6 +145,7 @@ def lines_with(pattern: re.Pattern[str], paths: Iterable[Path]) -> list[str]:
     ]
 
 
+@pytest.mark.long
 def test_arrows_between_rooms_point_down() -> None:
     done = subprocess.run(
         [
@@ -183,6 +184,7 @@ for name in names:  # a fork of an interpreter that loaded nothing of ours is as
 """
 
 
+@pytest.mark.long
 def test_a_pure_room_loads_nothing_impure() -> None:
     names = [module_name(path) for path in pure_files()]
     assert len(names) > 8
@@ -288,7 +290,7 @@ def test_nobody_imports_an_uplink() -> None:
     """They are plugins: found by their folder or package, and loaded where a site names them."""
     faults = [
         f"{at(path, line)} imports {name}"
-        for path in python_files("gateway", "drivers")
+        for path in files_with(["uplink"], python_files("gateway", "drivers"))
         for line, name in imports_of(path)
         if name.startswith("gateway.uplink") and "gateway/uplink/" not in path.as_posix()
     ]
@@ -319,11 +321,12 @@ def test_a_site_loads_only_the_drivers_that_it_names() -> None:
 
 
 def test_the_runtime_never_imports_what_measures_or_tests_it() -> None:
+    forbidden = {"bench", "tests", "pytest", "hypothesis", "unittest"}
     faults = [
         f"{at(path, line)} imports {name}"
-        for path in python_files(*RUNTIME)
+        for path in files_with(forbidden, python_files(*RUNTIME))
         for line, name in imports_of(path)
-        if name.partition(".")[0] in {"bench", "tests", "pytest", "hypothesis", "unittest"}
+        if name.partition(".")[0] in forbidden
     ]
     assert not faults, "\n".join(faults)
 

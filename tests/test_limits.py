@@ -90,6 +90,8 @@ EXEMPT = {  # what is bounded by something that is counted elsewhere
     "gateway.consensus.reads.Reads._asked": "reads_max",
     "gateway.consensus.raft.leadership.Leadership._sent": "a ring of heartbeats: else there is no lease",
     "gateway.consensus.raft.progress.Progress._in_flight": "in_flight_max",
+    "gateway.demo.whole_plant.readings.Readings._events_ms": "the plant's checker: at most SHOWN_MAX",
+    "gateway.demo.whole_plant.readings.Readings._shown": "the plant's checker: at most SHOWN_MAX",
     "gateway.demo.cluster._Demo._events": "a ring of what the demo shows last",
     "gateway.demo.cluster._Demo._pace": "as above",
     "gateway.demo.mqtt_client.MqttClient._messages": "of the demo",

@@ -29,7 +29,8 @@ def command_lines(text: str) -> Iterator[str]:
     """Those between backticks, and those that stand in a line of their own as people type them."""
     prose = re.sub(r"^```.*?^```$", "", text, flags=re.DOTALL | re.MULTILINE)
     yield from (" ".join(found.split()) for found in INLINE.findall(prose))
-    examples = re.findall(r"^```(?:console|text|)\n(.*?)^```$", text, re.DOTALL | re.MULTILINE)
+    blocks = re.findall(r"^```([^\n]*)\n(.*?)^```$", text, re.DOTALL | re.MULTILINE)
+    examples = [block for language, block in blocks if language in {"console", "text", ""}]
     indented = re.findall(r"^ {4}\S.*$", prose, re.MULTILINE)
     for example in (*examples, "\n".join(indented)):
         yield from LINE.findall(example)

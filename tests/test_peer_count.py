@@ -26,6 +26,7 @@ def test_of_our_own():
 """
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("ci", "exit_code"), [("", 0), ("true", 1)])
 def test_a_skipped_peer_test_fails_where_the_run_decides(tmp_path: Path, ci: str, exit_code: int) -> None:
     (tmp_path / "test_one.py").write_text(MODULE)

@@ -15,7 +15,7 @@ FILE = "tests/simulation/test_simulated_cluster.py"
 @pytest.mark.long
 @pytest.mark.parametrize(
     ("asked", "seeds"),
-    [([FILE], 20), (["--long", FILE], 60), ([f"{FILE}::test_members_agree_whatever_fails"], 60)],
+    [([FILE], 6), (["--long", FILE], 60), ([f"{FILE}::test_members_agree_whatever_fails"], 60)],
 )
 def test_the_rest_of_the_seeds_is_long(asked: list[str], seeds: int) -> None:
     command = [sys.executable, "-m", "pytest", "--collect-only", "-q", *asked]

@@ -21,6 +21,7 @@ import enum
 import math
 import selectors
 import socket
+import time
 from collections.abc import Callable, Coroutine, Mapping
 from concurrent.futures import Executor, Future, ThreadPoolExecutor
 from contextlib import suppress
@@ -45,6 +46,7 @@ class Outside(enum.Enum):
 
     NOTHING = "nothing"
     SOCKETS = "sockets"
+    LOOPBACK = "loopback"  # sockets with both ends in the loop; while a thread works, time has the real pace
 
 
 class VirtualTimeError(Exception):
@@ -95,6 +97,11 @@ class _JumpingSelector(selectors.BaseSelector):
         loop = self.loop
         ready = self._real.select(0)
         if ready or loop is None or (timeout is not None and timeout <= 0):
+            return ready
+        if loop.jobs_in_threads and self._outside is Outside.LOOPBACK:
+            began_s = time.monotonic()
+            ready = self._real.select(timeout)
+            loop.advance(min(time.monotonic() - began_s, math.inf if timeout is None else timeout))
             return ready
         if loop.jobs_in_threads:
             ready = self._wait(EXECUTOR_PATIENCE_S)

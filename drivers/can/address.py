@@ -12,7 +12,7 @@ from drivers.can.signals import address as signals
 from gateway.config.scalars import shown
 from gateway.config.values import fault
 
-Place: TypeAlias = signals.SignalAddress | j1939.Address | canopen.CanopenAddress
+TagAddress: TypeAlias = signals.SignalAddress | j1939.Address | canopen.CanopenAddress
 
 EXPECTED: Final = (
     "a signal of a database such as EEC1.EngineSpeed, bits such as 0x123:24|16@1+, spn:100 on J1939, or an "
@@ -27,7 +27,7 @@ class Address(NamedTuple):
 
     text: str
     protocol: str  # its folder
-    place: Place
+    place: TagAddress
 
     def __str__(self) -> str:
         return self.text

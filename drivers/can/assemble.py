@@ -21,6 +21,7 @@ from gateway.config.site import CONTINUOUS, DeviceSpec, LinkSpec, ScanClass, Tag
 from gateway.core.alarms import FaultReportingLink
 from gateway.core.clock import Clock
 from gateway.core.errors import ConfigError, Problem
+from gateway.core.figures import counted
 from gateway.core.point import Layout, Point, ValueType
 from gateway.core.ports import Sink
 
@@ -48,8 +49,8 @@ class LinkParts(msgspec.Struct, frozen=True):
     def reports(self) -> str:
         """What comes over the bus, for people who plan."""
         points, devices = sum(map(len, self.layouts)), len(self.devices)
-        tags = f"{points} point{'' if points == 1 else 's'}"
-        return f"{tags} of {devices} device{'' if devices == 1 else 's'}, which send by themselves"
+        tags = counted(points, "point")
+        return f"{tags} of {counted(devices, 'device')}, which send by themselves"
 
     @property
     def fault_devices(self) -> Collection[str]:

@@ -16,13 +16,13 @@ from drivers.can.bus.interface import Bus, BusReport
 from drivers.can.bus.opening import open_bus
 from drivers.can.frame_words import FrameWords
 from drivers.can.models import CanDevice, CanLink
-from drivers.can.protocol import NEVER_NS, Asking, BusProtocol, ProtocolHost, Remembering
+from drivers.can.protocol import NEVER_NS, BusProtocol, KeepsRawData, PollableProtocol, ProtocolHost
 from drivers.can.readings import DeviceReadings, ScannedTags
 from drivers.can.routing import FrameRouter
 from drivers.can.transmitting import Transmitter
 from drivers.can.wire.frame import Frame
 from drivers.can.writable import Writable, writable_tags
-from gateway.aio.alarm import Alarm
+from gateway.aio.deadline_timer import DeadlineTimer
 from gateway.aio.link_report import link_report
 from gateway.client.commands import CommandExecutor, DeviceCommands, command_bounds
 from gateway.client.connection import ClientConnection
@@ -68,7 +68,7 @@ class CanDriver(DeviceCommands[Writable, None]):
         self._sink: Final = sink
         self._clock: Final = clock
         self.frames: Final = FrameLog(FrameWords(parts.described))
-        self._alarm: Alarm | None = None
+        self._alarm: DeadlineTimer | None = None
         self._reported: ReportedAlarms | None = None
         self._fault_devices: Final = frozenset(parts.fault_devices)
         self._is_taking = False  # frames, in this moment
@@ -121,7 +121,9 @@ class CanDriver(DeviceCommands[Writable, None]):
 
     async def run(self) -> None:
         """As `LinkDriver.run`."""
-        self._alarm = Alarm(loop=asyncio.get_running_loop(), clock=self._clock, fire=self._on_deadline)
+        self._alarm = DeadlineTimer(
+            loop=asyncio.get_running_loop(), clock=self._clock, fire=self._on_deadline
+        )
         try:
             await self._connection.keep(self._work, lost=self._lose)
         finally:
@@ -169,7 +171,7 @@ class CanDriver(DeviceCommands[Writable, None]):
     def last_message(self, device: str, tag: str) -> bytes | None:
         """The last message with a tag's value; None if the protocol keeps none."""
         protocol = self._protocols[self._parts.protocol_of[device, tag]]
-        return protocol.last_message(device, tag) if isinstance(protocol, Remembering) else None
+        return protocol.last_message(device, tag) if isinstance(protocol, KeepsRawData) else None
 
     def offline_reason(self, device: str) -> str:  # noqa: ARG002 - as the interface has it
         """As `LinkDriver.offline_reason`.
@@ -186,7 +188,7 @@ class CanDriver(DeviceCommands[Writable, None]):
         now_ns = self._clock.monotonic_ns()
         self._readings[device].expect(now_ns)
         for protocol in self._protocols.values():
-            if isinstance(protocol, Asking):
+            if isinstance(protocol, PollableProtocol):
                 protocol.read_now(device, now_ns)
         self._set_alarm()
 

@@ -19,7 +19,7 @@ STEPS_TO_STALE: Final = 2  # a step is 1.5 cycles, so this is after three of the
 STEPS_TO_BAD: Final = 6
 
 
-class Watched:
+class WatchedMessage:
     """One message of one device."""
 
     __slots__ = (
@@ -50,7 +50,7 @@ class _Device:
     __slots__ = ("heard_ns", "is_silent", "messages")
 
     def __init__(self) -> None:
-        self.messages: Final[list[Watched]] = []
+        self.messages: Final[list[WatchedMessage]] = []
         self.heard_ns = 0
         self.is_silent = False
 
@@ -68,9 +68,11 @@ class MissingMessages:
         self._devices: Final[dict[str, _Device]] = {}
         self._next_ns = NEVER_NS
 
-    def watch(self, device: str, readings: Readings, columns: Collection[int], *, cycle_ns: int) -> Watched:
+    def watch(
+        self, device: str, readings: Readings, columns: Collection[int], *, cycle_ns: int
+    ) -> WatchedMessage:
         """A further message. `cycle_ns` 0: it may stay away for any time."""
-        watched = Watched(readings, columns, cycle_ns)
+        watched = WatchedMessage(readings, columns, cycle_ns)
         self._devices.setdefault(device, _Device()).messages.append(watched)
         return watched
 
@@ -114,7 +116,7 @@ class MissingMessages:
         self._next_ns = min(due, default=NEVER_NS)
 
 
-def _step(one: Watched) -> None:
+def _step(one: WatchedMessage) -> None:
     if one.was_heard or not one.is_expected:
         one.was_heard, one.silent_steps = False, 0
         return

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from importlib.util import find_spec
 from typing import Annotated, Final, Literal
 
 from pydantic import Field
@@ -14,7 +13,7 @@ from drivers.can.canopen.keys import CanopenKeys
 from drivers.can.j1939.keys import J1939DeviceKeys, J1939LinkKeys, J1939TagKeys
 from drivers.can.signals.address import BitField, NamedSignal
 from drivers.can.signals.keys import SignalKeys, SignalTagKeys
-from gateway.config.installing import how_to_install
+from gateway.config.installing import lacking
 from gateway.config.kinds import DriverModels
 from gateway.config.model import Name, defaults
 from gateway.config.models import Device, Link
@@ -24,8 +23,6 @@ from gateway.config.tag import Tag, Write
 from gateway.config.values import Duration, Text, duration_text
 from gateway.core.errors import Problem
 from gateway.core.point import ValueType
-
-PACKAGES: Final = {"can": "python-can>=4.6,<5", "cantools": "cantools>=41,<46"}  # as in pyproject.toml
 
 
 class CanReconnect(Reconnect):
@@ -85,19 +82,11 @@ class CanLink(J1939LinkKeys, Link):
         return self.channel if self.interface == SOCKETCAN else f"{self.interface} {self.channel}"
 
     def lacks(self) -> tuple[str, str] | None:
-        needs = {
-            "cantools": not all(_is_dbc(file) for file in self.database),
-            "can": self.interface != SOCKETCAN,
-        }
-        missing = [name for name, is_needed in needs.items() if is_needed and find_spec(name) is None]
-        if not missing:
+        if self.interface != SOCKETCAN and (lack := lacking("can", package="python-can", extra="can")):
+            return lack
+        if all(_is_dbc(file) for file in self.database):
             return None
-        names = " and ".join(PACKAGES[name].partition(">")[0] for name in missing)
-        wanted = " ".join(f"'{PACKAGES[name]}'" for name in missing)
-        return (
-            f"a CAN bus that needs {names}",
-            f"that it is installed: {how_to_install(wanted)}",
-        )
+        return lacking("cantools", package="cantools", extra="can")
 
     def files(self) -> tuple[str, ...]:
         return tuple(self.database)

@@ -13,6 +13,7 @@ if TYPE_CHECKING:
     import click
 
     from gateway.config.kinds import DriverModels
+    from gateway.simulate.site import SiteSimulator
 
 
 class CanPlugin(DriverPlugin):
@@ -49,6 +50,11 @@ class CanPlugin(DriverPlugin):
         from drivers.can.tools.commands import simulate
 
         return simulate
+
+    def site_simulator(self) -> SiteSimulator:
+        from drivers.can.tools.simulated_site import simulate_site
+
+        return simulate_site
 
     def command(self) -> click.Command:
         from drivers.can.tools.commands import can

@@ -153,7 +153,7 @@ class BusProtocol(Protocol):
 
 
 @runtime_checkable
-class Remembering(Protocol):
+class KeepsRawData(Protocol):
     """A protocol that can say from which data a value was made."""
 
     def last_message(self, device: str, tag: str) -> bytes | None:
@@ -162,7 +162,7 @@ class Remembering(Protocol):
 
 
 @runtime_checkable
-class Asking(Protocol):
+class PollableProtocol(Protocol):
     """A protocol whose devices can be asked for their values."""
 
     def read_now(self, device: str, now_ns: int) -> None:

@@ -11,6 +11,7 @@ from pydantic import BeforeValidator, Field, PlainValidator, WithJsonSchema
 from drivers.dicom.wire.terms import PROCEDURE_STEP
 from drivers.dicom.worklist.attributes import KNOWN
 from gateway.config.document_models import DestinationModel, SourceModel, Texts
+from gateway.config.installing import lacking
 from gateway.config.kinds import DocumentModels
 from gateway.config.model import Model
 from gateway.config.networks import Network, read_network
@@ -113,6 +114,8 @@ class DicomSource(TlsKeys, SourceModel):
 
     def problems(self) -> Iterable[Problem]:
         yield from super().problems()
+        if lack := lacking("pynetdicom", package="pynetdicom", extra="dicom"):
+            yield Problem(("driver",), *lack)
         if self.move_to and not self.query:
             yield Problem(("move_to",), "move_to without query", "query: who may have objects sent there")
         for key in ("callers", "query", "worklist") if self.transport == "tcp" else ():
@@ -211,6 +214,8 @@ class DicomDestination(TlsKeys, DestinationModel):
 
     def problems(self) -> Iterable[Problem]:
         yield from super().problems()
+        if lack := lacking("pynetdicom", package="pynetdicom", extra="dicom"):
+            yield Problem(("driver",), *lack)
         given = [name for name in ("host", "title") if getattr(self, name) is not None]
         if self.worklist is None:
             for name in [one for one in ("host", "title") if one not in given]:

@@ -62,7 +62,7 @@ class DicomDestination:
         self._thread: Final = PatientThread("documents-dicom")
 
     def store_in(self, state: Path) -> None:
-        """As `Storing.store_in`."""
+        """As `KeepsFiles.store_in`."""
         self._folder = state / "dicom"
         for path in (each for end in ("out", "clean", "even") for each in self._folder.glob(f"*.{end}")):
             with contextlib.suppress(OSError):

@@ -40,7 +40,7 @@ class FetchDestination:
         self._process: DicomProcess | None = None
 
     def store_in(self, state: Path) -> None:
-        """As `Storing.store_in`: what comes in must not fill the memory."""
+        """As `KeepsFiles.store_in`: what comes in must not fill the memory."""
         self._folder = state / "dicom" / "fetched"
 
     def read_with(self, types: Mapping[str, DocumentKind]) -> None:

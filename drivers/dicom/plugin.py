@@ -13,6 +13,7 @@ if TYPE_CHECKING:
     import click
 
     from gateway.config.kinds import DocumentModels
+    from gateway.simulate.site import SiteSimulator
 
 
 class DicomPlugin(DriverPlugin):
@@ -50,6 +51,11 @@ class DicomPlugin(DriverPlugin):
         from drivers.dicom.tools.commands import simulate
 
         return simulate
+
+    def site_simulator(self) -> SiteSimulator:
+        from drivers.dicom.tools.simulated_site import simulate_site
+
+        return simulate_site
 
     def command(self) -> click.Command:
         from drivers.dicom.tools.commands import dicom

@@ -14,7 +14,8 @@ from typing import Any, Final, Protocol
 
 from drivers.dicom.child.channel import MESSAGE_BYTES_MAX, Message, encode
 from drivers.dicom.config import DicomDestination
-from gateway.aio.tls import TlsFault, TlsFiles, client_context
+from gateway.aio.tls import TlsFault, client_context
+from gateway.client.link_keys import named_files
 from gateway.config.tls_keys import TlsKeys
 from gateway.core.errors import LinkError
 
@@ -50,7 +51,7 @@ def caller_of(model: DicomDestination) -> Message:
     """Of the settings of a process that calls an archive: whom, as whom, and how. Raises `LinkError`."""
     if model.transport == "tls":
         try:
-            client_context(files_of(model))  # the process could only end
+            client_context(named_files(model))  # the process could only end
         except TlsFault as error:
             raise LinkError(f"TLS: {error}") from error
     return {
@@ -68,12 +69,6 @@ def tls_settings(model: TlsKeys) -> dict[str, str | None] | None:
     if model.transport != "tls":
         return None
     return {"ca": model.ca, "cert": model.cert, "key_file": model.key_file}
-
-
-def files_of(model: TlsKeys) -> TlsFiles:
-    """As the configuration names them."""
-    named = {"ca": model.ca, "cert": model.cert, "key_file": model.key_file}
-    return TlsFiles(**{key: None if name is None else Path(name) for key, name in named.items()})
 
 
 class DicomProcess:

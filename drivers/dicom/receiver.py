@@ -25,16 +25,17 @@ from drivers.dicom.process import (
     REPORT_LISTENERS,
     STEP_LISTENERS,
     DicomProcess,
-    files_of,
     tls_settings,
 )
 from drivers.dicom.rights import Caller, Rights
 from drivers.dicom.wire.association import REQUEST_HEAD_BYTES, Rejection, read_request, reject
 from drivers.dicom.wire.terms import DOES_NOT_FIT, OUT_OF_RESOURCES, SUCCESS
-from gateway.aio.listener import Over, bound_socket, plain_host
+from gateway.aio.listener import Medium, bound_socket, plain_host
 from gateway.aio.patient_thread import PatientThread
 from gateway.aio.pump import explain
 from gateway.aio.tls import TlsFault, server_context
+from gateway.aio.waiting import wait_at_most
+from gateway.client.link_keys import named_files
 from gateway.config.document_models import SourceModel
 from gateway.config.networks import Network
 from gateway.core.document_transport import ArchivedDocument, DocumentArchive, DocumentIntake
@@ -78,7 +79,7 @@ class DicomReceiver:
         self._added: Final = asyncio.Event()
 
     def store_in(self, state: Path) -> None:
-        """As `Storing.store_in`: what comes in must not fill the memory."""
+        """As `KeepsFiles.store_in`: what comes in must not fill the memory."""
         self._state = state
         self._folder = state / "dicom" / str(self._model.listen.port)
         self._index_path = self._folder.with_suffix(".index")
@@ -117,8 +118,8 @@ class DicomReceiver:
         while True:
             try:
                 if self._model.transport == "tls":
-                    server_context(files_of(self._model))  # the process could only end
-                near = bound_socket(listen.host, listen.port, Over.TCP)
+                    server_context(named_files(self._model))  # the process could only end
+                near = bound_socket(listen.host, listen.port, Medium.TCP)
             except (OSError, TlsFault) as error:
                 reason = explain(error) if isinstance(error, OSError) else f"TLS: {error}"
                 self.trouble = f"cannot listen on {listen}: {reason}"
@@ -346,8 +347,7 @@ class DicomReceiver:
             if time.monotonic() >= clean_at:
                 await self._thread.run(lambda: index.remove_before(_oldest(archive)))
                 clean_at = time.monotonic() + CLEAN_S
-            with contextlib.suppress(TimeoutError):
-                await asyncio.wait_for(self._added.wait(), CLEAN_S)
+            await wait_at_most(CLEAN_S, self._added)
 
 
 def _refusal(calling: str, why: Rejection) -> str:

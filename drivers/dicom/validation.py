@@ -11,6 +11,8 @@ from typing import Final
 
 from drivers.dicom.wire.attributes import ATTRIBUTES
 from drivers.dicom.wire.dataset import CHARACTER_SET, DataSet, is_known_character_set, read
+from gateway.core.errors import found_and_expected
+from gateway.core.figures import shortened
 from gateway.core.validation import Finding, Verdict
 
 FORMS: Final = {
@@ -42,7 +44,7 @@ def validate(data: bytes) -> Verdict:
     try:
         found = read(data)
     except ValueError as error:
-        reason, _, expected = str(error).removeprefix("found ").partition(", expected ")
+        reason, expected = found_and_expected(error)
         return Verdict(
             findings=(Finding(line=0, found=reason, expected=expected or "a DICOM file"),),
             summary="no object",
@@ -92,4 +94,4 @@ def _judged(found: DataSet, tag: int, vr: str) -> Iterator[Finding]:
 
 def _shown(value: object) -> str:
     text = repr(str(value))
-    return text if len(text) <= SHOWN_MAX else f"{text[:SHOWN_MAX]}…"
+    return shortened(text, SHOWN_MAX)

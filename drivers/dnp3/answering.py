@@ -12,14 +12,15 @@ from drivers.dnp3.classes import Classes
 from drivers.dnp3.database import COUNTER, DEADBAND, TIME, StaticData
 from drivers.dnp3.file_server import GROUP, FileServer
 from drivers.dnp3.freezing import Freezer
-from drivers.dnp3.operating import CONTROLS, Launch, Operator
+from drivers.dnp3.operating import CONTROLS, Operator
 from drivers.dnp3.reporting import MastersTime
-from drivers.dnp3.shown import Shown
+from drivers.dnp3.shown import ServedPoint
 from drivers.dnp3.timestamps import TIME_MS_MAX, time_ns
 from drivers.dnp3.wire.events import Asked
 from drivers.dnp3.wire.objects import Objects, single
 from drivers.dnp3.wire.terms import Function, Indications, Qualifier
 from gateway.core.clock import Clock
+from gateway.core.tasks import Launch
 
 _log = logging.getLogger("gateway.dnp3")
 
@@ -86,7 +87,7 @@ class RequestHandler:
         classes: Classes,
         freezer: Freezer,
         operator: Operator,
-        shelf: FileServer | None,
+        file_server: FileServer | None,
         policy: Policy,
         clock: Clock,
         launch: Launch,
@@ -97,7 +98,7 @@ class RequestHandler:
         self._classes: Final = classes
         self._freezer: Final = freezer
         self._operator: Final = operator
-        self._shelf: Final = shelf
+        self._file_server: Final = file_server
         self._policy: Final = policy
         self._clock: Final = clock
         self._launch: Final = launch
@@ -122,8 +123,8 @@ class RequestHandler:
         elif function == Function.WRITE and all(one.group != GROUP for one in asked.objects):
             is_deadband = self._policy.takes_deadbands and any(one.group == DEADBAND for one in asked.objects)
             self._say(asked, self._set_deadbands(asked.objects) if is_deadband else self._write(asked))
-        elif self._shelf is not None:
-            self._launch("dnp3 file", self._hand_out(asked, self._shelf))
+        elif self._file_server is not None:
+            self._launch("dnp3 file", self._hand_out(asked, self._file_server))
         else:
             self._say(asked, Indications.NO_FUNCTION)
 
@@ -138,7 +139,7 @@ class RequestHandler:
     def _freeze(self, asked: Asked) -> None:
         """What is there of the counters; to clear them, all of them or none."""
         refusal = _NOTHING if asked.objects else Indications.PARAMETER_ERROR
-        chosen: list[Shown] = []
+        chosen: list[ServedPoint] = []
         for one in asked.objects:
             found, missing = self._counters(one)
             chosen += found
@@ -150,7 +151,7 @@ class RequestHandler:
             self._freeze_now(asked, chosen, refusal, clear=clears)
 
     def _freeze_now(
-        self, asked: Asked, chosen: Sequence[Shown], refusal: Indications, *, clear: bool = False
+        self, asked: Asked, chosen: Sequence[ServedPoint], refusal: Indications, *, clear: bool = False
     ) -> None:
         tallies = self._freezer.freeze(chosen)
         if tallies:
@@ -159,7 +160,7 @@ class RequestHandler:
             self._say(asked, refusal)
 
     async def _freeze_tallies(
-        self, asked: Asked, tallies: Sequence[Shown], refusal: Indications, *, clear: bool
+        self, asked: Asked, tallies: Sequence[ServedPoint], refusal: Indications, *, clear: bool
     ) -> None:
         if not await self._freezer.freeze_tallies(tallies, clear=clear):
             refusal |= Indications.PARAMETER_ERROR  # no indication says why; it is not done
@@ -172,7 +173,7 @@ class RequestHandler:
             self._say(asked, Indications.PARAMETER_ERROR)
             return
         at_ms, every_ms = when.column("time")[0], when.column("interval")[0]
-        chosen: list[Shown] = []
+        chosen: list[ServedPoint] = []
         refusal = _NOTHING
         for one in asked.objects[1:]:
             found, missing = self._counters(one)
@@ -198,7 +199,7 @@ class RequestHandler:
         now_ns = wall_ns if theirs_ns is None else theirs_ns
         return wall_ns - now_ns + (at_ms * 1_000_000 or now_ns // _HOUR_NS * _HOUR_NS)
 
-    def _counters(self, one: Objects) -> tuple[list[Shown], Indications]:
+    def _counters(self, one: Objects) -> tuple[list[ServedPoint], Indications]:
         """Those that a header names, or why there are none."""
         if one.group != COUNTER:
             return [], Indications.OBJECT_UNKNOWN
@@ -243,8 +244,8 @@ class RequestHandler:
 
     # --- files ----------------------------------------------------------------------------------------------
 
-    async def _hand_out(self, asked: Asked, shelf: FileServer) -> None:
-        said = await shelf.answer(asked.function, asked.objects)
+    async def _hand_out(self, asked: Asked, file_server: FileServer) -> None:
+        said = await file_server.answer(asked.function, asked.objects)
         if said is None:
             self._say(asked, Indications.PARAMETER_ERROR)
         elif asked.wants_answer:

@@ -12,12 +12,12 @@ from drivers.dnp3.command import (
     COMMANDS,
     COMMANDS_MAX,
     SELECTIONS,
+    CommandChannel,
     Executor,
     Mode,
     OutstationCommands,
-    ShownBy,
+    ReadBackPoint,
     Target,
-    Way,
 )
 from drivers.dnp3.config import Dnp3Device
 from drivers.dnp3.control import Output, Relay
@@ -54,6 +54,7 @@ from gateway.config.site import DeviceSpec, LinkSpec, ScanClass, TagSpec
 from gateway.config.values import duration_text
 from gateway.core.clock import Clock
 from gateway.core.errors import Problem
+from gateway.core.figures import counted
 from gateway.core.limit import Limit
 from gateway.core.point import Layout, ValueType
 from gateway.core.ports import Sink
@@ -107,7 +108,7 @@ class LinkParts(msgspec.Struct, frozen=True):
         asked = sorted(
             {_polls_in_words(poll_settings_of(link, _device(one.device), ())) for one in self.remotes}
         )
-        return f"{count} outstation{'' if count == 1 else 's'} with {points} points; {'; or '.join(asked)}"
+        return f"{counted(count, 'outstation')} with {points} points; {'; or '.join(asked)}"
 
     def make_driver(self, *, sink: Sink, clock: Clock) -> Dnp3Driver:
         """As `CompiledLink.make_driver`."""
@@ -141,7 +142,9 @@ def make_driver(parts: LinkParts, *, sink: Sink, clock: Clock) -> Dnp3Driver:
     settings = channel_settings(link, is_shared=is_shared, fragment_size_max=FROM_OUTSTATIONS_MAX)
     channel = Channel(settings)
     ways = {
-        one.device.name: Way(make_session(link, parts.keys.get(_device(one.device).remote)), make_intake(one))
+        one.device.name: CommandChannel(
+            make_session(link, parts.keys.get(_device(one.device).remote)), make_intake(one)
+        )
         for one in parts.remotes
     }
     for one in parts.remotes:
@@ -374,12 +377,12 @@ def _relay(pulse: Pulse) -> Relay:
     )
 
 
-def _read_back(parts: RemoteParts, tag: str, write: Dnp3Write) -> ShownBy | None:
+def _read_back(parts: RemoteParts, tag: str, write: Dnp3Write) -> ReadBackPoint | None:
     if write.verify != "readback":
         return None
     shown_by = write.shown_by if write.shown_by in parts.layout.index else tag
     place = _tag(parts.device.tags[shown_by]).at
-    return ShownBy(
+    return ReadBackPoint(
         column=parts.layout.index[shown_by],
         points=codec.span(place.family.static, place.index, place.index),
         is_double=place.family.key == "dbi",

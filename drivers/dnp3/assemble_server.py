@@ -23,10 +23,10 @@ from drivers.dnp3.keys import (
     read_keys,
 )
 from drivers.dnp3.line import Line
-from drivers.dnp3.notes import Notes
+from drivers.dnp3.notes import OutstationEvents
 from drivers.dnp3.outstation_link import Dnp3OutstationLink
 from drivers.dnp3.outstation_parts import OutstationParts, exposure_of, place_points
-from drivers.dnp3.peer import Master, Station
+from drivers.dnp3.peer import Master, OutstationState
 from drivers.dnp3.server import Dnp3Server, MakeListener
 from drivers.dnp3.timestamps import time_ms
 from drivers.dnp3.transport import channel_settings, link_settings, make_endpoint, open_tls
@@ -36,17 +36,17 @@ from drivers.dnp3.wire.outstation_settings import OutstationSettings
 from drivers.dnp3.wire.secure_outstation import SecureOutstationSession
 from drivers.dnp3.wire.security_settings import SecuritySettings
 from drivers.dnp3.wire.update_keys import Authority
-from gateway.aio.listener import Connection, Full, Listener, Over
+from gateway.aio.listener import Connection, EvictionPolicy, Listener, Medium
 from gateway.aio.listener import Limits as ListenerLimits
 from gateway.client.link_keys import tls_files
+from gateway.client.served_columns import columns_by_name, stale_after
 from gateway.config.scalars import choice
 from gateway.config.site import LinkSpec, Site
 from gateway.core.clock import Clock
-from gateway.core.driver import Launch
 from gateway.core.errors import Problem
 from gateway.core.point import Layout
 from gateway.core.ports import CommandService
-from gateway.flow.image import stale_after_ns
+from gateway.core.tasks import Launch
 
 
 class ServerParts(msgspec.Struct, frozen=True, kw_only=True):
@@ -73,10 +73,8 @@ class ServerParts(msgspec.Struct, frozen=True, kw_only=True):
 def compile_server(site: Site, link: LinkSpec, layouts: Iterable[Layout]) -> ServerParts:
     """Place every point. What only shows here is in `problems`."""
     model = _link(link)
-    rules = [rule for rule in site.expose if rule.link == link.name]
-    places = {
-        point.name: (layout, column) for layout in layouts for column, point in enumerate(layout.points)
-    }
+    rules = site.exposed_on(link.name)
+    places = columns_by_name(layouts)
     addresses = model.addresses()
     problems = [
         Problem((*rule.path, "outstation"), named, choice(named, model.outstations))
@@ -108,11 +106,7 @@ def compile_server(site: Site, link: LinkSpec, layouts: Iterable[Layout]) -> Ser
             authorities,
         ),
         outstations=tuple(outstations),
-        stale_ns={
-            layout: stale_after_ns(site.scans[layout.scan].every_ns)
-            for layout in used
-            if layout.scan in site.scans
-        },
+        stale_ns=stale_after(site, used),
         tls=tls,
         keys=keys,
         authorities=authorities,
@@ -126,7 +120,7 @@ def make_server(
     """The outstations of a link; nothing is opened before `run`."""
     model, name = _link(parts.link), parts.link.name
     notes = [
-        Notes(
+        OutstationEvents(
             one.notes,
             server=server_name(name, one.name),
             offline_reason=command_service.offline_reason,
@@ -168,7 +162,7 @@ def make_server(
             takes_classes=model.classes == "accept",
             takes_clears=any(shown.is_tally for shown in one.shown),
         )
-        station = Station(
+        station = OutstationState(
             name=server_name(name, one.name),
             outstation=one.name,
             local=one.local,
@@ -275,7 +269,9 @@ def _settings(model: Dnp3OutstationLink, policy: Policy, *, has_files: bool) -> 
 def _listener(name: str, model: Dnp3OutstationLink, tls: ssl.SSLContext | None, clock: Clock) -> MakeListener:
     listen = model.listen
     assert listen is not None  # it is called
-    limits = ListenerLimits(connections_max=model.connections, full=Full.DROP_IDLE, allow=tuple(model.allow))
+    limits = ListenerLimits(
+        connections_max=model.connections, full=EvictionPolicy.DROP_IDLE, allow=tuple(model.allow)
+    )
 
     def make(accept: Callable[[Connection], Line | str]) -> Listener:
         return Listener(
@@ -284,7 +280,7 @@ def _listener(name: str, model: Dnp3OutstationLink, tls: ssl.SSLContext | None, 
             listen.port,
             accept=accept,
             clock=clock,
-            over=Over(model.transport),
+            over=Medium(model.transport),
             tls=tls,
             limits=limits,
         )

@@ -9,7 +9,7 @@ from typing import Any
 import msgspec
 
 from drivers.dnp3.quality import Flags
-from drivers.dnp3.shown import Shown, known_flags
+from drivers.dnp3.shown import ServedPoint, known_flags
 from drivers.dnp3.wire.terms import STATE
 from gateway.core.batch import Batch
 
@@ -19,7 +19,7 @@ _EACH_BY_ITSELF = frozenset({Flags.NONE, Flags.DOUBLE})
 class Block(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     """Neighbours in a batch that are told alike."""
 
-    shown: tuple[Shown, ...]
+    shown: tuple[ServedPoint, ...]
     rows: tuple[int, ...]  # where their values are in the batch
     points: tuple[int, ...]  # their indexes
     event_class: int
@@ -27,12 +27,12 @@ class Block(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     scales: tuple[float, ...] | None  # None: all are 1
 
     @property
-    def first(self) -> Shown:
+    def first(self) -> ServedPoint:
         """What is the same for all of them can be seen from it."""
         return self.shown[0]
 
     def said(self, batch: Batch) -> tuple[Sequence[int], Sequence[Any]]:
-        """As `Shown.said` of each: flags, and values."""
+        """As `ServedPoint.said` of each: flags, and values."""
         first, rows = self.first, self.rows
         kind = first.family.flags
         if kind in _EACH_BY_ITSELF or first.is_tally:
@@ -66,11 +66,11 @@ def _column(native: int | tuple[int | None, ...] | None, batch: Batch) -> tuple[
 
 
 def blocks_of(
-    shown: Mapping[int, Sequence[Shown]],
+    shown: Mapping[int, Sequence[ServedPoint]],
     columns: Sequence[int],
     *,
-    class_of: Callable[[Shown], int],
-    deadband_of: Callable[[Shown], float],
+    class_of: Callable[[ServedPoint], int],
+    deadband_of: Callable[[ServedPoint], float],
 ) -> tuple[Block, ...]:
     """What becomes of the `columns` of a batch, in their order. `shown`: by column; class 0: not wanted."""
     wanted = [
@@ -90,7 +90,7 @@ def blocks_of(
 
 
 def block_of(
-    shown: Sequence[Shown],
+    shown: Sequence[ServedPoint],
     rows: Sequence[int] | None = None,
     *,
     event_class: int = 0,
@@ -108,6 +108,6 @@ def block_of(
     )
 
 
-def _treatment(wanted: tuple[Shown, int, int]) -> tuple[object, ...]:
+def _treatment(wanted: tuple[ServedPoint, int, int]) -> tuple[object, ...]:
     one, _, event_class = wanted
     return event_class, one.family.key, one.event_variation, one.only_last, one.has_native, one.is_tally

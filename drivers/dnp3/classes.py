@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from drivers.dnp3.database import StaticData
-from drivers.dnp3.shown import Shown
+from drivers.dnp3.shown import ServedPoint
 from drivers.dnp3.wire.event_buffer import CLASSES
 from drivers.dnp3.wire.layouts import CLASSES as CLASS_GROUP
 from drivers.dnp3.wire.objects import Objects
@@ -19,9 +19,9 @@ class Classes:
     def __init__(self, data: StaticData) -> None:
         self.changes = 0  # how often classes were assigned
         self._data: Final = data
-        self._assigned: Final[dict[Shown, int]] = {}  # at most all points
+        self._assigned: Final[dict[ServedPoint, int]] = {}  # at most all points
 
-    def of(self, one: Shown) -> int:
+    def of(self, one: ServedPoint) -> int:
         """0: this master wants no events of it."""
         return self._assigned.get(one, one.event_class)
 
@@ -30,7 +30,7 @@ class Classes:
 
         A point that is configured without events has none to assign: it takes only class 0.
         """
-        found: dict[Shown, int] = {}
+        found: dict[ServedPoint, int] = {}
         number: int | None = None
         for one in objects:
             if one.group == CLASS_GROUP:

@@ -38,7 +38,7 @@ class Mode(enum.Enum):
     UNANSWERED = "direct_no_ack"
 
 
-class ShownBy(NamedTuple):
+class ReadBackPoint(NamedTuple):
     """Where it shows that a command was carried out."""
 
     column: int
@@ -54,10 +54,10 @@ class Target(msgspec.Struct, frozen=True, kw_only=True):
     output: Output
     mode: Mode = Mode.DIRECT
     timeout_ns: int = 10_000_000_000
-    read_back: ShownBy | None = None
+    read_back: ReadBackPoint | None = None
 
 
-class Way(NamedTuple):
+class CommandChannel(NamedTuple):
     """To one outstation."""
 
     session: MasterSession
@@ -76,7 +76,7 @@ class _Asked:
 class OutstationCommands(DeviceCommands[Target, _Asked]):
     """The commands of one link. The owner hands it every answer. A selection is the request that made it."""
 
-    def __init__(self, *, ways: Mapping[str, Way], clock: Clock, wake: Callable[[], None]) -> None:
+    def __init__(self, *, ways: Mapping[str, CommandChannel], clock: Clock, wake: Callable[[], None]) -> None:
         """`ways`: by device. `wake()`: there is more to ask."""
         self._ways: Final = dict(ways)
         self._clock: Final = clock

@@ -11,7 +11,7 @@ from typing import Any, Final
 from drivers.dnp3.blocks import Block, block_of
 from drivers.dnp3.exposed import VARIATIONS
 from drivers.dnp3.notes import Row
-from drivers.dnp3.shown import Shown
+from drivers.dnp3.shown import ServedPoint
 from drivers.dnp3.timestamps import time_ms
 from drivers.dnp3.wire import attributes
 from drivers.dnp3.wire.layouts import ATTRIBUTES, CLASSES
@@ -39,7 +39,7 @@ class StaticData:
 
     def __init__(
         self,
-        shown: Iterable[Shown],
+        shown: Iterable[ServedPoint],
         *,
         stale_ns: Mapping[Layout, int],
         says: Mapping[int, attributes.Value],
@@ -59,7 +59,7 @@ class StaticData:
         self._wall_ns: Final = wall_ns
         self._tell_frozen: Final = frozen
         everything = sorted(shown, key=lambda one: (one.family.static, one.index))
-        self._points: Final[dict[int, list[Shown]]] = {}  # by static group, by index
+        self._points: Final[dict[int, list[ServedPoint]]] = {}  # by static group, by index
         for one in everything:
             self._points.setdefault(one.family.static, []).append(one)
         self._indexes: Final = {
@@ -68,7 +68,7 @@ class StaticData:
         self._neighbours: Final = {
             group: _neighbours(points) for group, points in self._points.items() if group != OCTETS
         }
-        self._deadbands: Final[dict[Shown, float]] = {}  # written by masters, in the point's unit
+        self._deadbands: Final[dict[ServedPoint, float]] = {}  # written by masters, in the point's unit
         self._frozen: dict[int, _Told] = {}  # by index; as many as there are counters
 
     def __len__(self) -> int:
@@ -94,7 +94,7 @@ class StaticData:
             found += self._frozen_counters(variation, indexes)
         return found or Indications.PARAMETER_ERROR
 
-    def freeze(self, chosen: Sequence[Shown]) -> None:
+    def freeze(self, chosen: Sequence[ServedPoint]) -> None:
         """Keep these counters as they are now."""
         moment = self._moment(chosen)
         rows = [(one, *moment.of(one.layout, one.column)) for one in chosen]
@@ -108,7 +108,7 @@ class StaticData:
             ours = self._indexes.get(FROZEN_COUNTER, ())
             self._tell_frozen([row for row in rows if row[0].index not in ours])
 
-    def points(self, group: int, indexes: Sequence[int] | None) -> list[Shown]:
+    def points(self, group: int, indexes: Sequence[int] | None) -> list[ServedPoint]:
         """Those of a static group that are there, all for None."""
         points = self._points.get(group, [])
         if indexes is None or not points:
@@ -121,13 +121,13 @@ class StaticData:
         places = [(index, bisect_left(known, index)) for index in indexes]
         return [points[at] for index, at in places if at < len(known) and known[at] == index]
 
-    def deadband_of(self, one: Shown) -> float:
+    def deadband_of(self, one: ServedPoint) -> float:
         """How far it has to move for the next event, in its unit: as a master wrote it, or as configured."""
         return self._deadbands.get(one, one.deadband)
 
     def set_deadbands(self, objects: Sequence[Objects]) -> Indications:
         """Take these, in counts, for all masters; none of them where one is refused."""
-        found: dict[Shown, float] = {}
+        found: dict[ServedPoint, float] = {}
         for one in objects:
             if one.group != DEADBAND or not one.columns:
                 return Indications.OBJECT_UNKNOWN
@@ -142,7 +142,7 @@ class StaticData:
 
     # --- parts ----------------------------------------------------------------------------------------------
 
-    def _moment(self, chosen: Iterable[Shown]) -> PointInTimeView:
+    def _moment(self, chosen: Iterable[ServedPoint]) -> PointInTimeView:
         assert self.look is not None  # bound before it runs
         layouts = {one.layout for one in chosen}
         return PointInTimeView(self.look, layouts, now_ns=self._now_ns(), stale_ns=self._stale_ns)
@@ -153,7 +153,7 @@ class StaticData:
             found += self._values(group, points, 0)
         return found + (self._frozen_counters(0, None) if self._frozen else [])
 
-    def _values(self, group: int, chosen: Sequence[Shown], variation: int) -> list[Objects]:
+    def _values(self, group: int, chosen: Sequence[ServedPoint], variation: int) -> list[Objects]:
         """Rows of neighbours, each row in one variation."""
         if group != OCTETS and chosen is self._points.get(group):
             return self._all_values(group, variation)
@@ -227,10 +227,10 @@ class StaticData:
         return found or Indications.OBJECT_UNKNOWN
 
 
-def _neighbours(points: Sequence[Shown]) -> list[Block]:
+def _neighbours(points: Sequence[ServedPoint]) -> list[Block]:
     """Of one kind, by index: those that follow each other, come from one layout and are told alike."""
 
-    def place(numbered: tuple[int, Shown]) -> tuple[object, ...]:
+    def place(numbered: tuple[int, ServedPoint]) -> tuple[object, ...]:
         number, one = numbered
         return one.index - number, one.layout, one.variation, one.has_native, one.is_tally
 

@@ -8,7 +8,7 @@ from typing import Final
 
 from drivers.dnp3.identity import ask_attributes, identity_of
 from drivers.dnp3.indications import SelfReport
-from drivers.dnp3.intake import Intake, Mark
+from drivers.dnp3.intake import Intake, QualityMark
 from drivers.dnp3.missing import UNREAD, MissingPoints, points_of
 from drivers.dnp3.poll_settings import PollSettings
 from drivers.dnp3.reads import Reads
@@ -55,7 +55,7 @@ class Device:
         clock: Clock,
         health: DeviceHealth,
         gone: Callable[[Device], None],
-        mark: Callable[[Device, Mark], None],
+        mark: Callable[[Device, QualityMark], None],
         wake: Callable[[], None],
     ) -> None:
         """`gone(remote)`: it does not answer any more.
@@ -87,7 +87,7 @@ class Device:
             name,
             intake.places,
             ask=self._tasks.add,
-            mark=lambda places, quality: mark(self, Mark(places, quality)),
+            mark=lambda places, quality: mark(self, QualityMark(places, quality)),
             look_again=self._look_again,
         )
         self._reads: Final = Reads(session, self._tasks, self._points, self.health)
@@ -140,14 +140,14 @@ class Device:
         if self._is_up and not self._is_paused:
             self._timetable.set("start" if self.health.is_demoted else "integrity", now_ns)
 
-    def received(self, event: Received) -> list[Received | Mark]:
+    def received(self, event: Received) -> list[Received | QualityMark]:
         """Values and events, to be passed on."""
         if isinstance(event.token, Task) and event.token.points is not None:
             event.token.points.take(event)
         self._points.heard(event)
         return [event]
 
-    def unreadable(self, event: Unreadable, now_ns: int) -> list[Received | Mark]:
+    def unreadable(self, event: Unreadable, now_ns: int) -> list[Received | QualityMark]:
         """Something that nobody can read. It is confirmed, else it would come for ever."""
         self.health.failure_count += 1
         self._unreadable.tell(event.reason, event.octets, is_lost=event.has_values)
@@ -157,7 +157,7 @@ class Device:
         if not is_read_again and self._is_up and not self._is_paused:
             self._timetable.set_by("read again", max(now_ns, self._read_again_ns))
         places = points_of(event, self.intake.places)
-        return [Mark(places, UNREAD)] if places else []
+        return [QualityMark(places, UNREAD)] if places else []
 
     def heard(self, now_ns: int) -> None:
         """It spoke by itself, or answered to the end."""

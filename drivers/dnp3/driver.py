@@ -9,11 +9,11 @@ from typing import Final
 
 from drivers.dnp3.command import Executor, OutstationCommands
 from drivers.dnp3.device import Device
-from drivers.dnp3.intake import Mark
+from drivers.dnp3.intake import QualityMark
 from drivers.dnp3.journal_writer import JournalWriter
 from drivers.dnp3.renewing import Renewals
 from drivers.dnp3.task import TASKS, TASKS_MAX
-from drivers.dnp3.wire.channel import Channel, Told
+from drivers.dnp3.wire.channel import Channel, StationEvent
 from drivers.dnp3.wire.events import (
     AcknowledgementDue,
     Answered,
@@ -25,7 +25,7 @@ from drivers.dnp3.wire.events import (
     Unreachable,
     Unreadable,
 )
-from gateway.aio.alarm import Alarm
+from gateway.aio.deadline_timer import DeadlineTimer
 from gateway.aio.endpoint import Endpoint, LinkState, Reopen
 from gateway.aio.link_report import link_report
 from gateway.client.lost_values import LostValues
@@ -91,7 +91,7 @@ class Dnp3Driver:
             wake=self.wake,
             waits_for_disk=waits_for_disk,
         )
-        self._alarm: Alarm | None = None
+        self._alarm: DeadlineTimer | None = None
         self._lost: Final = LostValues(sink, clock)
 
     @property
@@ -102,7 +102,7 @@ class Dnp3Driver:
     async def run(self) -> None:
         """Keep the link open until cancelled."""
         now_ns = self._clock.monotonic_ns()
-        self._alarm = Alarm(loop=asyncio.get_running_loop(), clock=self._clock, fire=self._on_alarm)
+        self._alarm = DeadlineTimer(loop=asyncio.get_running_loop(), clock=self._clock, fire=self._on_alarm)
         for remote in self._remotes.values():
             self._lost.expect(remote.intake, now_ns + GRACE_NS)
         self._set_alarm()
@@ -182,11 +182,11 @@ class Dnp3Driver:
             remote.connected(now_ns)
         self._set_alarm()
 
-    def link_events(self, events: list[Told]) -> None:
+    def link_events(self, events: list[StationEvent]) -> None:
         """Values as one burst for each outstation, answers in their order."""
         now_ns = self._clock.monotonic_ns()
-        values: dict[Device, list[Received | Mark]] = {}
-        answers: list[Told] = []
+        values: dict[Device, list[Received | QualityMark]] = {}
+        answers: list[StationEvent] = []
         for told in events:
             event = told.event
             if isinstance(event, Received | Unreadable):
@@ -225,7 +225,7 @@ class Dnp3Driver:
 
     # --- events -----------------------------------------------------------------------------------
 
-    def _answer(self, remote: Device, told: Told, now_ns: int) -> None:
+    def _answer(self, remote: Device, told: StationEvent, now_ns: int) -> None:
         event = told.event
         if isinstance(event, Indicated):
             remote.indicated(event, now_ns)
@@ -249,7 +249,7 @@ class Dnp3Driver:
         else:
             self._commands.sent(event)
 
-    def mark(self, remote: Device, mark: Mark) -> None:
+    def mark(self, remote: Device, mark: QualityMark) -> None:
         """Some of its points are no better than that, behind all that came."""
         self._writer.take(remote, [mark], self._clock.monotonic_ns())
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import logging
 from collections.abc import Sequence
 from typing import Final
@@ -11,8 +10,9 @@ from typing import Final
 import msgspec
 
 from drivers.dnp3.database import StaticData
-from drivers.dnp3.notes import Notes
-from drivers.dnp3.shown import Shown
+from drivers.dnp3.notes import OutstationEvents
+from drivers.dnp3.shown import ServedPoint
+from gateway.aio.waiting import wait_at_most
 from gateway.core.clock import Clock
 from gateway.core.errors import StorageError
 
@@ -25,27 +25,27 @@ _LOOK_S: Final = 1.0  # the clock may be set meanwhile
 class _Plan(msgspec.Struct):
     due_ns: int  # UTC, since 1970
     every_ns: int  # 0: once
-    points: list[Shown]
+    points: list[ServedPoint]
 
 
 class Freezer:
     """Of one outstation, for all its masters. What is planned lasts until the gateway starts anew."""
 
-    def __init__(self, data: StaticData, notes: Notes, clock: Clock) -> None:
+    def __init__(self, data: StaticData, notes: OutstationEvents, clock: Clock) -> None:
         self._data: Final = data
         self._notes: Final = notes
         self._clock: Final = clock
         self._plans: list[_Plan] = []  # a counter is in one at the most
         self._has_changed: Final = asyncio.Event()
 
-    def freeze(self, chosen: Sequence[Shown]) -> list[Shown]:
+    def freeze(self, chosen: Sequence[ServedPoint]) -> list[ServedPoint]:
         """At once. Those that may be cleared are given back, for `freeze_tallies`."""
         tallies = [one for one in chosen if one.is_tally]
         if len(tallies) < len(chosen):
             self._data.freeze([one for one in chosen if not one.is_tally])
         return tallies
 
-    async def freeze_tallies(self, tallies: Sequence[Shown], *, clear: bool = False) -> bool:
+    async def freeze_tallies(self, tallies: Sequence[ServedPoint], *, clear: bool = False) -> bool:
         """On disk. `clear`: they count from 0 on; False where that failed, and nothing was done."""
         try:
             rows, at_ns = await self._notes.freeze(tallies, clear=clear)
@@ -59,7 +59,7 @@ class Freezer:
             self._data.keep_frozen(rows, at_ns)
         return True
 
-    def plan(self, chosen: Sequence[Shown], at_ns: int, every_ns: int) -> bool:
+    def plan(self, chosen: Sequence[ServedPoint], at_ns: int, every_ns: int) -> bool:
         """From `at_ns` on, UTC, and again after each `every_ns` where that is not 0; in place of what was
         planned for them.
 
@@ -76,7 +76,7 @@ class Freezer:
         self._has_changed.set()
         return True
 
-    def forget(self, chosen: Sequence[Shown]) -> None:
+    def forget(self, chosen: Sequence[ServedPoint]) -> None:
         """Nothing is planned for these any more."""
         gone = frozenset(chosen)
         for plan in self._plans:
@@ -97,9 +97,7 @@ class Freezer:
             self._has_changed.clear()
             left_ns = [max(0, plan.due_ns - self._clock.wall_ns()) for plan in self._plans]
             wait_s = min(_LOOK_S, min(left_ns) / 1e9) if left_ns else None
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(wait_s):
-                    await self._has_changed.wait()
+            await wait_at_most(wait_s, self._has_changed)
 
 
 def _next_ns(plan: _Plan, now_ns: int) -> int:

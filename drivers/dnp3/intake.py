@@ -24,7 +24,7 @@ _NO_NUMBERS: Final = frozenset({"bi", "dbi", "bo", "boc", "ctr", "fctr"})
 _COMMANDED: Final = ("boc", "aoc")
 
 
-class Mark(msgspec.Struct, frozen=True):
+class QualityMark(msgspec.Struct, frozen=True):
     """Points that are no better than `quality`, by family. What is bad has no value, others keep theirs."""
 
     places: Mapping[str, Collection[int]]
@@ -97,7 +97,7 @@ class Intake:
             doubts=_doubts(objects, times, has_time=has_time, dated_from_ns=dated_from_ns),
         )
 
-    def mark(self, mark: Mark, *, received_ns: int, monotonic_ns: int) -> None:
+    def mark(self, mark: QualityMark, *, received_ns: int, monotonic_ns: int) -> None:
         """Nothing came of these points, or nothing that can be read."""
         columns = [
             column

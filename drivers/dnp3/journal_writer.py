@@ -13,7 +13,7 @@ from typing import Final
 import msgspec
 
 from drivers.dnp3.device import Device
-from drivers.dnp3.intake import Mark
+from drivers.dnp3.intake import QualityMark
 from drivers.dnp3.task import Task
 from drivers.dnp3.wire.events import AcknowledgementDue, Received
 from drivers.dnp3.wire.master import MasterSession
@@ -41,7 +41,7 @@ HELD: Final = Bound(
 
 class _Held(msgspec.Struct, frozen=True, eq=False):
     remote: Device
-    received: Received | Mark
+    received: Received | QualityMark
 
 
 class JournalWriter:
@@ -78,7 +78,7 @@ class JournalWriter:
         """What is held."""
         return HELD.at(len(self._held), HELD_MAX, self._held.dropped)
 
-    def take(self, remote: Device, received: Sequence[Received | Mark], now_ns: int) -> None:
+    def take(self, remote: Device, received: Sequence[Received | QualityMark], now_ns: int) -> None:
         """Values of one outstation, and what is wrong with some, in their order."""
         if not self._held.must_wait():
             self._put(remote, received, now_ns)
@@ -90,7 +90,7 @@ class JournalWriter:
         self._held.keep(
             lambda one: (
                 one.remote is not remote
-                or isinstance(one.received, Mark)
+                or isinstance(one.received, QualityMark)
                 or one.received.number != event.number
             )
         )
@@ -125,10 +125,10 @@ class JournalWriter:
 
     # --- parts ----------------------------------------------------------------------------------------------
 
-    def _put(self, remote: Device, received: Sequence[Received | Mark], now_ns: int) -> None:
+    def _put(self, remote: Device, received: Sequence[Received | QualityMark], now_ns: int) -> None:
         intake, received_ns = remote.intake, self._clock.wall_ns()
         for one in received:
-            if isinstance(one, Mark):
+            if isinstance(one, QualityMark):
                 intake.mark(one, received_ns=received_ns, monotonic_ns=now_ns)
                 continue
             has_time = not one.indications & Indications.NEED_TIME

@@ -22,7 +22,7 @@ from drivers.dnp3.wire.terms import ADDRESS_MAX
 from drivers.dnp3.wire.update_keys import KEY_SIZE, KEYS_MAX, Authority, Credential
 from gateway.config.whole_file import SECRET_BYTES_MAX, read_whole
 from gateway.disk.filesystem import RealFileSystem
-from gateway.disk.whole import UNFINISHED, replace_file
+from gateway.disk.whole import replace_file
 
 LINES_MAX: Final = 10_000
 EXPECTED: Final = "ADDRESS USER KEY, with 32 or 64 hexadecimal digits as the key: `10 1 0011…`"
@@ -153,9 +153,8 @@ def _line(remote: int, one: UserKey, comment: str) -> str:
 def _replace(path: Path, text: str) -> None:
     """After a power cut it is the old file or the new one."""
     path = path.resolve()
-    new = path.with_name(path.name + UNFINISHED)
     try:
         mode = stat.S_IMODE(path.stat().st_mode)
-        replace_file(RealFileSystem(), path, new, text.encode(), mode=mode)
+        replace_file(RealFileSystem(), path, text.encode(), mode=mode)
     except OSError as error:
         raise KeyFault(f"{path.name} cannot be written: {error.strerror or error}") from None

@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from typing import TYPE_CHECKING, Final, Protocol
 
 from drivers.dnp3.peer import Master
-from drivers.dnp3.wire.channel import Channel, Told
+from drivers.dnp3.wire.channel import Channel, StationEvent
 from drivers.dnp3.wire.events import Unreachable
 from drivers.dnp3.wire.outstation import OutstationSession
 
@@ -71,7 +71,7 @@ class Line:
         for one in self._perhaps:
             self.session.call(local=one.local, remote=one.remote)
 
-    def link_events(self, events: list[Told]) -> None:
+    def link_events(self, events: list[StationEvent]) -> None:
         """What the masters did."""
         for told in events:
             assert isinstance(told.session, OutstationSession)  # nobody else joins

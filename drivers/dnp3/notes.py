@@ -13,7 +13,7 @@ import msgspec
 from drivers.dnp3.exposed import COMMANDED, FROZEN
 from drivers.dnp3.operating import status_of
 from drivers.dnp3.quality import OUTCOMES
-from drivers.dnp3.shown import Shown
+from drivers.dnp3.shown import ServedPoint
 from drivers.dnp3.wire.controls import is_on
 from drivers.dnp3.wire.objects import Objects
 from drivers.dnp3.wire.terms import Status
@@ -28,7 +28,7 @@ from gateway.flow.resettable_counters import BEGAN_ANEW
 
 _SINGLE: Final = 3  # g41v3
 
-Row: TypeAlias = tuple[Shown, Value, Quality, int | None]
+Row: TypeAlias = tuple[ServedPoint, Value, Quality, int | None]
 """A point with its value, quality and native flags."""
 
 
@@ -36,11 +36,11 @@ class Note(msgspec.Struct, frozen=True, eq=False):
     """One thing that is noted of one point. `shown`: its events, as masters are told of them."""
 
     kind: str  # FROZEN or COMMANDED
-    of: Shown
-    shown: Shown
+    of: ServedPoint
+    shown: ServedPoint
 
 
-class Notes:
+class OutstationEvents:
     """Of one outstation."""
 
     def __init__(
@@ -52,7 +52,7 @@ class Notes:
         clock: Clock,
     ) -> None:
         """`server`: its name, with which the issuers of its masters begin."""
-        self.notebook: ServerEventLog | None = None  # set before anything runs
+        self.event_log: ServerEventLog | None = None  # set before anything runs
         self._server: Final = server
         self._offline_reason: Final = offline_reason
         self._clock: Final = clock
@@ -69,18 +69,18 @@ class Notes:
         """Counters as a master froze them."""
         self._keep([(self._frozen[row[0]], *row[1:]) for row in rows if row[0] in self._frozen])
 
-    async def freeze(self, tallies: Sequence[Shown], *, clear: bool) -> tuple[list[Row], int]:
+    async def freeze(self, tallies: Sequence[ServedPoint], *, clear: bool) -> tuple[list[Row], int]:
         """Counters that may be cleared, frozen on disk, and when that was. Raises `StorageError`."""
-        assert self.notebook is not None  # set before anything runs
-        found = await self.notebook.freeze([one.point.name for one in tallies], clear=clear)
+        assert self.event_log is not None  # set before anything runs
+        found = await self.event_log.freeze([one.point.name for one in tallies], clear=clear)
         rows = [_row(one, found[one.point.name]) for one in tallies]
         return rows, max(one.at_ns for one in found.values())
 
-    def frozen_before(self, counters: Iterable[Shown]) -> Iterator[tuple[Row, int]]:
+    def frozen_before(self, counters: Iterable[ServedPoint]) -> Iterator[tuple[Row, int]]:
         """Those of the counters that were frozen before a restart, and when."""
-        assert self.notebook is not None  # set before anything runs
+        assert self.event_log is not None  # set before anything runs
         for one in counters:
-            frozen = self.notebook.frozen(one.point.name) if one.is_tally else None
+            frozen = self.event_log.frozen(one.point.name) if one.is_tally else None
             if frozen is not None:
                 yield _row(one, frozen), frozen.at_ns
 
@@ -110,8 +110,8 @@ class Notes:
         if not rows:
             return
         shown, values, quality, native = zip(*rows, strict=True)
-        assert self.notebook is not None  # set before anything runs
-        self.notebook.note(
+        assert self.event_log is not None  # set before anything runs
+        self.event_log.note(
             Batch(
                 layout=shown[0].layout,  # they have one together
                 values=values,
@@ -126,7 +126,7 @@ class Notes:
         )
 
 
-def _row(one: Shown, frozen: Frozen) -> Row:
+def _row(one: ServedPoint, frozen: Frozen) -> Row:
     return one, frozen.value, frozen.quality, BEGAN_ANEW if frozen.has_jumped else None
 
 
@@ -137,6 +137,6 @@ def _rows(objects: Sequence[Objects]) -> Iterator[tuple[tuple[int, int], int, tu
             yield (header.group, index), header.variation, tuple(fields)
 
 
-def _number(one: Shown, variation: int, sent: float) -> float:
+def _number(one: ServedPoint, variation: int, sent: float) -> float:
     """What an analog output was to be, in the point's unit."""
     return (shortest_singles([sent])[0] if variation == _SINGLE else sent) * one.scale

@@ -9,14 +9,13 @@ from typing import Final, Self
 
 from drivers.dnp3.link import Dnp3Link
 from drivers.dnp3.transport import FROM_OUTSTATIONS_MAX, OPEN_S, channel_settings, link_settings, make_opener
-from drivers.dnp3.wire.channel import Channel, Told
+from drivers.dnp3.wire.channel import Channel, StationEvent
 from drivers.dnp3.wire.events import Answered, Event, Failed, Received, Sent, Unreachable
 from drivers.dnp3.wire.master import MasterSession, MasterSettings, Request
-from gateway.aio.pump import Pump, Traffic, explain
+from gateway.aio.pump import Pump
+from gateway.client.one_shot import close_once, open_once
 from gateway.core.clock import Clock
 from gateway.core.errors import LinkError
-
-_CLOSE_S: Final = 1.0
 
 
 class OneShotClient:
@@ -59,25 +58,16 @@ class OneShotClient:
         return self._opener.address
 
     async def __aenter__(self) -> Self:
-        loop = asyncio.get_running_loop()
         try:
-            async with asyncio.timeout(OPEN_S):
-                self._pump = await self._opener.open(
-                    lambda: Pump(self, clock=self._clock, loop=loop, traffic=Traffic())
-                )
-        except TimeoutError:
+            self._pump = await open_once(self._opener, self, clock=self._clock, within_s=OPEN_S)
+        except LinkError:
             self._opener.release()
-            raise LinkError(f"{self.address}: no {self._opener.awaited} within {OPEN_S:g} s") from None
-        except OSError as error:
-            self._opener.release()
-            raise LinkError(f"{self.address}: {explain(error)}") from error
+            raise
         return self
 
     async def __aexit__(self, *_error: object) -> None:
         pump, self._pump = self._pump, None
-        if pump is not None:
-            await pump.close("done", timeout_s=_CLOSE_S)
-        self._opener.release()
+        await close_once(self._opener, pump)
 
     async def ask(self, request: Request) -> Answered | None:
         """Its answer, after all values that it brought; None where it has none. Raises `LinkError`."""
@@ -102,7 +92,7 @@ class OneShotClient:
         """Nothing is asked by itself."""
         self.session.connected(self._clock.monotonic_ns())
 
-    def link_events(self, events: list[Told]) -> None:
+    def link_events(self, events: list[StationEvent]) -> None:
         """Values to whoever looks at them, an answer to whoever asked."""
         for _, event in events:
             if isinstance(event, Received):

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Coroutine, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from types import MappingProxyType
-from typing import Any, Final, TypeAlias
+from typing import Final, TypeAlias
 
 from drivers.dnp3.control import NATIVE
 from drivers.dnp3.place import FAMILIES
-from drivers.dnp3.shown import Shown
+from drivers.dnp3.shown import ServedPoint
 from drivers.dnp3.wire.controls import with_statuses
 from drivers.dnp3.wire.events import Asked
 from drivers.dnp3.wire.objects import Objects
@@ -27,6 +27,7 @@ from gateway.core.command import CommandResult, Outcome, RefusalCause
 from gateway.core.point import Value, ValueType
 from gateway.core.ports import CommandService
 from gateway.core.single import shortest_singles
+from gateway.core.tasks import Launch
 
 CONTROLS_MAX: Final = 32  # points of one request; more are refused
 UNDER_WAY_MAX: Final = 64  # points of one master that are being judged or carried out; one more is refused
@@ -37,14 +38,13 @@ _DONE: Final = frozenset({Outcome.ACCEPTED, Outcome.SENT, Outcome.VERIFIED})
 _SINGLE: Final = 3  # g41v3
 _WHOLE: Final = 1e-6  # what a whole number may be off for having been multiplied
 
-Launch: TypeAlias = Callable[[str, Coroutine[Any, Any, None]], None]
 Answer: TypeAlias = Callable[[Asked, Sequence[Objects]], bool]
 """False where the master does not wait for it any more."""
 Told: TypeAlias = Callable[[Sequence[Objects], Sequence[Status]], None]
 """Controls, each with its answer."""
-Outputs: TypeAlias = Mapping[tuple[int, int], Shown]
+Outputs: TypeAlias = Mapping[tuple[int, int], ServedPoint]
 """By group of commands and index."""
-Control: TypeAlias = tuple[Shown, Value] | Status
+Control: TypeAlias = tuple[ServedPoint, Value] | Status
 """What to write, or why not."""
 
 
@@ -164,7 +164,7 @@ class Operator:
             self._told(asked.objects, said)
         return not asked.wants_answer or self._answer(asked, with_statuses(asked.objects, said))
 
-    def _status(self, result: CommandResult, one: Shown) -> Status:
+    def _status(self, result: CommandResult, one: ServedPoint) -> Status:
         return status_of(result, is_offline=bool(self._command_service.offline_reason(one.point.device)))
 
 
@@ -211,7 +211,7 @@ def _controls(objects: Sequence[Objects], outputs: Outputs) -> Iterator[Control]
             yield value if isinstance(value, Status) else (one, value)
 
 
-def _state(one: Shown, code: int, count: int) -> Value | Status:
+def _state(one: ServedPoint, code: int, count: int) -> Value | Status:
     """What a CROB writes: close and latch on true, trip and latch off false."""
     trip_close, operation = code >> TRIP_CLOSE_SHIFT, code & OPERATION_MASK
     if code & (CLEAR | QUEUE) or not count:
@@ -232,7 +232,7 @@ def _state(one: Shown, code: int, count: int) -> Value | Status:
     return state if kind is ValueType.BOOL else float(state) if kind is ValueType.FLOAT else int(state)
 
 
-def _number(one: Shown, variation: int, sent: float) -> Value | Status:
+def _number(one: ServedPoint, variation: int, sent: float) -> Value | Status:
     """What an analog output writes, as the point has it."""
     if not math.isfinite(sent):
         return Status.FORMAT_ERROR

@@ -13,12 +13,12 @@ from drivers.dnp3.exposed import FROZEN, Dnp3Exposed, Dnp3Exposure, favourite
 from drivers.dnp3.notes import Note
 from drivers.dnp3.place import COMMANDS, FAMILIES, PointAddress
 from drivers.dnp3.reporting import EventsOf
-from drivers.dnp3.shown import Shown
+from drivers.dnp3.shown import ServedPoint
 from drivers.dnp3.tag import Dnp3Tag
 from drivers.dnp3.wire.attributes import Value
 from gateway.client.served_columns import served_columns
 from gateway.config.calculated import TallyTag
-from gateway.config.notes import Noted, noted_of
+from gateway.config.notes import NotedEvent, noted_of
 from gateway.config.site import ExposedPoint, ExposeRule, Site
 from gateway.core.errors import Problem
 from gateway.core.point import Layout, ValueType
@@ -42,7 +42,7 @@ class OutstationParts(msgspec.Struct, frozen=True, kw_only=True):
 
     name: str  # on its link; empty: the one at `local`
     local: int
-    shown: tuple[Shown, ...]
+    shown: tuple[ServedPoint, ...]
     notes: tuple[Note, ...]
     says: dict[int, Value]  # device attributes
     files: dict[str, Path]
@@ -58,7 +58,7 @@ def place_points(
 ) -> tuple[OutstationParts, list[Problem]]:
     """The points of the outstation that `rules` are about, and those that cannot be."""
     problems: list[Problem] = []
-    shown: dict[int, Shown] = {}  # by identity of what is exposed
+    shown: dict[int, ServedPoint] = {}  # by identity of what is exposed
     taken: dict[PointAddress, ExposedPoint] = {}
     for one in (one for rule in rules for one in rule.points):
         if one.point.name not in places:
@@ -87,12 +87,12 @@ def place_points(
     return parts, problems
 
 
-def _shown(site: Site, one: ExposedPoint, layout: Layout, column: int) -> Shown:
+def _shown(site: Site, one: ExposedPoint, layout: Layout, column: int) -> ServedPoint:
     model, point = _exposed(one), one.point
     family, index = model.at.family, model.at.index
     device = site.devices.get(point.device)
     tag = None if device is None or point.tag not in device.tags else device.tags[point.tag].model
-    return Shown(
+    return ServedPoint(
         point=point,
         layout=layout,
         column=column,
@@ -112,11 +112,11 @@ def _shown(site: Site, one: ExposedPoint, layout: Layout, column: int) -> Shown:
     )
 
 
-def _note(noted: Noted, of: Shown, layout: Layout, column: int) -> Note:
+def _note(noted: NotedEvent, of: ServedPoint, layout: Layout, column: int) -> Note:
     """Its events look like those of the point, but for their group."""
     family = FAMILIES["fctr"] if noted.note == FROZEN else COMMANDS[of.family.key]
     variation = of.event_variation if noted.note == FROZEN else favourite(family.events, of.point.type)
-    shown = Shown(
+    shown = ServedPoint(
         point=noted.point,
         layout=layout,
         column=column,
@@ -144,7 +144,7 @@ def _type_problems(one: ExposedPoint) -> Iterable[Problem]:
         yield Problem((*one.path, "at"), found, "bi:, dbi: or bo: for a state")
 
 
-def _attributes(site: Site, shown: Sequence[Shown]) -> dict[int, Value]:
+def _attributes(site: Site, shown: Sequence[ServedPoint]) -> dict[int, Value]:
     """Who we are, and how many points there are."""
     try:
         revision = version(_PACKAGE)

@@ -17,8 +17,8 @@ from drivers.dnp3.database import StaticData
 from drivers.dnp3.file_server import FileServer
 from drivers.dnp3.freezing import Freezer
 from drivers.dnp3.keys import KeyFault, write_keys
-from drivers.dnp3.notes import Notes
-from drivers.dnp3.operating import Launch, Operator, Outputs
+from drivers.dnp3.notes import OutstationEvents
+from drivers.dnp3.operating import Operator, Outputs
 from drivers.dnp3.outstation_link import taker
 from drivers.dnp3.reporting import WINDOW, EventsOf, MastersTime, Reporter, done
 from drivers.dnp3.timestamps import time_ms
@@ -41,6 +41,7 @@ from gateway.aio.listener import Network, is_in
 from gateway.core.bounded import Level
 from gateway.core.clock import Clock
 from gateway.core.ports import CommandService
+from gateway.core.tasks import Launch
 from gateway.flow.delivery_queue import DeliveryQueue
 
 if TYPE_CHECKING:
@@ -51,7 +52,7 @@ _NOTHING: Final = Indications(0)
 _SAID_NS: Final = 60_000_000_000
 
 
-class Station(msgspec.Struct, frozen=True, kw_only=True):
+class OutstationState(msgspec.Struct, frozen=True, kw_only=True):
     """What all masters of an outstation share. `paths`: of files, by name."""
 
     name: str  # with that of the link, as issuers have it
@@ -68,7 +69,7 @@ class Station(msgspec.Struct, frozen=True, kw_only=True):
     launch: Launch
     clock: Clock
     refused: Counter[str]
-    notes: Notes
+    notes: OutstationEvents
     freezer: Freezer
     keys: Path | None = None  # the file with update keys, where an authority may change them
 
@@ -81,7 +82,7 @@ class Master:
         name: str,
         remote: int,
         networks: Collection[Network],
-        station: Station,
+        station: OutstationState,
         make_session: Callable[[EventBuffer], OutstationSession],
     ) -> None:
         """`remote`: its address. `networks`: where it connects from; empty: from anywhere."""
@@ -123,18 +124,18 @@ class Master:
             told=station.notes.controlled,
             refused=lambda status: self._refuse(f"status {status} {status.name.lower().replace('_', ' ')}"),
         )
-        self._shelf: Final = (
+        self._file_server: Final = (
             FileServer(station.paths, read=station.read, fragment_size=station.fragment_size)
             if station.paths
             else None
         )
-        self._desk: Final = RequestHandler(
+        self._requests: Final = RequestHandler(
             self,
             data=station.data,
             classes=classes,
             freezer=station.freezer,
             operator=self.operator,
-            shelf=self._shelf,
+            file_server=self._file_server,
             policy=station.policy,
             clock=station.clock,
             launch=station.launch,
@@ -171,8 +172,8 @@ class Master:
         """It is gone. What it did not confirm stays in its buffer; what finds no room there stays on disk."""
         self.line = None
         self.wake()
-        if self._shelf is not None:
-            self._shelf.close()
+        if self._file_server is not None:
+            self._file_server.close()
 
     def wake(self) -> None:
         """There may be something to say."""
@@ -199,7 +200,7 @@ class Master:
         if isinstance(event, Confirmed):
             done(event.tokens)
         elif isinstance(event, Asked):
-            self._desk.take(event)
+            self._requests.take(event)
         elif isinstance(event, Declined):
             self.operator.decline(event.objects, event.status)
         elif isinstance(event, Deselected):

@@ -13,6 +13,7 @@ if TYPE_CHECKING:
     import click
 
     from gateway.config.kinds import DriverModels
+    from gateway.simulate.site import SiteSimulator
 
 
 class Dnp3Plugin(DriverPlugin):
@@ -49,6 +50,11 @@ class Dnp3Plugin(DriverPlugin):
         from drivers.dnp3.tools.commands import simulate
 
         return simulate
+
+    def site_simulator(self) -> SiteSimulator:
+        from drivers.dnp3.tools.simulate import simulate_site
+
+        return simulate_site
 
     def validate(self) -> Validate:
         from drivers.dnp3.validation import validate

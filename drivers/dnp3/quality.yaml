@@ -87,7 +87,7 @@ outstation session:
   INITIALIZE_DATA, start and stop of applications, SAVE_CONFIGURATION: {status: exempt, why: "refused with IIN2.0, because the gateway has nothing that they could act on"}
 
 outstation as a server:
-  class, variations, deadband and event mode for every kind of point: {status: done, how: "Wireshark reads everything that is sent, with correct checksums", proof: &served [tests/drivers/dnp3/test_dnp3_served.py, tests/drivers/dnp3/test_dnp3_served_wireshark.py]}
+  class, variations, deadband and event mode for every kind of point: {status: done, how: "Wireshark reads everything that is sent, with correct checksums", proof: &served [tests/drivers/dnp3/test_dnp3_served.py, &functions tests/drivers/dnp3/test_dnp3_served_functions.py, tests/drivers/dnp3/test_dnp3_served_wireshark.py]}
   start-up, integrity, all classes, unsolicited responses, attributes: {status: done, how: "with opendnp3 as the master", proof: &system [tests/system/test_dnp3_outstation.py]}
   events come from the journal, survive SIGKILL, and reach each of several masters once: {status: done, how: "two masters of opendnp3; 10,000 events as fast as possible", proof: *system}
   masters whose connections are cut, silent, late or replaced: {status: done, how: "many seeds in virtual time", proof: [tests/drivers/dnp3/test_dnp3_served_storms.py]}
@@ -97,18 +97,18 @@ outstation as a server:
   two masters with one address, half-open connections, connections without requests, floods, unknown addresses: {status: done, proof: *served}
   any request at all: {status: done, how: "answered, refused or counted", proof: [tests/drivers/dnp3/test_dnp3_assemble_server.py]}
   deliberately wrong frames, segments and confirmations by a master of py1815: {status: done, proof: *broken}
-  time from the master: {status: done, how: "requested, used for events, or refused; the gateway's clock is never set", proof: *served}
-  restart, frozen counters, files, reloading the configuration: {status: done, proof: *served}
+  time from the master: {status: done, how: "requested, used for events, or refused; the gateway's clock is never set", proof: [*functions]}
+  restart, frozen counters, files, reloading the configuration: {status: done, proof: [*functions]}
   TCP in both directions, TLS, UDP, serial ports: {status: done, how: "with opendnp3", proof: *system}
   masters that must authenticate: {status: done, how: "with the gateway's own master", proof: *served}
-  writing deadbands: {status: done, how: "with `deadbands: accept`, until a restart; opendnp3 writes them", proof: [tests/drivers/dnp3/test_dnp3_served.py, tests/system/test_dnp3_outstation.py]}
-  ASSIGN_CLASS: {status: done, how: "with `classes: accept`, for each master separately, until a restart; opendnp3 assigns them", proof: [tests/drivers/dnp3/test_dnp3_served.py, tests/system/test_dnp3_outstation.py]}
+  writing deadbands: {status: done, how: "with `deadbands: accept`, until a restart; opendnp3 writes them", proof: [*functions, tests/system/test_dnp3_outstation.py]}
+  ASSIGN_CLASS: {status: done, how: "with `classes: accept`, for each master separately, until a restart; opendnp3 assigns them", proof: [*functions, tests/system/test_dnp3_outstation.py]}
   reassigned events are independent of their old class: {status: todo, why: "on disk, events are sorted by their configured class. If a master does not read this class, reassigned events behind it wait"}
   FREEZE_CLEAR: {status: done, how: "with `clear: accept` of a counter, over restarts and resets of the device; opendnp3 clears one before a SIGKILL", proof: [tests/drivers/dnp3/test_dnp3_clearing.py, tests/flow/test_tallies.py, tests/system/test_dnp3_outstation.py]}
   meaning of DISCONTINUITY: {status: todo, why: "named as in opendnp3; no source shows that it is meant for a counter that starts again"}
-  freeze at a time: {status: done, how: "times and intervals as CODESYS documents them for its master; tested with the gateway's own master, because no peer sends the request", proof: *served}
+  freeze at a time: {status: done, how: "times and intervals as CODESYS documents them for its master; tested with the gateway's own master, because no peer sends the request", proof: [*functions]}
   writing files: {status: exempt, why: "refused, because the files belong to the configuration"}
-  events of frozen counters, also over a restart: {status: done, how: "with `frozen_class`; opendnp3 freezes and receives them", proof: &notes [tests/drivers/dnp3/test_dnp3_notes.py, tests/drivers/dnp3/test_dnp3_served.py, tests/system/test_dnp3_outstation.py]}
+  events of frozen counters, also over a restart: {status: done, how: "with `frozen_class`; opendnp3 freezes and receives them", proof: &notes [tests/drivers/dnp3/test_dnp3_notes.py, *functions, tests/system/test_dnp3_outstation.py]}
   events of commands from any source (groups 13 and 43): {status: done, how: "with `command_class`; opendnp3 receives each one with its status", proof: *notes}
   events of commands to a tag that a point with `expr` is calculated from: {status: todo, why: "only a point that shows the tag itself reports them"}
   events of security statistics: {status: todo, why: "not written yet"}

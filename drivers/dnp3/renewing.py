@@ -11,7 +11,7 @@ from typing import Final
 
 from drivers.dnp3.keys import KeyFault, UserKey, write_keys
 from drivers.dnp3.timestamps import time_ms
-from drivers.dnp3.wire.channel import Told
+from drivers.dnp3.wire.channel import StationEvent
 from drivers.dnp3.wire.events import KeysChanged
 from drivers.dnp3.wire.secure_master import SecureMasterSession
 from drivers.dnp3.wire.update_keys import Authority
@@ -43,7 +43,7 @@ class Renewals:
 
     def __init__(
         self, path: Path, outstations: Iterable[Renewed], *, age_ns: int, clock: Clock,
-        tell: Callable[[list[Told]], None], wake: Callable[[], None],
+        tell: Callable[[list[StationEvent]], None], wake: Callable[[], None],
     ) -> None:  # fmt: skip
         """`age_ns`: how old a key gets. `tell`: for what sessions say to a key that is kept."""
         self.deadline_ns = 0  # when `on_deadline` wants to be called
@@ -71,7 +71,7 @@ class Renewals:
                 if changed.is_awaited:
                     now_ns = self._clock.monotonic_ns()
                     events = one.session.keys_kept(changed, now_ns, is_kept=not fault)
-                    self._tell([Told(one.session, event) for event in events])
+                    self._tell([StationEvent(one.session, event) for event in events])
                     self._wake()
         finally:
             worker.close()

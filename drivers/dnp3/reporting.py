@@ -16,7 +16,7 @@ from typing import Any, Final, NamedTuple, TypeAlias
 import msgspec
 
 from drivers.dnp3.blocks import Block, blocks_of
-from drivers.dnp3.shown import Shown
+from drivers.dnp3.shown import ServedPoint
 from drivers.dnp3.timestamps import time_ms
 from drivers.dnp3.wire.event_buffer import EventBuffer, Events
 from drivers.dnp3.wire.terms import Flag
@@ -38,7 +38,7 @@ EVENTS: Final = Bound(
     labels=("server", "taker"),
     holds=("Reporter._pending",),
 )
-EventsOf: TypeAlias = Callable[[Layout], Mapping[int, tuple[Shown, ...]]]
+EventsOf: TypeAlias = Callable[[Layout], Mapping[int, tuple[ServedPoint, ...]]]
 """Where the points of a layout show, by column: the journal also has layouts of configurations before."""
 
 _BINARY: Final = frozenset({2, 4})
@@ -85,8 +85,8 @@ class Reporter:
         buffer: EventBuffer,
         *,
         events_of: EventsOf,
-        class_of: Callable[[Shown], int],
-        deadband_of: Callable[[Shown], float],
+        class_of: Callable[[ServedPoint], int],
+        deadband_of: Callable[[ServedPoint], float],
         changes: Callable[[], int],
         now_ns: Callable[[], int],
         wake: Callable[[], None],
@@ -105,7 +105,7 @@ class Reporter:
         self._changes: Final = changes
         self._now_ns: Final = now_ns
         self._pending: deque[_Told] = deque()  # the rest of one entry
-        self._last: dict[Shown, tuple[object, int]] = {}  # of points with a deadband
+        self._last: dict[ServedPoint, tuple[object, int]] = {}  # of points with a deadband
         self._blocks: dict[Layout, tuple[tuple[int, ...] | None, tuple[Block, ...]]] = {}  # of the last batch
         self._seen = changes()
         self._lost = 0
@@ -237,7 +237,7 @@ class Reporter:
             self._blocks[batch.layout] = (batch.columns, known)
         return known
 
-    def _has_moved(self, one: Shown, value: object, flags: int, deadband: float) -> bool:
+    def _has_moved(self, one: ServedPoint, value: object, flags: int, deadband: float) -> bool:
         last, last_flags = self._last.get(one, (None, -1))
         if (
             flags == last_flags

@@ -10,7 +10,7 @@ from typing import Any, Final, TypeAlias
 
 from drivers.dnp3.database import COUNTER, StaticData
 from drivers.dnp3.line import Line
-from drivers.dnp3.notes import Notes
+from drivers.dnp3.notes import OutstationEvents
 from drivers.dnp3.operating import UNDER_WAY_MAX
 from drivers.dnp3.peer import Master
 from drivers.dnp3.wire.channel import ChannelSettings
@@ -55,7 +55,7 @@ class Dnp3Server:
         clock: Clock,
         listener: MakeListener | None = None,
         endpoint: Endpoint | None = None,
-        notes: Sequence[Notes] = (),
+        notes: Sequence[OutstationEvents] = (),
     ) -> None:
         """Masters connect to `listener(accept)`, or are at the other end of `endpoint`.
 
@@ -140,15 +140,15 @@ class Dnp3Server:
         for data in self.data:
             data.look = look
 
-    def keep_notes(self, notebook: ServerEventLog) -> None:
-        """As `Noting.keep_notes`."""
+    def use_event_log(self, event_log: ServerEventLog) -> None:
+        """As `LogsEvents.use_event_log`."""
         for notes, data in zip(self._notes, self.data, strict=False):
-            notes.notebook = notebook
+            notes.event_log = event_log
             for row, at_ns in notes.frozen_before(data.points(COUNTER, None)):
                 data.keep_frozen([row], at_ns, is_news=False)
 
     def commanded(self, command: Command, result: CommandResult) -> None:
-        """As `Noting.commanded`."""
+        """As `LogsEvents.commanded`."""
         for notes in self._notes:
             notes.commanded(command, result)
 

@@ -15,8 +15,8 @@ from drivers.dnp3.keys import (
 )
 from drivers.dnp3.link import Dnp3Link
 from drivers.dnp3.renewing import Renewals, Renewed
-from drivers.dnp3.wire.channel import Told
-from drivers.dnp3.wire.examination import Said
+from drivers.dnp3.wire.channel import StationEvent
+from drivers.dnp3.wire.examination import ResponseKind
 from drivers.dnp3.wire.master import Acknowledgement, MasterSession, MasterSettings
 from drivers.dnp3.wire.secure_master import SecureMasterSession
 from drivers.dnp3.wire.update_keys import Authority
@@ -39,7 +39,7 @@ def make_session(link: Dnp3Link, key: UserKey | None) -> MasterSession:
 
     return SecureMasterSession(
         key.user, key.credential, CIPHER, settings,
-        aggressive_mode=link.aggressive_mode, proven=frozenset(map(Said, link.proven)),
+        aggressive_mode=link.aggressive_mode, proven=frozenset(map(ResponseKind, link.proven)),
     )  # fmt: skip
 
 
@@ -78,7 +78,7 @@ def open_authorities(
 
 def make_renewals(
     link: Dnp3Link, keys: Mapping[int, UserKey], authorities: Mapping[int, Authority],
-    sessions: Mapping[int, MasterSession], *, clock: Clock, tell: Callable[[list[Told]], None],
+    sessions: Mapping[int, MasterSession], *, clock: Clock, tell: Callable[[list[StationEvent]], None],
     wake: Callable[[], None],
 ) -> Renewals | None:  # fmt: skip
     """What keeps update keys young. `sessions`: by outstation."""

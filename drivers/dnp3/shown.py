@@ -22,7 +22,7 @@ _DOES_NOT_FIT: Final = q.BAD | q.OVERFLOW
 _STATES: Final = frozenset(DoubleBit)
 
 
-class Shown(msgspec.Struct, frozen=True, kw_only=True, eq=False):
+class ServedPoint(msgspec.Struct, frozen=True, kw_only=True, eq=False):
     """One point as one point of the outstation."""
 
     point: Point

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Annotated, Final, Literal
+from typing import Annotated, Literal
 
 from pydantic import Field
 
@@ -15,8 +15,6 @@ from gateway.config.tag import Tag, Write
 from gateway.config.values import Duration
 from gateway.core.errors import Problem
 from gateway.core.point import ValueType
-
-_NUMBERS: Final = frozenset({ValueType.INT, ValueType.FLOAT})
 
 
 class Pulse(Model):

@@ -9,7 +9,7 @@ from drivers.dnp3.wire.channel import ChannelSettings
 from drivers.dnp3.wire.fragment import FRAGMENT_SIZE_MAX
 from drivers.dnp3.wire.link_layer import LinkSettings
 from drivers.dnp3.wiring import Wiring
-from gateway.aio.endpoint import Back, Endpoint, Opener
+from gateway.aio.endpoint import Endpoint, Opener, RestoredWhen
 from gateway.aio.incoming import IncomingOpener
 from gateway.aio.rs485 import make_rs485
 from gateway.aio.serial import SerialOpener
@@ -40,7 +40,7 @@ def make_endpoint(name: str, wiring: Wiring, *, clock: Clock, tls: ssl.SSLContex
         clock=clock,
         open_timeout_s=_CALLED_S if wiring.is_called else OPEN_S,
         backoff=link_keys.backoff_of(wiring.reconnect),
-        back=Back.HEARD,  # a device server takes connections whoever is behind it
+        back=RestoredWhen.HEARD,  # a device server takes connections whoever is behind it
     )
 
 

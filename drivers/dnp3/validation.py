@@ -12,7 +12,8 @@ from drivers.dnp3.wire.describe import describe_frame
 from drivers.dnp3.wire.link import HEADER_SIZE, LENGTH_MIN, START, Deframer, Frame
 from drivers.dnp3.wire.transport import Reassembler
 from gateway.core.errors import RemoteProtocolError
-from gateway.core.hex_frames import counted, fault, hex_lines
+from gateway.core.figures import counted
+from gateway.core.hex_frames import fault, hex_lines
 from gateway.core.validation import Finding, Verdict
 
 FRAGMENT_SIZE_MAX: Final = 65_536
@@ -43,7 +44,7 @@ def validate(data: bytes) -> Verdict:
                 if frame.data and (fragment := sender.feed(frame.data)) is not None:
                     findings += _judged(line.number, fragment)
     words = f": {describe_frame(frames[0])}" if len(frames) == 1 and not findings else ""
-    return Verdict(findings=tuple(findings), summary=f"{counted(len(frames))}{words}")
+    return Verdict(findings=tuple(findings), summary=f"{counted(len(frames), 'frame')}{words}")
 
 
 def _size_of(line: int, octets: bytes) -> tuple[int, Finding | None]:

@@ -8,6 +8,7 @@ from typing import Annotated, Final, Literal
 from pydantic import AfterValidator, BeforeValidator, Field, PlainValidator, ValidationInfo, WithJsonSchema
 
 from drivers.dnp3.wire.terms import ADDRESS_MAX
+from gateway.config.certificate_keys import certificate_files, pair_problems, server_problems
 from gateway.config.lines import LINE_EXPECTED, PORT_EXPECTED, Line, Port, Rs485Mode, wire_of
 from gateway.config.model import Model, defaults
 from gateway.config.networks import NetworkField
@@ -146,7 +147,7 @@ class Wiring(Model):
 
     def files(self) -> tuple[str, ...]:
         """As `gateway.config.models.Link`."""
-        return tuple(file for file in (self.ca, self.cert, self.key_file) if file is not None)
+        return certificate_files(self)
 
     def wiring_problems(self) -> Iterable[Problem]:
         """What single fields cannot show."""
@@ -158,9 +159,7 @@ class Wiring(Model):
                 yield Problem((key,), f"{key} with transport: {self.transport}", expected)
         if self.transport in _NETWORK:
             yield from self._end_problems()
-        if (self.cert is None) != (self.key_file is None):
-            key, other = ("cert", "key_file") if self.key_file is None else ("key_file", "cert")
-            yield Problem((key,), f"{key} without {other}", "both or none of them")
+        yield from pair_problems(self)
         if self.rs485 is not None:
             yield from (Problem(("rs485", *p.path), p.found, p.expected) for p in self.rs485.problems())
             if self.rs485.receive_during_send:
@@ -177,6 +176,4 @@ class Wiring(Model):
         if self.allow and not self.is_called:
             yield Problem(("allow",), "allow without being called", "listen: alone, or no allow")
         if self.transport == "tls" and self.is_called:
-            for key in ("ca", "cert", "key_file"):
-                if getattr(self, key) is None:
-                    yield Problem((), f"no '{key}'", f"{key}: both sides show certificates")
+            yield from server_problems(self)

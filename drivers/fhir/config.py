@@ -32,7 +32,7 @@ def _resource_types(value: object) -> tuple[str, ...]:
 
 _TYPE: Final = {"enum": [*PARAMETERS]}
 ResourceTypes = Annotated[
-    Any,  # tuple[str, ...], as `Texts`
+    Any,  # tuple[str, ...], as `FileChanges`
     PlainValidator(_resource_types),
     WithJsonSchema({"anyOf": [_TYPE, {"type": "array", "items": _TYPE}]}),
 ]

@@ -16,6 +16,7 @@ if TYPE_CHECKING:
     import click
 
     from gateway.config.kinds import DocumentModels
+    from gateway.simulate.site import SiteSimulator
 
 _NAMESPACE: Final = b"http://hl7.org/fhir"  # of resources in XML
 
@@ -55,6 +56,11 @@ class FhirPlugin(DriverPlugin):
         from drivers.fhir.tools.commands import simulate
 
         return simulate
+
+    def site_simulator(self) -> SiteSimulator:
+        from drivers.fhir.tools.simulated_site import simulate_site
+
+        return simulate_site
 
     def command(self) -> click.Command:
         from drivers.fhir.tools.commands import fhir

@@ -13,6 +13,7 @@ from gateway.aio.patient_thread import PatientThread
 from gateway.config.document_models import DestinationModel
 from gateway.core.document_transport import OutgoingDocument
 from gateway.core.errors import LinkError
+from gateway.disk.filesystem import RealFileSystem
 
 ANSWER_S: Final = 300.0  # for a large document on a slow share
 NAME_BYTES_MAX: Final = 255  # of a file, on any usual file system
@@ -59,11 +60,7 @@ class FolderDestination:
             with contextlib.suppress(OSError):
                 partial.unlink()
             raise
-        directory = os.open(self._path, os.O_RDONLY | os.O_DIRECTORY)
-        try:
-            os.fsync(directory)
-        finally:
-            os.close(directory)
+        RealFileSystem().sync_directory(self._path)
 
     def _name(self, document: OutgoingDocument) -> str:
         """`ADT_0001-1766512345-41.hl7`: unique, and the same each time this document is sent."""

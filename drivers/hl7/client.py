@@ -2,23 +2,20 @@
 
 from __future__ import annotations
 
-import asyncio
 import logging
 from collections.abc import Callable
 from typing import Final
 
 from drivers.hl7.wire.answers import Answer, read_answer
 from drivers.hl7.wire.mllp import MllpSession
-from gateway.aio.pump import Pump, Traffic, explain
-from gateway.aio.tcp import TcpOpener
-from gateway.aio.tls import TlsFault, TlsFiles, client_context
+from gateway.aio.pump import Pump
+from gateway.aio.tls import TlsFiles
+from gateway.client.one_shot import connect
 from gateway.config.values import HostPort
 from gateway.core.clock import Clock
-from gateway.core.errors import LinkError
 
 _log = logging.getLogger("gateway.documents")
 
-OPEN_S: Final = 10.0
 ANSWER_BYTES_MAX: Final = 1_000_000
 
 
@@ -54,27 +51,13 @@ class MllpClient:
     async def connect(self) -> Connection:
         """A new connection. Raises `LinkError`."""
         connection = self._connection = Connection(self._take)
-        try:
-            tls = None if self._tls is None else client_context(self._tls)  # the files of this moment
-            opener = TcpOpener(self._host.host, self._host.port, tls=tls)
-            async with asyncio.timeout(OPEN_S):
-                connection.pump = await opener.open(lambda: self._new_pump(connection))
-        except TlsFault as fault:
-            raise LinkError(f"{fault.key}: {fault}") from None
-        except TimeoutError:
-            raise LinkError(f"{self._host}: no connection within {OPEN_S:g} s") from None
-        except OSError as error:
-            raise LinkError(f"{self._host}: {explain(error)}") from error
+        connection.pump = await connect(self._host, self._tls, connection, clock=self._clock)
         return connection
 
     def drop(self, reason: str) -> None:
         """Close the connection, where there is one."""
         if self._connection is not None and self._connection.pump is not None:
             self._connection.pump.drop(reason)
-
-    def _new_pump(self, connection: Connection) -> Pump:
-        loop = asyncio.get_running_loop()
-        return Pump(connection, clock=self._clock, loop=loop, traffic=Traffic())
 
 
 class Connection:

@@ -28,7 +28,7 @@ from drivers.hl7.wire.message import (
     unescape,
     with_short_fields,
 )
-from drivers.hl7.wire.path import Place, parse_path
+from drivers.hl7.wire.path import FieldPath, parse_path
 from gateway.core.document import ABSENT, Absent, Leaf, Select, ShownField, ShownPart
 from gateway.core.orders import OrderedStep
 from gateway.core.patients import Admission
@@ -214,7 +214,7 @@ def _text(value: Leaf | Absent) -> str:
     return escape(str(value) if not isinstance(value, bool) else "Y" if value else "N")
 
 
-def _segment(name: str, occurrence: int, texts: Mapping[Place, str]) -> str:
+def _segment(name: str, occurrence: int, texts: Mapping[FieldPath, str]) -> str:
     own = {
         place: text
         for place, text in texts.items()
@@ -233,7 +233,7 @@ def _segment(name: str, occurrence: int, texts: Mapping[Place, str]) -> str:
     return DEFAULT.field.join([name, *fields]) if fields else ""
 
 
-def _joined(texts: Mapping[Place, str], levels: Sequence[tuple[str, str]]) -> str:
+def _joined(texts: Mapping[FieldPath, str], levels: Sequence[tuple[str, str]]) -> str:
     """One field out of its pieces, however deep they lie."""
     if not levels:
         return next(iter(texts.values()), "")

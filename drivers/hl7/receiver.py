@@ -18,7 +18,7 @@ from drivers.hl7.wire.header import MessageHeader
 from drivers.hl7.wire.message import MARK, split, with_character_set
 from drivers.hl7.wire.mllp import MllpSession
 from gateway.aio.clock import SystemClock
-from gateway.aio.listener import Connection, Limits, Listener, Over
+from gateway.aio.listener import Connection, Limits, Listener, Medium
 from gateway.aio.tls import TlsFault, server_context
 from gateway.client.link_keys import tls_files
 from gateway.config.document_models import SourceModel
@@ -97,7 +97,7 @@ class Hl7Receiver:
                 model.listen.port,
                 accept=lambda connection: MessageSender(self, connection, intake, tasks),
                 clock=self._clock,
-                over=Over.TCP if tls is None else Over.TLS,
+                over=Medium.TCP if tls is None else Medium.TLS,
                 tls=tls,
                 limits=limits,
             )

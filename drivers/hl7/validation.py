@@ -15,6 +15,7 @@ from drivers.hl7.value_rules import judged_text, judged_values, shown
 from drivers.hl7.wire.definitions import FIELD_TYPES, SEGMENTS
 from drivers.hl7.wire.message import MARK, NULL, Delimiters, with_one_end
 from drivers.hl7.wire.value_types import VALUE_TYPES
+from gateway.core.figures import counted
 from gateway.core.validation import Finding, Verdict
 
 _UTF_16: Final = b"\xff\xfe", b"\xfe\xff"
@@ -49,9 +50,10 @@ class _Judge:
         if not self._headers:
             return "no message"
         if len(self._headers) > 1:
-            return f"{len(self._headers)} messages, {_counted(self._segments)}"
+            return f"{len(self._headers)} messages, {counted(self._segments, 'segment')}"
         header = self._headers[0]
-        return f"{header.title or 'a message'}, version {header.version or '?'}, {_counted(self._segments)}"
+        segments = counted(self._segments, "segment")
+        return f"{header.title or 'a message'}, version {header.version or '?'}, {segments}"
 
     def findings(self, data: bytes) -> Iterator[Finding]:
         """In their order."""
@@ -181,7 +183,3 @@ def _lines(data: bytes) -> Iterator[_Line]:
 
 def _text(data: bytes) -> str:
     return data.decode("utf-8", errors="replace")
-
-
-def _counted(segments: int) -> str:
-    return "1 segment" if segments == 1 else f"{segments} segments"

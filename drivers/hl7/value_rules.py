@@ -8,6 +8,7 @@ from typing import Final
 
 from drivers.hl7.wire.message import NULL, Delimiters
 from drivers.hl7.wire.value_types import ValueType
+from gateway.core.figures import shortened
 from gateway.core.validation import Finding
 
 _CONTROL: Final = re.compile(r"[\x00-\x08\x0a-\x1f\x7f]")
@@ -43,4 +44,4 @@ def judged_values(
 
 def shown(text: str) -> str:
     """In quotes, without control characters, and not too long."""
-    return repr(text if len(text) <= _CHARACTERS_SHOWN else f"{text[:_CHARACTERS_SHOWN]}…")
+    return repr(shortened(text, _CHARACTERS_SHOWN))

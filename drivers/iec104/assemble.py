@@ -12,17 +12,17 @@ import msgspec
 from drivers.iec104.command import COMMANDS, SELECTIONS, Executor, StationCommands, Target
 from drivers.iec104.config import Iec104Device
 from drivers.iec104.connection import Connection
+from drivers.iec104.device import Device, PollSettings
 from drivers.iec104.driver import Iec104Driver
 from drivers.iec104.intake import Intake
 from drivers.iec104.link import Iec104Link
-from drivers.iec104.station import PollSettings, Station
 from drivers.iec104.tag import PULSES, Iec104Tag
 from drivers.iec104.timestamps import Zone
 from drivers.iec104.wire.describe import frame_words
 from drivers.iec104.wire.elements import Freeze
 from drivers.iec104.wire.session import Role, Session
 from drivers.iec104.wire.settings import Acknowledgement
-from gateway.aio.endpoint import Back, Endpoint
+from gateway.aio.endpoint import Endpoint, RestoredWhen
 from gateway.aio.tcp import TcpOpener
 from gateway.client.commands import CommandExecutor
 from gateway.client.link_keys import backoff_of, limits_of, open_tls
@@ -30,6 +30,7 @@ from gateway.config.site import DeviceSpec, LinkSpec, ScanClass, TagSpec
 from gateway.config.values import HostPort, duration_text
 from gateway.core.clock import Clock
 from gateway.core.errors import Problem
+from gateway.core.figures import counted
 from gateway.core.frames import FrameLog
 from gateway.core.point import Layout
 from gateway.core.ports import Sink
@@ -68,7 +69,7 @@ class LinkParts(msgspec.Struct, frozen=True):
         every = {_device(station.device).interrogation.every_ns for station in self.stations}
         asked = " or ".join(duration_text(one) if one else "never" for one in sorted(every))
         points = sum(len(station.layout) for station in self.stations)
-        stations = f"{len(self.stations)} station{'' if len(self.stations) == 1 else 's'}"
+        stations = counted(len(self.stations), "station")
         return f"{stations} with {points} points, which report by themselves; asked for all: every {asked}"
 
     def make_driver(self, *, sink: Sink, clock: Clock) -> Iec104Driver:
@@ -109,13 +110,13 @@ def make_driver(parts: LinkParts, *, sink: Sink, clock: Clock) -> Iec104Driver:
         for one in parts.stations
     }
 
-    def stations(driver: Iec104Driver) -> list[Station]:
+    def stations(driver: Iec104Driver) -> list[Device]:
         return [
-            Station(
+            Device(
                 name=one.device.name,
                 common_address=_device(one.device).common_address,
                 intake=intakes[_device(one.device).common_address],
-                habits=_habits(_device(one.device)),
+                poll_settings=_poll_settings(_device(one.device)),
                 zone=zone,
                 clock=clock,
                 send=driver.ask,
@@ -162,7 +163,7 @@ def make_endpoint(
         clock=clock,
         open_timeout_s=link.t0_ns / 1e9,
         backoff=backoff_of(link.reconnect),
-        back=Back.OWNER,
+        back=RestoredWhen.OWNER,
     )
 
 
@@ -223,7 +224,7 @@ def _size_problems(link: Iec104Link, stations: Iterable[StationParts]) -> Iterab
                 yield Problem((*spec.path, "at"), f"address {_tag(spec).at}", f"1 to {object_max}")
 
 
-def _habits(device: Iec104Device) -> PollSettings:
+def _poll_settings(device: Iec104Device) -> PollSettings:
     asked, counted, clock = device.interrogation, device.counters, device.clock
     return PollSettings(
         at_start=asked.at_start,

@@ -10,27 +10,26 @@ from typing import Final, TypeAlias
 import msgspec
 
 from drivers.iec104.centre import Client
-from drivers.iec104.requests import Plant, Policy
-from drivers.iec104.served import Send, Served, Station, event_type_of, plain_type_of
+from drivers.iec104.requests import Policy, ServerState
+from drivers.iec104.served import Send, ServedObject, ServedStation, event_type_of, plain_type_of
 from drivers.iec104.server import Iec104Server
 from drivers.iec104.server_link import Iec104Exposed, Iec104Exposure, Iec104ServerLink
 from drivers.iec104.timestamps import Zone
 from drivers.iec104.wire.settings import Acknowledgement
-from gateway.aio.listener import Connection, Full, Limits, Listener, Over
+from gateway.aio.listener import Connection, EvictionPolicy, Limits, Listener, Medium
 from gateway.client.link_keys import open_tls, tls_files
-from gateway.client.served_columns import served_columns
+from gateway.client.served_columns import columns_by_name, served_columns, stale_after
 from gateway.config.site import ExposedPoint, ExposeRule, LinkSpec, Site
 from gateway.core.clock import Clock
-from gateway.core.driver import Launch
 from gateway.core.errors import Problem
 from gateway.core.point import Layout, ValueType
 from gateway.core.ports import CommandService
-from gateway.flow.image import stale_after_ns
+from gateway.core.tasks import Launch
 
 _STATES: Final = frozenset({"single", "double", "step", "bitstring", "counter", "packed_single"})
 _TEXTS: Final = frozenset({ValueType.STRING, ValueType.BYTES})
 _KIND: Final = "iec104"
-Place: TypeAlias = tuple[str, int, int]
+ObjectKey: TypeAlias = tuple[str, int, int]
 """(key, common address, address)"""
 
 
@@ -39,7 +38,7 @@ class ServerParts(msgspec.Struct, frozen=True, kw_only=True):
 
     link: LinkSpec
     made_from: tuple[object, ...]  # to see whether a new configuration changes anything of it
-    served: tuple[Served, ...]
+    served: tuple[ServedObject, ...]
     files: dict[tuple[int, int], Path]
     stale_ns: dict[Layout, int]
     tls: ssl.SSLContext | None
@@ -61,13 +60,11 @@ class ServerParts(msgspec.Struct, frozen=True, kw_only=True):
 
 def compile_server(site: Site, link: LinkSpec, layouts: Iterable[Layout]) -> ServerParts:
     """Place every information object. What only shows here is in `problems`."""
-    rules = [rule for rule in site.expose if rule.link == link.name]
-    places = {
-        point.name: (layout, column) for layout in layouts for column, point in enumerate(layout.points)
-    }
+    rules = site.exposed_on(link.name)
+    places = columns_by_name(layouts)
     problems: list[Problem] = []
-    served: list[Served] = []
-    taken: dict[Place, ExposedPoint] = {}
+    served: list[ServedObject] = []
+    taken: dict[ObjectKey, ExposedPoint] = {}
     for rule in rules:
         for one in rule.points:
             if one.point.name not in places:
@@ -88,11 +85,7 @@ def compile_server(site: Site, link: LinkSpec, layouts: Iterable[Layout]) -> Ser
         ),
         served=tuple(served),
         files=_served_files(rules),
-        stale_ns={
-            layout: stale_after_ns(site.scans[layout.scan].every_ns)
-            for layout in used
-            if layout.scan in site.scans
-        },
+        stale_ns=stale_after(site, used),
         tls=tls,
         problems=(*problems, *faults),
     )
@@ -105,10 +98,10 @@ def make_server(
     model, name = _link(parts.link), parts.link.name
     codec = model.codec()
     stations = {
-        address: Station(address, [one for one in parts.served if one.common_address == address], codec)
+        address: ServedStation(address, [one for one in parts.served if one.common_address == address], codec)
         for address in sorted({one.common_address for one in parts.served})
     }
-    plant = Plant(
+    plant = ServerState(
         stations=stations,
         broadcast=(1 << 8 * codec.sizes.common_address) - 1,
         stale_ns=parts.stale_ns,
@@ -124,7 +117,7 @@ def make_server(
     )
     limits = Limits(
         connections_max=model.connections,
-        full=Full(model.full),
+        full=EvictionPolicy(model.full),
         allow=tuple(network for networks in model.clients.values() for network in networks),
     )
     return Iec104Server(
@@ -160,18 +153,18 @@ def _listener(
         model.listen.port,
         accept=accept,
         clock=clock,
-        over=Over.TCP if tls is None else Over.TLS,
+        over=Medium.TCP if tls is None else Medium.TLS,
         tls=tls,
         limits=limits,
     )
 
 
-def _served(site: Site, rule: ExposeRule, one: ExposedPoint, layout: Layout, column: int) -> Served:
+def _served(site: Site, rule: ExposeRule, one: ExposedPoint, layout: Layout, column: int) -> ServedObject:
     model, exposure = one.model, rule.model
     assert isinstance(model, Iec104Exposed)
     assert isinstance(exposure, Iec104Exposure)
     device = site.devices.get(one.point.device)
-    return Served(
+    return ServedObject(
         point=one.point,
         layout=layout,
         column=column,
@@ -208,7 +201,9 @@ def _type_problems(one: ExposedPoint) -> Iterable[Problem]:
         yield Problem((*one.path, "type"), found, "float, scaled or normalized for a number with fractions")
 
 
-def _clashes(found: Served, one: ExposedPoint, taken: dict[Place, ExposedPoint]) -> Iterable[Problem]:
+def _clashes(
+    found: ServedObject, one: ExposedPoint, taken: dict[ObjectKey, ExposedPoint]
+) -> Iterable[Problem]:
     """Two objects, or two commands, at one address of a station."""
     for key, address in (("at", found.address), ("command_at", found.command_address)):
         first = taken.setdefault((key, found.common_address, address), one) if address else one

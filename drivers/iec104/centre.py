@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any, Final
 
 from drivers.iec104.answering import Answer
-from drivers.iec104.event_encoder import EventEncoder, Told
+from drivers.iec104.event_encoder import EventAsdu, EventEncoder
 from drivers.iec104.file_server import FileServer
 from drivers.iec104.inbox import Inbox
 from drivers.iec104.operating import Operator
@@ -129,7 +129,7 @@ class Client:
             select_ns=server.select_ns,
             returns=server.plant.returns,
         )
-        self._shelf: Final = FileServer(
+        self._file_server: Final = FileServer(
             server.plant.files,
             self,
             read=server.read,
@@ -148,7 +148,7 @@ class Client:
             server.plant,
             self,
             self.operator,
-            self._shelf,
+            self._file_server,
             self._inbox,
             group.teller.parameters,
             clock=server.clock,
@@ -176,7 +176,7 @@ class Client:
         for event in events:
             if isinstance(event, Confirmed):
                 for token in event.tokens:
-                    if isinstance(token, Told):
+                    if isinstance(token, EventAsdu):
                         EventEncoder.confirmed(token)
             elif isinstance(event, Received) and not event.fault:
                 self._server.requests += 1
@@ -191,7 +191,7 @@ class Client:
     def link_down(self, reason: str) -> None:  # noqa: ARG002 - counted by the listener
         """What it selected is not kept for it."""
         self.operator.close()
-        self._shelf.close()
+        self._file_server.close()
         self._inbox.close()
         self._server.clients.discard(self)
 
@@ -223,7 +223,7 @@ class Client:
 
     def _keep(self, unconfirmed: list[object], unsent: list[object]) -> None:
         """Events that the client may not have go to the next one that is started, first."""
-        told = [token for token in (*unconfirmed, *unsent) if isinstance(token, Told)]
+        told = [token for token in (*unconfirmed, *unsent) if isinstance(token, EventAsdu)]
         self._group.teller.put_back(told)
 
     def _greet(self) -> None:
@@ -304,7 +304,7 @@ class Client:
             else:
                 session.send(asdu, token=None)
 
-    def _next_events(self) -> Told | None:
+    def _next_events(self) -> EventAsdu | None:
         """None where there are none now, or where an answer has its turn."""
         teller, feed = self._group.teller, self._group.feed
         while not len(teller):

@@ -10,11 +10,11 @@ from typing import Final
 
 from drivers.iec104.command import Executor, StationCommands
 from drivers.iec104.connection import Connection
+from drivers.iec104.device import Device
 from drivers.iec104.information import COMMAND_OF
 from drivers.iec104.inquiry import INQUIRIES, QUEUE_MAX
 from drivers.iec104.journal_writer import JournalWriter
 from drivers.iec104.reports import Reports
-from drivers.iec104.station import Station
 from drivers.iec104.wire.asdu import Asdu
 from drivers.iec104.wire.events import (
     AcknowledgementDue,
@@ -27,7 +27,7 @@ from drivers.iec104.wire.events import (
 )
 from drivers.iec104.wire.session import Session, State
 from drivers.iec104.wire.window import UNACKNOWLEDGED_MAX
-from gateway.aio.alarm import Alarm
+from gateway.aio.deadline_timer import DeadlineTimer
 from gateway.aio.endpoint import Endpoint, LinkState, Reopen
 from gateway.aio.link_report import link_report
 from gateway.aio.pump import CLOSED_BY_PEER
@@ -67,7 +67,7 @@ class Iec104Driver:
         self,
         *,
         name: str,
-        make_stations: Callable[[Iec104Driver], Sequence[Station]],
+        make_stations: Callable[[Iec104Driver], Sequence[Device]],
         make_connections: Callable[[Iec104Driver], Sequence[Connection]],
         make_commands: Callable[[Iec104Driver], tuple[StationCommands, Executor]],
         frames: FrameLog,
@@ -89,7 +89,7 @@ class Iec104Driver:
         self.cancel: Final = executor.cancel
         self._sink: Final = sink
         self._clock: Final = clock
-        self._alarm: Alarm | None = None
+        self._alarm: DeadlineTimer | None = None
         self._active: Connection | None = None  # the one that carries the data, or is asked to
         self._is_flowing = False
         self._station_ns: int | None = None  # when the first of the stations has something to do, or before
@@ -110,7 +110,7 @@ class Iec104Driver:
     async def run(self) -> None:
         """Keep every connection open until cancelled."""
         loop = asyncio.get_running_loop()
-        self._alarm = Alarm(loop=loop, clock=self._clock, fire=self._on_alarm)
+        self._alarm = DeadlineTimer(loop=loop, clock=self._clock, fire=self._on_alarm)
         self._expect_loss(self._clock.monotonic_ns() + SWITCH_NS)
         self._set_alarm()
         try:
@@ -281,7 +281,7 @@ class Iec104Driver:
 
     # Values
 
-    def fell_silent(self, station: Station, since_ns: int) -> None:
+    def fell_silent(self, station: Device, since_ns: int) -> None:
         """It does not answer. Where nobody does on this connection any more, another one may help."""
         now_ns = self._clock.monotonic_ns()
         if self._heard_ns is not None and self._heard_ns < since_ns:

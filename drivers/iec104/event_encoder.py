@@ -16,7 +16,7 @@ import msgspec
 
 from drivers.iec104.information import FAMILY_OF
 from drivers.iec104.parameters import Parameters
-from drivers.iec104.served import Served, has_time, tells
+from drivers.iec104.served import ServedObject, has_time, tells
 from drivers.iec104.timestamps import Zone
 from drivers.iec104.wire.asdu import Asdu, Codec
 from drivers.iec104.wire.terms import Cause
@@ -27,7 +27,7 @@ from gateway.core.point import Layout, Value
 from gateway.core.quality import Quality
 from gateway.flow.outbox import Entry
 
-Objects: TypeAlias = Mapping[int, tuple[Served, ...]]
+Objects: TypeAlias = Mapping[int, tuple[ServedObject, ...]]
 """Column of a layout → where the point shows."""
 Returns: TypeAlias = dict[tuple[int, int], int]
 """(common address, address) of objects that were commanded → when; monotonic"""
@@ -39,7 +39,7 @@ _Row: TypeAlias = tuple[_Key, _Object]
 RETURN_NS: Final = 10_000_000_000  # a change later than that after a command is not its return information
 
 
-class Told(msgspec.Struct, eq=False, gc=False):
+class EventAsdu(msgspec.Struct, eq=False, gc=False):
     """An ASDU with events: the token of the session. Each of its entries waits for it."""
 
     asdu: Asdu
@@ -65,7 +65,7 @@ class EventEncoder:
         self._objects_of: Final = objects_of
         self._room: Final = {type_id: codec.room(type_id) for type_id in FAMILY_OF}
         self._zone: Final = zone
-        self._ready: deque[Told] = deque()
+        self._ready: deque[EventAsdu] = deque()
         self._key: _Key = (0, 0, 0)  # of the ASDU that is being filled
         self._rows: list[_Object] = []
         self._entries: list[Entry] = []
@@ -101,19 +101,19 @@ class EventEncoder:
         common_address, type_id, cause = self._key
         columns = tuple(zip(*self._rows, strict=True))
         asdu = Asdu(type_id, cause, common_address, columns[0], columns[1:])
-        self._ready.append(Told(asdu, self._entries))
+        self._ready.append(EventAsdu(asdu, self._entries))
         self._rows, self._entries = [], []
 
-    def take(self) -> Told | None:
+    def take(self) -> EventAsdu | None:
         """The next ASDU to send."""
         return self._ready.popleft() if self._ready else None
 
-    def put_back(self, told: Iterable[Told]) -> None:
+    def put_back(self, told: Iterable[EventAsdu]) -> None:
         """These were not confirmed: they go first, in this order."""
         self._ready.extendleft(reversed(list(told)))
 
     @staticmethod
-    def confirmed(told: Told) -> None:
+    def confirmed(told: EventAsdu) -> None:
         """The client has it."""
         for entry in told.entries:
             _count_down(entry)
@@ -133,7 +133,7 @@ class EventEncoder:
         """Of a scan whose values are all good and have this time: column by column."""
         objects, values = self._objects_of(batch.layout), batch.values
         columns = batch.columns if batch.columns is not None else range(len(values))
-        groups: dict[tuple[int, int], list[tuple[Served, Value]]] = {}
+        groups: dict[tuple[int, int], list[tuple[ServedObject, Value]]] = {}
         for column, value in zip(columns, values, strict=True):
             for served in objects.get(column, ()):
                 groups.setdefault((served.common_address, served.event_type), []).append((served, value))
@@ -178,7 +178,7 @@ class EventEncoder:
             rows.sort(key=itemgetter(0))
         return rows
 
-    def _cause(self, served: Served, batch: Batch) -> int:
+    def _cause(self, served: ServedObject, batch: Batch) -> int:
         """Spontaneous, unless a client's command made it."""
         key = (served.common_address, served.address)
         since_ns = self._returns.get(key)

@@ -9,9 +9,10 @@ from pathlib import Path
 from typing import Any, Final, Protocol, TypeAlias
 
 from drivers.iec104.wire.asdu import Asdu, confirmation
+from drivers.iec104.wire.file_transfer import FileSender, directory, file_ready
 from drivers.iec104.wire.files import FILE_SIZE_MAX, Call
-from drivers.iec104.wire.filing import Offer, directory, file_ready
 from drivers.iec104.wire.terms import Cause, TypeId
+from gateway.core.tasks import Launch
 from gateway.disk.exchange import read_or_log
 
 _log = logging.getLogger("gateway.iec104")
@@ -89,7 +90,7 @@ class FileServer:
         *,
         read: Read,
         look: Callable[[int], Coroutine[Any, Any, Listed]],
-        launch: Callable[[str, Coroutine[Any, Any, None]], None],
+        launch: Launch,
         segment_size: int,
         entries: int,
     ) -> None:
@@ -103,7 +104,7 @@ class FileServer:
         self._entries: Final = entries
         self._launch: Final = launch
         self._segment_size: Final = segment_size
-        self._open: dict[tuple[int, int], Offer] = {}  # at most OPEN_MAX
+        self._open: dict[tuple[int, int], FileSender] = {}  # at most OPEN_MAX
 
     def take(self, asdu: Asdu) -> bool:
         """F_SC_NA_1, F_AF_NA_1 or F_SC_NB_1; False for what makes no sense now."""
@@ -147,5 +148,5 @@ class FileServer:
             self._open.pop(key, None)
             if len(self._open) >= OPEN_MAX:  # most likely the client never finished it
                 del self._open[next(iter(self._open))]
-            self._open[key] = Offer(data, segment_size=self._segment_size)
+            self._open[key] = FileSender(data, segment_size=self._segment_size)
         self._host.send(file_ready(asdu, None if data is None else len(data)))

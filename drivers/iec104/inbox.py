@@ -8,10 +8,11 @@ from typing import Any, Final, Protocol, TypeAlias
 import msgspec
 
 from drivers.iec104.wire.asdu import Asdu
-from drivers.iec104.wire.files import Fetch, Last
-from drivers.iec104.wire.filing import file_ready
+from drivers.iec104.wire.file_transfer import file_ready
+from drivers.iec104.wire.files import Fetch, LastQualifier
 from drivers.iec104.wire.terms import TypeId
 from gateway.core.errors import RemoteProtocolError
+from gateway.core.tasks import Launch
 
 Keep: TypeAlias = Callable[[str, bytes], Coroutine[Any, Any, bool]]
 """Write a file under this name, durably; False where that failed."""
@@ -35,7 +36,7 @@ class Inbox:
         host: Host,
         *,
         keep: Keep,
-        launch: Callable[[str, Coroutine[Any, Any, None]], None],
+        launch: Launch,
         bytes_max: int,
     ) -> None:
         """`bytes_max`: of one file."""
@@ -59,7 +60,7 @@ class Inbox:
         file = self._file
         if file is None or key != self._key:
             return False
-        if asdu.type_id == TypeId.F_LS_NA_1 and asdu.column("lsq")[0] == Last.FILE_DEACTIVATED:
+        if asdu.type_id == TypeId.F_LS_NA_1 and asdu.column("lsq")[0] == LastQualifier.FILE_DEACTIVATED:
             self._file = None  # given up by the client
             return True
         try:

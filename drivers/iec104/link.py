@@ -13,6 +13,7 @@ from pydantic import Field, PlainValidator, ValidationInfo, WithJsonSchema
 from drivers.iec104.timestamps import parse_zone
 from drivers.iec104.wire.asdu import Codec, Sizes
 from drivers.iec104.wire.settings import WINDOW_MAX, Acknowledgement, Settings
+from gateway.config.certificate_keys import certificate_files, pair_problems
 from gateway.config.model import Model, defaults
 from gateway.config.models import Link
 from gateway.config.reconnect import Reconnect
@@ -171,16 +172,14 @@ class Iec104Link(Agreement, Link):
         return ", ".join(map(str, (self.host, *self.standby)))
 
     def files(self) -> tuple[str, ...]:
-        return tuple(file for file in (self.ca, self.cert, self.key_file) if file is not None)
+        return certificate_files(self)
 
     def problems(self) -> Iterable[Problem]:
         yield from self.agreement_problems()
         for key in ("ca", "cert", "key_file", "server_name"):
             if self.transport != "tls" and key in self.model_fields_set:
                 yield Problem((key,), f"{key} with transport: tcp", f"no {key}, or transport: tls")
-        if (self.cert is None) != (self.key_file is None):
-            key, other = ("cert", "key_file") if self.key_file is None else ("key_file", "cert")
-            yield Problem((key,), f"{key} without {other}", "both or none of them")
+        yield from pair_problems(self)
         seen = {self.host}
         for index, host in enumerate(self.standby):
             if host in seen:

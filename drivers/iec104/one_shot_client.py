@@ -12,13 +12,13 @@ from drivers.iec104.wire.asdu import Asdu
 from drivers.iec104.wire.events import Event, Ignored, NoResponse, Received, Started
 from drivers.iec104.wire.session import Role, Session
 from drivers.iec104.wire.settings import Acknowledgement
-from gateway.aio.pump import Pump, Traffic, explain
+from gateway.aio.pump import Pump
 from gateway.aio.tcp import TcpOpener
+from gateway.client.one_shot import close_once, open_once
 from gateway.core.clock import Clock
 from gateway.core.errors import LinkError
 
 HEARD_MAX: Final = 100_000  # ASDUs that nobody took yet; more end the connection
-_CLOSE_S: Final = 1.0
 
 
 class OneShotClient:
@@ -54,17 +54,8 @@ class OneShotClient:
         return self._opener.address
 
     async def __aenter__(self) -> Self:
-        loop = asyncio.get_running_loop()
-        self._started = loop.create_future()
-        try:
-            async with asyncio.timeout(self._open_s):
-                self._pump = await self._opener.open(
-                    lambda: Pump(self, clock=self._clock, loop=loop, traffic=Traffic())
-                )
-        except TimeoutError:
-            raise LinkError(f"{self.address}: no {self._opener.awaited} within {self._open_s:g} s") from None
-        except OSError as error:
-            raise LinkError(f"{self.address}: {explain(error)}") from error
+        self._started = asyncio.get_running_loop().create_future()
+        self._pump = await open_once(self._opener, self, clock=self._clock, within_s=self._open_s)
         try:
             reason = await self._started
             if reason:
@@ -80,9 +71,7 @@ class OneShotClient:
     async def close(self) -> None:
         """Close it."""
         pump, self._pump = self._pump, None
-        if pump is not None:
-            await pump.close("done", timeout_s=_CLOSE_S)
-        self._opener.release()
+        await close_once(self._opener, pump)
 
     def send(self, asdu: Asdu) -> None:
         """Send it now. Raises `LinkError` where the connection is gone."""

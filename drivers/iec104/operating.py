@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Coroutine, Mapping
+from collections.abc import Callable, Mapping
 from types import MappingProxyType
-from typing import Any, Final, TypeAlias
+from typing import Final, TypeAlias
 
 import msgspec
 
 from drivers.iec104.information import COMMAND_OF
-from drivers.iec104.served import Served
+from drivers.iec104.served import ServedObject
 from drivers.iec104.wire.asdu import Asdu
 from drivers.iec104.wire.elements import LAYOUTS, NORMALIZED_UNIT, SELECT, STATE_MASK, DoublePoint
 from drivers.iec104.wire.terms import Cause
@@ -18,12 +18,12 @@ from gateway.core.command import CommandResult, Outcome, RefusalCause
 from gateway.core.point import Value, ValueType
 from gateway.core.ports import CommandService
 from gateway.core.single import shortest_singles
+from gateway.core.tasks import Launch
 
 CROWDED: Final = "too many commands"
 UNDER_WAY_MAX: Final = 32  # commands of one client, and as many selections; one more is refused
 _DONE: Final = frozenset({Outcome.ACCEPTED, Outcome.SENT, Outcome.VERIFIED})
 
-Launch: TypeAlias = Callable[[str, Coroutine[Any, Any, None]], None]
 Reply: TypeAlias = Callable[..., None]
 """(the client's ASDU, cause, negative=…, reason=…): mirror it"""
 
@@ -62,10 +62,10 @@ class Operator:
         self._reply: Final = reply
         self._now_ns: Final = now_ns
         self._select_ns: Final = select_ns
-        self._selections: dict[Served, Selection] = {}  # at most UNDER_WAY_MAX
+        self._selections: dict[ServedObject, Selection] = {}  # at most UNDER_WAY_MAX
         self.under_way = 0
 
-    def take(self, asdu: Asdu, served: Served) -> None:
+    def take(self, asdu: Asdu, served: ServedObject) -> None:
         """A command for an object that takes such a one; its cause is activation or deactivation."""
         value = commanded(asdu, served)
         if asdu.cause == Cause.DEACTIVATION:
@@ -99,14 +99,14 @@ class Operator:
 
     # Select before operate
 
-    def _select(self, asdu: Asdu, served: Served, value: Value) -> None:
+    def _select(self, asdu: Asdu, served: ServedObject, value: Value) -> None:
         self._forget(served)  # a new selection takes the place of the one before
         selection = Selection(asdu.type_id, value, self._now_ns() + self._select_ns)
         self._selections[served] = selection
         self.under_way += 1
         self._launch("iec104 select", self._ask_selection(asdu, served, selection))
 
-    async def _ask_selection(self, asdu: Asdu, served: Served, selection: Selection) -> None:
+    async def _ask_selection(self, asdu: Asdu, served: ServedObject, selection: Selection) -> None:
         point = served.point
         is_selected = False
         result: CommandResult | None = None
@@ -127,11 +127,11 @@ class Operator:
             reason = _reason(result)
             self._reply(asdu, Cause.ACTIVATION_CONFIRMATION, negative=not is_selected, reason=reason)
 
-    def _deactivate(self, asdu: Asdu, served: Served) -> None:
+    def _deactivate(self, asdu: Asdu, served: ServedObject) -> None:
         was_selected = self._forget(served)
         self._reply(asdu, Cause.DEACTIVATION_CONFIRMATION, negative=not was_selected)
 
-    def _forget(self, served: Served) -> bool:
+    def _forget(self, served: ServedObject) -> bool:
         selection = self._selections.pop(served, None)
         if selection is None:
             return False
@@ -144,7 +144,7 @@ class Operator:
 
     # Execute
 
-    def _execute(self, asdu: Asdu, served: Served, value: Value) -> None:
+    def _execute(self, asdu: Asdu, served: ServedObject, value: Value) -> None:
         selection = self._selections.get(served)
         fits = selection is None or (selection.id and selection.value == value)
         is_selected = selection is not None and selection.until_ns > self._now_ns()
@@ -155,9 +155,11 @@ class Operator:
         if selection is not None:
             del self._selections[served]
         self.under_way += 1
-        self._launch("iec104 command", self._carry_out(asdu, served, value, selection))
+        self._launch("iec104 command", self._send_to_device(asdu, served, value, selection))
 
-    async def _carry_out(self, asdu: Asdu, served: Served, value: Value, selection: Selection | None) -> None:
+    async def _send_to_device(
+        self, asdu: Asdu, served: ServedObject, value: Value, selection: Selection | None
+    ) -> None:
         """Confirmed with its outcome: what the device refused, or did not answer, is refused here too."""
         point, place = served.point, (served.common_address, served.address)
         self._returns.pop(place, None)  # the newest stands last
@@ -208,7 +210,7 @@ def is_select(asdu: Asdu) -> bool:
     return bool(asdu.columns[1 if has_qos else 0][0] & SELECT)
 
 
-def commanded(asdu: Asdu, served: Served) -> Value:
+def commanded(asdu: Asdu, served: ServedObject) -> Value:
     """The value that a command writes, as the point has it; None for one that is not permitted."""
     family, raw = COMMAND_OF[asdu.type_id].name, asdu.columns[0][0]
     kind = served.point.type

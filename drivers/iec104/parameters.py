@@ -12,7 +12,7 @@ from types import MappingProxyType
 from typing import Any, Final, TypeAlias
 
 from drivers.iec104.information import FAMILY_OF, Family
-from drivers.iec104.served import Send, Served
+from drivers.iec104.served import Send, ServedObject
 from drivers.iec104.wire.elements import KPA_MASK, NOT_IN_OPERATION, Parameter
 from drivers.iec104.wire.terms import TypeId
 
@@ -36,7 +36,7 @@ class Parameters:
         self._last: Final[dict[_Key, tuple[Any, ...]]] = {}  # reported under a threshold
         self.thresholds: Final[dict[_Key, float]] = {}  # in operation
 
-    def load(self, served: Served, value: float, qualifier: int) -> int | None:
+    def load(self, served: ServedObject, value: float, qualifier: int) -> int | None:
         """Keep one: the qualifier that now holds, or None where it cannot be. Only thresholds operate."""
         kind, key = qualifier & KPA_MASK, (served.common_address, served.address)
         if kind not in _KINDS or not math.isfinite(value):
@@ -61,7 +61,7 @@ class Parameters:
             self._operate(key, is_on=is_on)
         return bool(keys)
 
-    def is_news(self, served: Served, fields: tuple[Any, ...], *, is_awaited: bool) -> bool:
+    def is_news(self, served: ServedObject, fields: tuple[Any, ...], *, is_awaited: bool) -> bool:
         """Whether to report a value (`fields` without a time): further from the last one than the threshold,
         of another quality, or awaited."""
         key = (served.common_address, served.address)

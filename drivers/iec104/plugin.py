@@ -13,6 +13,7 @@ if TYPE_CHECKING:
     import click
 
     from gateway.config.kinds import DriverModels
+    from gateway.simulate.site import SiteSimulator
 
 
 class Iec104Plugin(DriverPlugin):
@@ -54,6 +55,11 @@ class Iec104Plugin(DriverPlugin):
         from drivers.iec104.tools.commands import simulate
 
         return simulate
+
+    def site_simulator(self) -> SiteSimulator:
+        from drivers.iec104.tools.simulate import simulate_site
+
+        return simulate_site
 
     def validate(self) -> Validate:
         from drivers.iec104.validation import validate

@@ -22,7 +22,7 @@ connection:
   state diagrams of clause 5.3: {status: todo, why: "not seen. States, and the reasons to end a connection, follow lib60870-C: an S frame to a stopped station ends it, an I frame to a controlling station that waits for STARTDT con is accepted"}
   k and w, acknowledgement in I and S frames, wrap-around of sequence numbers: {status: done, proof: *session}
   t1, t2, t3 and test frames: {status: done, proof: *session}
-  t0: {status: done, how: "the longest time for a connection to open", proof: &driver [tests/drivers/iec104/test_iec104_driver.py]}
+  t0: {status: done, how: "the longest time for a connection to open", proof: [tests/drivers/iec104/test_iec104_driver.py, tests/drivers/iec104/test_iec104_driver_faults.py]}
   t1 with a peer that falls silent: {status: done, proof: [tests/drivers/iec104/test_iec104_interop.py]}
   the owner decides when frames are acknowledged, and is warned when t2 runs out: {status: done, proof: *session}
   ASDUs in front of invalid data are still delivered: {status: done, proof: *session}
@@ -58,7 +58,7 @@ time:
 
 controlling station:
   value, quality and time of every type: {status: done, how: "a driver with a journal, connected to c104", proof: [tests/drivers/iec104/test_iec104_information.py, tests/drivers/iec104/test_iec104_zone.py, &c104driver tests/drivers/iec104/test_iec104_driver_interop.py]}
-  interrogation after each connect and initialisation, periodically, and by group: {status: done, proof: *driver}
+  interrogation after each connect and initialisation, periodically, and by group: {status: done, proof: &driver [tests/drivers/iec104/test_iec104_driver.py]}
   an event during an interrogation is newer than the interrogated value: {status: done, proof: *driver}
   points that are missing in a complete interrogation become bad, those missing in an incomplete one do not: {status: done, proof: [*doubtful]}
   a station that falls silent or disappears among others becomes bad as a whole: {status: done, proof: [*doubtful]}
@@ -69,9 +69,9 @@ controlling station:
   frames are acknowledged after they are on disk; a journal that is too slow stops data transfer: {status: done, proof: [tests/drivers/iec104/test_iec104_driver.py, tests/drivers/iec104/test_iec104_storms.py]}
   no event is lost or reordered by cuts, slow disks and crashes, and only unacknowledged ones arrive twice: {status: done, how: "200 seeds in virtual time, any number with --fuzz; the real gateway is killed", proof: [tests/drivers/iec104/test_iec104_storms.py, tests/system/test_iec104_stations.py]}
   20,000 spontaneous values, none lost: {status: done, proof: [*c104driver]}
-  redundancy groups, several hosts: {status: done, how: "in virtual time", proof: [tests/drivers/iec104/test_iec104_driver.py, tests/drivers/iec104/test_iec104_storms.py]}
+  redundancy groups, several hosts: {status: done, how: "in virtual time", proof: [tests/drivers/iec104/test_iec104_driver_faults.py, tests/drivers/iec104/test_iec104_storms.py]}
   redundancy groups with a station of somebody else: {status: todo, why: "c104 has no redundancy groups as a station"}
-  a station that silently gives its data to another client: {status: done, how: "after t3 of silence the gateway sends an S frame, and stations based on lib60870 then end the connection; in virtual time", proof: *driver}
+  a station that silently gives its data to another client: {status: done, how: "after t3 of silence the gateway sends an S frame, and stations based on lib60870 then end the connection; in virtual time", proof: [tests/drivers/iec104/test_iec104_driver_faults.py]}
   one more interrogation after delayed data: {status: done, proof: *driver}
   periodic values within the deadband are not repeated: {status: done, proof: *driver}
   test, reset process, read, parameters by `gateway probe iec104`: {status: done, how: "parameters only as frames, because c104 accepts none", proof: *probe}
@@ -115,7 +115,7 @@ controlled station:
   thresholds of measured values (110 to 113): {status: done, how: "a deadband for one group, until the gateway restarts; kinds and qualifiers as in lib60870-C, Wireshark reads the answers", proof: [tests/drivers/iec104/test_iec104_controlled.py, tests/drivers/iec104/test_iec104_telling.py]}
   smoothing factor, low and high limit (110 to 112): {status: todo, why: "stored and confirmed as not in operation (POP), without an effect"}
   parameters with addresses of their own, in interrogations, for periodic transmission (113): {status: todo, why: "a parameter has the address of its measured value, because no peer was seen with others; periodic transmission is refused, because the configuration defines it"}
-  files that clients fetch (120 to 125): {status: done, how: "by the gateway's own client, with the octets of a published trace", proof: [tests/drivers/iec104/test_iec104_filing.py, tests/drivers/iec104/test_iec104_controlled.py]}
-  directory (126): {status: done, how: "requested and answered with cause 5, the last file marked, as by stations based on lib60870-C; Wireshark reads only its header", proof: *served}
-  files that clients send: {status: done, how: "into one folder with a limit, confirmed after they are on disk; from the gateway's own client, in the sequence of lib60870-C", proof: *served}
-  query log (127): {status: done, how: "what was changed in a folder in a given time; from the gateway's own client, because no peer sends it", proof: *served}
+  files that clients fetch (120 to 125): {status: done, how: "by the gateway's own client, with the octets of a published trace", proof: [tests/drivers/iec104/test_iec104_filing.py, &served_files tests/drivers/iec104/test_iec104_controlled_files.py]}
+  directory (126): {status: done, how: "requested and answered with cause 5, the last file marked, as by stations based on lib60870-C; Wireshark reads only its header", proof: [*served_files]}
+  files that clients send: {status: done, how: "into one folder with a limit, confirmed after they are on disk; from the gateway's own client, in the sequence of lib60870-C", proof: [*served_files]}
+  query log (127): {status: done, how: "what was changed in a folder in a given time; from the gateway's own client, because no peer sends it", proof: [*served_files]}

@@ -7,8 +7,8 @@ from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
+from drivers.iec104.device import Device
 from drivers.iec104.information import COMMAND_OF, FAMILY_OF
-from drivers.iec104.station import Station
 from drivers.iec104.wire.asdu import Asdu, Codec
 from drivers.iec104.wire.events import Received
 from gateway.client.not_understood import NotUnderstood
@@ -21,7 +21,7 @@ class Reports:
     """Of all stations of one link."""
 
     def __init__(
-        self, link: str, stations: Mapping[int, Station], *, codec: Codec, sink: Sink, log: NotUnderstood
+        self, link: str, stations: Mapping[int, Device], *, codec: Codec, sink: Sink, log: NotUnderstood
     ) -> None:
         """`stations`: by common address."""
         self.is_look_due = False  # a station may have something else to do, or sooner
@@ -33,7 +33,7 @@ class Reports:
         self._not_understood: Final = log
 
     def take(self, reports: list[Received], received_ns: int, now_ns: int) -> list[Receipt]:
-        touched: dict[Station, None] = {}
+        touched: dict[Device, None] = {}
         for event in reports:
             asdu = event.asdu
             station = self._stations.get(asdu.common_address)
@@ -51,7 +51,7 @@ class Reports:
                 self.is_look_due = True
         return self.put(touched, received_ns, now_ns)
 
-    def put(self, stations: Iterable[Station], received_ns: int, now_ns: int) -> list[Receipt]:
+    def put(self, stations: Iterable[Device], received_ns: int, now_ns: int) -> list[Receipt]:
         """What they said, and what is known of them without it."""
         receipts: list[Receipt] = []
         for station in stations:
@@ -61,8 +61,8 @@ class Reports:
         return receipts
 
     def _take_not_understood(
-        self, event: Received, station: Station | None, received_ns: int, now_ns: int
-    ) -> Sequence[Station]:
+        self, event: Received, station: Device | None, received_ns: int, now_ns: int
+    ) -> Sequence[Device]:
         """It is acknowledged as any other: else the station would send it for ever, and nothing behind it."""
         asdu, codec = event.asdu, self._codec
         octets = event.octets if event.fault else codec.encode(asdu)

@@ -17,7 +17,7 @@ from drivers.iec104.inbox import SENT, Inbox
 from drivers.iec104.information import COMMAND_OF
 from drivers.iec104.operating import Operator
 from drivers.iec104.parameters import MEASURED, Parameters
-from drivers.iec104.served import Chunk, Served, Station, has_time
+from drivers.iec104.served import Chunk, ServedObject, ServedStation, has_time
 from drivers.iec104.timestamps import Zone
 from drivers.iec104.wire.asdu import Asdu, confirmation
 from drivers.iec104.wire.elements import (
@@ -74,10 +74,10 @@ class Policy(msgspec.Struct, frozen=True, kw_only=True):
     command_age_ns: int = 0  # 0: the time of a command is not looked at
 
 
-class Plant(msgspec.Struct, kw_only=True):
+class ServerState(msgspec.Struct, kw_only=True):
     """What all clients of a server see."""
 
-    stations: Mapping[int, Station]
+    stations: Mapping[int, ServedStation]
     broadcast: int  # the common address of all stations
     stale_ns: Mapping[Layout, int]
     zone: Zone
@@ -121,10 +121,10 @@ class Requests:
 
     def __init__(
         self,
-        plant: Plant,
+        plant: ServerState,
         host: Host,
         operator: Operator,
-        shelf: FileServer,
+        file_server: FileServer,
         inbox: Inbox,
         parameters: Parameters,
         *,
@@ -133,13 +133,13 @@ class Requests:
         self._plant: Final = plant
         self._host: Final = host
         self._operator: Final = operator
-        self._shelf: Final = shelf
+        self._file_server: Final = file_server
         self._inbox: Final = inbox
         self._parameters: Final = parameters
         self._clock: Final = clock
         self._warned_ns: int | None = None  # of the age of a command
         self._frozen: Final[dict[int, PointInTimeView]] = {}  # by common address, as the client froze them
-        self._special: Final[Mapping[int, Callable[[Asdu, Station], None]]] = {
+        self._special: Final[Mapping[int, Callable[[Asdu, ServedStation], None]]] = {
             TypeId.C_IC_NA_1: self._interrogate,
             TypeId.C_CI_NA_1: self._interrogate_counters,
             TypeId.C_RD_NA_1: self._read,
@@ -186,13 +186,13 @@ class Requests:
         self._plant.refused[reason] += 1
         self._host.send(confirmation(asdu, cause=cause, negative=True))
 
-    def _take_for(self, asdu: Asdu, station: Station) -> None:
+    def _take_for(self, asdu: Asdu, station: ServedStation) -> None:
         if len(asdu.addresses) != 1:  # of every type here
             self._decline(asdu)
         elif asdu.type_id in COMMAND_OF:
             self._command(asdu, station)
         elif asdu.type_id in _OF_FILES or asdu.type_id in SENT:
-            if not (self._inbox if asdu.type_id in SENT else self._shelf).take(asdu):
+            if not (self._inbox if asdu.type_id in SENT else self._file_server).take(asdu):
                 self.reply(asdu, asdu.cause, negative=True)
         elif asdu.type_id in MEASURED:
             self._load(asdu, station)
@@ -213,7 +213,7 @@ class Requests:
 
     # Commands
 
-    def _command(self, asdu: Asdu, station: Station) -> None:
+    def _command(self, asdu: Asdu, station: ServedStation) -> None:
         served = station.commands.get(asdu.addresses[0])
         if served is None or COMMAND_OF[asdu.type_id] is not served.family:
             self.refuse(asdu, "unknown object address", Cause.UNKNOWN_OBJECT_ADDRESS)
@@ -251,7 +251,7 @@ class Requests:
 
     # Parameters of measured values
 
-    def _load(self, asdu: Asdu, station: Station) -> None:
+    def _load(self, asdu: Asdu, station: ServedStation) -> None:
         served = station.objects.get(asdu.addresses[0])
         if served is None or served.family is not MEASURED[asdu.type_id]:
             self.refuse(asdu, "unknown object address", Cause.UNKNOWN_OBJECT_ADDRESS)
@@ -264,7 +264,7 @@ class Requests:
             as_held = msgspec.structs.replace(asdu, columns=(value, (held,)))
             self.reply(as_held, Cause.ACTIVATION_CONFIRMATION)
 
-    def _activate(self, asdu: Asdu, station: Station) -> None:
+    def _activate(self, asdu: Asdu, station: ServedStation) -> None:
         address, qualifier = asdu.addresses[0], asdu.columns[0][0]
         is_on = asdu.cause == Cause.ACTIVATION
         if qualifier not in _ACTIVATIONS:
@@ -280,7 +280,7 @@ class Requests:
 
     # Interrogations
 
-    def _interrogate(self, asdu: Asdu, station: Station) -> None:
+    def _interrogate(self, asdu: Asdu, station: ServedStation) -> None:
         qualifier = asdu.columns[0][0]
         if qualifier == QOI_STATION:
             chunks: tuple[Chunk, ...] = station.general
@@ -291,7 +291,7 @@ class Requests:
             return
         self._answer(asdu, station, chunks, cause=qualifier)  # the causes have the numbers of the qualifiers
 
-    def _interrogate_counters(self, asdu: Asdu, station: Station) -> None:
+    def _interrogate_counters(self, asdu: Asdu, station: ServedStation) -> None:
         request, freeze = asdu.columns[0][0] & RQT_MASK, asdu.columns[0][0] >> FREEZE_SHIFT
         if request == QCC_GENERAL:
             chunks: tuple[Chunk, ...] = station.counters
@@ -315,7 +315,7 @@ class Requests:
     def _answer(
         self,
         asdu: Asdu,
-        station: Station,
+        station: ServedStation,
         chunks: Iterable[Chunk],
         *,
         cause: int,
@@ -338,7 +338,7 @@ class Requests:
         is_taken = self._host.begin(chain(shown, (end,)), name)
         self.reply(asdu, Cause.ACTIVATION_CONFIRMATION, negative=not is_taken)
 
-    def _read(self, asdu: Asdu, station: Station) -> None:
+    def _read(self, asdu: Asdu, station: ServedStation) -> None:
         served = station.objects.get(asdu.addresses[0])
         if served is None or served.plain_type is None:
             self.refuse(asdu, "unknown object address", Cause.UNKNOWN_OBJECT_ADDRESS)
@@ -359,7 +359,7 @@ class Requests:
 
     # The station itself
 
-    def _set_clock(self, asdu: Asdu, station: Station) -> None:  # noqa: ARG002 - one clock for all
+    def _set_clock(self, asdu: Asdu, station: ServedStation) -> None:  # noqa: ARG002 - one clock for all
         plant = self._plant
         time_ns, _quality = plant.zone.read(asdu.columns[0][0])
         if time_ns is None or not plant.policy.takes_clock:
@@ -372,10 +372,10 @@ class Requests:
             _log.info("a client tells the time; the gateway's clock is not set by it", extra=facts)
         self.reply(asdu, Cause.ACTIVATION_CONFIRMATION)
 
-    def _test(self, asdu: Asdu, station: Station) -> None:  # noqa: ARG002 - nothing of it is touched
+    def _test(self, asdu: Asdu, station: ServedStation) -> None:  # noqa: ARG002 - nothing of it is touched
         self.reply(asdu, Cause.ACTIVATION_CONFIRMATION)
 
-    def _reset(self, asdu: Asdu, station: Station) -> None:
+    def _reset(self, asdu: Asdu, station: ServedStation) -> None:
         if asdu.columns[0][0] != GENERAL_RESET or not self._plant.policy.takes_reset:
             self._decline(asdu)  # also to give up events that wait: none is lost
             return
@@ -388,7 +388,7 @@ _ACTIVATIONS: Final = frozenset(ParameterActivation)
 _APART_NS: Final = 1_000_000_000  # by how much more the clocks are apart before it is said again
 
 
-def _alone(served: Served, type_id: int) -> Chunk:
+def _alone(served: ServedObject, type_id: int) -> Chunk:
     return Chunk(type_id, (served,), is_sequence=False)
 
 

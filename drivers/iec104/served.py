@@ -34,7 +34,7 @@ class Send(enum.Enum):
     REQUEST = "request"
 
 
-class Served(msgspec.Struct, frozen=True, kw_only=True):
+class ServedObject(msgspec.Struct, frozen=True, kw_only=True):
     """One point as one information object."""
 
     point: Point
@@ -83,17 +83,17 @@ class Chunk(msgspec.Struct, frozen=True):
     """Objects that go into one ASDU of an answer."""
 
     type_id: int
-    served: tuple[Served, ...]
+    served: tuple[ServedObject, ...]
     is_sequence: bool  # SQ: their addresses count up by one
 
 
 SEQUENCE_MIN: Final = 4  # fewer in a row do not make up for an ASDU of their own
 
 
-class Station:
+class ServedStation:
     """All objects under one common address, no two of them at one address."""
 
-    def __init__(self, common_address: int, served: Iterable[Served], codec: Codec):
+    def __init__(self, common_address: int, served: Iterable[ServedObject], codec: Codec):
         self.common_address: Final = common_address
         everything = sorted(served, key=lambda one: one.address)
         self.objects: Final = {one.address: one for one in everything}
@@ -110,20 +110,20 @@ class Station:
         self.background: Final = chunks([one for one in shown if one.send is Send.BACKGROUND], codec)
 
 
-def _by_group(served: Sequence[Served], codec: Codec) -> dict[int, tuple[Chunk, ...]]:
+def _by_group(served: Sequence[ServedObject], codec: Codec) -> dict[int, tuple[Chunk, ...]]:
     groups = sorted({one.group for one in served if one.group})
     return {group: chunks([one for one in served if one.group == group], codec) for group in groups}
 
 
-def chunks(served: Sequence[Served], codec: Codec) -> tuple[Chunk, ...]:
+def chunks(served: Sequence[ServedObject], codec: Codec) -> tuple[Chunk, ...]:
     """ASDUs for objects in the order of their addresses: one type each, rows of neighbours with SQ."""
     found: list[Chunk] = []
-    by_type: dict[int, list[Served]] = {}
+    by_type: dict[int, list[ServedObject]] = {}
     for one in served:
         if one.plain_type is not None:
             by_type.setdefault(one.plain_type, []).append(one)
     for type_id, own in by_type.items():
-        single: list[Served] = []
+        single: list[ServedObject] = []
         for row in _rows(own):
             if len(row) < SEQUENCE_MIN:
                 single += row
@@ -133,8 +133,8 @@ def chunks(served: Sequence[Served], codec: Codec) -> tuple[Chunk, ...]:
     return tuple(found)
 
 
-def _rows(served: Sequence[Served]) -> list[list[Served]]:
-    rows: list[list[Served]] = []
+def _rows(served: Sequence[ServedObject]) -> list[list[ServedObject]]:
+    rows: list[list[ServedObject]] = []
     for one in served:
         if rows and rows[-1][-1].address + 1 == one.address:
             rows[-1].append(one)
@@ -143,7 +143,7 @@ def _rows(served: Sequence[Served]) -> list[list[Served]]:
     return rows
 
 
-def _parts(served: Sequence[Served], size: int) -> list[tuple[Served, ...]]:
+def _parts(served: Sequence[ServedObject], size: int) -> list[tuple[ServedObject, ...]]:
     return [tuple(served[at : at + size]) for at in range(0, len(served), size)]
 
 

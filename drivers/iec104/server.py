@@ -5,23 +5,23 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections import Counter
-from collections.abc import Callable, Coroutine, Mapping
+from collections.abc import Callable, Mapping
 from pathlib import Path
-from typing import Any, Final, TypeAlias
+from typing import Final
 
 from drivers.iec104.answering import answers
 from drivers.iec104.centre import ANSWERS, ANSWERS_MAX, CROWDED_ANSWERS, Client, Group
 from drivers.iec104.event_encoder import EventEncoder, Objects, time_tag
 from drivers.iec104.file_server import Listed, Span, archived, listed
 from drivers.iec104.operating import CROWDED, UNDER_WAY_MAX
-from drivers.iec104.requests import Plant
-from drivers.iec104.served import Chunk, Station
+from drivers.iec104.requests import ServerState
+from drivers.iec104.served import Chunk, ServedStation
 from drivers.iec104.wire.asdu import Codec
 from drivers.iec104.wire.describe import frame_words
 from drivers.iec104.wire.files import FILE_SIZE_MAX
 from drivers.iec104.wire.settings import Settings
 from drivers.iec104.wire.terms import Cause
-from gateway.aio.alarm import Alarm
+from gateway.aio.deadline_timer import DeadlineTimer
 from gateway.aio.link_report import server_report
 from gateway.aio.listener import Connection, Listener, Network
 from gateway.aio.threads import Worker
@@ -33,6 +33,7 @@ from gateway.core.driver import LinkReport
 from gateway.core.frames import FrameLog
 from gateway.core.point import Layout
 from gateway.core.ports import CommandService
+from gateway.core.tasks import Launch
 from gateway.disk.exchange import read_or_log, write_whole
 from gateway.flow.delivery_queue import DeliveryQueue
 from gateway.flow.point_in_time import Look
@@ -48,7 +49,6 @@ COMMANDS: Final = Bound(
     labels=("server",),
 )
 _log = logging.getLogger("gateway.iec104")
-Launch: TypeAlias = Callable[[str, Coroutine[Any, Any, None]], None]
 
 
 class Iec104Server:
@@ -58,7 +58,7 @@ class Iec104Server:
         self,
         *,
         name: str,
-        plant: Plant,
+        plant: ServerState,
         groups: Mapping[str, tuple[Network, ...]],
         objects_of: Callable[[Layout], Objects],
         settings: Settings,
@@ -84,7 +84,7 @@ class Iec104Server:
         self.select_ns: Final = select_ns
         self._periods: Final = {Cause.PERIODIC: cyclic_ns, Cause.BACKGROUND_SCAN: background_ns}
         self._due: dict[Cause, int] = {}
-        self._alarm: Alarm | None = None
+        self._alarm: DeadlineTimer | None = None
         self._reading: Worker | None = None
         self.groups: Final = [
             Group(
@@ -158,7 +158,7 @@ class Iec104Server:
             for cause, period_ns in self._periods.items()
             if any(_periodic(station, cause) for station in self.plant.stations.values())
         }
-        self._alarm = Alarm(loop=asyncio.get_running_loop(), clock=self.clock, fire=self._on_alarm)
+        self._alarm = DeadlineTimer(loop=asyncio.get_running_loop(), clock=self.clock, fire=self._on_alarm)
         self._alarm.set(self._next_look_ns(now_ns))
         self._reading = Worker("iec104-files")  # its thread begins with the first file
         try:
@@ -212,7 +212,7 @@ class Iec104Server:
                 for station in self.plant.stations.values():
                     self._send_again(group.started, station, cause)
 
-    def _send_again(self, client: Client, station: Station, cause: Cause) -> None:
+    def _send_again(self, client: Client, station: ServedStation, cause: Cause) -> None:
         """As it is now; left out while the last time is not over yet."""
         chunks, name = _periodic(station, cause), (station.common_address, int(cause))
         if not chunks or client.has(name):
@@ -231,5 +231,5 @@ class Iec104Server:
         return client
 
 
-def _periodic(station: Station, cause: Cause) -> tuple[Chunk, ...]:
+def _periodic(station: ServedStation, cause: Cause) -> tuple[Chunk, ...]:
     return station.cyclic if cause is Cause.PERIODIC else station.background

@@ -12,6 +12,7 @@ from drivers.iec104.config import COMMON_ADDRESS_MAX, COUNTER_GROUPS, GROUPS
 from drivers.iec104.information import SWITCHES
 from drivers.iec104.link import PORT, PORT_TLS, Agreement
 from drivers.iec104.tag import Information, ObjectAddress
+from gateway.config.certificate_keys import CERTIFICATE_KEYS, certificate_files, server_problems
 from gateway.config.model import Name
 from gateway.config.models import EventServerLink, Exposed, Exposure
 from gateway.config.networks import Network, NetworkField
@@ -141,15 +142,15 @@ class Iec104ServerLink(Agreement, EventServerLink):
         return None if self.transport == "tls" or is_known else self.listen
 
     def files(self) -> tuple[str, ...]:
-        return tuple(file for file in (self.ca, self.cert, self.key_file) if file is not None)
+        return certificate_files(self)
 
     def problems(self) -> Iterable[Problem]:
         yield from super().problems()
         yield from self.agreement_problems()
-        for key in ("ca", "cert", "key_file"):
-            if self.transport == "tls" and getattr(self, key) is None:
-                yield Problem((), f"no '{key}'", f"{key}: both sides show certificates")
-            elif self.transport != "tls" and key in self.model_fields_set:
+        if self.transport == "tls":
+            yield from server_problems(self)
+        for key in CERTIFICATE_KEYS:
+            if self.transport != "tls" and key in self.model_fields_set:
                 yield Problem((key,), f"{key} with transport: tcp", f"no {key}, or transport: tls")
         for (first, ours), (second, theirs) in combinations(self.clients.items(), 2):
             for place, network in enumerate(theirs):

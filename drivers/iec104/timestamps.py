@@ -14,6 +14,7 @@ from typing import Final
 
 from drivers.iec104.wire.timetag import cp56_of_civil_ms, decode_cp24, decode_cp56, encode_cp56
 from gateway.core import quality as q
+from gateway.core.clock import NS_PER_S
 from gateway.core.quality import Quality
 
 MINUTES_KEPT_MAX: Final = 1024  # of tags already read: the next value of the same minute costs a look-up
@@ -22,7 +23,6 @@ DOUBTED: Final = q.UNCERTAIN | q.CLOCK_NOT_SYNCHRONISED  # IV: the station does 
 SUBSTITUTED: Final = q.UNCERTAIN | q.SUBSTITUTED  # the time is another station's, or was made up on the way
 
 _MS_NS: Final = 1_000_000
-_S_NS: Final = 1_000_000_000
 _MINUTE_MS: Final = 60_000
 _HOUR_NS: Final = 3_600_000_000_000
 _OFFSET: Final = re.compile(r"([+-])(\d\d):(\d\d)", re.ASCII)
@@ -85,7 +85,7 @@ class Zone:
             return None, q.GOOD
         within_ns = (tag.minute * _MINUTE_MS + tag.millisecond) * _MS_NS
         latest_ns = received_ns + _HOUR_NS // 2
-        shift_ns = self._civil(received_ns // _S_NS)[0] * _S_NS
+        shift_ns = self._civil(received_ns // NS_PER_S)[0] * NS_PER_S
         found_ns = latest_ns - (latest_ns + shift_ns - within_ns) % _HOUR_NS
         return found_ns, _quality(invalid=tag.invalid, substituted=tag.substituted)
 
@@ -108,7 +108,7 @@ class Zone:
         # The second of two equal hours is the one after the clocks were put back.
         civil = (_EPOCH + datetime.timedelta(milliseconds=civil_ms)).replace(fold=0 if tag.summer else 1)
         moment = civil if self._zone is None else civil.replace(tzinfo=self._zone)
-        return int(moment.timestamp()) * _S_NS, _quality(invalid=tag.invalid, substituted=tag.substituted)
+        return int(moment.timestamp()) * NS_PER_S, _quality(invalid=tag.invalid, substituted=tag.substituted)
 
     def _write_minute(self, minute: int, quality: Quality) -> bytes:
         offset_s, is_summer = self._civil(minute * 60)

@@ -10,7 +10,8 @@ from drivers.iec104.wire.asdu import Codec
 from drivers.iec104.wire.describe import describe_frame
 from drivers.iec104.wire.terms import APDU_LENGTH_MAX, APDU_LENGTH_MIN, CAUSE_NAMES, TYPE_NAMES
 from gateway.core.errors import RemoteProtocolError
-from gateway.core.hex_frames import counted, fault, hex_lines
+from gateway.core.figures import counted
+from gateway.core.hex_frames import fault, hex_lines
 from gateway.core.validation import Finding, Verdict
 
 _CODEC: Final = Codec()
@@ -38,7 +39,7 @@ def validate(data: bytes) -> Verdict:
         findings += [one for frame in found for one in _judged(line.number, frame)]
         frames += found
     words = f": {describe_frame(frames[0], _CODEC)}" if len(frames) == 1 and not findings else ""
-    return Verdict(findings=tuple(findings), summary=f"{counted(len(frames))}{words}")
+    return Verdict(findings=tuple(findings), summary=f"{counted(len(frames), 'frame')}{words}")
 
 
 def _judged(line: int, frame: bytes) -> Iterator[Finding]:

@@ -6,6 +6,7 @@ import re
 from typing import Final, NamedTuple
 
 from drivers.modbus.wire.pdu import ADDRESS_COUNT, Table
+from gateway.core.figures import shortened
 
 PREFIXES: Final = {
     "co": Table.COILS,
@@ -108,4 +109,4 @@ def _shown(at: object) -> str:
     if isinstance(at, int) and not isinstance(at, bool) and abs(at) >= 10**_TEXT_MAX:
         return f"a number of more than {_TEXT_MAX} digits"
     text = repr(at)
-    return text if len(text) <= _TEXT_MAX else f"{text[:_TEXT_MAX]}…"
+    return shortened(text, _TEXT_MAX)

@@ -15,7 +15,7 @@ from drivers.modbus.device import Device
 from drivers.modbus.device_scan import CompileDecode, Scan
 from drivers.modbus.driver import ModbusDriver
 from drivers.modbus.heartbeat import Counter, Heartbeat
-from drivers.modbus.identify import Inquiry
+from drivers.modbus.identify import IdentityInquiry
 from drivers.modbus.lanes import Lanes, lanes_of
 from drivers.modbus.link import AUTO, LINES, NETWORK, ModbusLink
 from drivers.modbus.parallel import reads_of
@@ -184,7 +184,7 @@ def make_driver(parts: LinkParts, *, sink: Sink, clock: Clock) -> ModbusDriver:
         is_network=link.transport in NETWORK,
         parallel_reads=_parallel_reads(parts) if link.max_in_flight == AUTO else (),
         inquiries=tuple(
-            Inquiry(devices.get(spec))
+            IdentityInquiry(devices.get(spec))
             for spec in {part.device.name: part.device for part in parts.scans}.values()
             if _device(spec).identify and not _is_broadcast(link, spec)
         ),
@@ -248,7 +248,7 @@ class _Plans:
         if found is None:
             fields = tuple(_shifted(tag, model.shift) for tag in tags)
             wanted = [
-                planner.Wanted(
+                planner.WantedValue(
                     column=column, table=tag.at.table, start=one.first, count=one.extent, group=tag.atomic
                 )
                 for column, (tag, one) in enumerate(zip(models, fields, strict=True))

@@ -12,8 +12,8 @@ import msgspec
 from drivers.modbus.decode import Decoder, compile_block
 from drivers.modbus.field import Family
 from drivers.modbus.link import LINES
-from drivers.modbus.register_map import Served, Sheet, overlap
-from drivers.modbus.server import Client, Launch, ModbusServer, Permission, ServedUnit
+from drivers.modbus.register_map import RegisterMap, Served, overlap
+from drivers.modbus.server import Client, ModbusServer, Permission, ServedUnit
 from drivers.modbus.server_link import ModbusExposed, ModbusExposure, ModbusServerLink
 from drivers.modbus.transport import line_timing
 from drivers.modbus.wire.line import ADDRESS_MAX, BROADCAST, Mode
@@ -23,17 +23,18 @@ from drivers.modbus.wire.pdu_identity import OBJECT_SIZE_MAX, Identity
 from drivers.modbus.wire.respond import Responder
 from drivers.modbus.wire.server import UnknownUnit
 from gateway.aio.endpoint import Backoff, Endpoint
-from gateway.aio.listener import Connection, Full, Listener, Over
+from gateway.aio.listener import Connection, EvictionPolicy, Listener, Medium
 from gateway.aio.listener import Limits as ListenerLimits
 from gateway.aio.rs485 import make_rs485
 from gateway.aio.serial import SerialOpener
 from gateway.client.link_keys import open_tls, tls_files
+from gateway.client.served_columns import columns_by_name, stale_after
 from gateway.config.site import ExposedPoint, ExposeRule, LinkSpec, Site
 from gateway.core.clock import Clock
 from gateway.core.errors import Problem
 from gateway.core.point import Layout, ValueType
 from gateway.core.ports import CommandService
-from gateway.flow.image import stale_after_ns
+from gateway.core.tasks import Launch
 
 _OPEN_TIMEOUT_S: Final = 5.0
 _PRODUCT: Final = "Edge Gateway"
@@ -52,7 +53,7 @@ class ServerParts(msgspec.Struct, frozen=True, kw_only=True):
     def shows(self) -> str:
         """What is exposed, in a line for people."""
         return ", ".join(
-            f"unit {unit} with {sum(map(len, served.sheets.values()))} points"
+            f"unit {unit} with {sum(map(len, served.maps.values()))} points"
             for unit, served in sorted(self.units.items())
         )
 
@@ -63,10 +64,8 @@ class ServerParts(msgspec.Struct, frozen=True, kw_only=True):
 
 def compile_server(site: Site, link: LinkSpec, layouts: Iterable[Layout]) -> ServerParts:
     """Work out every register. What only shows here is in `problems`."""
-    rules = [rule for rule in site.expose if rule.link == link.name]
-    places = {
-        point.name: (layout, column) for layout in layouts for column, point in enumerate(layout.points)
-    }
+    rules = site.exposed_on(link.name)
+    places = columns_by_name(layouts)
     problems: list[Problem] = []
     served: dict[int, list[Served]] = {}
     fills: dict[int, bool] = {}
@@ -148,10 +147,10 @@ def _listener(
 ) -> Callable[[Callable[[Connection], Client | str]], Listener]:
     assert model.listen is not None
     listen = model.listen
-    over = {"tls": Over.TLS, "udp": Over.UDP}.get(model.transport, Over.TCP)
+    over = {"tls": Medium.TLS, "udp": Medium.UDP}.get(model.transport, Medium.TCP)
     limits = ListenerLimits(
         connections_max=model.connections,
-        full=Full.DROP_IDLE if over is Over.UDP else Full(model.full),
+        full=EvictionPolicy.DROP_IDLE if over is Medium.UDP else EvictionPolicy(model.full),
         idle_ns=model.idle_ns,
         allow=tuple(model.allow),
     )
@@ -237,11 +236,7 @@ def _served(one: ExposedPoint, layout: Layout, column: int) -> Served:
 
 def _unit(site: Site, served: Sequence[Served], *, fills_gaps: bool) -> ServedUnit:
     tables = {one.table for one in served}
-    stale_ns = {
-        one.layout: stale_after_ns(site.scans[one.layout.scan].every_ns)
-        for one in served
-        if one.layout.scan in site.scans  # what reports by itself is as old as its last change
-    }
+    stale_ns = stale_after(site, {one.layout for one in served})
     decoders: dict[Served, Decoder] = {
         one: compile_block([one.field], table=one.table, start=one.start, count=one.field.count)
         for one in served
@@ -249,7 +244,7 @@ def _unit(site: Site, served: Sequence[Served], *, fills_gaps: bool) -> ServedUn
     }
     return ServedUnit(
         {
-            table: Sheet(
+            table: RegisterMap(
                 table,
                 [one for one in served if one.table is table],
                 fills_gaps=fills_gaps,

@@ -7,7 +7,7 @@ from fractions import Fraction
 from typing import Final, NamedTuple
 
 from drivers.modbus import timestamps
-from drivers.modbus.field import SHAPES, Beyond, Charset, DataType, Family, Field
+from drivers.modbus.field import SHAPES, Charset, DataType, Family, Field, OutOfRangeRule
 from drivers.modbus.scale import POWER_MAX, Scale, ScalePower, ScaleTable, by_power
 from gateway.core.quality import BAD, GOOD, INVALID, OUT_OF_RANGE, UNCERTAIN, Quality
 
@@ -169,8 +169,8 @@ class Cell:
             (field.low, "<", ">=", field.below),
             (field.high, ">", "<=", field.above),
         ):
-            if limit is not None and what is not Beyond.GOOD:
-                quality = FAR_BEYOND if what is Beyond.BAD else BEYOND_RANGE
+            if limit is not None and what is not OutOfRangeRule.GOOD:
+                quality = FAR_BEYOND if what is OutOfRangeRule.BAD else BEYOND_RANGE
                 self._check(f"{self.value} {bad} {limit!r}", f"{self.value} {good} {limit!r}", quality)
 
 

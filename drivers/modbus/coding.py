@@ -15,11 +15,11 @@ from drivers.modbus.field import (
     ORDERS,
     SHAPES,
     STRING_REGISTERS_MAX,
-    Beyond,
     Charset,
     DataType,
     Family,
     Half,
+    OutOfRangeRule,
     Padding,
 )
 from drivers.modbus.field import Field as ValueField
@@ -305,9 +305,9 @@ class Coding(Model):
             padding=_PADDINGS[self.padding or "nul"],
         )
 
-    def limits(self) -> tuple[float | None, float | None, Beyond, Beyond]:
+    def limits(self) -> tuple[float | None, float | None, OutOfRangeRule, OutOfRangeRule]:
         """The range in engineering units, and what is below and above it."""
-        return None, None, Beyond.UNCERTAIN, Beyond.UNCERTAIN
+        return None, None, OutOfRangeRule.UNCERTAIN, OutOfRangeRule.UNCERTAIN
 
     @property
     def is_written(self) -> bool:

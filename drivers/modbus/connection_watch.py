@@ -9,7 +9,7 @@ from typing import Final
 from drivers.modbus.connection import ConnectionHistory, Silence
 from drivers.modbus.device import Device
 from drivers.modbus.device_scan import ReadJob
-from drivers.modbus.identify import Inquiry
+from drivers.modbus.identify import IdentityInquiry
 from drivers.modbus.request_queue import Link, RequestQueue
 from drivers.modbus.requests import Request
 from drivers.modbus.scanning import Scanning
@@ -72,7 +72,7 @@ class ConnectionWatch:
                 else:
                     job.was_cut = job.was_cut or is_suspect
                     reads.append(job)
-            elif isinstance(job, Inquiry) and not job.was_cut:
+            elif isinstance(job, IdentityInquiry) and not job.was_cut:
                 job.was_cut = True
                 self._queue.inquiries.append(job)
             elif not (isinstance(job, Request) and self._queue.urgent.again(job, was_sent=event.was_sent)):
@@ -84,7 +84,7 @@ class ConnectionWatch:
 
     def hear_nothing(self, job: object) -> None:
         """A wait was in vain: is it the device, or is nothing answered on this connection any more?"""
-        if self._queue.link is not Link.UP or isinstance(job, Inquiry):
+        if self._queue.link is not Link.UP or isinstance(job, IdentityInquiry):
             return
         if isinstance(job, ReadJob):
             unit, sent_ns = job.scan.device.unit, job.sent_ns

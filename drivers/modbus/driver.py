@@ -13,7 +13,7 @@ from drivers.modbus.connection import ConnectionHistory
 from drivers.modbus.connection_watch import ConnectionWatch
 from drivers.modbus.device_scan import ReadJob, Scan
 from drivers.modbus.heartbeat import Heartbeat
-from drivers.modbus.identify import Inquiry
+from drivers.modbus.identify import IdentityInquiry
 from drivers.modbus.parallel import FAULTS, AutomaticParallelism
 from drivers.modbus.request_queue import Link, RequestQueue
 from drivers.modbus.requests import URGENT_MAX, Reply, Request
@@ -21,7 +21,7 @@ from drivers.modbus.scanning import Scanning
 from drivers.modbus.transport import AnySession
 from drivers.modbus.wire.client import Answer, ClientSession, Event, Lost, TimedOut
 from drivers.modbus.write import WriteTarget, meaning
-from gateway.aio.alarm import Alarm
+from gateway.aio.deadline_timer import DeadlineTimer
 from gateway.aio.endpoint import Endpoint
 from gateway.aio.link_report import link_report
 from gateway.core.bounded import Level
@@ -55,7 +55,7 @@ class ModbusDriver:
         gap_ns: int = 0,
         pause_after_connect_ns: int = 0,
         heartbeats: Sequence[Heartbeat] = (),
-        inquiries: Sequence[Inquiry] = (),
+        inquiries: Sequence[IdentityInquiry] = (),
         is_network: bool = True,
         parallel_reads: Sequence[bytes] = (),
     ) -> None:
@@ -132,14 +132,14 @@ class ModbusDriver:
             else None
         )
         self._connected_ns = 0
-        self._alarm: Alarm | None = None
+        self._alarm: DeadlineTimer | None = None
 
     # Life
 
     async def run(self) -> None:
         """Keep the link open and the schedule going until cancelled."""
         loop = asyncio.get_running_loop()
-        self._alarm = Alarm(loop=loop, clock=self._clock, fire=self._on_alarm)
+        self._alarm = DeadlineTimer(loop=loop, clock=self._clock, fire=self._on_alarm)
         self.scanning.begin()
         self._set_alarm()
         if self._parallelism is not None:
@@ -203,7 +203,7 @@ class ModbusDriver:
                         job.scan.device.attempts
                     )  # else the last of many is called good for minutes
                 self.scanning.take(job, event, now_ns)
-            elif job.__class__ is Inquiry:
+            elif job.__class__ is IdentityInquiry:
                 if job.take(event):
                     self._queue.inquiries.append(job)
             elif job.__class__ is Request and not job.answer.done():

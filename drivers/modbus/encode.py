@@ -93,12 +93,16 @@ def _float_raw(field: Field, number: float) -> float:
     return through(field.type, raw)
 
 
-def _whole_raw(field: Field, number: float) -> int:
+def _rounded_raw(field: Field, number: float) -> int:
     exact = _raw(field, number)
     if field.scale is None and exact.denominator != 1:
         raise ValueError(f"found {number!r}, expected a whole number: {field.type.value} has no scale")
     raw = math.floor(abs(exact) + Fraction(1, 2))
-    raw = raw if exact >= 0 else -raw
+    return raw if exact >= 0 else -raw
+
+
+def _whole_raw(field: Field, number: float) -> int:
+    raw = number if field.scale is None and isinstance(number, int) else _rounded_raw(field, number)
     low, high = raw_span(field)
     if not low <= raw <= high:
         where = f"raw {low}..{high} ({field.type.value})"

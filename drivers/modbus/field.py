@@ -209,7 +209,7 @@ class Half(enum.Enum):
     HIGH = "high"
 
 
-class Beyond(enum.Enum):
+class OutOfRangeRule(enum.Enum):
     """What a value outside its range is; `bad` shows no value."""
 
     GOOD = "good"
@@ -233,8 +233,8 @@ class Field(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     empty_is_invalid: bool = False  # of a string
     low: float | None = None  # engineering units
     high: float | None = None
-    below: Beyond = Beyond.UNCERTAIN  # what a value under `low` is
-    above: Beyond = Beyond.UNCERTAIN
+    below: OutOfRangeRule = OutOfRangeRule.UNCERTAIN  # what a value under `low` is
+    above: OutOfRangeRule = OutOfRangeRule.UNCERTAIN
     charset: Charset = Charset.UTF8
     padding: Padding = Padding.NUL
 

@@ -23,7 +23,7 @@ _log = logging.getLogger("drivers.modbus")
 SERVER_ID: Final = "ServerId"
 
 
-class Inquiry:
+class IdentityInquiry:
     """One device's identification: 43/14 with the regular objects; function 17 where it refuses that."""
 
     def __init__(self, device: Device) -> None:

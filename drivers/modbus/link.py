@@ -8,6 +8,7 @@ from typing import Annotated, Final, Literal
 from pydantic import AfterValidator, Field, PlainValidator, ValidationInfo, WithJsonSchema
 
 from drivers.modbus.wire.client import IN_FLIGHT_MAX
+from gateway.config.certificate_keys import certificate_files, pair_problems
 from gateway.config.lines import LINE_EXPECTED, PORT_EXPECTED, Line, Port, Rs485Mode, wire_of
 from gateway.config.model import defaults
 from gateway.config.models import Link
@@ -206,14 +207,12 @@ class ModbusLink(Link):
         return str(self.host) if self.port is None else f"{self.port} {self.serial}"
 
     def files(self) -> tuple[str, ...]:
-        return tuple(file for file in (self.ca, self.cert, self.key_file) if file is not None)
+        return certificate_files(self)
 
     def problems(self) -> Iterable[Problem]:
         yield from self._misplaced()
         yield from self._line_problems()
-        if (self.cert is None) != (self.key_file is None):
-            key, other = ("cert", "key_file") if self.key_file is None else ("key_file", "cert")
-            yield Problem((key,), f"{key} without {other}", "both or none of them")
+        yield from pair_problems(self)
         if self.ignore_transaction_id and self.max_in_flight != 1:
             found = f"max_in_flight {self.max_in_flight or 'auto'} with ignore_transaction_id"
             yield Problem(

@@ -13,13 +13,13 @@ import msgspec
 from drivers.modbus.link import ModbusLink
 from drivers.modbus.transport import AnySession, make_opener, make_session
 from drivers.modbus.wire.client import ClientSession, Event
-from gateway.aio.pump import Pump, Traffic, explain
+from gateway.aio.pump import Pump, Traffic
+from gateway.client.one_shot import close_once, open_once
 from gateway.core.clock import Clock
 from gateway.core.errors import LinkError
 from gateway.core.session import Address
 
 OPEN_S_MIN: Final = 3.0
-_CLOSE_S: Final = 1.0
 
 
 class Exchange(msgspec.Struct, frozen=True, kw_only=True):
@@ -91,13 +91,9 @@ class OneShotClient:
     async def open(self) -> None:
         """Open the link once, and pause where it asks for that. Raises `LinkError` with what is wrong."""
         limit_s = max(OPEN_S_MIN, self._link.timeout_ns / 1e9)
-        try:
-            async with asyncio.timeout(limit_s):
-                self._pump = await self._opener.open(self._new_pump)
-        except TimeoutError:
-            raise LinkError(f"{self.address}: no {self._opener.awaited} within {limit_s:g} s") from None
-        except OSError as error:
-            raise LinkError(f"{self.address}: {explain(error)}") from error
+        self._pump = await open_once(
+            self._opener, self, clock=self._clock, within_s=limit_s, traffic=self.traffic
+        )
         if self._link.pause_after_connect_ns:
             lost = self._pump.lost
             await asyncio.wait([lost], timeout=self._link.pause_after_connect_ns / 1e9)
@@ -107,9 +103,7 @@ class OneShotClient:
     async def close(self) -> None:
         """Close it."""
         pump, self._pump = self._pump, None
-        if pump is not None:
-            await pump.close("done", timeout_s=_CLOSE_S)
-        self._opener.release()
+        await close_once(self._opener, pump)
 
     async def ask(self, unit: int, pdu: bytes, *, timeout_ns: int) -> Exchange:
         """Send one request and wait for its outcome; a lost link is opened again first.
@@ -148,10 +142,6 @@ class OneShotClient:
         if pump.error is not None:
             raise pump.error
         return events
-
-    def _new_pump(self) -> Pump:
-        loop = asyncio.get_running_loop()
-        return Pump(self, clock=self._clock, loop=loop, traffic=self.traffic)
 
     # gateway.aio.pump.Owner
 

@@ -14,6 +14,7 @@ if TYPE_CHECKING:
 
     from gateway.config.kinds import DriverModels
     from gateway.demo.plant import Plant
+    from gateway.simulate.site import SiteSimulator
 
 
 class ModbusPlugin(DriverPlugin):
@@ -60,6 +61,11 @@ class ModbusPlugin(DriverPlugin):
         from drivers.modbus.tools.commands import simulate
 
         return simulate
+
+    def site_simulator(self) -> SiteSimulator:
+        from drivers.modbus.tools.simulated_site import simulate_site
+
+        return simulate_site
 
     def import_formats(self) -> Sequence[ImportFormat]:
         from drivers.modbus.tools.formats import FORMATS

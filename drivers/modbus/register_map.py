@@ -93,7 +93,7 @@ class _Group:
         self.quality: Quality | tuple[Quality, ...] = 0
 
 
-class Sheet:
+class RegisterMap:
     """One table of one unit. Raises nothing: a span that is not served is an exception code."""
 
     def __init__(

@@ -10,8 +10,8 @@ from typing import Final
 from drivers.modbus.connection import ConnectionHistory
 from drivers.modbus.device import Device
 from drivers.modbus.device_scan import ReadJob
-from drivers.modbus.identify import Inquiry
-from drivers.modbus.requests import IN_FLIGHT, READS, Urgent
+from drivers.modbus.identify import IdentityInquiry
+from drivers.modbus.requests import IN_FLIGHT, READS, CommandRequests
 from drivers.modbus.transport import AnySession
 from gateway.core.bounded import Level
 from gateway.core.ports import Sink
@@ -52,8 +52,8 @@ class RequestQueue:
         `renew(reason)`: replace the connection before anything else is sent.
         """
         self.link = Link.LOST
-        self.urgent: Final = Urgent()
-        self.inquiries: Final[deque[Inquiry]] = deque()  # at most one for each device
+        self.urgent: Final = CommandRequests()
+        self.inquiries: Final[deque[IdentityInquiry]] = deque()  # at most one for each device
         self.witness: Device | None = None  # asked next, to learn whether anything is answered
         self.not_before_ns = 0  # the gap behind the last answer, or the pause behind connecting
         self._reads: deque[ReadJob] = deque()

@@ -31,7 +31,7 @@ class Request:
         self.was_cut = False  # a connection was closed instead of an answer to it
 
 
-class Urgent:
+class CommandRequests:
     """The requests for commands of one link: first come, first sent."""
 
     def __init__(self) -> None:
@@ -116,7 +116,7 @@ URGENT: Final = Bound(
     beyond="further commands are refused",
     lost="refused",
     labels=("link",),
-    holds=("requests.Urgent.waiting",),
+    holds=("requests.CommandRequests.waiting",),
 )
 IN_FLIGHT: Final = Bound(
     noun="link_in_flight",

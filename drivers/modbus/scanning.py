@@ -8,7 +8,7 @@ from typing import Final
 from drivers.modbus.device import Device
 from drivers.modbus.device_scan import BUSY_WAIT_NS, REFUSED_KNOWN_NS, ReadJob, Scan, Verdict
 from drivers.modbus.heartbeat import stale
-from drivers.modbus.identify import Inquiry
+from drivers.modbus.identify import IdentityInquiry
 from drivers.modbus.request_queue import HURRIED_WAIT_NS, Link, RequestQueue
 from drivers.modbus.wire.client import Event
 from gateway.aio.endpoint import Endpoint, LinkState
@@ -33,7 +33,7 @@ class Scanning:
         *,
         queue: RequestQueue,
         endpoint: Endpoint,
-        inquiries: Mapping[str, Inquiry],
+        inquiries: Mapping[str, IdentityInquiry],
         sink: Sink,
         clock: Clock,
         changed: Callable[[], None],
@@ -121,7 +121,9 @@ class Scanning:
             self.start(due, self._clock.monotonic_ns())
 
     def _hand_over(self) -> None:
-        if self._read:
+        if len(self._read) == 1:  # as always with one request at a time
+            self._sink.put(self._read.pop())
+        elif self._read:
             batches, self._read = self._read, []
             self._sink.put_all(batches)
 

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Coroutine, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final, Protocol, TypeAlias
 
 import msgspec
 
 from drivers.modbus.decode import Decoder
-from drivers.modbus.register_map import Served, Sheet, Write
+from drivers.modbus.register_map import RegisterMap, Served, Write
 from drivers.modbus.role import role_of
 from drivers.modbus.wire.line_server_session import LineServerSession
 from drivers.modbus.wire.model import Later
@@ -25,11 +25,11 @@ from gateway.core.command import CommandResult, Outcome, RefusalCause
 from gateway.core.driver import LinkReport
 from gateway.core.point import Value
 from gateway.core.ports import CommandService
+from gateway.core.tasks import Launch
 from gateway.flow.delivery_queue import DeliveryQueue
 from gateway.flow.point_in_time import Look
 
 WRITES_MAX: Final = 64  # points that one request may write
-Launch: TypeAlias = Callable[[str, Coroutine[Any, Any, None]], None]
 AnySession: TypeAlias = ServerSession | LineServerSession
 
 
@@ -41,10 +41,10 @@ class Permission(msgspec.Struct, frozen=True):
 
 
 class ServedUnit:
-    """The sheets of one unit, and how to read back what is written to them."""
+    """The register maps of one unit, and how to read back what is written to them."""
 
-    def __init__(self, sheets: Mapping[Table, Sheet], decoders: Mapping[Served, Decoder]) -> None:
-        self.sheets: Final = sheets
+    def __init__(self, maps: Mapping[Table, RegisterMap], decoders: Mapping[Served, Decoder]) -> None:
+        self.maps: Final = maps
         self._decoders: Final = decoders
 
     def decode(self, served: Served, data: bytes) -> Value:
@@ -57,7 +57,7 @@ class ServedUnit:
 class ConnectionHost(Protocol):
     """What a model tells its connection."""
 
-    def carry_out(self, writes: list[Write]) -> Later:
+    def execute(self, writes: list[Write]) -> Later:
         """Start commands; the outcome comes with the token."""
         ...
 
@@ -98,7 +98,7 @@ class PointModel:
     def _read(self, unit: int, table: Table, start: int, count: int) -> bytes | bytearray | ExceptionCode:
         if not self._permission.reads:
             return ExceptionCode.ILLEGAL_FUNCTION
-        sheet = self._units[unit].sheets.get(table)
+        sheet = self._units[unit].maps.get(table)
         if sheet is None:
             return ExceptionCode.ILLEGAL_DATA_ADDRESS
         return sheet.read(start, count, self._look, self._now_ns())
@@ -115,7 +115,7 @@ class PointModel:
         if not self._permission.writes:
             return ExceptionCode.ILLEGAL_FUNCTION
         served = self._units[unit]
-        sheet = served.sheets.get(table)
+        sheet = served.maps.get(table)
         if sheet is None:
             return ExceptionCode.ILLEGAL_DATA_ADDRESS
         writes = sheet.writes(start, data, served.decode, self._look, self._now_ns())
@@ -125,8 +125,8 @@ class PointModel:
             return ExceptionCode.ILLEGAL_DATA_VALUE
         refused = [one for one in writes if one.value is None]  # NaN, or what the map calls no value
         if refused:  # nothing of the request is written; that it was wanted is in the audit file
-            return self._host.carry_out(refused)
-        return self._host.carry_out(writes) if writes else None
+            return self._host.execute(refused)
+        return self._host.execute(writes) if writes else None
 
 
 class Client:
@@ -157,7 +157,7 @@ class Client:
     def link_down(self, reason: str) -> None:
         """Commands under way go on: they were taken."""
 
-    def carry_out(self, writes: list[Write]) -> Later:
+    def execute(self, writes: list[Write]) -> Later:
         """One command for each point, in order, until one fails; the answer tells of that one."""
         token = object()
         self._server.launch("modbus write", self._write(token, writes))
@@ -214,7 +214,7 @@ class ModbusServer:
         self.launch: Final = launch
         self.now_ns: Final = now_ns
         self.identity: Final = identity
-        self.points: Final = sum(len(sheet) for unit in units.values() for sheet in unit.sheets.values())
+        self.points: Final = sum(len(sheet) for unit in units.values() for sheet in unit.maps.values())
         self.feeds: Final[Mapping[str, DeliveryQueue]] = {}  # Modbus has no events
         self.frames: Final = None  # nor does it keep frames of its clients
         self.requests = 0

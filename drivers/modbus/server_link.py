@@ -13,6 +13,7 @@ from drivers.modbus.coding import At, Coding
 from drivers.modbus.encode import encode
 from drivers.modbus.link import LINES, NETWORK, SERIAL, TransportName
 from drivers.modbus.wire.pdu import Table
+from gateway.config.certificate_keys import certificate_files, server_problems
 from gateway.config.lines import LINE_EXPECTED, PORT_EXPECTED, Line, Port, Rs485Mode, wire_of
 from gateway.config.models import Exposed, Exposure, ServerLink
 from gateway.config.networks import NetworkField
@@ -101,7 +102,7 @@ class ModbusServerLink(ServerLink):
         return None if self.transport == "tls" or self.allow else self.listen
 
     def files(self) -> tuple[str, ...]:
-        return tuple(file for file in (self.ca, self.cert, self.key_file) if file is not None)
+        return certificate_files(self)
 
     def problems(self) -> Iterable[Problem]:
         for key, transports in _KEYS.items():
@@ -117,9 +118,7 @@ class ModbusServerLink(ServerLink):
         elif self.listen is None:
             yield Problem((), "no 'listen'", "listen: 0.0.0.0:502, or another address and port")
         if self.transport == "tls":
-            for key in ("ca", "cert", "key_file"):
-                if getattr(self, key) is None:
-                    yield Problem((), f"no '{key}'", f"{key}: both sides show certificates")
+            yield from server_problems(self)
 
 
 class ModbusExposure(Exposure):

@@ -11,13 +11,13 @@ from pydantic import Field
 from drivers.modbus.address import Address
 from drivers.modbus.coding import Coding
 from drivers.modbus.encode import raw_span
-from drivers.modbus.field import Beyond, DataType
+from drivers.modbus.field import DataType, OutOfRangeRule
 from drivers.modbus.wire.pdu import Table
 from gateway.config.tag import Tag, Write
 from gateway.core.errors import Problem
 from gateway.core.point import ValueType
 
-_BEYOND: Final = {one.value: one for one in Beyond}
+_BEYOND: Final = {one.value: one for one in OutOfRangeRule}
 
 
 class ModbusWrite(Write):
@@ -65,7 +65,7 @@ class ModbusTag(Coding, Tag):
     def place(self) -> str:
         return str(self.at) if self.bit is None else f"{self.at} bit {self.bit}"
 
-    def limits(self) -> tuple[float | None, float | None, Beyond, Beyond]:
+    def limits(self) -> tuple[float | None, float | None, OutOfRangeRule, OutOfRangeRule]:
         low, high = (None, None) if self.range is None or self.is_calculated else self.range
         return low, high, _BEYOND[self.out_of_range.below], _BEYOND[self.out_of_range.above]
 

@@ -10,7 +10,7 @@ from drivers.modbus.planner import Cost
 from drivers.modbus.wire.client import ClientSession
 from drivers.modbus.wire.line import Mode, Timing
 from drivers.modbus.wire.line_client import LineClientSession
-from gateway.aio.endpoint import Back, Endpoint, Opener
+from gateway.aio.endpoint import Endpoint, Opener, RestoredWhen
 from gateway.aio.rs485 import make_rs485
 from gateway.aio.serial import SerialOpener
 from gateway.aio.tcp import TcpOpener
@@ -49,7 +49,7 @@ def make_endpoint(name: str, link: ModbusLink, *, clock: Clock, tls: ssl.SSLCont
         clock=clock,
         open_timeout_s=max(_OPEN_S_MIN, link.timeout_ns / 1e9),
         backoff=backoff_of(link.reconnect),
-        back=Back.HEARD if link.transport in NETWORK else Back.OPEN,
+        back=RestoredWhen.HEARD if link.transport in NETWORK else RestoredWhen.OPEN,
     )
 
 

@@ -9,7 +9,7 @@ from typing import Final
 
 import msgspec
 
-from drivers.opcua.endpoints import Offer
+from drivers.opcua.endpoints import EndpointSettings
 from drivers.opcua.methods.declared import DeclaredMethod, compile_method
 from drivers.opcua.nodes.point_nodes import PointNodes
 from drivers.opcua.nodes.served_points import HIDDEN, ServedPoints, ShownColumns
@@ -28,12 +28,13 @@ from gateway.config.notes import event_point
 from gateway.config.site import ExposedPoint, ExposeRule, LinkSpec, Site
 from gateway.core.alarms import link_source
 from gateway.core.clock import Clock
-from gateway.core.driver import Launch
 from gateway.core.errors import Problem
+from gateway.core.figures import counted
 from gateway.core.layout_index import LayoutIndex
 from gateway.core.point import INNER, Layout, ValueType
 from gateway.core.ports import CommandService
 from gateway.core.role import Role
+from gateway.core.tasks import Launch
 from gateway.translate.match import Match
 
 _MODES: Final[dict[SecurityName, SecurityMode]] = {
@@ -67,7 +68,7 @@ class ServerParts(msgspec.Struct, frozen=True, kw_only=True):
     def shows(self) -> str:
         """What is exposed, in a line for people."""
         points, count = self.nodes.points.count, len(self.nodes.points.devices)
-        devices = f"{count} device{'' if count == 1 else 's'}"
+        devices = counted(count, "device")
         return f"{points} points of {devices}, as nsu={self.application_uri};s=device/tag"
 
     @property
@@ -102,8 +103,8 @@ class ServerParts(msgspec.Struct, frozen=True, kw_only=True):
         )
 
 
-def _offer(model: OpcUaServerLink, application_uri: str) -> Offer:
-    return Offer(
+def _offer(model: OpcUaServerLink, application_uri: str) -> EndpointSettings:
+    return EndpointSettings(
         application_uri=application_uri,
         product_uri=PRODUCT_URI,
         name=PRODUCT_NAME,
@@ -131,7 +132,7 @@ def compile_server(site: Site, link: LinkSpec, layouts: Iterable[Layout]) -> Ser
     """Find every point that clients see. What only shows here is in `problems`."""
     model = link.model
     assert isinstance(model, OpcUaServerLink)
-    rules = [rule for rule in site.expose if rule.link == link.name]
+    rules = site.exposed_on(link.name)
     index = LayoutIndex(layouts)
     shown = _Shown(site, index)
     problems = [problem for rule in rules for problem in shown.add(rule)]

@@ -14,7 +14,7 @@ from drivers.opcua.structures import Structure
 from drivers.opcua.turns import answer_in_turns
 from drivers.opcua.wire.status_codes import StatusCode
 from drivers.opcua.wire.values import NULL_NODE_ID, ExpandedNodeId, LocalizedText, NodeId, QualifiedName
-from gateway.core.driver import Launch
+from gateway.core.tasks import Launch
 
 NODES_MAX: Final = 1_000
 """Nodes in one request."""
@@ -50,7 +50,7 @@ class Browsing(ServiceSet):
     def __init__(self, space: AddressSpace, launch: Launch) -> None:
         self._space: Final = space
         self._launch: Final = launch
-        self._rest: Final[dict[Session, dict[bytes, Rest]]] = {}
+        self._rest: Final[dict[Session, dict[bytes, RemainingReferences]]] = {}
         self._numbers: Final = itertools.count(1)
 
     @property
@@ -119,7 +119,7 @@ class Browsing(ServiceSet):
         fault = self._fault(asked)
         if fault is not None:
             return structures.BrowseResult(status_code=fault)
-        return self._page(session, Rest(self._found(asked), asked.result_mask, size))
+        return self._page(session, RemainingReferences(self._found(asked), asked.result_mask, size))
 
     def _fault(self, asked: structures.BrowseDescription) -> StatusCode | None:
         if self._space.find(asked.node_id) is None:
@@ -154,7 +154,7 @@ class Browsing(ServiceSet):
             return lambda reference: reference.type == kind.identifier
         return lambda reference: self._space.is_subtype(NodeId(0, reference.type), kind)
 
-    def _page(self, session: Session, rest: Rest) -> structures.BrowseResult:
+    def _page(self, session: Session, rest: RemainingReferences) -> structures.BrowseResult:
         found = [
             _description(reference, node, rest.mask)
             for reference, node in itertools.islice(rest.found, rest.size)
@@ -166,7 +166,7 @@ class Browsing(ServiceSet):
         if len(own) >= CONTINUATION_POINTS_MAX:
             return structures.BrowseResult(status_code=StatusCode.BadNoContinuationPoints)
         name = next(self._numbers).to_bytes(8, "big")
-        own[name] = Rest(itertools.chain((more,), rest.found), rest.mask, rest.size)
+        own[name] = RemainingReferences(itertools.chain((more,), rest.found), rest.mask, rest.size)
         return structures.BrowseResult(continuation_point=name, references=found)
 
     # Paths
@@ -250,7 +250,7 @@ class Browsing(ServiceSet):
         return structures.UnregisterNodesResponse()
 
 
-class Rest:
+class RemainingReferences:
     """What is still to be told of the references of a node."""
 
     __slots__ = ("found", "mask", "size")

@@ -8,8 +8,7 @@ lists (`.crl`) may lie in both.
 
 from __future__ import annotations
 
-import datetime
-import ipaddress
+import functools
 import logging
 import os
 import re
@@ -21,24 +20,28 @@ from cryptography import x509
 from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import rsa
-from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
+from cryptography.x509.oid import NameOID
 
+from drivers.opcua.own_certificate import make_certificate
 from drivers.opcua.security_policies import KEY_BITS
 from drivers.opcua.wire.chunks import ChannelError
 from drivers.opcua.wire.status_codes import StatusCode
 from gateway.core.errors import ConfigError
 from gateway.disk.filesystem import RealFileSystem
-from gateway.disk.whole import UNFINISHED, give_to_owner, replace_file
+from gateway.disk.whole import give_to_owner, replace_file
 
 FOLDER: Final = "opcua"  # in the state directory: has one of these folders for each link
 KEY_FILE: Final = "key.pem"
-VALID_YEARS: Final = 20
-FIRST_DAY: Final = datetime.datetime(2026, 1, 1, tzinfo=datetime.UTC)
-"""Never begins a certificate of ours before: a machine without a battery may start in 1970."""
 REJECTED_MAX: Final = 50  # files; the oldest give way
 FILES_MAX: Final = 1000  # of a folder that are looked at
 CHAIN_MAX: Final = 8
 _log = logging.getLogger("gateway.opcua")
+
+
+@functools.lru_cache(maxsize=16)
+def _read_key(pem: bytes) -> object:
+    """Checking an RSA key is slow, and a link asks for its own with each attempt to connect."""
+    return serialization.load_pem_private_key(pem, None)
 
 
 class Identity(NamedTuple):
@@ -80,7 +83,7 @@ class CertificateFolder:
             if not certificate_file.exists():
                 self._make(certificate_file, key_file, application_uri, hosts, now_ns)
             certificate = x509.load_der_x509_certificate(certificate_file.read_bytes())
-            key = serialization.load_pem_private_key(key_file.read_bytes(), None)
+            key = _read_key(key_file.read_bytes())
         except (OSError, ValueError, TypeError) as error:
             raise ConfigError(f"{self.folder / 'own'}: no certificate of a server: {error}") from error
         if not isinstance(key, rsa.RSAPrivateKey) or key.public_key() != certificate.public_key():
@@ -109,7 +112,7 @@ class CertificateFolder:
         )
         der = certificate.public_bytes(serialization.Encoding.DER)
         for path, data, mode in ((key_file, pem, 0o600), (certificate_file, der, 0o644)):
-            replace_file(RealFileSystem(), path, path.with_name(path.name + UNFINISHED), data, mode=mode)
+            replace_file(RealFileSystem(), path, data, mode=mode)
             give_to_owner(path)
         _log.info("made a certificate for OPC UA", extra={"file": str(certificate_file)})
 
@@ -204,58 +207,6 @@ class CertificateFolder:
             )
 
 
-def make_certificate(
-    key: rsa.RSAPrivateKey,
-    application_uri: str,
-    hosts: Sequence[str],
-    now_ns: int,
-    *,
-    years: float = VALID_YEARS,
-) -> x509.Certificate:
-    """One that signs itself, as Part 6, 6.2.2 has it."""
-    name = x509.Name(
-        [
-            x509.NameAttribute(NameOID.COMMON_NAME, f"Edge Gateway {hosts[0] if hosts else ''}".strip()[:64]),
-            x509.NameAttribute(NameOID.ORGANIZATION_NAME, "Edge Gateway"),
-        ]
-    )
-    now = datetime.datetime.fromtimestamp(now_ns / 1e9, datetime.UTC)
-    begin = max(now, FIRST_DAY) - datetime.timedelta(days=1)
-    own = x509.SubjectKeyIdentifier.from_public_key(key.public_key())
-    usage = x509.KeyUsage(
-        digital_signature=True,
-        content_commitment=True,
-        key_encipherment=True,
-        data_encipherment=True,
-        key_cert_sign=True,
-        key_agreement=False,
-        crl_sign=False,
-        encipher_only=False,
-        decipher_only=False,
-    )
-    others = (_general_name(host) for host in hosts)
-    names = x509.SubjectAlternativeName([x509.UniformResourceIdentifier(application_uri), *others])
-    return (
-        x509.CertificateBuilder()
-        .subject_name(name)
-        .issuer_name(name)
-        .public_key(key.public_key())
-        .serial_number(x509.random_serial_number())
-        .not_valid_before(begin)
-        .not_valid_after(begin + datetime.timedelta(days=365.25 * years))
-        .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
-        .add_extension(usage, critical=True)
-        .add_extension(
-            x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH]),
-            critical=False,
-        )
-        .add_extension(names, critical=False)
-        .add_extension(own, critical=False)
-        .add_extension(x509.AuthorityKeyIdentifier.from_issuer_subject_key_identifier(own), critical=False)
-        .sign(key, hashes.SHA256())
-    )
-
-
 def application_uris(certificate: x509.Certificate) -> list[str]:
     """Which application it is for: its first URI counts."""
     try:
@@ -263,13 +214,6 @@ def application_uris(certificate: x509.Certificate) -> list[str]:
     except (x509.ExtensionNotFound, ValueError):
         return []
     return names.get_values_for_type(x509.UniformResourceIdentifier)
-
-
-def _general_name(host: str) -> x509.GeneralName:
-    try:
-        return x509.IPAddress(ipaddress.ip_address(host))
-    except ValueError:
-        return x509.DNSName(host)
 
 
 def first_of(sent: bytes) -> bytes:

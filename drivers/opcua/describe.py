@@ -19,6 +19,7 @@ from drivers.opcua.wire.values import (
     Variant,
 )
 from gateway.core.errors import RemoteProtocolError
+from gateway.core.figures import shortened
 
 ITEMS_MAX: Final = 8  # of an array; more are counted
 TEXT_MAX: Final = 80
@@ -110,11 +111,11 @@ def _plain_words(value: Any) -> str:
         case NodeId(namespace, identifier):
             kind = {int: "i", str: "s", bytes: "b"}.get(type(identifier), "g")
             text = b64encode(identifier).decode() if isinstance(identifier, bytes) else str(identifier)
-            return f"{f'ns={namespace};' if namespace else ''}{kind}={_cut(text)}"
+            return f"{f'ns={namespace};' if namespace else ''}{kind}={shortened(text, TEXT_MAX)}"
         case ExpandedNodeId(node_id):
             return _plain_words(node_id)
         case QualifiedName(namespace, text):
-            return _cut(f"{namespace}:{text}")
+            return shortened(f"{namespace}:{text}", TEXT_MAX)
         case LocalizedText(text):
             return _plain_words(text)
         case Variant(kind, inner):
@@ -128,14 +129,10 @@ def _plain_words(value: Any) -> str:
             more = "…" if len(value) > OCTETS_MAX else ""
             return f"{value[:OCTETS_MAX].hex()}{more}"
         case str():
-            return repr(_cut(value))
+            return repr(shortened(value, TEXT_MAX))
         case float():
             return f"{value:g}"
     return str(value)
-
-
-def _cut(text: str) -> str:
-    return text if len(text) <= TEXT_MAX else f"{text[:TEXT_MAX]}…"
 
 
 def _time(time_ns: int) -> str:

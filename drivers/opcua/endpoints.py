@@ -25,7 +25,7 @@ TOKEN_POLICY: Final = next(iter(POLICIES.values()))  # how passwords are encrypt
 _LEVELS: Final = {NONE_URI: 0} | {uri: 10 * place for place, uri in enumerate(POLICIES, 1)}
 
 
-class Offer(NamedTuple):
+class EndpointSettings(NamedTuple):
     """What an operator decided."""
 
     application_uri: str
@@ -42,7 +42,7 @@ class Endpoints:
     """A `ChannelSecurity`, and what GetEndpoints and FindServers answer."""
 
     def __init__(
-        self, offer: Offer, identity: Identity, certificates: CertificateFolder, clock: Clock
+        self, offer: EndpointSettings, identity: Identity, certificates: CertificateFolder, clock: Clock
     ) -> None:
         self.offer: Final = offer
         self.identity: Final = identity

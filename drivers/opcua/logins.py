@@ -57,7 +57,7 @@ class Proof(NamedTuple):
     nonce: bytes
 
 
-class Guesses:
+class FailedLogins:
     """Wrong passwords by host: after a few, each takes longer to be tried again."""
 
     def __init__(self) -> None:

@@ -13,6 +13,7 @@ if TYPE_CHECKING:
     import click
 
     from gateway.config.kinds import DriverModels
+    from gateway.simulate.site import SiteSimulator
 
 
 class OpcUaPlugin(DriverPlugin):
@@ -44,6 +45,11 @@ class OpcUaPlugin(DriverPlugin):
         from drivers.opcua.tools.commands import simulate
 
         return simulate
+
+    def site_simulator(self) -> SiteSimulator:
+        from drivers.opcua.tools.simulate import simulate_site
+
+        return simulate_site
 
     def command(self) -> click.Command:
         from drivers.opcua.tools.commands import opcua

@@ -21,7 +21,7 @@ from drivers.opcua.history.aggregates import AGGREGATES
 from drivers.opcua.history.history_reading import HistoryReading
 from drivers.opcua.history.past_events import EventRecorder
 from drivers.opcua.methods import calling
-from drivers.opcua.methods.calling import Calling
+from drivers.opcua.methods.calling import CallService
 from drivers.opcua.methods.method_nodes import MethodNodes
 from drivers.opcua.methods.ready import ReadyMethods
 from drivers.opcua.methods.server_methods import server_methods
@@ -37,12 +37,13 @@ from drivers.opcua.subscriptions.limits import Limits
 from drivers.opcua.subscriptions.sources import Sources
 from drivers.opcua.subscriptions.subscribing import Subscribing
 from drivers.opcua.wire.standard_ids import SERVER
-from drivers.opcua.writing import Refused, Writing
+from drivers.opcua.writing import Refused, WriteService
 from gateway.core.alarms import Alarms
 from gateway.core.bounded import Level
 from gateway.core.clock import Clock
-from gateway.core.driver import CompiledServer, Launch, PastValues
+from gateway.core.driver import CompiledServer, PastValues
 from gateway.core.ports import CommandService
+from gateway.core.tasks import Launch
 from gateway.flow.point_in_time import Look
 
 SUBSCRIPTION_IDS: Final = 1 << 31
@@ -113,7 +114,9 @@ class PointServices:
         standard = StandardNodes(server_object.variables, AGGREGATES.keys())
         self.space: Final = AddressSpace(standard, nodes, machine)
         self.reading: Final = Reading(self.space, monotonic_ns=clock.monotonic_ns, launch=launch)
-        self.writing: Final = Writing(self.space, server=name, command_service=command_service, launch=launch)
+        self.writing: Final = WriteService(
+            self.space, server=name, command_service=command_service, launch=launch
+        )
         ready = ReadyMethods(self.reading, server=name, command_service=command_service)
         self.recorder: Final = EventRecorder(clock)
         self.recorder.keep_as(nodes.event_log)
@@ -144,7 +147,7 @@ class PointServices:
             )
         )
         of_server = server_methods(self.subscribing)
-        self.calling: Final = Calling(
+        self.calling: Final = CallService(
             self.space,
             methods,
             lambda object_id, number: (
@@ -169,7 +172,7 @@ class PointServices:
         return self.space.points.points.count
 
     def recall_from(self, history: PastValues) -> None:
-        """As `Recalling.recall_from`."""
+        """As `ReadsHistory.recall_from`."""
         self.history_reading.recall_from(history)
 
     def bind(self, look: Look) -> None:

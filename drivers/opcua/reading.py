@@ -26,9 +26,9 @@ from drivers.opcua.wire.values import (
     QualifiedName,
     Variant,
 )
-from gateway.core.driver import Launch
 from gateway.core.point import Layout
 from gateway.core.role import Role
+from gateway.core.tasks import Launch
 from gateway.flow.point_in_time import Look
 
 NODES_MAX: Final = 5_000

@@ -16,14 +16,14 @@ from drivers.opcua.certificates import FOLDER, CertificateFolder, Identity
 from drivers.opcua.channel import ServerChannel, most_chunks
 from drivers.opcua.client_connection import ClientConnection
 from drivers.opcua.describe import message_words
-from drivers.opcua.endpoints import Endpoints, Offer
-from drivers.opcua.logins import Guesses, Password, Users
+from drivers.opcua.endpoints import Endpoints, EndpointSettings
+from drivers.opcua.logins import FailedLogins, Password, Users
 from drivers.opcua.point_services import PointServices
 from drivers.opcua.services import Service, ServiceError
 from drivers.opcua.sessions import SESSIONS_MAX, ServerSession, Sessions
 from drivers.opcua.structures import Structure
 from drivers.opcua.wire.status_codes import StatusCode, name_of
-from gateway.aio.alarm import Alarm
+from gateway.aio.deadline_timer import DeadlineTimer
 from gateway.aio.link_report import server_report
 from gateway.aio.listener import Connection, Listener
 from gateway.aio.threads import Worker
@@ -31,10 +31,11 @@ from gateway.core.alarms import Alarms, ReportedAlarms
 from gateway.core.bounded import Bound, Level
 from gateway.core.clock import Clock
 from gateway.core.command import Command, CommandResult
-from gateway.core.driver import CompiledServer, Launch, LinkReport, PastValues
+from gateway.core.driver import CompiledServer, LinkReport, PastValues
 from gateway.core.errors import ConfigError
 from gateway.core.frames import FrameLog
 from gateway.core.ports import ServerEventLog
+from gateway.core.tasks import Launch
 from gateway.flow.delivery_queue import DeliveryQueue
 from gateway.flow.point_in_time import Look
 from gateway.users.store import Role, UsersError, UserStore
@@ -77,7 +78,7 @@ class OpcUaServer:
         self,
         *,
         name: str,
-        offer: Offer,
+        offer: EndpointSettings,
         certificates: Path | None,
         hosts: Sequence[str],
         point_services: PointServices,
@@ -114,9 +115,9 @@ class OpcUaServer:
         self._said: dict[tuple[str, int], int] = {}  # until when it was said, at most _SAID_MAX
         self._fault = ""
         self._logins = 0
-        self._guesses: Final = Guesses()
+        self._guesses: Final = FailedLogins()
         self._thread: Worker | None = None
-        self._alarm: Alarm | None = None
+        self._alarm: DeadlineTimer | None = None
         self._certificate_alarm: Final = CertificateAlarm(name, "each client")
         self._certificate_ns = 0  # when its end is looked at, by the monotonic clock
         self._users_ns = 0  # when those who are logged in are compared with the store
@@ -133,7 +134,7 @@ class OpcUaServer:
         return self._point_services.points
 
     def store_in(self, state: Path) -> None:
-        """As `Storing.store_in`."""
+        """As `KeepsFiles.store_in`."""
         self.admit(CertificateFolder(self._folder or state / FOLDER / self.name), UserStore(state))
 
     def admit(self, certificates: CertificateFolder, users: Users) -> None:
@@ -141,7 +142,7 @@ class OpcUaServer:
         self._certificates, self._users = certificates, users
 
     def recall_from(self, history: PastValues) -> None:
-        """As `Recalling.recall_from`."""
+        """As `ReadsHistory.recall_from`."""
         self._point_services.recall_from(history)
 
     def serve_alarms(self, alarms: Alarms) -> None:
@@ -152,12 +153,12 @@ class OpcUaServer:
         """As `FaultReportingDriver.report_faults_to`: its certificate may end."""
         self._certificate_alarm.alarms = alarms
 
-    def keep_notes(self, notebook: ServerEventLog) -> None:
-        """As `Noting.keep_notes`: past events, where the journal keeps a history."""
-        self._point_services.recorder.keep_in(notebook)
+    def use_event_log(self, event_log: ServerEventLog) -> None:
+        """As `LogsEvents.use_event_log`: past events, where the journal keeps a history."""
+        self._point_services.recorder.keep_in(event_log)
 
     def commanded(self, command: Command, result: CommandResult) -> None:
-        """As `Noting.commanded`."""
+        """As `LogsEvents.commanded`."""
         self._point_services.events.commanded(command, result)
 
     def bind(self, look: Look) -> None:
@@ -225,7 +226,7 @@ class OpcUaServer:
         self._thread = Worker("opcua-logins")
         try:
             self.open(await self._open_identity(self._thread))
-            self._alarm = Alarm(loop=asyncio.get_running_loop(), clock=self.clock, fire=self.on_timer)
+            self._alarm = DeadlineTimer(loop=asyncio.get_running_loop(), clock=self.clock, fire=self.on_timer)
             self.look_at_timers()
             await self.listener.serve()
         finally:

@@ -9,7 +9,7 @@ from typing import Final
 from drivers.opcua.services import ServiceError, Session
 from drivers.opcua.structures import Structure
 from drivers.opcua.wire.status_codes import StatusCode
-from gateway.core.driver import Launch
+from gateway.core.tasks import Launch
 
 _FILLED: Final = object()
 

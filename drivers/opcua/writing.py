@@ -16,9 +16,9 @@ from drivers.opcua.structures import Structure
 from drivers.opcua.wire.status_codes import StatusCode
 from gateway.core.bounded import Bound, Level
 from gateway.core.command import CommandResult, Outcome, RefusalCause
-from gateway.core.driver import Launch
 from gateway.core.ports import CommandService
 from gateway.core.role import Role
+from gateway.core.tasks import Launch
 
 NODES_MAX: Final = 1_000
 """Values in one request."""
@@ -55,7 +55,7 @@ Refused: TypeAlias = Callable[[str, int, str], None]
 """Is told of each refusal: host of the client, status code, what was refused."""
 
 
-class Writing(ServiceSet):
+class WriteService(ServiceSet):
     """The service of one server. What a client commanded goes on when its session ends."""
 
     def __init__(

@@ -11,6 +11,7 @@ if TYPE_CHECKING:
     import click
 
     from gateway.config.kinds import DriverModels
+    from gateway.simulate.site import SiteSimulator
 
 
 class RtosPlugin(DriverPlugin):
@@ -37,6 +38,11 @@ class RtosPlugin(DriverPlugin):
         from drivers.rtos.tools.commands import simulate
 
         return simulate
+
+    def site_simulator(self) -> SiteSimulator:
+        from drivers.rtos.tools.simulated_site import simulate_site
+
+        return simulate_site
 
 
 PLUGIN: Final = RtosPlugin()

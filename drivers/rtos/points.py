@@ -10,7 +10,7 @@ from gateway.core.clock import Clock
 from gateway.core.errors import RemoteProtocolError
 
 
-class Shown(NamedTuple):
+class PointReading(NamedTuple):
     """What a point has, and when the firmware set it."""
 
     value: Number | None
@@ -22,7 +22,7 @@ class BoardPoints:
 
     def __init__(self, agent: AgentClient, clock: Clock) -> None:
         self.declared: dict[str, DeclaredPoint] = {}
-        self.shown: dict[str, Shown] = {}
+        self.shown: dict[str, PointReading] = {}
         self._agent: Final = agent
         self._clock: Final = clock
         self._names: list[str] = []
@@ -55,7 +55,7 @@ class BoardPoints:
             for point in found.values:
                 if point.number < len(self._names):
                     at_ns = now_ns - point.age_ms * 1_000_000
-                    self.shown[self._names[point.number]] = Shown(point.value, at_ns)
+                    self.shown[self._names[point.number]] = PointReading(point.value, at_ns)
             told += len(found.values)
             # Points that change faster than they are told would keep it here for ever: the next scan goes on.
             if not found.has_more or told > 2 * len(self._names):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 from collections import defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Final
 
 from firmware_bridge.agent_entries import Number
@@ -12,24 +12,28 @@ from firmware_bridge.interface import Heap, Pool
 from firmware_bridge.simulation.board import SimulatedBoard
 from firmware_bridge.simulation.firmware import Firmware, PointPlan
 from firmware_bridge.simulation.kernel import Give, InterruptPlan, Run, Take, TaskPlan
-from gateway.client.simulated_values import Motion, Room, Shape, motion_of, whole
-from gateway.core.point import Point, ValueType
+from gateway.client.simulated_values import Motion, ValueLimits, ValueShape, motion_of, whole
+from gateway.core.point import Point, Value, ValueType
 
 if TYPE_CHECKING:
     from drivers.rtos.assemble import LinkParts
 
-_ROOMS: Final = {ValueType.BOOL: Room(shape=Shape.SWITCH), ValueType.INT: whole(31)}
+_ROOMS: Final = {ValueType.BOOL: ValueLimits(shape=ValueShape.SWITCH), ValueType.INT: whole(31)}
 
 
 class MovingPoints:
     """An `Application` whose values move as the unit and the range of their tags let expect."""
 
-    def __init__(self, motions: Sequence[Motion]) -> None:
-        self._motions: Final = list(motions)
+    def __init__(self, motions: Mapping[str, Motion], shows: Callable[[str, Value], None]) -> None:
+        self._names: Final = list(motions)
+        self._motions: Final = list(motions.values())
+        self._shows: Final = shows
 
     def values(self, now_us: int) -> Sequence[Number | None]:
         """As `Application.values`."""
         found = [motion(now_us / 1e6) for motion in self._motions]
+        for name, value in zip(self._names, found, strict=True):
+            self._shows(name, value)
         return [value if isinstance(value, bool | int | float) else None for value in found]
 
     def write(self, point: int, value: Number) -> bool:
@@ -42,8 +46,10 @@ class MovingPoints:
         return False
 
 
-def board_of(parts: LinkParts, *, seed: int = 0) -> SimulatedBoard:
-    """For the tags of one link."""
+def board_of(
+    parts: LinkParts, *, seed: int = 0, shows: Callable[[str, Value], None] = lambda _name, _value: None
+) -> SimulatedBoard:
+    """For the tags of one link. `shows` is told `device/tag` and its value whenever a point is set."""
     names: defaultdict[str, dict[str, None]] = defaultdict(dict)
     points: dict[str, Point] = {}
     for layout, addresses in parts.addresses.items():
@@ -81,12 +87,11 @@ def board_of(parts: LinkParts, *, seed: int = 0) -> SimulatedBoard:
     )  # fmt: skip
 
     def application() -> MovingPoints:
-        return MovingPoints(
-            [
-                motion_of(point, _ROOMS.get(point.type, Room()), seed=seed, start_ns=0)
-                for point in points.values()
-            ]
-        )
+        motions = {
+            point.name: motion_of(point, _ROOMS.get(point.type, ValueLimits()), seed=seed, start_ns=0)
+            for point in points.values()
+        }
+        return MovingPoints(motions, shows)
 
     return SimulatedBoard(firmware, application, random_bytes=os.urandom)
 

@@ -13,7 +13,7 @@ from firmware_bridge.agent_client import AgentClient, BoardRestarted, Control, N
 from firmware_bridge.board import BoardRefusal, NotSentInTime, OutcomeUnknown
 from firmware_bridge.mcuboot import ImageFault
 from firmware_bridge.wire.errors import ACCESS_DENIED
-from gateway.client.command_places import CommandPlaces
+from gateway.client.command_slots import CommandSlots
 from gateway.client.commands import command_bounds
 from gateway.core.bounded import Level
 from gateway.core.clock import Clock
@@ -73,7 +73,7 @@ class BoardWriter:
         self._read: Final = read
         self._updater: Final = updater
         self._clock: Final = clock
-        self._places: Final = CommandPlaces(device, AT_ONCE, clock=clock)
+        self._places: Final = CommandSlots(device, AT_ONCE, clock=clock)
 
     def levels(self) -> tuple[Level, ...]:
         """How many commands are under way."""

@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import re
-import sys
 from collections.abc import Iterable
-from importlib.util import find_spec
 from typing import Annotated, Final, Literal
 
 from pydantic import Field, PlainValidator, WithJsonSchema
 
 from drivers.s7.variable import CHARACTERS_MAX, CODES, Address, Area, Variable, parse_address
+from gateway.config.installing import lacking
 from gateway.config.kinds import DriverModels
 from gateway.config.model import defaults
 from gateway.config.models import Device, Link
@@ -22,7 +21,6 @@ from gateway.core.errors import Problem
 from gateway.core.point import ValueType
 
 PORT: Final = 102  # ISO on TCP, RFC 1006
-PACKAGE: Final = "python-snap7>=3.3,<3.4"  # as in pyproject.toml
 _WIDTHS: Final = {"B": 1, "W": 2, "D": 4}
 _OF_OTHER_DRIVERS: Final = {
     "int8": "sint",
@@ -81,10 +79,7 @@ class S7Link(Link):
         return str(self.host)
 
     def lacks(self) -> tuple[str, str] | None:
-        if find_spec("snap7") is not None:
-            return None
-        found = "a link to an S7 controller, without the package python-snap7"
-        return found, f"that it is installed: pip --python {sys.executable} install '{PACKAGE}'"
+        return lacking("snap7", package="python-snap7", extra="s7")
 
     def problems(self) -> Iterable[Problem]:
         return self.reconnect.problems()

@@ -11,6 +11,7 @@ if TYPE_CHECKING:
     import click
 
     from gateway.config.kinds import DriverModels
+    from gateway.simulate.site import SiteSimulator
 
 
 class S7Plugin(DriverPlugin):
@@ -32,6 +33,11 @@ class S7Plugin(DriverPlugin):
         from drivers.s7.tools.commands import simulate
 
         return simulate
+
+    def site_simulator(self) -> SiteSimulator:
+        from drivers.s7.tools.simulated_site import simulate_site
+
+        return simulate_site
 
 
 PLUGIN: Final = S7Plugin()

@@ -92,7 +92,7 @@ static uint16_t open_service(edge_in body) {
     return OK;
 }
 
-static uint16_t carry_out(uint8_t command, edge_in body, uint32_t *handle) {
+static uint16_t execute_command(uint8_t command, edge_in body, uint32_t *handle) {
     switch (command) {
     case SET: return set_point(body);
     case START: return start_job(body);
@@ -115,7 +115,7 @@ static uint16_t change(uint8_t command, edge_in body, edge_out *out) {
     if (turn != found->last) {
         found->last = turn;
         found->handle = 0;
-        found->result = carry_out(command, body, &found->handle);
+        found->result = execute_command(command, body, &found->handle);
     }
     if (found->handle) edge_tell(out, "handle", found->handle);
     return found->result;

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import enum
 import random
 from collections.abc import Callable
@@ -11,6 +10,7 @@ from typing import Final, Protocol
 
 from gateway.aio.link_log import LinkLog
 from gateway.aio.pump import Owner, Pump, Traffic, explain, unsent_level
+from gateway.aio.waiting import wait_at_most
 from gateway.core.bounded import Level
 from gateway.core.clock import Clock
 from gateway.core.driver import LinkState as LinkState  # noqa: PLC0414 - whoever has an endpoint compares its state
@@ -20,7 +20,7 @@ _CLOSE_TIMEOUT_S: Final = 1.0
 STOPPING: Final = "stopping"
 
 
-class Back(enum.Enum):
+class RestoredWhen(enum.Enum):
     """When a lost link counts as back, for people."""
 
     OPEN = "open"  # as soon as the peer takes the connection
@@ -58,9 +58,7 @@ class Backoff:
 async def pause(wait_s: float, *, unless: asyncio.Event) -> None:
     """Wait so long, or until the event is set; what was set before counts no more."""
     unless.clear()
-    with contextlib.suppress(TimeoutError):
-        async with asyncio.timeout(wait_s):
-            await unless.wait()
+    await wait_at_most(wait_s, unless)
 
 
 class Opener(Protocol):
@@ -99,7 +97,7 @@ class Endpoint:
         clock: Clock,
         open_timeout_s: float = 5.0,
         backoff: Backoff | None = None,
-        back: Back = Back.OPEN,
+        back: RestoredWhen = RestoredWhen.OPEN,
     ) -> None:
         self.name: Final = name
         self.address: Final = opener.address
@@ -120,7 +118,7 @@ class Endpoint:
         self._failure: Exception | None = None
 
     def settled(self) -> None:
-        """The link does its work: say so. With `Back.OWNER` the owner calls it once the peer took us."""
+        """The link does its work: say so. With `RestoredWhen.OWNER`, call it once the peer has taken us."""
         self._log.up()
 
     @property
@@ -246,7 +244,7 @@ class Endpoint:
             unreachable(self.last_error)
             return None
         self.state = LinkState.UP
-        if self._back is Back.OPEN:
+        if self._back is RestoredWhen.OPEN:
             self.settled()
         opened_ns = self._clock.monotonic_ns()
         reason = await asyncio.shield(pump.lost)
@@ -264,7 +262,7 @@ class Endpoint:
             loop=asyncio.get_running_loop(),
             traffic=self.traffic,
             made=self._adopt,
-            heard=self.settled if self._back is Back.HEARD else None,
+            heard=self.settled if self._back is RestoredWhen.HEARD else None,
             ending=self._end,
         )
 

@@ -9,7 +9,7 @@ import ssl
 from collections.abc import Callable, Iterable
 from typing import Final
 
-from gateway.aio.listener import Network, Over, bound_socket, is_in, plain_host
+from gateway.aio.listener import Medium, Network, bound_socket, is_in, plain_host
 from gateway.aio.pump import Pump
 from gateway.aio.tcp import GIVEN_UP, socket_address
 
@@ -51,7 +51,7 @@ class IncomingOpener:
         """The next connection of somebody who may. Raises `OSError`, also where the port is taken."""
         loop = asyncio.get_running_loop()
         if self._near is None:
-            self._near = bound_socket(self._host, self._port, Over.TCP)
+            self._near = bound_socket(self._host, self._port, Medium.TCP)
         while True:
             far, address = await loop.sock_accept(self._near)
             host = plain_host(address[0])

@@ -46,7 +46,7 @@ CONNECTIONS: Final = Bound(
 Network: TypeAlias = ipaddress.IPv4Network | ipaddress.IPv6Network
 
 
-class Over(enum.Enum):
+class Medium(enum.Enum):
     """What the connections travel on."""
 
     TCP = "tcp"
@@ -54,7 +54,7 @@ class Over(enum.Enum):
     UDP = "udp"
 
 
-class Full(enum.Enum):
+class EvictionPolicy(enum.Enum):
     """Who goes when there is no room for one more."""
 
     REFUSE = "refuse"  # the new one
@@ -87,7 +87,7 @@ class Limits(msgspec.Struct, frozen=True, kw_only=True):
     """How many, how long idle (0: for ever), and from where (empty: from anywhere)."""
 
     connections_max: int = CONNECTIONS_MAX
-    full: Full = Full.REFUSE
+    full: EvictionPolicy = EvictionPolicy.REFUSE
     idle_ns: int = 0
     allow: tuple[Network, ...] = ()
 
@@ -158,17 +158,17 @@ class Listener:
         *,
         accept: Accept,
         clock: Clock,
-        over: Over = Over.TCP,
+        over: Medium = Medium.TCP,
         tls: ssl.SSLContext | None = None,
         limits: Limits | None = None,
         backoff: Backoff | None = None,
     ) -> None:
         """`host`: an address of this machine; `::` for all, `0.0.0.0` for all of IPv4. `port` 0: any free.
 
-        `tls` with `Over.TLS`: from `gateway.aio.tls.server_context`.
+        `tls` with `Medium.TLS`: from `gateway.aio.tls.server_context`.
         """
-        if (over is Over.TLS) is not (tls is not None):
-            raise InvariantError(f"listener {name}: a TLS context goes with {Over.TLS}, and only with it")
+        if (over is Medium.TLS) is not (tls is not None):
+            raise InvariantError(f"listener {name}: a TLS context goes with {Medium.TLS}, and only with it")
         self.name: Final = name
         self.connections: Final[set[Connection]] = set()
         self.refused: Final = dict.fromkeys(Refusal, 0)
@@ -205,7 +205,7 @@ class Listener:
             async with asyncio.TaskGroup() as group:
                 if self.limits.idle_ns:
                     group.create_task(self._watch_idle())
-                if self._over is Over.UDP:
+                if self._over is Medium.UDP:
                     server = DatagramServer(near, asyncio.get_running_loop(), self._new_datagram_peer)
                     group.create_task(server.serve())
                 else:
@@ -279,7 +279,7 @@ class Listener:
             return False
         if len(self.connections) + len(self._greeted) < limits.connections_max:
             return True
-        if limits.full is Full.DROP_IDLE and self.connections:
+        if limits.full is EvictionPolicy.DROP_IDLE and self.connections:
             now_ns = self._clock.monotonic_ns()
             for one in self.connections:
                 one.look(now_ns)
@@ -356,21 +356,21 @@ class _Gate(asyncio.Protocol):
         pump.connection_made(transport)
 
 
-def bound_socket(host: str, port: int, over: Over) -> socket.socket:
+def bound_socket(host: str, port: int, over: Medium) -> socket.socket:
     """A socket of ours that listens, or takes datagrams. Raises `OSError`."""
     family = socket.AF_INET6 if ":" in host else socket.AF_INET
-    if over is Over.UDP:
+    if over is Medium.UDP:
         near = socket.socket(family, socket.SOCK_DGRAM)
     else:
         near = socket.socket(family, socket.SOCK_STREAM)
     try:
         near.setblocking(False)
-        if over is not Over.UDP:
+        if over is not Medium.UDP:
             near.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         if host == "::":
             near.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 0)
         near.bind((host, port))
-        if over is not Over.UDP:
+        if over is not Medium.UDP:
             near.listen(BACKLOG_MAX)
     except BaseException:
         near.close()

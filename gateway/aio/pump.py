@@ -14,7 +14,7 @@ from collections.abc import Callable, Mapping
 from types import MappingProxyType
 from typing import Any, Final, Protocol
 
-from gateway.aio.alarm import Alarm
+from gateway.aio.deadline_timer import DeadlineTimer
 from gateway.aio.ip_bytes import ip_bytes
 from gateway.core.bounded import Bound, Level
 from gateway.core.clock import Clock
@@ -118,7 +118,7 @@ class Pump(asyncio.Protocol):
         self._clock = clock
         self._loop = loop
         self._traffic = traffic
-        self._alarm = Alarm(loop=loop, clock=clock, fire=self._on_deadline)
+        self._alarm = DeadlineTimer(loop=loop, clock=clock, fire=self._on_deadline)
         self._made = made
         self._heard = heard
         self._ending = ending

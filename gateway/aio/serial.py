@@ -228,6 +228,14 @@ def _name(look_up: Callable[[int], grp.struct_group | pwd.struct_passwd], number
         return str(number)
 
 
+def _opened_as(descriptor: Path) -> str:
+    """The kernel's own word: no folder on the way is looked at, as one may hang."""
+    try:
+        return str(descriptor.readlink())
+    except FileNotFoundError:  # closed meanwhile
+        return ""
+
+
 def _by_whom(path: str) -> str:
     """The process that has the port open, where we may see it."""
     target = os.path.realpath(path)
@@ -235,7 +243,7 @@ def _by_whom(path: str) -> str:
         if not process.name.isdigit():
             continue
         with contextlib.suppress(OSError):  # not ours to see, or gone
-            if any(os.path.realpath(fd) == target for fd in (process / "fd").iterdir()):
+            if any(_opened_as(fd) == target for fd in (process / "fd").iterdir()):
                 if int(process.name) == os.getpid():
                     return " by this gateway itself: another link leads to it by another name"
                 name = (process / "comm").read_text().strip()

@@ -85,7 +85,9 @@ class Supervisor:
                 await run()
             except InvariantError:
                 raise
-            except Exception:  # noqa: BLE001 - the crash of one must not be the crash of all; it is logged whole
+            except (Exception, asyncio.CancelledError) as error:  # of one, not of all; it is logged whole
+                if isinstance(error, asyncio.CancelledError) and _is_stopping():
+                    raise
                 self.crashes[name] = self.crashes.get(name, 0) + 1
                 if _is_stopping():
                     _log.exception("task crashed while it was stopped", extra={"task": name})

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
 from typing import Final
 
@@ -15,6 +15,7 @@ from gateway.alarms.register import AlarmRegister
 from gateway.alarms.storage import AlarmLine, AlarmStorage, SavedAlarms
 from gateway.core.alarms import AlarmAction, AlarmState
 from gateway.core.errors import StorageError
+from gateway.core.tasks import RunInThread
 from gateway.translate.payload import rfc3339
 
 DID: Final = {
@@ -37,7 +38,7 @@ class OperatorActions:
         storage: AlarmStorage,
         *,
         now: Callable[[], ClockReading],
-        run_in_thread: Callable[[Callable[[], None]], Awaitable[None]],
+        run_in_thread: RunInThread,
         saved: Callable[[Iterable[AlarmState]], SavedAlarms],
     ) -> None:
         """`saved(proposed)`: what is to be on disk with these states."""

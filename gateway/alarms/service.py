@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Collection, Coroutine, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
-from gateway.aio.alarm import Alarm as Timer
+from gateway.aio.deadline_timer import DeadlineTimer
 from gateway.alarms.actions import Request
 from gateway.alarms.alarm import ClockReading
 from gateway.alarms.events import AlarmEvents
@@ -18,7 +18,7 @@ from gateway.alarms.operator_actions import OperatorActions
 from gateway.alarms.plan import AlarmPlan, PlannedLayout
 from gateway.alarms.register import AlarmRegister
 from gateway.alarms.reported import FAULTS_MAX, ReportedFaults
-from gateway.alarms.silence import Known, SilenceWatch
+from gateway.alarms.silence import LayoutState, SilenceWatch
 from gateway.alarms.storage import AlarmStorage, SavedAlarms
 from gateway.alarms.views import AlarmPages
 from gateway.api.alarms import AlarmList, AlarmRequest, AlarmsDone
@@ -31,6 +31,7 @@ from gateway.core.errors import StorageError
 from gateway.core.metrics import Family
 from gateway.core.point import Layout
 from gateway.core.service import ServiceHealth
+from gateway.core.tasks import Launch, RunInThread
 from gateway.disk.filesystem import FileSystem
 from gateway.flow.hub import Hub
 from gateway.flow.service import FlowService, Subscription
@@ -58,8 +59,8 @@ class AlarmService(FlowService[AlarmPlan]):
         clock: Clock,
         filesystem: FileSystem,
         state: Path,
-        run_in_thread: Callable[[Callable[[], None]], Awaitable[None]],
-        launch: Callable[[str, Coroutine[Any, Any, None]], None],
+        run_in_thread: RunInThread,
+        launch: Launch,
     ) -> None:
         """Reads what was in the list before. `state`: the state directory."""
         self._hub: Final = hub
@@ -83,7 +84,7 @@ class AlarmService(FlowService[AlarmPlan]):
         self._told: list[Callable[[AlarmState], None]] = []
         self._followed: set[Layout] = set()
         self._loop: Final = asyncio.get_running_loop()
-        self._timer: Final = Timer(loop=self._loop, clock=clock, fire=self._on_deadline)
+        self._timer: Final = DeadlineTimer(loop=self._loop, clock=clock, fire=self._on_deadline)
         self._is_flushing = False
         self._is_saved = True
         self._save_ns = 0  # not before
@@ -235,9 +236,9 @@ class AlarmService(FlowService[AlarmPlan]):
             except Exception:  # noqa: BLE001 - the fault of one listener must not stop the reading of devices
                 _log.exception("cannot tell of an alarm", extra={"alarm": state.name})
 
-    def _known(self, layout: Layout) -> Known:
+    def _known(self, layout: Layout) -> LayoutState:
         snapshot = self._hub.image.snapshot(layout)
-        return Known(snapshot.quality, snapshot.monotonic_ns)
+        return LayoutState(snapshot.quality, snapshot.monotonic_ns)
 
     def _now(self) -> ClockReading:
         return ClockReading(self._clock.wall_ns(), self._clock.monotonic_ns())

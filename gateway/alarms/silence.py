@@ -21,7 +21,7 @@ class Source(msgspec.Struct, frozen=True):
     old_after_ns: int | None  # older values do not count; None: values come only when they change
 
 
-class Known(msgspec.Struct, frozen=True):
+class LayoutState(msgspec.Struct, frozen=True):
     """What is known of a layout now."""
 
     quality: Quality | Sequence[Quality]
@@ -40,7 +40,9 @@ class SilenceWatch:
         # After a start there is time to speak, but who was silent before it still is.
         self._heard_ns = now.monotonic_ns - (check.after_ns if alarm.state.is_active else 0)
 
-    def look(self, register: AlarmRegister, known: Callable[[Layout], Known], now: ClockReading) -> None:
+    def look(
+        self, register: AlarmRegister, known: Callable[[Layout], LayoutState], now: ClockReading
+    ) -> None:
         """Whether it has been silent for too long."""
         if any(_is_there(one, known(one.layout), now.monotonic_ns) for one in self.sources):
             self._heard_ns = now.monotonic_ns
@@ -50,7 +52,7 @@ class SilenceWatch:
             register.judge(self.alarm, reading, now, holds=is_silent)
 
 
-def _is_there(source: Source, known: Known, now_ns: int) -> bool:
+def _is_there(source: Source, known: LayoutState, now_ns: int) -> bool:
     """Whether something of it has a value that is not too old."""
     quality, came_ns, column = known.quality, known.monotonic_ns, source.column
     if column is not None:

@@ -51,11 +51,7 @@ class AlarmStorage:
 
     def read(self) -> SavedAlarms:
         """What was saved last. Raises `StorageError`."""
-        body = self._file.read()
-        try:
-            return SavedAlarms() if body is None else msgspec.json.decode(body, type=SavedAlarms)
-        except msgspec.MsgspecError as error:
-            raise StorageError(f"{self._file.path}: is of another version: {error}") from error
+        return self._file.read_json(SavedAlarms, default=SavedAlarms())
 
     def save(self, saved: SavedAlarms) -> int:
         """Durable when it returns; its size. Raises `StorageError`."""

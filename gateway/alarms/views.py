@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
-from typing import Any, Final
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from typing import Final
 
 from gateway.alarms.actions import Request
 from gateway.alarms.alarm import Alarm
@@ -23,6 +23,7 @@ from gateway.api.answers import Handler, Pending, Response
 from gateway.core.alarms import AlarmPriority, AlarmState
 from gateway.core.metrics import Family, Sample
 from gateway.core.pattern import glob
+from gateway.core.tasks import Launch
 
 
 class AlarmPages:
@@ -33,7 +34,7 @@ class AlarmPages:
         register: AlarmRegister,
         requests: OperatorActions,
         *,
-        launch: Callable[[str, Coroutine[Any, Any, None]], None],
+        launch: Launch,
         done: Callable[[], None],
     ) -> None:
         """`done()`: something was changed."""

@@ -11,20 +11,22 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from typing import Final, Protocol, runtime_checkable
-from urllib.parse import parse_qs
 
 import msgspec
-from pydantic_core import PydanticCustomError
 
 from gateway.api.answers import Pending, Response
 from gateway.api.lists import answer_list
+from gateway.api.query import (
+    duration_of,
+    parameters,
+    printable_of,
+    signed_by,
+)
 from gateway.api.source import rfc3339
-from gateway.config.values import duration_ns
 from gateway.core.alarms import SILENCED, AlarmAction, AlarmPriority, AlarmState, AlarmValue
 from gateway.core.quality import describe
 
 PATH: Final = "/v1/alarms"
-WHY_CHARACTERS_MAX: Final = 200
 NAMES_MAX: Final = 10_000
 _KEYS: Final = ("do", "name", "why", "for", "by", "sequence")
 
@@ -206,12 +208,7 @@ def answer_alarms(source: AlarmSource, method: bytes, path: str, query: str, who
 
 def request_of(query: str, *, who: str) -> AlarmRequest:
     """What is asked for; `who` is the user it came from. Raises `ValueError`, for people."""
-    fields = parse_qs(query, keep_blank_values=True, max_num_fields=NAMES_MAX)
-    for key, texts in fields.items():
-        if key not in _KEYS:
-            raise ValueError(f"unknown parameter {key!r}, expected {', '.join(_KEYS)}")
-        if len(texts) > 1 and key != "name":
-            raise ValueError(f"{key}: found {len(texts)} of them, expected one")
+    fields = parameters(query, _KEYS, repeated={"name"}, count_max=NAMES_MAX)
     action = fields.get("do", [""])[0]
     actions = [one.value for one in AlarmAction]
     if action not in actions:
@@ -221,16 +218,16 @@ def request_of(query: str, *, who: str) -> AlarmRequest:
         raise ValueError("name: found none, expected that of an alarm, such as tank/level:high")
     if ("for" in fields) != (action == "shelve"):
         raise ValueError("for: goes with do=shelve, and only with it, such as for=8h")
-    why = _text(fields, "why")
+    why = printable_of(fields, "why")
     if action == "shelve" and not why:
         raise ValueError("why: found none, expected the reason for which the alarm is shelved")
-    claimed = _text(fields, "by")
+    claimed = printable_of(fields, "by")
     return AlarmRequest(
         action=AlarmAction(action),
         names=names,
-        by=who if claimed in {"", who} else f"{claimed} ({who})",
+        by=signed_by(who, claimed),
         why=why,
-        for_ns=_duration(fields["for"][0]) if "for" in fields else 0,
+        for_ns=duration_of("for", fields["for"][0]) if "for" in fields else 0,
         sequence=_sequence(fields["sequence"][0]) if "sequence" in fields else None,
     )
 
@@ -239,18 +236,3 @@ def _sequence(text: str) -> int:
     if text.isascii() and text.isdigit() and len(text) < 20:
         return int(text)
     raise ValueError(f"sequence: found {text!r}, expected that of an alarm, a whole number")
-
-
-def _text(fields: dict[str, list[str]], key: str) -> str:
-    text = fields.get(key, [""])[0].strip()
-    if len(text) > WHY_CHARACTERS_MAX or not text.isprintable():
-        expected = f"{WHY_CHARACTERS_MAX} at most, all printable"
-        raise ValueError(f"{key}: found {len(text)} characters, expected {expected}")
-    return text
-
-
-def _duration(text: str) -> int:
-    try:
-        return duration_ns(text)
-    except PydanticCustomError as error:
-        raise ValueError(f"for: {error.message()}") from None

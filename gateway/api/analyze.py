@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from typing import Final, Protocol
-from urllib.parse import parse_qs
 
 import msgspec
 
 from gateway.api.answers import Pending, Response, refusal
+from gateway.api.query import (
+    last_of_each,
+)
 from gateway.api.time_parsing import length_ns
 
 PATH: Final = "/v1/analyze"
@@ -62,7 +64,7 @@ class Analyst(Protocol):
 
 def answer_analyze(analyst: Analyst, method: bytes, _path: str, query: str, _who: str) -> Response | Pending:
     """The answer to a request below `PATH`."""
-    fields = {name: texts[-1] for name, texts in parse_qs(query, keep_blank_values=True).items()}
+    fields = last_of_each(query)
     if method != b"GET" or fields.keys() != _KEYS:
         return refusal(400, "expected GET with tag=DEVICE/TAG and ahead=2h")
     try:

@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from gateway.disk.filesystem import RealFileSystem
-from gateway.disk.whole import UNFINISHED, replace_file
+from gateway.disk.whole import replace_file
 
 if TYPE_CHECKING:
     from cryptography import x509
@@ -266,7 +266,7 @@ def _pem_of(key: EllipticCurvePrivateKey) -> bytes:
 def _write(path: Path, data: bytes) -> None:
     """The old one or the new one, whatever happens; for its owner alone."""
     path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
-    replace_file(RealFileSystem(), path, path.with_name(path.name + UNFINISHED), data, mode=0o600)
+    replace_file(RealFileSystem(), path, data, mode=0o600)
 
 
 def main() -> int:

@@ -10,11 +10,14 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from typing import Final, Literal, Protocol, TypeAlias
-from urllib.parse import parse_qs, unquote
+from urllib.parse import unquote
 
 import msgspec
 
 from gateway.api.answers import Pending, Response, refusal
+from gateway.api.query import (
+    last_of_each,
+)
 from gateway.api.source import ClusterView
 
 PATH: Final = "/v1/cluster"
@@ -47,7 +50,7 @@ class KeysView(msgspec.Struct, frozen=True, kw_only=True):
     is_all: bool  # whether there are no more than fit an answer
 
 
-class Done(msgspec.Struct, frozen=True, kw_only=True):
+class Applied(msgspec.Struct, frozen=True, kw_only=True):
     """What became of a change."""
 
     done: str
@@ -119,7 +122,7 @@ class ClusterSource(Protocol):
         self,
         request: ClusterRequest,
         *,
-        done: Callable[[KeyView | KeysView | Done], None],
+        done: Callable[[KeyView | KeysView | Applied], None],
         refused: Callable[[int, str], None],
     ) -> None:
         """Exactly one of the callbacks is called."""
@@ -164,7 +167,7 @@ def answer_cluster(
 
 def interest_of(method: bytes, query: str) -> Interest:
     """Whose changes a request asks for. Raises `ValueError`, for people."""
-    fields = {name: texts[-1] for name, texts in parse_qs(query, keep_blank_values=True).items()}
+    fields = last_of_each(query)
     if method != b"GET" or len(fields.keys() & {"key", "prefix"}) != 1 or fields.get("key") == "":
         raise ValueError("expected GET with key=… or prefix=…, and after=REVISION for what changed already")
     key = fields.get("key", fields.get("prefix", ""))
@@ -182,7 +185,7 @@ def interest_of(method: bytes, query: str) -> Interest:
 
 def request_of(method: bytes, path: str, query: str) -> ClusterRequest:
     """What a request asks for. Raises `ValueError`, for people."""
-    fields = {name: texts[-1] for name, texts in parse_qs(query, keep_blank_values=True).items()}
+    fields = last_of_each(query)
     if f"{path}/" == KEYS:
         if method != b"GET" or "prefix" not in fields:
             raise ValueError("expected GET with prefix=…, which may be empty")

@@ -17,12 +17,13 @@ import msgspec
 from gateway.aio.threads import Worker
 from gateway.api.answers import FileBody, Pending, Response, Upload, refusal
 from gateway.api.cluster import FILES as PATH
-from gateway.api.cluster import ClusterRequest, ClusterSource, Done, KeysView, KeyView
+from gateway.api.cluster import Applied, ClusterRequest, ClusterSource, KeysView, KeyView
 from gateway.cluster.contents import Contents, NewContent
 from gateway.cluster.link import NoAnswer
 from gateway.cluster.wire.commands import KEY_BYTES_MAX
 from gateway.cluster.wire.files import ANY_TYPE, FILE_BYTES_MAX, FileReference, checked_size, checked_type
 from gateway.core.errors import GatewayError, StorageError
+from gateway.core.tasks import Launch
 
 T = TypeVar("T")
 TEXT: Final = "text/plain; charset=utf-8"
@@ -65,9 +66,7 @@ class _Refused(GatewayError):
 class ClusterFiles:
     """The keys are those of a store, the contents are beside it."""
 
-    def __init__(
-        self, source: ClusterSource, files: Files, launch: Callable[[str, Coroutine[Any, Any, None]], None]
-    ) -> None:
+    def __init__(self, source: ClusterSource, files: Files, launch: Launch) -> None:
         self._source: Final = source
         self.files: Final = files
         self.launch: Final = launch
@@ -158,10 +157,10 @@ class ClusterFiles:
             lambda: self.files.contents.read(reference.digest, 0, reference.size)
         )
 
-    async def _execute(self, request: ClusterRequest) -> KeyView | KeysView | Done:
-        answer: asyncio.Future[KeyView | KeysView | Done] = asyncio.get_running_loop().create_future()
+    async def _execute(self, request: ClusterRequest) -> KeyView | KeysView | Applied:
+        answer: asyncio.Future[KeyView | KeysView | Applied] = asyncio.get_running_loop().create_future()
 
-        def done(found: KeyView | KeysView | Done) -> None:
+        def done(found: KeyView | KeysView | Applied) -> None:
             if not answer.done():
                 answer.set_result(found)
 

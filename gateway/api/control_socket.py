@@ -70,7 +70,11 @@ def user_behind(transport: asyncio.BaseTransport) -> str:
 
 def uid_behind(transport: asyncio.BaseTransport) -> int:
     """The number of the user at the other end."""
-    connection: socket.socket = transport.get_extra_info("socket")
+    return process_behind(transport.get_extra_info("socket"))[1]
+
+
+def process_behind(connection: socket.socket) -> tuple[int, int]:
+    """The numbers of the process at the other end, and of its user."""
     data = connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _CREDENTIALS.size)
-    _pid, uid, _gid = _CREDENTIALS.unpack(data)
-    return int(uid)
+    pid, uid, _gid = _CREDENTIALS.unpack(data)
+    return pid, uid

@@ -15,6 +15,11 @@ from urllib.parse import parse_qs, unquote
 import msgspec
 
 from gateway.api.answers import Pending, Response, refusal
+from gateway.api.query import (
+    parameters,
+    printable_of,
+    signed_by,
+)
 from gateway.api.time_parsing import moment_ns
 from gateway.core.document import ShownPart
 from gateway.core.errors import GatewayError, StorageError
@@ -25,7 +30,6 @@ from gateway.documents.search import DocumentQuery, State
 PATH: Final = "/v1/documents"
 LIST: Final = f"{PATH}/list"
 CONTENT: Final = f"{PATH}/content"
-WHY_CHARACTERS_MAX: Final = 200
 LISTED_MAX: Final = 10_000
 LISTED: Final = 100
 DocumentAction: TypeAlias = Literal["hold", "release", "aside", "replay", "retry", "delete", "forget"]
@@ -116,7 +120,7 @@ class DocumentsDone(msgspec.Struct, frozen=True, kw_only=True):
 class DocumentRequest(msgspec.Struct, frozen=True, kw_only=True):
     """What somebody wants done at a destination."""
 
-    deed: DocumentAction
+    action: DocumentAction
     destination: str
     by: str
     why: str = ""
@@ -171,7 +175,7 @@ class DocumentsSource(Protocol):
         ...
 
     async def content(self, request: ContentRequest) -> bytes:
-        """One document with its content. Who looked is written down first. Raises `MayNotLook`."""
+        """One document with its content. Who looked is written down first. Raises `ContentForbidden`."""
         ...
 
     async def execute(self, request: DocumentRequest) -> DocumentsDone:
@@ -179,7 +183,7 @@ class DocumentsSource(Protocol):
         ...
 
 
-class MayNotLook(GatewayError):
+class ContentForbidden(GatewayError):
     """The content of documents is not for everybody."""
 
 
@@ -249,7 +253,7 @@ async def _answer(work: Awaitable[bytes | msgspec.Struct], pending: Pending) -> 
         found = await work
     except ValueError as error:
         pending.answer(refusal(400, str(error)))
-    except MayNotLook as error:
+    except ContentForbidden as error:
         pending.answer(refusal(403, str(error)))
     except StorageError as error:
         pending.answer(refusal(507, str(error)))
@@ -277,18 +281,18 @@ def list_of(query: str, now_ns: int) -> tuple[DocumentQuery, int]:
 
 def request_of(name: str, query: str, now_ns: int, *, who: str) -> DocumentRequest:
     """What a request asks for; `who` is the user it came from. Raises `ValueError`, for people."""
-    deed = parse_qs(query).get("do", [""])[-1]
-    if deed not in get_args(DocumentAction):
-        raise ValueError(f"do: found {deed!r}, expected one of {', '.join(get_args(DocumentAction))}")
-    fields = _fields(query, deed)
-    why, claimed = _said(fields)
+    action = parse_qs(query).get("do", [""])[-1]
+    if action not in get_args(DocumentAction):
+        raise ValueError(f"do: found {action!r}, expected one of {', '.join(get_args(DocumentAction))}")
+    fields = _fields(query, action)
+    why, claimed = printable_of(fields, "why"), printable_of(fields, "by")
     wanted = _query({key: texts for key, texts in fields.items() if key in _QUERY}, now_ns)
-    if deed == "replay" and wanted == DocumentQuery():
+    if action == "replay" and wanted == DocumentQuery():
         raise ValueError("found no document, expected id=…, or from=… and others: all would be sent again")
     return DocumentRequest(
-        deed=deed,  # type: ignore[arg-type]  # one of them, see above
+        action=action,  # type: ignore[arg-type]  # one of them, see above
         destination=name,
-        by=who if claimed in {"", who} else f"{claimed} ({who})",
+        by=signed_by(who, claimed),
         why=why,
         query=wanted,
     )
@@ -300,30 +304,14 @@ def content_of(query: str, *, who: str) -> ContentRequest:
     ids = fields.get("id", [])
     if len(ids) != 1:
         raise ValueError(f"id: found {len(ids)}, expected that of one document")
-    why, claimed = _said(fields)
-    by = who if claimed in {"", who} else f"{claimed} ({who})"
+    why, claimed = printable_of(fields, "why"), printable_of(fields, "by")
+    by = signed_by(who, claimed)
     return ContentRequest(id=id_of(ids[0]), reader=claimed or who, by=by, why=why)
 
 
-def _said(fields: Mapping[str, list[str]]) -> tuple[str, str]:
-    """(why, by) of a person."""
-    why, claimed = (fields.get(key, [""])[0].strip() for key in ("why", "by"))
-    for key, text in (("why", why), ("by", claimed)):
-        if len(text) > WHY_CHARACTERS_MAX or not text.isprintable():
-            expected = f"{WHY_CHARACTERS_MAX} at most, all printable"
-            raise ValueError(f"{key}: found {len(text)} characters, expected {expected}")
-    return why, claimed
-
-
 def _fields(query: str, what: str) -> dict[str, list[str]]:
-    fields = parse_qs(query, keep_blank_values=True)
     allowed = _ALLOWED.get(what, {"do", "why", "by"})
-    for key, texts in fields.items():
-        if key not in allowed:
-            raise ValueError(f"unknown parameter {key!r}, expected {', '.join(sorted(allowed))}")
-        if key in _ONE and len(texts) > 1:
-            raise ValueError(f"{key}: found {len(texts)} of them, expected one")
-    return fields
+    return parameters(query, sorted(allowed), repeated=allowed - _ONE)
 
 
 def _query(fields: dict[str, list[str]], now_ns: int) -> DocumentQuery:

@@ -7,10 +7,12 @@ place, and `write` goes the other way. Nothing is read, sent or written for it.
 from __future__ import annotations
 
 from typing import Final, Literal, Protocol
-from urllib.parse import parse_qs
 
 import msgspec
 
+from gateway.api.query import (
+    parameters,
+)
 from gateway.core.way import Shown, Step
 
 PATH: Final = "/v1/explain"
@@ -66,10 +68,7 @@ class ExplainSource(Protocol):
 
 def question_of(query: str) -> Question:
     """The question in a URL's query. Raises ValueError, for people."""
-    fields = parse_qs(query, keep_blank_values=True)
-    for name in fields:
-        if name not in KEYS:
-            raise ValueError(f"unknown parameter {name!r}, expected {', '.join(KEYS)}")
+    fields = parameters(query, KEYS, repeated=KEYS)
     if "tag" not in fields:
         raise ValueError("no tag, expected tag=DEVICE/TAG")
     return checked(Question(**{name: texts[-1] for name, texts in fields.items()}))

@@ -16,7 +16,7 @@ from gateway.config.scalars import shown
 from gateway.core.errors import GatewayError
 from gateway.core.point import INNER
 from gateway.core.quality import SPAN_START, describe, is_bad
-from gateway.core.time_functions import FUNCTIONS, Asked
+from gateway.core.time_functions import FUNCTIONS, FunctionCall
 from gateway.journal.buckets import Bucket
 from gateway.journal.historian import LIMIT_MAX, Page, Question
 from gateway.journal.samples import Gap, Sample
@@ -168,9 +168,9 @@ def answer_of(question: Question, page: Page) -> HistoryAnswer:
     )
 
 
-def _functions(text: str) -> tuple[Asked, ...]:
+def _functions(text: str) -> tuple[FunctionCall, ...]:
     try:
-        found = tuple(dict.fromkeys([Asked.of(part) for part in text.split(",")])) if text else ()
+        found = tuple(dict.fromkeys([FunctionCall.of(part) for part in text.split(",")])) if text else ()
     except ValueError as error:
         raise QuestionError(f"with: {error}") from None
     if len(found) > FUNCTIONS_MAX:
@@ -178,7 +178,7 @@ def _functions(text: str) -> tuple[Asked, ...]:
     return found
 
 
-def _more(functions: Sequence[Asked], row: Bucket) -> dict[str, bool | float | None]:
+def _more(functions: Sequence[FunctionCall], row: Bucket) -> dict[str, bool | float | None]:
     made = {}
     for asked, state in zip(functions, row.states, strict=True):
         value = None if state is None else FUNCTIONS[asked.name].result(state, asked.argument)
@@ -206,7 +206,7 @@ def _match(tags: tuple[str, ...]) -> Match:
     return Match((*tags, f"!{INNER}*/*"))  # what the gateway notes for itself is no tag
 
 
-def _row(row: Sample | Gap | Bucket, functions: Sequence[Asked]) -> Row:
+def _row(row: Sample | Gap | Bucket, functions: Sequence[FunctionCall]) -> Row:
     if isinstance(row, Gap):
         return GapRow(reason=row.why.value, from_=rfc3339(row.from_ns), to=rfc3339(row.to_ns), lane=row.lane)
     if isinstance(row, Bucket):

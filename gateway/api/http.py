@@ -1,46 +1,28 @@
-"""The HTTP service of a running gateway: health, metrics, points, status, history, frames, ways, commands.
-
-h11 parses; this shell moves bytes, keeps time and enforces limits. It makes no tasks: a request is answered
-in the callback that completed it, or, where a disk must be read for it or the answer is long work for a
-thread, in the callback that says that it was.
-"""
+"""The HTTP service of a running gateway: health, metrics, points, status, history, frames, ways, commands."""
 
 from __future__ import annotations
 
 import asyncio
 import logging
 from functools import partial
-from http import HTTPStatus
 from pathlib import Path
 from typing import Final
 
-import h11
-
 from gateway.aio.threads import Worker
-from gateway.api.answers import Pending, Response, Upload, refusal
-from gateway.api.cluster import takes_upload
-from gateway.api.commands import BODY_BYTES_MAX as COMMAND_BYTES_MAX
-from gateway.api.commands import CommandRequest, CommandRoute, CommandSource, is_for_commands
-from gateway.api.control_socket import open_control_socket, user_behind
+from gateway.api.commands import CommandRoute, CommandSource
+from gateway.api.control_socket import open_control_socket
 from gateway.api.explain import ExplainSource
-from gateway.api.file_sender import FileSender
 from gateway.api.history import HistorySource
-from gateway.api.hosts import is_local_name, is_loopback
+from gateway.api.hosts import is_loopback
+from gateway.api.http_connection import CONNECTIONS_MAX, HttpConnection
 from gateway.api.operators import OperatorSource
-from gateway.api.request_body import RequestBody
 from gateway.api.routes import Others, Routes, nobody
 from gateway.api.source import StatusSource
 from gateway.core.bounded import Bound, Level
 
 _log = logging.getLogger("gateway.api")
 
-CONNECTIONS_MAX: Final = 16
-HEADER_BYTES_MAX: Final = 8192  # request line and header fields together
-FORM_BYTES_MAX: Final = 4 << 20  # over the socket in the state: a value of 1 MB, escaped
-HEADER_TIMEOUT_S: Final = 5.0  # from a request's first byte to the end of its header, however it trickles
-IDLE_TIMEOUT_S: Final = 30.0  # between requests, and for a peer that does not take its answer
 CLOSE_TIMEOUT_S: Final = 0.5  # at the end, for answers that are on their way
-WRITE_HIGH_BYTES: Final = 256 * 1024  # above it no further request of this connection is answered
 CONNECTIONS: Final = Bound(
     noun="http_open",
     unit="connections",
@@ -78,8 +60,10 @@ class HttpServer:
         self._control_path: Final = control
         self._control: asyncio.Server | None = None
         self._server: asyncio.Server | None = None
-        self._connections: Final[set[_Connection]] = set()
-        self._control_connections: Final[set[_Connection]] = set()  # nobody on the network takes their places
+        self._connections: Final[set[HttpConnection]] = set()
+        self._control_connections: Final[set[HttpConnection]] = (
+            set()
+        )  # nobody on the network takes their places
         self.refused_total = 0  # connections above the limit
 
     def levels(self) -> tuple[Level, ...]:
@@ -129,11 +113,11 @@ class HttpServer:
         self._worker.close()
         self._server = None
 
-    def _accept(self, *, is_control: bool = False) -> _Connection:
+    def _accept(self, *, is_control: bool = False) -> HttpConnection:
         connections = self._control_connections if is_control else self._connections
         is_full = len(connections) >= CONNECTIONS_MAX and not _make_room(connections)
         self.refused_total += is_full
-        return _Connection(
+        return HttpConnection(
             self._routes,
             connections,
             self._worker,
@@ -144,7 +128,7 @@ class HttpServer:
         )
 
 
-def _make_room(connections: set[_Connection]) -> bool:
+def _make_room(connections: set[HttpConnection]) -> bool:
     """Close the connection that has asked nothing for the longest; False where all are being answered."""
     idle = [one for one in connections if one.is_idle]
     if not idle:
@@ -153,333 +137,3 @@ def _make_room(connections: set[_Connection]) -> bool:
     connections.discard(longest)
     longest.close()
     return True
-
-
-class _Connection(asyncio.Protocol):
-    """One client: bytes → requests → answers, in order, one at a time."""
-
-    def __init__(
-        self,
-        routes: Routes,
-        connections: set[_Connection],
-        worker: Worker,
-        *,
-        is_full: bool,
-        is_loopback: bool,
-        is_control: bool = False,
-        commands: CommandRoute | None = None,
-    ) -> None:
-        self._is_control = is_control
-        self._commands = commands
-        self._routes = routes
-        self._worker = worker
-        self._connections = connections
-        self._is_full = is_full
-        self._is_loopback = is_loopback
-        self._http = h11.Connection(h11.SERVER, max_incomplete_event_size=HEADER_BYTES_MAX)
-        self._transport: asyncio.Transport | None = None
-        self._timer: asyncio.TimerHandle | None = None
-        self._is_in_header = False
-        self._is_paused = False
-        self.heard_s = asyncio.get_running_loop().time()  # when it was last accepted, or answered
-        self._request: h11.Request | None = None
-        self._body = RequestBody()  # over the control socket: more fields, as of a web form
-        self._pending: Pending | None = None
-        self._upload: Upload | None = None  # of the request whose body comes now
-        self._is_held = False  # its next piece has to wait
-        self._sender: FileSender | None = None
-
-    # asyncio.Protocol
-
-    def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self._transport = transport  # type: ignore[assignment]  # uvloop's transports only duck-type
-        assert self._transport is not None
-        self._transport.set_write_buffer_limits(high=WRITE_HIGH_BYTES)
-        self._connections.add(self)
-        self._arm(IDLE_TIMEOUT_S)
-        if self._is_full:
-            self._connections.discard(self)  # it is on its way out and must not hold a place
-            self._give_up(
-                refusal(503, f"{CONNECTIONS_MAX} connections are open, try again", ("Retry-After", "1"))
-            )
-
-    def data_received(self, data: bytes) -> None:
-        if self._transport is None or self._http.our_state is h11.MUST_CLOSE:
-            return
-        if self._pending is not None:
-            self._http.receive_data(data)
-            if len(self._http.trailing_data[0]) > HEADER_BYTES_MAX:
-                self.abort()  # it talks on and on while it waits for an answer
-            return
-        if not self._is_in_header and self._http.their_state is h11.IDLE:
-            self._is_in_header = True
-            self._arm(HEADER_TIMEOUT_S)
-        self._http.receive_data(data)
-        self._work()
-
-    def eof_received(self) -> bool:
-        pending = self._pending
-        if pending is not None and not pending.is_brief:
-            return False  # who does not wait for the answer is gone
-        self._http.receive_data(b"")
-        self._work()
-        return self._pending is not None  # half open until it is answered
-
-    def pause_writing(self) -> None:
-        self._is_paused = True
-        if self._transport is not None:
-            self._transport.pause_reading()
-
-    def resume_writing(self) -> None:
-        self._is_paused = False
-        if self._transport is not None:
-            self._transport.resume_reading()
-            self._arm(IDLE_TIMEOUT_S)
-            if self._sender is not None:
-                self._sender.go_on()
-            self._work()
-
-    def connection_lost(self, _exc: Exception | None) -> None:
-        self._transport = None
-        self._connections.discard(self)
-        if self._sender is not None:
-            self._sender.end()
-        if self._upload is not None:
-            self._upload.give_up()
-        if self._pending is not None:
-            self._pending.give_up()
-        if self._timer is not None:
-            self._timer.cancel()
-
-    @property
-    def is_idle(self) -> bool:
-        """Whether it has no whole request here that waits for its answer, and has taken the last one."""
-        return self._pending is None and not self._is_paused
-
-    # Inside
-
-    def close(self) -> None:
-        """Close after what is written has gone out; an answer that is not there yet is given up."""
-        if self._pending is not None:
-            self._pending.give_up()
-        if self._transport is not None:
-            self._transport.close()
-
-    def abort(self) -> None:
-        """Close now, whatever was not taken."""
-        if self._transport is not None:
-            self._transport.abort()
-
-    def _work(self) -> None:
-        while self._transport is not None and not (self._is_paused or self._is_held or self._pending):
-            try:
-                event = self._http.next_event()
-            except h11.RemoteProtocolError as error:
-                self._give_up(refusal(error.error_status_hint, str(error)))
-                return
-            if event is h11.NEED_DATA or event is h11.PAUSED:
-                return
-            if isinstance(event, h11.Request):
-                self._request = event
-                if _header_size(event) > HEADER_BYTES_MAX:  # h11 limits only what is incomplete
-                    self._give_up(refusal(431, f"header above {HEADER_BYTES_MAX} bytes"))
-                    return
-                self._expect_body(event)
-            elif isinstance(event, h11.Data):
-                if self._upload is not None:
-                    self._take_piece(self._upload, bytes(event.data))
-                elif not self._body.add(event.data):
-                    self._give_up(refusal(413, self._body.fault))
-                    return
-            elif isinstance(event, h11.EndOfMessage):
-                if self._upload is not None:
-                    upload, self._upload = self._upload, None
-                    self._wait(upload, is_head=False)
-                    upload.end()
-                else:
-                    self._reply()
-            elif isinstance(event, h11.ConnectionClosed):
-                self.close()
-                return
-
-    def _begin_upload(self, request: h11.Request) -> Response | None:
-        """Why it is refused; else its body is taken piece by piece."""
-        assert self._transport is not None
-        who = user_behind(self._transport)
-        upload = self._routes.answer(request.method, request.target, "", who=who)
-        if not isinstance(upload, Upload):
-            return upload if isinstance(upload, Response) else refusal(405, "a body is not taken here")
-        fields = {name: value.decode("latin-1") for name, value in request.headers}
-        length = fields.get(b"content-length")
-        refused = upload.begin(fields.get(b"content-type", ""), None if length is None else int(length))
-        if refused is None:
-            self._upload = upload
-        return refused
-
-    def _take_piece(self, upload: Upload, data: bytes) -> None:
-        def go_on() -> None:
-            self._is_held = False
-            if self._transport is not None:
-                self._transport.resume_reading()
-                self._work()
-
-        self._is_in_header = False
-        self._arm(IDLE_TIMEOUT_S)
-        self._is_held = not upload.add(data, go_on)
-        if self._is_held and self._transport is not None:
-            self._transport.pause_reading()
-
-    def _expect_body(self, request: h11.Request) -> None:
-        if self._is_control and takes_upload(request.method, request.target):
-            refused = self._begin_upload(request)
-            if refused is not None:
-                self._give_up(refused)
-                return
-        is_command = self._commands is not None and is_for_commands(request.target)
-        self._body.begin(FORM_BYTES_MAX if self._is_control else COMMAND_BYTES_MAX if is_command else 0)
-        if self._body.limit and self._http.they_are_waiting_for_100_continue and self._transport:
-            go_on = h11.InformationalResponse(status_code=100, headers=[], reason="Continue")
-            self._transport.write(self._http.send(go_on) or b"")
-
-    def _reply(self) -> None:
-        request, self._request = self._request, None
-        assert request is not None
-        target, body = request.target, self._body.take()
-        if body and self._is_control:
-            target += (b"&" if b"?" in target else b"?") + body
-        fields = {name: value.decode("latin-1") for name, value in request.headers}
-        host = fields.get(b"host", "")
-        response: Response | Pending
-        if self._body.fault:
-            response = refusal(413, self._body.fault)
-        elif self._is_loopback and host and not is_local_name(host):
-            # A web page whose name was rebound to 127.0.0.1 must not read the plant through a browser.
-            response = refusal(421, f"host {host!r} is not this service, expected localhost or an IP address")
-        elif self._commands is not None and is_for_commands(target):
-            response = self._commands.answer(
-                CommandRequest(
-                    method=request.method.decode("ascii"),
-                    target=target.decode("latin-1"),
-                    fields=fields,
-                    body=body,
-                    peer=self._peer(),
-                )
-            )
-        else:
-            accept = fields.get(b"accept", "")
-            who = user_behind(self._transport) if self._is_control and self._transport is not None else ""
-            is_local = self._is_control or is_loopback(self._peer())
-            response = self._routes.answer(request.method, target, accept, is_local=is_local, who=who)
-        is_head = request.method == b"HEAD"
-        if isinstance(response, Pending):
-            self._wait(response, is_head=is_head)
-        else:
-            self._finish(response, is_head=is_head)
-
-    def _wait(self, pending: Pending, *, is_head: bool) -> None:
-        """No more is read of this connection until it is answered; whoever answers keeps the time."""
-        self._pending = pending
-        if self._timer is not None:
-            self._timer.cancel()
-
-        def send(response: Response) -> None:
-            self._pending = None
-            if self._transport is not None:
-                self._finish(response, is_head=is_head)
-                self._work()
-
-        pending.then(send)
-
-    def _finish(self, response: Response, *, is_head: bool) -> None:
-        self._send(response, is_head=is_head)
-        if self._sender is None:
-            self._end_answer()
-        else:
-            self._pending = Pending(is_brief=True)  # until the file has gone
-            self._sender.go_on()
-
-    def _end_answer(self) -> None:
-        if self._http.our_state is h11.MUST_CLOSE:
-            self.close()
-            return
-        self._http.start_next_cycle()
-        self.heard_s = asyncio.get_running_loop().time()
-        # What follows in the buffer is the next request's beginning: its time runs from here.
-        self._is_in_header = bool(self._http.trailing_data[0])
-        self._arm(HEADER_TIMEOUT_S if self._is_in_header else IDLE_TIMEOUT_S)
-
-    def _peer(self) -> str:
-        peer = self._transport.get_extra_info("peername") if self._transport is not None else None
-        return "" if peer is None else str(peer[0])
-
-    def _send(self, response: Response, *, is_head: bool = False, is_last: bool = False) -> None:
-        headers = [
-            ("Content-Type", response.content_type),
-            ("Content-Length", str(len(response.body) if response.file is None else response.file.size)),
-            ("Cache-Control", "no-store"),
-            *response.headers,
-        ]
-        if is_last:
-            headers.append(("Connection", "close"))
-        parts = [
-            self._http.send(
-                h11.Response(
-                    status_code=response.code, headers=headers, reason=HTTPStatus(response.code).phrase
-                )
-            ),
-        ]
-        if response.file is not None and not is_head:
-            self._sender = FileSender(
-                response.file, self._worker, piece=self._send_piece, ended=self._sent_file
-            )
-        else:
-            if response.file is not None:
-                response.file.close()
-            parts += [
-                b"" if is_head else self._http.send(h11.Data(data=response.body)),
-                self._http.send(h11.EndOfMessage()),
-            ]
-        if self._transport is not None:
-            self._transport.write(b"".join(part for part in parts if part))
-
-    def _send_piece(self, data: bytes) -> bool:
-        """Whether the next one may follow."""
-        if self._transport is not None:
-            self._arm(IDLE_TIMEOUT_S)
-            self._transport.write(self._http.send(h11.Data(data=data)) or b"")
-        return self._transport is not None and not self._is_paused
-
-    def _sent_file(self, *, is_whole: bool) -> None:
-        self._sender = self._pending = None
-        if self._transport is None:
-            return
-        if not is_whole:
-            self.abort()
-            return
-        self._transport.write(self._http.send(h11.EndOfMessage()) or b"")
-        self._end_answer()
-        self._work()
-
-    def _give_up(self, response: Response) -> None:
-        """Say why, and close: what follows on this connection cannot be trusted."""
-        if self._http.our_state in {h11.IDLE, h11.SEND_RESPONSE}:
-            self._send(response, is_last=True)
-        self.close()
-
-    def _arm(self, timeout_s: float) -> None:
-        if self._timer is not None:
-            self._timer.cancel()
-        self._timer = asyncio.get_running_loop().call_later(timeout_s, self._on_timeout)
-
-    def _on_timeout(self) -> None:
-        if self._transport is None:
-            return
-        if self._is_in_header and not self._is_paused:
-            self._give_up(refusal(408, f"the request was not complete within {HEADER_TIMEOUT_S:g} s"))
-        else:
-            self._transport.abort()
-
-
-def _header_size(request: h11.Request) -> int:
-    fields = sum(len(name) + len(value) + 4 for name, value in request.headers)
-    return len(request.method) + len(request.target) + fields

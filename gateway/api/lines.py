@@ -13,7 +13,7 @@ from gateway.api.source import BudgetStatus, LineQuality
 PATH: Final = "/v1/uplinks"
 
 
-class LineMoment(msgspec.Struct, frozen=True, kw_only=True):
+class LineInterval(msgspec.Struct, frozen=True, kw_only=True):
     """Some minutes of a line. Rates are bytes a second."""
 
     until: str
@@ -33,7 +33,7 @@ class LineView(msgspec.Struct, frozen=True, kw_only=True):
     need: float = 0.0
     budget: BudgetStatus | None = None  # null where none is configured
     sends_less: str = ""  # why; empty while everything is sent
-    past: tuple[LineMoment, ...] = ()  # the oldest first
+    past: tuple[LineInterval, ...] = ()  # the oldest first
 
 
 class LineList(msgspec.Struct, frozen=True, kw_only=True):

@@ -13,10 +13,13 @@ import msgspec
 
 from gateway.api.answers import Pending, Response, refusal
 from gateway.api.lists import not_allowed
+from gateway.api.query import (
+    signed_by,
+)
 from gateway.api.time_parsing import moment_ns
 
 PATH: Final = "/v1/patients"
-DEEDS: Final = ("confirm", "release")
+ACTIONS: Final = ("confirm", "release")
 _KEYS: Final = ("do", "device", "number", "authority", "at", "by")
 
 
@@ -41,7 +44,7 @@ class DeviceList(msgspec.Struct, frozen=True):
 class PatientRequest(msgspec.Struct, frozen=True, kw_only=True):
     """What somebody at the bed says."""
 
-    deed: Literal["confirm", "release"]
+    action: Literal["confirm", "release"]
     device: str
     number: str = ""  # empty: of the patient who lies in the bed
     authority: str = ""
@@ -95,9 +98,9 @@ def request_of(query: str, now_ns: int, *, who: str) -> PatientRequest:
                 f"found {key} {len(texts)} times, expected each of {', '.join(_KEYS)} once at most"
             )
     fields = {key: texts[0].strip() for key, texts in found.items()}
-    deed = fields.get("do", "")
-    if deed not in DEEDS:
-        raise ValueError(f"do: found {deed!r}, expected {' or '.join(DEEDS)}")
+    action = fields.get("do", "")
+    if action not in ACTIONS:
+        raise ValueError(f"do: found {action!r}, expected {' or '.join(ACTIONS)}")
     if not fields.get("device"):
         raise ValueError("device: found none, expected the name of a device")
     at_ns = moment_ns(fields["at"], now_ns) if fields.get("at") else now_ns
@@ -105,10 +108,10 @@ def request_of(query: str, now_ns: int, *, who: str) -> PatientRequest:
         raise ValueError("at: found a time to come, expected one that has passed")
     claimed = fields.get("by", "")
     return PatientRequest(
-        deed="confirm" if deed == "confirm" else "release",
+        action="confirm" if action == "confirm" else "release",
         device=fields["device"],
         number=fields.get("number", ""),
         authority=fields.get("authority", ""),
         at_ns=at_ns,
-        by=who if claimed in {"", who} else f"{claimed} ({who})",
+        by=signed_by(who, claimed),
     )

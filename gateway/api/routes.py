@@ -18,7 +18,7 @@ from gateway.api.explain import question_of as explain_question_of
 from gateway.api.history import HistorySource, QuestionError, answer_of, question_of
 from gateway.api.http_frames import BadQuestion, frames, link_of
 from gateway.api.operators import PATH as INTERVENTIONS_PATH
-from gateway.api.operators import Held, InvalidOverride, OperatorSource, override_request_of
+from gateway.api.operators import InterventionList, OperatorSource, override_request_of
 from gateway.api.source import StatusSource
 from gateway.journal.historian import Page
 
@@ -206,11 +206,11 @@ def _intervened(source: OperatorSource, method: bytes, path: str, query: str, wh
         return refusal(403, "who changes things comes by the socket `control` in the state directory")
     try:
         override = override_request_of(method, path, query, who=who)
-    except InvalidOverride as wrong:
+    except ValueError as wrong:
         return refusal(400, str(wrong))
     pending = Pending(is_brief=True)
 
-    def done(held: Held) -> None:
+    def done(held: InterventionList) -> None:
         pending.answer(Response(200, msgspec.json.encode(held)))
 
     source.execute(override, done=done, refused=lambda code, why: pending.answer(refusal(code, why)))

@@ -9,16 +9,18 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Sequence
 from typing import Any, Final, Protocol, runtime_checkable
-from urllib.parse import parse_qs
 
 import msgspec
 
 from gateway.api.answers import Pending, Response
 from gateway.api.lists import answer_list
+from gateway.api.query import (
+    parameters,
+)
 
 PATH: Final = "/v1/shadow"
 _KEYS: Final = ("do", "name", "value")
-DEEDS: Final = ("confirm", "discard")
+ACTIONS: Final = ("confirm", "discard")
 
 
 class ShadowView(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -46,7 +48,7 @@ class Shadows(msgspec.Struct, frozen=True, kw_only=True):
 class ShadowRequest(msgspec.Struct, frozen=True, kw_only=True):
     """What somebody wants done."""
 
-    deed: str  # one of `DEEDS`
+    action: str  # one of `ACTIONS`
     names: tuple[str, ...]
     value: Any = msgspec.UNSET
     by: str
@@ -87,23 +89,18 @@ def answer_shadows(
 
 def request_of(query: str, *, who: str) -> ShadowRequest:
     """What is asked for. Raises `ValueError`, for people."""
-    fields = parse_qs(query, keep_blank_values=True)
-    for key, texts in fields.items():
-        if key not in _KEYS:
-            raise ValueError(f"unknown parameter {key!r}, expected {', '.join(_KEYS)}")
-        if len(texts) > 1 and key != "name":
-            raise ValueError(f"{key}: found {len(texts)} of them, expected one")
-    deed, names = fields.get("do", [""])[0], tuple(filter(None, fields.get("name", ())))
-    if deed not in DEEDS:
-        raise ValueError(f"do: found {deed!r}, expected {' or '.join(DEEDS)}")
+    fields = parameters(query, _KEYS, repeated={"name"})
+    action, names = fields.get("do", [""])[0], tuple(filter(None, fields.get("name", ())))
+    if action not in ACTIONS:
+        raise ValueError(f"do: found {action!r}, expected {' or '.join(ACTIONS)}")
     if not names:
         raise ValueError("name: found none, expected that of a tag, such as press/sp")
     value: Any = msgspec.UNSET
     if "value" in fields:
-        if deed == "discard" or len(names) > 1:
+        if action == "discard" or len(names) > 1:
             raise ValueError("value: goes with do=confirm and one name")
         value = value_of(fields["value"][0])
-    return ShadowRequest(deed=deed, names=names, value=value, by=who)
+    return ShadowRequest(action=action, names=names, value=value, by=who)
 
 
 def text_of(value: Any) -> str:

@@ -24,7 +24,7 @@ from gateway.disk.state_directory import (
     STORE,
     journal_home,
 )
-from gateway.disk.whole import UNFINISHED, replace_file
+from gateway.disk.whole import replace_file
 from gateway.plan.kinds import kinds
 
 _log = logging.getLogger("gateway.restore")
@@ -50,8 +50,7 @@ def back_to_as_delivered(config: Path, state: Path) -> list[str]:
         for folder in sorted({path.parent for path in files} - {home}, reverse=True):
             if folder.is_dir() and not any(folder.iterdir()):
                 folder.rmdir()
-        new = home / (MAIN_FILE + UNFINISHED)
-        replace_file(RealFileSystem(), home / MAIN_FILE, new, DELIVERED.read_bytes(), mode=0o644)
+        replace_file(RealFileSystem(), home / MAIN_FILE, DELIVERED.read_bytes(), mode=0o644)
     return faults
 
 

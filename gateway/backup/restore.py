@@ -47,7 +47,7 @@ _PARTS_OF_A_STATE: Final = frozenset({JOURNAL, "audit"})
 _files = RealFileSystem()
 
 
-class Place(msgspec.Struct, frozen=True, kw_only=True):
+class RestoreTarget(msgspec.Struct, frozen=True, kw_only=True):
     """One directory of the backup and where it goes."""
 
     member: str  # config, journal, state/audit …
@@ -158,7 +158,7 @@ def next_epoch(head: Head, now_ns: int) -> int:
 
 def _places(
     head: Head, manifest: Manifest, *, config: Path, state: Path, in_place: bool
-) -> tuple[Place, ...]:
+) -> tuple[RestoreTarget, ...]:
     """Every top directory of the backup, with where it goes."""
     tops = _tops((*(item.name for item in manifest.files), *manifest.directories), in_place=in_place)
     if not any(top.partition("/")[0] == "config" for top in tops) or JOURNAL not in tops:
@@ -175,7 +175,7 @@ def _places(
             path = state.resolve() / top.removeprefix("state/")
         if os.path.ismount(path):
             raise BackupError(f"{path} is a mount point and cannot be replaced: unmount it first")
-        places.append(Place(member=top, path=path))
+        places.append(RestoreTarget(member=top, path=path))
     return tuple(places)
 
 
@@ -215,7 +215,7 @@ def _entries(config: Path) -> list[Path]:
     return sorted(path for path in found if ASIDE not in path.name and STAGED not in path.name)
 
 
-def _all_places(places: tuple[Place, ...], state: Path) -> list[Path]:
+def _all_places(places: tuple[RestoreTarget, ...], state: Path) -> list[Path]:
     """Those of the backup, and what is in the state besides: it belongs to the state that goes."""
     found = {place.path for place in places}
     found |= {path for path in state.resolve().iterdir() if is_backed_up(path.name)}
@@ -234,7 +234,7 @@ def _is_taken(path: Path) -> bool:
     return path.exists()
 
 
-def _swaps(places: tuple[Place, ...], taken: list[Path], now_ns: int) -> tuple[Swap, ...]:
+def _swaps(places: tuple[RestoreTarget, ...], taken: list[Path], now_ns: int) -> tuple[Swap, ...]:
     stamp = f"{ASIDE}{datetime.fromtimestamp(now_ns / 1e9, UTC):%Y%m%dT%H%M%S}"
     coming = {place.path for place in places}
     swaps = []
@@ -250,7 +250,7 @@ def _swaps(places: tuple[Place, ...], taken: list[Path], now_ns: int) -> tuple[S
 class _no_gateway:  # noqa: N801 - reads as a sentence in `with`
     """Holds the lock of a journal that is there, which an older gateway may use without the state's."""
 
-    def __init__(self, places: tuple[Place, ...]) -> None:
+    def __init__(self, places: tuple[RestoreTarget, ...]) -> None:
         self._paths = [place.path / LOCK for place in places if place.member == JOURNAL]
 
     def __enter__(self) -> None:
@@ -268,7 +268,7 @@ def _stage(
     open_again: Callable[[], ArchiveReader],
     head: Head,
     manifest: Manifest,
-    places: tuple[Place, ...],
+    places: tuple[RestoreTarget, ...],
     epoch: int,
     *,
     objects: Path,
@@ -311,7 +311,7 @@ def _stage(
         _sync_tree(staged_path(place.path))
 
 
-def _where(name: str, places: dict[str, Place]) -> tuple[Place, Path] | None:
+def _where(name: str, places: dict[str, RestoreTarget]) -> tuple[RestoreTarget, Path] | None:
     """The place of a member and its path while it is prepared; None for what stood outside."""
     top, _, below = name.partition("/")
     if top == "outside":
@@ -326,7 +326,7 @@ def _where(name: str, places: dict[str, Place]) -> tuple[Place, Path] | None:
     return place, staged / below if below else staged
 
 
-def _make(path: Path, mode: int, place: Place) -> None:
+def _make(path: Path, mode: int, place: RestoreTarget) -> None:
     for step in reversed([path, *path.parents]):
         if not step.exists():
             step.mkdir(mode=0o750)
@@ -334,7 +334,9 @@ def _make(path: Path, mode: int, place: Place) -> None:
     path.chmod(mode & 0o777 | 0o700)
 
 
-def _write(path: Path, place: Place, member: Member, reader: ArchiveReader, item: Item | None) -> None:
+def _write(
+    path: Path, place: RestoreTarget, member: Member, reader: ArchiveReader, item: Item | None
+) -> None:
     if not path.parent.is_dir():
         _make(path.parent, 0o750, place)
     descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC | os.O_NOFOLLOW, 0o600)
@@ -357,7 +359,7 @@ def _write(path: Path, place: Place, member: Member, reader: ArchiveReader, item
             raise BackupError(f"{member.name}: {error}: nothing was changed") from error
 
 
-def _give(path: Path, place: Place, owner: str) -> None:
+def _give(path: Path, place: RestoreTarget, owner: str) -> None:
     """As root: to whom it belonged, where they exist here, else to the owner of what it comes into."""
     if os.geteuid() != 0:
         return

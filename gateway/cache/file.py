@@ -29,7 +29,7 @@ class Copy(msgspec.Struct, frozen=True):
     revision: int
 
 
-class Waiting(msgspec.Struct, frozen=True):
+class PendingChange(msgspec.Struct, frozen=True):
     """A change that the store does not know yet; without a value the key is removed."""
 
     number: int
@@ -37,7 +37,7 @@ class Waiting(msgspec.Struct, frozen=True):
     value: bytes | None
 
 
-class Heard(msgspec.Struct, frozen=True):
+class KnownRevision(msgspec.Struct, frozen=True):
     """Up to which revision everything was heard of, and when."""
 
     revision: int
@@ -59,7 +59,7 @@ class CacheFile:
         self._are_doubtful = False  # all copies
         self._written: Final[dict[bytes, int]] = {}  # by key, up to which change they are to go
 
-    def open(self) -> tuple[Heard, list[tuple[bytes, int, int]], list[Waiting]]:
+    def open(self) -> tuple[KnownRevision, list[tuple[bytes, int, int]], list[PendingChange]]:
         """(what was heard last, (key, size, revision) of each copy, changes that wait).
 
         It begins anew where the file is damaged.
@@ -85,7 +85,7 @@ class CacheFile:
         self.set_aside = aside
         return opened
 
-    def _open(self) -> tuple[Heard, list[tuple[bytes, int, int]], list[Waiting]]:
+    def _open(self) -> tuple[KnownRevision, list[tuple[bytes, int, int]], list[PendingChange]]:
         self._path.parent.mkdir(parents=True, exist_ok=True)
         self._file = open_database(self._path, _SCHEMA, mode=0o640)
         heard = self._file.execute("SELECT revision, at_s FROM heard").fetchone() or (0, 0)
@@ -93,7 +93,7 @@ class CacheFile:
             "SELECT key, length(key) + coalesce(length(value), 0), revision FROM copy"
         ).fetchall()
         changes = self._file.execute("SELECT number, key, value FROM change ORDER BY number").fetchall()
-        return Heard(*heard), copies, [Waiting(*row) for row in changes]
+        return KnownRevision(*heard), copies, [PendingChange(*row) for row in changes]
 
     def read(self, key: bytes) -> Copy | None:
         """What was kept last."""
@@ -111,7 +111,9 @@ class CacheFile:
         )
         return [copy for row in rows if (copy := Copy(*row)).key not in self._outdated]
 
-    def keep(self, copies: Iterable[Copy], *, gone: Iterable[bytes], heard: Heard, now_s: int) -> None:
+    def keep(
+        self, copies: Iterable[Copy], *, gone: Iterable[bytes], heard: KnownRevision, now_s: int
+    ) -> None:
         """Note copies, forget others, and note what was heard."""
         rows = [(one.key, one.value, one.revision, now_s) for one in copies]
         self._outdated.update([row[0] for row in rows], gone)
@@ -135,12 +137,12 @@ class CacheFile:
         self._together(("UPDATE copy SET used_s = ? WHERE key = ?", [(now_s, key) for key in used]))
         return [key for (key,) in self._do("SELECT key FROM copy WHERE used_s < ?", [(oldest_s,)])]
 
-    def wait(self, key: bytes, value: bytes | None) -> Waiting:
+    def wait(self, key: bytes, value: bytes | None) -> PendingChange:
         """A change is to be written; it is on disk once this returns."""
         rows = self._do("INSERT INTO change (key, value) VALUES (?, ?) RETURNING number", [(key, value)])
-        return Waiting(rows[0][0], key, value)
+        return PendingChange(rows[0][0], key, value)
 
-    def written(self, change: Waiting) -> None:
+    def written(self, change: PendingChange) -> None:
         """The store knows it, or a newer one: then it needs no older one of the same key either."""
         self._written[change.key] = max(change.number, self._written.get(change.key, 0))
         self._together(("DELETE FROM change WHERE key = ? AND number <= ?", [*self._written.items()]))

@@ -16,7 +16,7 @@ from typing import Final, Protocol, TypeVar
 import msgspec
 
 from gateway.aio.threads import Worker
-from gateway.cache.file import CacheFile, Copy, Heard, Waiting
+from gateway.cache.file import CacheFile, Copy, KnownRevision, PendingChange
 from gateway.cache.file_copies import FileCopies
 from gateway.cache.followers import Followers
 from gateway.cache.sieve import Entry, Sieve
@@ -202,7 +202,7 @@ class CachedStore:
         self._changes.add(await self._in_thread(lambda: self._file.wait(key, value)))
         return 0
 
-    async def _written(self, change: Waiting, revision: int) -> None:
+    async def _written(self, change: PendingChange, revision: int) -> None:
         if revision:
             await self._keep([Copy(change.key, change.value, revision)], known_as_of=revision)
         await self._on_disk(partial(self._file.written, change))
@@ -281,7 +281,7 @@ class CachedStore:
 
     async def _note(self, copies: Sequence[Copy] = (), gone: Sequence[bytes] = ()) -> bool:
         now_s = self._now_s()
-        heard = Heard(self.revision, now_s - int(self._age_s()))
+        heard = KnownRevision(self.revision, now_s - int(self._age_s()))
 
         def keep() -> bool:
             self._file.keep(copies, gone=gone, heard=heard, now_s=now_s)

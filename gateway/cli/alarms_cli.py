@@ -4,14 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import click
 
-from gateway.terminal.control_options import BY_OPTION, state_option
+from gateway.terminal.control_options import BY_OPTION, JSON_OPTION, Command, state_option
 from gateway.terminal.text import tell_done, write_out
-
-Command = TypeVar("Command", bound=Callable[..., Any])
 
 _STATE: Final = state_option("directory")
 _NAMES: Final = click.argument("names", metavar="NAME...", nargs=-1, required=True)
@@ -30,7 +28,7 @@ def _person_with_reason(command: Command) -> Command:
 
 
 @click.group(invoke_without_command=True, short_help="List alarms; acknowledge, comment and shelve them.")
-@click.option("--json", "as_json", is_flag=True, help="For programs.")
+@JSON_OPTION
 @_STATE
 @click.pass_context
 def alarms(context: click.Context, as_json: bool, directory: Path | None) -> None:  # noqa: FBT001 - as click hands it over

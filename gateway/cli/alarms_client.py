@@ -9,16 +9,15 @@ from typing import Final
 import msgspec
 
 from gateway.api.alarms import PATH, AlarmList, AlarmsDone, AlarmView
-from gateway.core.errors import GatewayError
-from gateway.terminal.control_client import Refused, call
+from gateway.terminal.control_client import call
 from gateway.terminal.text import table
 
-_HAS_NONE: Final = 404  # the HTTP service knows no such path
+_MISSING: Final = "this gateway has no alarms: see `alarm` of tags in its configuration"
 
 
 def listed(state: Path | None, *, as_json: bool) -> Iterator[str]:
     """The list of alarms, a line each. Raises `GatewayError`."""
-    body = _call("GET", state, {})
+    body = call("GET", PATH, state, {}, missing=_MISSING)
     found = msgspec.json.decode(body, type=AlarmList)
     if as_json:
         yield from (msgspec.json.encode(one).decode() for one in found.alarms)
@@ -48,21 +47,12 @@ def ask(
 ) -> tuple[list[str], tuple[str, ...]]:
     """Have something done: what is so now, and why some were refused. Raises `GatewayError`."""
     given = {name: text for name, text in fields.items() if text}
-    done = msgspec.json.decode(_call("PUT", state, {"do": action, "name": names, **given}), type=AlarmsDone)
+    done = msgspec.json.decode(
+        call("PUT", PATH, state, {"do": action, "name": names, **given}, missing=_MISSING), type=AlarmsDone
+    )
     return [_said(one) for one in done.alarms], done.refused
 
 
 def _said(one: AlarmView) -> str:
     until = f" until {one.shelved_until}" if one.shelved_until else ""
     return f"{one.name} is {one.state}{until}"
-
-
-def _call(method: str, state: Path | None, fields: Mapping[str, str | Sequence[str]]) -> bytes:
-    try:
-        return call(method, PATH, state, fields)
-    except Refused as refused:
-        if refused.code == _HAS_NONE:
-            raise GatewayError(
-                "this gateway has no alarms: see `alarm` of tags in its configuration"
-            ) from None
-        raise

@@ -9,7 +9,7 @@ from urllib.parse import quote
 
 import msgspec
 
-from gateway.api.cluster import PATH, ChangeView, Done, KeysView, KeyView
+from gateway.api.cluster import PATH, Applied, ChangeView, KeysView, KeyView
 from gateway.api.source import ClusterView
 from gateway.cli.cluster_watch import line
 from gateway.cluster.wire.commands import VALUE_BYTES_MAX
@@ -122,10 +122,10 @@ def put_key(key: str, value: str, state: Path | None) -> str:
 
 def change(method: str, below: str, state: Path | None, **fields: str) -> str:
     """What became of a change."""
-    return said(msgspec.json.decode(call(method, PATH + quote(below), state, fields), type=Done))
+    return said(msgspec.json.decode(call(method, PATH + quote(below), state, fields), type=Applied))
 
 
-def said(done: Done) -> str:
+def said(done: Applied) -> str:
     """For people."""
     return f"{done.done}, revision {done.revision}" if done.revision else done.done
 

@@ -16,7 +16,7 @@ from urllib.parse import quote
 import msgspec
 
 from gateway.api.answers import Refusal
-from gateway.api.cluster import FILES, Done
+from gateway.api.cluster import FILES, Applied
 from gateway.api.control_socket import SOCKET
 from gateway.cli.cluster_client import put_key, said
 from gateway.cluster.wire.commands import VALUE_BYTES_MAX
@@ -58,7 +58,7 @@ def put_file(key: str, file: BinaryIO, content_type: str | None, state: Path | N
         else:
             fields = {"Content-Type": guessed, "Transfer-Encoding": "chunked"}
             connection.request("PUT", FILES + quote(key, safe=""), pieces, fields, encode_chunked=True)
-        return said(msgspec.json.decode(_answer(connection).read(), type=Done))
+        return said(msgspec.json.decode(_answer(connection).read(), type=Applied))
 
 
 def _limited(pieces: Iterator[bytes], name: str) -> Iterator[bytes]:

@@ -3,20 +3,17 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Callable
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import click
 
-from gateway.terminal.control_options import BY_OPTION, state_option
+from gateway.terminal.control_options import BY_OPTION, JSON_OPTION, Command, state_option
 from gateway.terminal.text import echo, write_out
 
-Command = TypeVar("Command", bound=Callable[..., Any])
 Texts = tuple[str, ...]
 
 _STATE: Final = state_option("directory")
-_JSON: Final = click.option("--json", "as_json", is_flag=True, help="For programs.")
 _WHY: Final = click.option("--why", default="", help="The reason, in a few words.")
 _TO: Final = click.argument("destination", metavar="DESTINATION")
 _IDS: Final = click.argument("ids", metavar="[ID]...", nargs=-1)
@@ -53,7 +50,7 @@ def documents() -> None:
 
 
 @documents.command(short_help="Show sources and queues, and why one stands still.")
-@_JSON
+@JSON_OPTION
 @_STATE
 def status(as_json: bool, directory: Path | None) -> None:  # noqa: FBT001 - as click hands it over
     """Show where documents come from and what waits for each destination, since when, and why."""
@@ -77,7 +74,7 @@ def status(as_json: bool, directory: Path | None) -> None:  # noqa: FBT001 - as 
     show_default=True,
     help="How many, the newest ones.",
 )
-@_JSON
+@JSON_OPTION
 @_STATE
 def list_(as_json: bool, directory: Path | None, destination: str | None, **query: Any) -> None:  # noqa: FBT001
     """List documents without their contents, oldest first: what each one is, and its result."""
@@ -110,7 +107,7 @@ def show(id_: str, why: str, by: str, directory: Path | None) -> None:
 @click.option(
     "--limit", type=click.IntRange(1), default=100, show_default=True, help="How many, the newest ones."
 )
-@_JSON
+@JSON_OPTION
 @_STATE
 def log(
     ids: Texts,
@@ -198,8 +195,8 @@ def forget(destination: str, **person: Any) -> None:
     _ask("forget", destination, person)
 
 
-def _ask(deed: str, destination: str, person: dict[str, Any], **query: Any) -> None:
+def _ask(action: str, destination: str, person: dict[str, Any], **query: Any) -> None:
     from gateway.cli.documents_client import ask
 
     directory = person.pop("directory")
-    echo(ask(deed, destination, directory, {**person, **query}))
+    echo(ask(action, destination, directory, {**person, **query}))

@@ -23,12 +23,12 @@ from gateway.api.documents import (
 )
 from gateway.core.errors import GatewayError
 from gateway.core.figures import duration, size
-from gateway.terminal.control_client import Refused, call
+from gateway.terminal.control_client import call
 from gateway.terminal.text import table
 
 T = TypeVar("T", bound=msgspec.Struct)
 
-_HAS_NONE: Final = 404  # the HTTP service knows no such path: the gateway has no documents
+_MISSING: Final = "this gateway serves no documents: see `documents` in its configuration, and its log"
 
 
 def queues(state: Path | None, *, as_json: bool) -> Iterator[str]:
@@ -112,10 +112,10 @@ def as_text(document: bytes) -> str:
     return "\n".join(document.decode(errors="replace").splitlines())
 
 
-def ask(deed: str, destination: str, state: Path | None, fields: Mapping[str, Any]) -> str:
+def ask(action: str, destination: str, state: Path | None, fields: Mapping[str, Any]) -> str:
     """Have something done; what was. Raises `GatewayError`."""
     target = f"{PATH}/{quote(destination, safe='')}"
-    return _call("PUT", target, state, {"do": deed, **fields}, DocumentsDone).done
+    return _call("PUT", target, state, {"do": action, **fields}, DocumentsDone).done
 
 
 def _call(method: str, target: str, state: Path | None, fields: Mapping[str, Any], answer: type[T]) -> T:
@@ -124,11 +124,4 @@ def _call(method: str, target: str, state: Path | None, fields: Mapping[str, Any
 
 def _answer(method: str, target: str, state: Path | None, fields: Mapping[str, Any]) -> bytes:
     given = {name: value for name, value in fields.items() if value not in {None, "", ()}}
-    try:
-        return call(method, target, state, given)
-    except Refused as refused:
-        if refused.code == _HAS_NONE:
-            raise GatewayError(
-                "this gateway serves no documents: see `documents` in its configuration, and its log"
-            ) from None
-        raise
+    return call(method, target, state, given, missing=_MISSING)

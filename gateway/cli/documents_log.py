@@ -13,6 +13,7 @@ import msgspec
 from gateway.api.source import rfc3339
 from gateway.api.time_parsing import moment_ns
 from gateway.core.errors import GatewayError
+from gateway.core.figures import first_few
 from gateway.documents.audit_files import audit_lines
 from gateway.terminal.http_client import usual_state
 from gateway.terminal.text import table
@@ -56,18 +57,13 @@ def _ids(said: dict[str, Any]) -> list[str]:
     return [*said.get("ids", ()), said.get("id", "")]
 
 
-def _some(resources: Sequence[str]) -> str:
-    more = len(resources) - RESOURCES_SHOWN
-    return ", ".join(resources[:RESOURCES_SHOWN]) + (f" and {more} more" if more > 0 else "")
-
-
 def _row(said: dict[str, Any]) -> tuple[str, ...]:
     outcome, count = said.get("outcome", ""), said.get("documents", 0)
     what = [
         said.get("label", ""),
         f"{count} document{'s' * (count > 1)}" if count else "",
         f"searched {', '.join(said['places'])}" if "places" in said else "",
-        _some(said.get("resources", ())),
+        first_few(said.get("resources", ()), RESOURCES_SHOWN),
         said.get("reason", "") or said.get("why", ""),
     ]
     who = said.get("by") or said.get("sender") or ""

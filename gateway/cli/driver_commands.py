@@ -81,7 +81,7 @@ def _refusing(kind: str, fault: Exception) -> click.Command:
     )
 
 
-class ByKind(click.Command):
+class CommandByKind(click.Command):
     """The command of one driver, unless the first word is the kind of another one."""
 
     commands: Mapping[str, click.Command]
@@ -111,7 +111,7 @@ def probe() -> click.Command:
     commands = Commands("probe")
     default = commands[DEFAULT_DRIVER]
     others = ", ".join(f"gateway probe {kind} --help" for kind in commands if kind != DEFAULT_DRIVER)
-    found = ByKind(
+    found = CommandByKind(
         "probe",
         callback=default.callback,
         params=default.params,

@@ -21,10 +21,10 @@ from gateway.config.scalars import did_you_mean, shown
 from gateway.core.errors import GatewayError, LinkError
 from gateway.disk.filesystem import RealFileSystem
 from gateway.disk.record import Damage
-from gateway.journal.historian import LIMIT_MAX, Historian, Now, Page, Pages, Question
+from gateway.journal.historian import LIMIT_MAX, Historian, Page, Pages, Question, RunningEpoch
 from gateway.journal.inspection import journal_directory, look
+from gateway.journal.lane_index import LaneIndex
 from gateway.journal.lane_scan import HistoryLane
-from gateway.journal.placed import LanePlaces
 from gateway.terminal.console import Console
 from gateway.terminal.http_client import open_connection
 from gateway.terminal.text import echo
@@ -140,12 +140,12 @@ def ask_journal(state: Path, tags: Sequence[str], words: Mapping[str, str]) -> I
     views = look(journal_directory(state), filesystem)
     damage: list[Damage] = []
     historian = Historian(
-        [HistoryLane(view.name, view, LanePlaces()) for view in views],
+        [HistoryLane(view.name, view, LaneIndex()) for view in views],
         filesystem=filesystem,
         report=lambda _, found: damage.append(found),
     )
     while True:
-        page = _whole(historian.ask(question, Now(now_ns, 0)))
+        page = _whole(historian.ask(question, RunningEpoch(now_ns, 0)))
         yield answer_of(question, page)
         if not page.after:
             return

@@ -98,6 +98,14 @@ def main() -> None:
     except GatewayError as error:
         _complain(f"gateway: {error}")
         sys.exit(1)
+    except ModuleNotFoundError as error:
+        from drivers.kinds import DRIVER_LIBRARIES
+        from gateway.config.installing import LIBRARIES, what_to_install
+
+        if (advice := what_to_install(error.name, {**LIBRARIES, **DRIVER_LIBRARIES})) is None:
+            raise
+        _complain(f"gateway: {advice}")
+        sys.exit(1)
     except OSError as error:  # the only one that comes of what was typed: elsewhere they are expected
         if error.errno != errno.ENAMETOOLONG:
             raise

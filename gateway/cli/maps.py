@@ -15,7 +15,7 @@ from gateway.config.files import MAIN_FILE
 from gateway.config.maps import OWN_DIRECTORY, MapFile, Maps, load_map
 from gateway.config.site import TagSpec
 from gateway.core.errors import ConfigError, GatewayError
-from gateway.maps.difference import counted
+from gateway.maps.difference import summary_line
 from gateway.maps.document_cases import check_document_map
 from gateway.maps.site_cases import check_site
 from gateway.maps.trial import Trial, run_cases, try_map, untested
@@ -123,7 +123,7 @@ def _check_maps(names: Sequence[str], config: Path) -> int:
         faults = run_cases(trial)
         missing = untested(trial)
         failed += len(faults)
-        echo(f"{one.name}: {counted(len(one.cases), len(faults))}, {_missing(trial, missing)}")
+        echo(f"{one.name}: {summary_line(len(one.cases), len(faults))}, {_missing(trial, missing)}")
         for fault in faults:
             echo(f"  {fault}")
     return failed

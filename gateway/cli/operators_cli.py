@@ -2,16 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Final
 
 import click
 
-from gateway.terminal.control_options import BY_OPTION, state_option
+from gateway.terminal.control_options import BY_OPTION, Command, state_option
 from gateway.terminal.text import echo
-
-Command = TypeVar("Command", bound=Callable[..., Any])
 
 _STATE: Final = state_option()
 _WHY: Final = click.option("--why", default="", help="The reason, in a few words.")
@@ -69,7 +66,7 @@ def release(tag: str | None, is_all: bool, why: str, by: str, state: Path | None
 
 
 def _ask(method: str, tag: str | None, state: Path | None, **fields: str | None) -> None:
-    from gateway.terminal.control_client import ask
+    from gateway.cli.operators_client import ask
 
     if "duration" in fields:
         fields["for"] = fields.pop("duration")

@@ -7,7 +7,7 @@ from typing import Final
 
 import click
 
-from gateway.terminal.control_options import BY_OPTION, state_option
+from gateway.terminal.control_options import BY_OPTION, JSON_OPTION, state_option
 from gateway.terminal.text import echo, write_out
 
 _STATE: Final = state_option("directory")
@@ -17,7 +17,7 @@ _AT: Final = click.option(
 
 
 @click.group(invoke_without_command=True, short_help="Say whose values devices measure.")
-@click.option("--json", "as_json", is_flag=True, help="For programs.")
+@JSON_OPTION
 @_STATE
 @click.pass_context
 def patients(context: click.Context, as_json: bool, directory: Path | None) -> None:  # noqa: FBT001 - as click hands it over

@@ -8,8 +8,7 @@ from pathlib import Path
 import msgspec
 
 from gateway.api.patients import PATH, DeviceList, DeviceView
-from gateway.core.errors import GatewayError
-from gateway.terminal.control_client import Refused, call
+from gateway.terminal.control_client import call
 from gateway.terminal.text import table
 
 
@@ -34,11 +33,5 @@ def ask(state: Path | None, fields: Mapping[str, str]) -> str:
 
 
 def _call(method: str, state: Path | None, fields: Mapping[str, str]) -> DeviceList:
-    try:
-        return msgspec.json.decode(call(method, PATH, state, fields), type=DeviceList)
-    except Refused as refused:
-        if refused.code == 404:
-            raise GatewayError(
-                "this gateway knows of no patients: see `patients` under `documents`"
-            ) from None
-        raise
+    missing = "this gateway knows of no patients: see `patients` under `documents`"
+    return msgspec.json.decode(call(method, PATH, state, fields, missing=missing), type=DeviceList)

@@ -25,7 +25,7 @@ from gateway.cli.parameters import config_argument, parse_duration_ns
 def plan(config: Path, answer_time: str, share: str, card: str, endurance: str | None) -> None:
     """Show what the configuration in DIR takes of links, lines and disk, and how long buffers last."""
     from gateway.cli.data_report import print_data
-    from gateway.cli.wear_report import Card, print_wear
+    from gateway.cli.wear_report import StorageMedium, print_wear
     from gateway.config.load import load
     from gateway.plan.compiled import compile_site
     from gateway.plan.costs import link_costs, print_plan
@@ -39,7 +39,7 @@ def plan(config: Path, answer_time: str, share: str, card: str, endurance: str |
     print_wear(
         compiled,
         costs,
-        card=Card(_size(card), life),
+        card=StorageMedium(_size(card), life),
         share=_share(share),
     )
 

@@ -72,7 +72,7 @@ def run_command(*command: str) -> Answer:
     return Answer(done.returncode, (done.stdout + done.stderr).strip())
 
 
-class Host(msgspec.Struct, frozen=True):
+class HostSystem(msgspec.Struct, frozen=True):
     """The machine: where its files are, what runs commands."""
 
     root: Path = Path("/")
@@ -101,7 +101,7 @@ class Step(msgspec.Struct, frozen=True):
             lines.append(f"mkdir -m 700 {self.make}")
         return lines + [f"rm -rf {path}" for path in self.remove]
 
-    def take(self, host: Host) -> None:
+    def take(self, host: HostSystem) -> None:
         """Raises `GatewayError`, which names the step."""
         try:
             if self.write is not None:
@@ -198,7 +198,7 @@ def install_steps(program: Path, config: Path) -> list[Step]:
     ]  # fmt: skip
 
 
-def uninstall_steps(host: Host, *, is_purge: bool) -> list[Step]:
+def uninstall_steps(host: HostSystem, *, is_purge: bool) -> list[Step]:
     """In order. Without purge the values, the user and the configuration stay."""
     units = (*FLEET_STARTS, *FLEET_UNITS, STORAGE_START, STORAGE_UNIT, UNIT, CONSOLE_UNIT)
     units = tuple(
@@ -226,7 +226,7 @@ def uninstall_steps(host: Host, *, is_purge: bool) -> list[Step]:
     return steps
 
 
-def _of_fleet(host: Host) -> tuple[Path, ...]:
+def _of_fleet(host: HostSystem) -> tuple[Path, ...]:
     """The folder of programs goes too, unless it has more, such as the virtual environment itself."""
     places = Locations()
     ours = (places.store, places.unpacked, places.firmware)
@@ -234,7 +234,7 @@ def _of_fleet(host: Host) -> tuple[Path, ...]:
     return (places.updates, *(ours if has_more else (PROGRAMS,)))
 
 
-def problems(program: Path, config: Path, host: Host) -> list[str]:
+def problems(program: Path, config: Path, host: HostSystem) -> list[str]:
     """Why this environment cannot be a service; nothing is changed."""
     found: list[str] = []
     if host.at(PACKAGED_UNIT).exists():
@@ -250,7 +250,7 @@ def problems(program: Path, config: Path, host: Host) -> list[str]:
     return list(dict.fromkeys(found))
 
 
-def _reach_problems(path: Path, host: Host) -> list[str]:
+def _reach_problems(path: Path, host: HostSystem) -> list[str]:
     for place in _OUT_OF_REACH:
         if _is_below(path, place):
             return [f"{path} is under {place}, which no service sees: move it, to /opt or /srv for one"]
@@ -292,7 +292,7 @@ class Report(msgspec.Struct, frozen=True):
     findings: tuple[Finding, ...]
 
 
-def look(host: Host) -> Report:
+def look(host: HostSystem) -> Report:
     """Ask systemd, change nothing."""
     answer = host.run("systemctl", "show", UNIT, "--no-pager", *(f"-p{name}" for name in _SHOWN.split()))
     if answer.code:
@@ -310,7 +310,7 @@ def _properties(answer: Answer) -> dict[str, str]:
     return dict(line.partition("=")[::2] for line in answer.text.splitlines() if "=" in line)
 
 
-def _look_at_fleet(host: Host) -> Report:
+def _look_at_fleet(host: HostSystem) -> Report:
     from gateway.fleet.releases.overview import overview
 
     releases = overview(Locations(programs=host.at(PROGRAMS)))
@@ -364,7 +364,7 @@ def _findings(said: dict[str, str]) -> list[Finding]:
     return found
 
 
-def execute(steps: Sequence[Step], host: Host, *, is_dry: bool, say: Callable[[str], None]) -> None:
+def execute(steps: Sequence[Step], host: HostSystem, *, is_dry: bool, say: Callable[[str], None]) -> None:
     """Say and take each step. Raises `GatewayError` at the first that fails."""
     for number, step in enumerate(steps, 1):
         say(f"{number}. {step.why}")

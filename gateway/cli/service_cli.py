@@ -12,7 +12,7 @@ from gateway.core.errors import ConfigError, GatewayError
 from gateway.terminal.text import echo
 
 if TYPE_CHECKING:
-    from gateway.cli.service import Host
+    from gateway.cli.service import HostSystem
 
 _DRY: str = "Change nothing; show what would be done."
 
@@ -77,10 +77,10 @@ def status() -> None:
     raise SystemExit(1 if report.findings else 0)
 
 
-def _host() -> Host:
-    from gateway.cli.service import Host
+def _host() -> HostSystem:
+    from gateway.cli.service import HostSystem
 
-    return Host()
+    return HostSystem()
 
 
 def _require_root(*, is_dry: bool) -> None:

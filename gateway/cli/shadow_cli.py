@@ -7,7 +7,7 @@ from typing import Final
 
 import click
 
-from gateway.terminal.control_options import state_option
+from gateway.terminal.control_options import JSON_OPTION, state_option
 from gateway.terminal.text import echo, tell_done, write_out
 
 CONFIGURATION: Final = "configuration"
@@ -16,7 +16,7 @@ _STATE: Final = state_option("directory")
 
 @click.group(invoke_without_command=True, short_help="Show what is wanted of devices; confirm old values.")
 @click.option("--delta", "only_differing", is_flag=True, help="Only tags that do not show what is wanted.")
-@click.option("--json", "as_json", is_flag=True, help="For programs.")
+@JSON_OPTION
 @_STATE
 @click.pass_context
 def shadow(context: click.Context, only_differing: bool, as_json: bool, directory: Path | None) -> None:  # noqa: FBT001 - as click hands it over
@@ -61,7 +61,7 @@ def discard(names: tuple[str, ...], directory: Path | None) -> None:
     _ask("discard", names, directory)
 
 
-def _ask(deed: str, names: tuple[str, ...], directory: Path | None) -> None:
+def _ask(action: str, names: tuple[str, ...], directory: Path | None) -> None:
     from gateway.cli.shadow_client import ask
 
-    tell_done(*ask(deed, names, directory))
+    tell_done(*ask(action, names, directory))

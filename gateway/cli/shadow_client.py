@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Final
 
@@ -13,12 +13,12 @@ from gateway.core.errors import GatewayError
 from gateway.terminal.control_client import Refused, call
 from gateway.terminal.text import table
 
-_HAS_NONE: Final = 404  # the HTTP service knows no such path
+_MISSING: Final = "this gateway shares nothing: see `sync` in its configuration"
 
 
 def listed(state: Path | None, *, as_json: bool, only_differing: bool) -> Iterator[str]:
     """A line for each tag. Raises `GatewayError`."""
-    found = msgspec.json.decode(_call("GET", state, {}), type=Shadows).tags
+    found = msgspec.json.decode(call("GET", PATH, state, {}, missing=_MISSING), type=Shadows).tags
     tags = [one for one in found if one.delta or not only_differing]
     if as_json:
         yield from (msgspec.json.encode(one).decode() for one in tags)
@@ -33,14 +33,14 @@ def _row(one: ShadowView) -> tuple[str, ...]:
     return one.name, " or ".join(map(text_of, one.choices)) or text_of(one.desired), reported, one.delta
 
 
-def ask(deed: str, names: Sequence[str], state: Path | None) -> tuple[list[str], tuple[str, ...]]:
+def ask(action: str, names: Sequence[str], state: Path | None) -> tuple[list[str], tuple[str, ...]]:
     """Have something done, one tag after the other: what is so now, and why some were refused."""
     lines, refused = [], list[str]()
     for text in names:
         name, equals, value = text.partition("=")
-        fields = {"do": deed, "name": name, **({"value": value} if equals else {})}
+        fields = {"do": action, "name": name, **({"value": value} if equals else {})}
         try:
-            done = msgspec.json.decode(_call("PUT", state, fields), type=Shadows)
+            done = msgspec.json.decode(call("PUT", PATH, state, fields, missing=_MISSING), type=Shadows)
         except Refused as error:
             refused.append(str(error))
             continue
@@ -88,12 +88,3 @@ def _said(one: ShadowView) -> str:
     if one.desired is None:
         return f"{one.name}: nothing is wanted any more"
     return f"{one.name} is set to {text_of(one.desired)}"
-
-
-def _call(method: str, state: Path | None, fields: Mapping[str, str]) -> bytes:
-    try:
-        return call(method, PATH, state, fields)
-    except Refused as refused:
-        if refused.code == _HAS_NONE:
-            raise GatewayError("this gateway shares nothing: see `sync` in its configuration") from None
-        raise

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from gateway.config.site import Site
+from gateway.core.figures import counted
 from gateway.core.point import INNER
 
 
@@ -20,7 +21,7 @@ def summary(site: Site) -> str:
         (len(documents.sources) if documents else 0, "document source"),
         (len(documents.destinations) if documents else 0, "document destination"),
     )
-    parts = [f"{count} {name}{'' if count == 1 else 's'}" for count, name in counts if count]
+    parts = [counted(count, name) for count, name in counts if count]
     if site.cache is not None:
         parts.append(f"a copy of the store of {site.cache.cluster}")
     if site.cluster is not None:

@@ -7,7 +7,7 @@ from typing import Final
 
 import click
 
-from gateway.terminal.control_options import state_option
+from gateway.terminal.control_options import JSON_OPTION, state_option
 from gateway.terminal.text import echo, write_out
 
 _STATE: Final = state_option()
@@ -25,7 +25,7 @@ def sites(state: Path | None) -> None:
 
 @click.command(short_help="Show what the policies decided for a key, and why.")
 @click.argument("key")
-@click.option("--json", "as_json", is_flag=True, help="For programs.")
+@JSON_OPTION
 @_STATE
 def explain(key: str, state: Path | None, *, as_json: bool) -> None:
     """Show what was decided for KEY, or for the keys PREFIX*, for each other site.
@@ -38,7 +38,7 @@ def explain(key: str, state: Path | None, *, as_json: bool) -> None:
 
 
 @click.command(short_help="Prove from the stores of all sites that data lies as the rules say.")
-@click.option("--json", "as_json", is_flag=True, help="For programs.")
+@JSON_OPTION
 @_STATE
 def report(state: Path | None, *, as_json: bool) -> None:
     """Look through the stores of all sites: where data lies, and for how long, beside what the rules say.

@@ -10,8 +10,8 @@ import msgspec
 
 from gateway.cli.storage_client import ask_storage
 from gateway.config.values import duration_text
+from gateway.core.clock import NS_PER_S
 from gateway.core.errors import GatewayError
-from gateway.core.time_spans import SECOND_NS
 from gateway.management.wire import SitesState, SiteState
 from gateway.terminal.text import table
 
@@ -34,14 +34,14 @@ def show(state: Path | None) -> Iterator[str]:
     yield from table([("site", "line", "round trip", "speed", "state"), *map(_row, found.others)])
     for site in found.others:
         for lag in site.lags:
-            since = duration_text(int(lag.oldest_s) * SECOND_NS)
+            since = duration_text(int(lag.oldest_s) * NS_PER_S)
             yield f"{site.name} lacks {lag.keys} changed keys of {lag.match}, the oldest for {since}"
     for trouble in found.troubles:
         yield f"! {trouble}"
 
 
 def _row(site: SiteState) -> tuple[str, ...]:
-    since = duration_text(int(site.since_s) * SECOND_NS)
+    since = duration_text(int(site.since_s) * NS_PER_S)
     if not site.is_reached:
         return site.name, "", "", "", f"not reached for {since}: {site.trouble}"
     trip = f"{site.round_trip_s * 1000:.0f} ms" if site.round_trip_s else ""

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import importlib.util
 from pathlib import Path
 
 import click
 
+from gateway.config.installing import what_to_install
 from gateway.core.errors import GatewayError
 from gateway.disk.state_directory import find_console_socket, storage_files
 from gateway.terminal.control_options import state_option
@@ -21,8 +21,8 @@ def storage(state: Path | None) -> None:
 
     `storage: {listen: …}` in the gateway's configuration says where.
     """
-    if importlib.util.find_spec("grpc") is None:
-        raise GatewayError("found no package grpcio: pip install 'edge-gateway[storage]'")
+    if advice := what_to_install("grpc"):
+        raise GatewayError(advice)
     from gateway.aio.clock import SystemClock
     from gateway.aio.loop import run as run_loop
     from gateway.aio.memory import keep_blocks

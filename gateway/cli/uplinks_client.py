@@ -7,7 +7,7 @@ from typing import Final
 
 import msgspec
 
-from gateway.api.lines import LineMoment, LineView
+from gateway.api.lines import LineInterval, LineView
 from gateway.api.source import BudgetStatus
 from gateway.core.figures import size
 from gateway.terminal.console import Console
@@ -65,13 +65,13 @@ def plot_of(one: LineView, *, width: int, is_unicode: bool) -> Iterator[str]:
     yield f"{past[0].until[:16]} to {past[-1].until[:16]} UTC"
 
 
-def _fitted(past: Sequence[LineMoment], width: int) -> list[LineMoment]:
+def _fitted(past: Sequence[LineInterval], width: int) -> list[LineInterval]:
     """At most `width` columns: of several moments the most that was sent, and the worst line."""
     step = -(-len(past) // max(1, width))
     groups = [past[at : at + step] for at in range(0, len(past), step)]
     order = tuple(_MARKS)
     return [
-        LineMoment(
+        LineInterval(
             until=group[-1].until,
             line=max((moment.line for moment in group), key=order.index),
             sent=max(moment.sent for moment in group),

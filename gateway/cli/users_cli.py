@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from contextlib import AbstractContextManager
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 import click
 
@@ -17,7 +16,6 @@ from gateway.terminal.text import echo
 if TYPE_CHECKING:
     from gateway.users.store import UserStore
 
-Command = TypeVar("Command", bound=Callable[..., Any])
 
 _ROLES: Final = click.Choice(["viewer", "operator", "engineer", "administrator"])
 _RIGHTS: Final = click.Choice(["documents"])  # the only one so far

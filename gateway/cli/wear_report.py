@@ -21,7 +21,7 @@ WARN_YEARS: Final = 3.0
 YEAR_S: Final = 365.25 * DAY_S
 
 
-class Card(msgspec.Struct, frozen=True):
+class StorageMedium(msgspec.Struct, frozen=True):
     """What the journal is on. `endurance_bytes`: what may be written to it in its life; None: unknown."""
 
     size_bytes: int = CARD_BYTES
@@ -42,13 +42,13 @@ def print_wear(
     compiled: Compiled,
     costs: list[LinkCost],
     *,
-    card: Card | None = None,
+    card: StorageMedium | None = None,
     share: float = SHARE,
     console: Console | None = None,
 ) -> None:
     """A table of the rules, then the disk, then a warning where it will not live long."""
     console = console or Console()
-    card = card or Card()
+    card = card or StorageMedium()
     worst, usual = wear(compiled, costs, share=1.0), wear(compiled, costs, share=share)
     if not worst.streams:
         return

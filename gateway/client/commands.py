@@ -11,7 +11,7 @@ from typing import Final, Generic, TypeVar
 
 import msgspec
 
-from gateway.client.command_places import CommandPlaces
+from gateway.client.command_slots import CommandSlots
 from gateway.client.read_back import ReadBack, Verification
 from gateway.core.bounded import Bound, Level
 from gateway.core.clock import Clock
@@ -112,7 +112,7 @@ class CommandExecutor(Generic[TargetT, SelectionT]):
         self._commands: Final = commands
         self._targets: Final = dict(targets)
         self._places: Final = {
-            name: CommandPlaces(name, most, clock=clock, setting=setting) for name, most in at_once.items()
+            name: CommandSlots(name, most, clock=clock, setting=setting) for name, most in at_once.items()
         }
         self._bounds: Final = bounds
         self._peer: Final = peer

@@ -116,6 +116,9 @@ class ClientConnection(Generic[ClientT]):
             faults: list[Exception] = []
             try:
                 self._last_error = await self._connect_and_work(work)
+            except asyncio.CancelledError:
+                raise_if_cancelled()  # else it is the library's, and would end the link for good
+                self._last_error = "the driver's library gave up a request"
             except Exception as error:
                 faults = [one for one in _leaves(error) if not isinstance(one, self._losses)]
                 self._last_error = explain(faults[0] if faults else next(_leaves(error)))

@@ -8,6 +8,7 @@ from typing import Protocol
 
 from gateway.aio.endpoint import Backoff
 from gateway.aio.tls import TlsFault, TlsFiles, client_context, server_context
+from gateway.config.certificate_keys import CertificateKeys
 from gateway.config.reconnect import Reconnect
 from gateway.config.site import DeviceSpec, LinkSpec
 from gateway.core.errors import Problem
@@ -15,25 +16,22 @@ from gateway.core.limit import BEYOND, Limit
 from gateway.core.point import Layout
 
 
-class TlsKeys(Protocol):
+class TlsKeys(CertificateKeys, Protocol):
     """A link's model that may have `transport: tls`."""
 
     @property
     def transport(self) -> str: ...
-    @property
-    def ca(self) -> str | None: ...
-    @property
-    def cert(self) -> str | None: ...
-    @property
-    def key_file(self) -> str | None: ...
+
+
+def named_files(model: CertificateKeys) -> TlsFiles:
+    """Those that the configuration names."""
+    named = {"ca": model.ca, "cert": model.cert, "key_file": model.key_file}
+    return TlsFiles(**{key: None if name is None else Path(name) for key, name in named.items()})
 
 
 def tls_files(model: TlsKeys) -> TlsFiles:
     """Those that the configuration names; none without TLS."""
-    if model.transport != "tls":
-        return TlsFiles()
-    named = {"ca": model.ca, "cert": model.cert, "key_file": model.key_file}
-    return TlsFiles(**{key: None if name is None else Path(name) for key, name in named.items()})
+    return named_files(model) if model.transport == "tls" else TlsFiles()
 
 
 def open_tls(

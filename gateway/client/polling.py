@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 from collections import Counter
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Final
@@ -12,6 +11,7 @@ import msgspec
 
 from gateway.aio.link_report import ReportedLink, link_report
 from gateway.aio.pump import explain
+from gateway.aio.waiting import wait_at_most
 from gateway.client.connection import raise_if_cancelled
 from gateway.client.device_health import DeviceHealth
 from gateway.client.lost_values import LOOK_NS, Losable, LostValues
@@ -101,9 +101,7 @@ class Polling:
                 self._changed.clear()
                 times = self._schedule.deadline_ns(), self._lost.deadline_ns
                 next_ns = min([at_ns for at_ns in times if at_ns is not None], default=None)
-                with contextlib.suppress(TimeoutError):
-                    async with asyncio.timeout(None if next_ns is None else max(0, next_ns - now_ns) / 1e9):
-                        await self._changed.wait()
+                await wait_at_most(None if next_ns is None else max(0, next_ns - now_ns) / 1e9, self._changed)
 
     def read_now(self, device: str = "") -> None:
         """No device waits for its next turn, or this one does not: there is a connection again, say."""

@@ -5,7 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping
 from typing import TypeVar
 
+from gateway.config.site import Site
 from gateway.core.point import Layout
+from gateway.flow.image import stale_after_ns
 
 T = TypeVar("T")
 
@@ -29,3 +31,13 @@ def served_columns(served: Iterable[tuple[str, T]]) -> Callable[[Layout], Mappin
         return found
 
     return columns_of
+
+
+def columns_by_name(layouts: Iterable[Layout]) -> dict[str, tuple[Layout, int]]:
+    """Where each point is: its layout, and its column there."""
+    return {point.name: (layout, column) for layout in layouts for column, point in enumerate(layout.points)}
+
+
+def stale_after(site: Site, layouts: Iterable[Layout]) -> dict[Layout, int]:
+    """After how many ns each is stale. Not of what reports by itself, which is as old as its last change."""
+    return {one: stale_after_ns(site.scans[one.scan].every_ns) for one in layouts if one.scan in site.scans}

@@ -49,7 +49,7 @@ _DIGITS: Final = 6  # significant ones: nobody measures more
 FLOAT_MAX: Final = 1e9  # what simulated ones stay below
 
 
-class Shape(enum.Enum):
+class ValueShape(enum.Enum):
     """What a value is in its device."""
 
     SWITCH = enum.auto()
@@ -59,10 +59,10 @@ class Shape(enum.Enum):
     TIME = enum.auto()
 
 
-class Room(msgspec.Struct, frozen=True, kw_only=True):
+class ValueLimits(msgspec.Struct, frozen=True, kw_only=True):
     """What fits into the place of a value in its device. `low`, `high`: of a number, as people see it."""
 
-    shape: Shape = Shape.NUMBER
+    shape: ValueShape = ValueShape.NUMBER
     low: float = -FLOAT_MAX
     high: float = FLOAT_MAX
     is_whole: bool = False  # it has no fractions
@@ -72,26 +72,28 @@ class Room(msgspec.Struct, frozen=True, kw_only=True):
     zone: str = ""  # behind a time
 
 
-def whole(bits: int, *, is_signed: bool = True) -> Room:
+def whole(bits: int, *, is_signed: bool = True) -> ValueLimits:
     """Room for a whole number of so many bits."""
     high = (1 << bits - is_signed) - 1
-    return Room(low=-high - 1 if is_signed else 0, high=high, is_whole=True, is_float=False, bits=bits)
+    return ValueLimits(low=-high - 1 if is_signed else 0, high=high, is_whole=True, is_float=False, bits=bits)
 
 
-def motion_of(point: Point, room: Room, *, seed: int, start_ns: int, is_watched: bool = False) -> Motion:
+def motion_of(
+    point: Point, room: ValueLimits, *, seed: int, start_ns: int, is_watched: bool = False
+) -> Motion:
     """How the value of a point moves. `start_ns`: wall clock at second 0, for clocks in devices.
 
     `is_watched`: it is the counter by which a gateway sees that the device works: it moves all the time.
     What can be written stands still until somebody writes it.
     """
     dice = random.Random(f"{seed}/{point.name}")  # noqa: S311 - guards nothing
-    if room.shape is Shape.TEXT:
+    if room.shape is ValueShape.TEXT:
         return _still(f"SIM-{point.tag}".encode("ascii", "replace").decode()[: room.characters])
-    if room.shape is Shape.TIME:
+    if room.shape is ValueShape.TIME:
         return _clock(room.zone, start_ns)
-    if room.shape is Shape.SWITCH:
+    if room.shape is ValueShape.SWITCH:
         return _still(value=False) if point.writable else _switching(dice)
-    if room.shape is Shape.BITS or (point.flags and not point.labels):
+    if room.shape is ValueShape.BITS or (point.flags and not point.labels):
         return _still(value=0) if point.writable else _walking(max(1, room.bits), dice)
     if point.labels:
         codes = [code for code, _text in point.labels]
@@ -112,7 +114,7 @@ def is_counted(point: Point) -> bool:
     return point.unit.lower() in _COUNTED_UNITS or bool(_COUNTED_NAME.search(f"_{point.tag}"))
 
 
-def _usual(point: Point, room: Room) -> tuple[float, float]:
+def _usual(point: Point, room: ValueLimits) -> tuple[float, float]:
     """Where the value moves: inside its range, else where such values are, and inside what fits."""
     low, high = room.low, room.high
     wanted = _USUAL.get(point.unit.lower(), _PLAIN)

@@ -10,7 +10,7 @@ from typing import Final, Protocol
 
 import msgspec
 
-from gateway.aio.listener import Connection, Limits, Listener, Over, Peer
+from gateway.aio.listener import Connection, Limits, Listener, Medium, Peer
 from gateway.aio.pump import Pump
 from gateway.aio.tls import TlsFiles, client_context, server_context
 from gateway.cluster.memory_check import MemoryCheck
@@ -113,7 +113,7 @@ class IncomingConnections:
             port,
             accept=lambda connection: _IncomingConnection(self, connection),
             clock=clock,
-            over=Over.TLS if identity.server is not None else Over.TCP,
+            over=Medium.TLS if identity.server is not None else Medium.TCP,
             tls=identity.server,
             limits=Limits(connections_max=CLIENTS_MAX + MEMBERS_CONNECTIONS_MAX),
         )

@@ -7,7 +7,7 @@ import ssl
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Final, TypeAlias
 
-from gateway.aio.alarm import Alarm
+from gateway.aio.deadline_timer import DeadlineTimer
 from gateway.aio.pump import Pump, Traffic, explain
 from gateway.aio.tcp import TcpOpener
 from gateway.cluster.ask_batch import AskBatch
@@ -49,7 +49,7 @@ class Link:
         self.pump: Final = Pump(self, clock=clock, loop=loop, traffic=Traffic())
         self._loop: Final = loop
         self._clock: Final = clock
-        self._alarm: Final = Alarm(loop=loop, clock=clock, fire=self._on_silence)
+        self._alarm: Final = DeadlineTimer(loop=loop, clock=clock, fire=self._on_silence)
         self._next_id = 0
         self._waiting: dict[int, asyncio.Future[Reply]] = {}
         self._batch: Final = AskBatch(self._send, wait_s=gather_s, loop=loop)
@@ -115,7 +115,7 @@ class Link:
         if not self.greeted.done():
             self.greeted.set_result(refusal)
 
-    def _on_silence(self, now_ns: int) -> None:  # noqa: ARG002 - as `Alarm` calls it
+    def _on_silence(self, now_ns: int) -> None:  # noqa: ARG002 - as `DeadlineTimer` calls it
         """A machine that stands still, or is cut off, closes no connection."""
         if self._waiting:
             self.pump.drop(f"not a word for {SILENCE_NS / 1e9:g} s")

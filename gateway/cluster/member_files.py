@@ -6,9 +6,9 @@ import asyncio
 import logging
 import os
 import time
-from collections.abc import Callable, Coroutine, Mapping
+from collections.abc import Callable, Mapping
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 from gateway.aio.threads import Worker
 from gateway.cluster.contents import Contents, NewContent
@@ -31,6 +31,7 @@ from gateway.cluster.wire.frames import Held, Reply
 from gateway.consensus.strategy import NodeId
 from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError, StorageError
+from gateway.core.tasks import Launch
 from gateway.disk.filesystem import FileSystem
 
 _log = logging.getLogger("gateway.cluster")
@@ -55,7 +56,7 @@ class MemberFiles:
         wake: Callable[[], None],
         filesystem: FileSystem,
         clock: Clock,
-        launch: Callable[[str, Coroutine[Any, Any, None]], None],
+        launch: Launch,
     ) -> None:
         """`store()`: None while this member takes no part. `wake()`: answers are to be sent."""
         self.contents: Final = Contents(directory, filesystem)

@@ -5,11 +5,11 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable, Coroutine
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 import msgspec
 
-from gateway.aio.endpoint import Back, Backoff, Endpoint
+from gateway.aio.endpoint import Backoff, Endpoint, RestoredWhen
 from gateway.aio.pump import Pump, Traffic
 from gateway.aio.tcp import TcpOpener
 from gateway.cluster.incoming import Identity, name_of
@@ -27,6 +27,7 @@ from gateway.cluster.wire.sessions import (
 from gateway.consensus.strategy import NodeId
 from gateway.core.bounded import Bound, Level
 from gateway.core.clock import Clock
+from gateway.core.tasks import Launch
 from gateway.disk.written_formats import version_to_write
 
 _log = logging.getLogger("gateway.cluster")
@@ -41,7 +42,6 @@ WAITING: Final = Bound(
     lost_unit="messages",
     labels=("member",),
 )
-Launch: TypeAlias = Callable[[str, Coroutine[Any, Any, None]], None]
 
 
 class MemberAddress(msgspec.Struct, frozen=True):
@@ -80,7 +80,7 @@ class _Peer:
             opener,
             clock=clock,
             backoff=Backoff(first_s=_FIRST_WAIT_S, limit_s=_LIMIT_WAIT_S),
-            back=Back.OWNER,
+            back=RestoredWhen.OWNER,
         )
 
     def link_up(self) -> None:

@@ -15,7 +15,7 @@ from typing import Any, Final
 
 import msgspec
 
-from gateway.aio.alarm import Alarm
+from gateway.aio.deadline_timer import DeadlineTimer
 from gateway.aio.supervisor import Supervisor
 from gateway.aio.threads import Worker
 from gateway.cluster.admission import BACK_S, NEW_S, Admission, Advice
@@ -128,7 +128,7 @@ class ClusterMember:
             self.node, CLIENTS_GROUP, self.peers, self.memory, is_doubting=is_doubting
         )
         self._heirs = 0  # asked to take over so far
-        self._alarm: Final = Alarm(loop=self._loop, clock=clock, fire=self._on_alarm)
+        self._alarm: Final = DeadlineTimer(loop=self._loop, clock=clock, fire=self._on_alarm)
         self._is_awake = False
         self._is_pumping = False
         self._look_ns = 0

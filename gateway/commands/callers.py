@@ -19,7 +19,7 @@ FORBIDDEN: Final = 403
 NOT_FOUND: Final = 404
 
 
-class Understood(NamedTuple):
+class ParsedRequest(NamedTuple):
     """What a request asks for. `code` is the answer's where it is refused."""
 
     said: ParsedCommand | Refusal
@@ -47,7 +47,7 @@ class Callers:
         found = [name for known, name in self._digests if hmac.compare_digest(known, digest)]
         return found[0] if found else None
 
-    def understood(self, caller: str, target: str, payload: bytes) -> Understood:
+    def understood(self, caller: str, target: str, payload: bytes) -> ParsedRequest:
         """What `caller` asks for with a payload for `device/tag`."""
         device, _, tag = target.partition("/")
         place = self._index.find(device, tag)
@@ -57,13 +57,13 @@ class Callers:
                 reason = f"{device} has no tag {tag!r}{nearest(tag, tags)}"
             else:
                 reason = f"there is no device {device!r}{nearest(device, self._devices)}"
-            return Understood(Refusal(reason=reason, target=target), NOT_FOUND)
+            return ParsedRequest(Refusal(reason=reason, target=target), NOT_FOUND)
         if not self._may(caller, device, tag):
             reason = f"{caller} may not set {target}: `http: commands` says which tags it may"
-            return Understood(Refusal(reason=reason, target=target), FORBIDDEN)
+            return ParsedRequest(Refusal(reason=reason, target=target), FORBIDDEN)
         layout, column = place
         said = parse_command(layout.points[column], payload)
-        return Understood(said, BAD_REQUEST if isinstance(said, Refusal) else None)
+        return ParsedRequest(said, BAD_REQUEST if isinstance(said, Refusal) else None)
 
     def _may(self, caller: str, device: str, tag: str) -> bool:
         match, place = self._matches.get(caller), self._index.find(device, tag)

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Coroutine, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from typing import Any, Final
+from typing import Final
 
 import msgspec
 
@@ -21,6 +21,7 @@ from gateway.core.point import Layout, Value
 from gateway.core.ports import CommandTarget
 from gateway.core.role import Role
 from gateway.core.service import Part
+from gateway.core.tasks import Launch
 from gateway.flow.gatekeeper import Gatekeeper
 from gateway.flow.judgement import AgeProof, Arrival, Policy, Writable
 from gateway.flow.uplink import CommandMessage
@@ -62,7 +63,7 @@ class CommandDispatcher(Part):
         *,
         gatekeeper: Gatekeeper,
         clock: Clock,
-        launch: Callable[[str, Coroutine[Any, Any, None]], None],
+        launch: Launch,
         target_of: Callable[[str], CommandTarget | None],
         hold: Callable[[], None],
         release: Callable[[], None],

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Coroutine
-from typing import Any, Final
+from collections.abc import Callable
+from typing import Final
 
 from gateway.aio.eager import begun
 from gateway.commands.dispatcher import CommandDispatcher
 from gateway.core.clock import Clock
 from gateway.core.command import CommandResult, Outcome
+from gateway.core.tasks import Launch
 from gateway.flow.judgement import AgeProof, Arrival, Policy
 from gateway.translate.command import ParsedCommand, Refusal
 
@@ -31,7 +32,7 @@ class HttpCommands:
         commands: CommandDispatcher,
         *,
         clock: Clock,
-        launch: Callable[[str, Coroutine[Any, Any, None]], None],
+        launch: Launch,
     ) -> None:
         self._commands: Final = commands
         self._launch: Final = launch

@@ -4,18 +4,19 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Coroutine
+from collections.abc import Callable
 from functools import partial
-from typing import Any, Final, TypeAlias
+from typing import Final
 
 import msgspec
 
-from gateway.api.operators import EVERY_TAG, Held, InterventionView, OverrideRequest
+from gateway.api.operators import EVERY_TAG, InterventionList, InterventionView, OverrideRequest
 from gateway.core.bounded import Bound, Level
 from gateway.core.clock import Clock
 from gateway.core.errors import StorageError
 from gateway.core.point import Point, Value
 from gateway.core.service import Part
+from gateway.core.tasks import Launch, RunInThread
 from gateway.flow.audit import Audit, InterventionLine
 from gateway.flow.hub import Hub
 from gateway.flow.interventions import (
@@ -39,7 +40,6 @@ HELD: Final = Bound(
     lost="refused",
 )
 GATEWAY: Final = "gateway"  # who ends what has run out
-RunInThread: TypeAlias = Callable[[Callable[[], None]], Awaitable[None]]
 _KINDS: Final = {
     "substitute": Kind.SUBSTITUTED,
     "block": Kind.OUT_OF_SERVICE,
@@ -66,7 +66,7 @@ class ManualOverrides(Part):
         hub: Hub,
         clock: Clock,
         run_in_thread: RunInThread,
-        launch: Callable[[str, Coroutine[Any, Any, None]], None],
+        launch: Launch,
     ) -> None:
         self._file = file
         self._audit = audit
@@ -125,18 +125,25 @@ class ManualOverrides(Part):
 
     # OperatorSource
 
-    def held(self) -> Held:
+    def held(self) -> InterventionList:
         """All that hold."""
-        return Held(interventions=tuple(map(self._view, self._held.all())))
+        return InterventionList(interventions=tuple(map(self._view, self._held.all())))
 
     def execute(
-        self, request: OverrideRequest, *, done: Callable[[Held], None], refused: Callable[[int, str], None]
+        self,
+        request: OverrideRequest,
+        *,
+        done: Callable[[InterventionList], None],
+        refused: Callable[[int, str], None],
     ) -> None:
         """Calls back once it is on disk and holds; or says why not."""
         self._launch("intervention", self._execute(request, done, refused))
 
     async def _execute(
-        self, request: OverrideRequest, done: Callable[[Held], None], refused: Callable[[int, str], None]
+        self,
+        request: OverrideRequest,
+        done: Callable[[InterventionList], None],
+        refused: Callable[[int, str], None],
     ) -> None:
         try:
             async with self._turn:
@@ -150,7 +157,7 @@ class ManualOverrides(Part):
             raise
         else:
             found = self._held.all() if request.tag == EVERY_TAG else self._held.of(request.tag)
-            done(Held(interventions=tuple(map(self._view, found))))
+            done(InterventionList(interventions=tuple(map(self._view, found))))
 
     async def _do(self, request: OverrideRequest) -> None:
         if self.damage:

@@ -17,13 +17,12 @@ from gateway.config.scalars import choice, one_of, shown
 from gateway.config.values import Deadband, Duration, Text, fault
 from gateway.core.alarms import SILENT
 from gateway.core.errors import Problem
-from gateway.core.point import ValueType
+from gateway.core.point import NUMBER_TYPES, ValueType
 
 Priority: TypeAlias = Literal["low", "medium", "high", "urgent"]
 LIMITS: Final = ("low_low", "low", "high", "high_high")
 """Conditions that compare a number, in rising order of their limits."""
 _ABOVE: Final = ("high", "high_high")
-_NUMBERS: Final = frozenset({ValueType.INT, ValueType.FLOAT})
 _SHELVE_MAX: Final = "30d"
 
 
@@ -204,7 +203,7 @@ class TagAlarm(_Alarm):
         limits = list(self.limits())
         if not limits and self.rate is None and self.when is None and self.silent_ns is None:
             yield Problem((), "an alarm without a condition", "high, low, when … in it")
-        if value_type not in _NUMBERS:
+        if value_type not in NUMBER_TYPES:
             for name in [*[name for name, _ in limits], *(["rate"] if self.rate is not None else [])]:
                 found = f"{name} of a {value_type.value}"
                 yield Problem((name,), found, "when: with the value, as only numbers have limits")

@@ -19,7 +19,7 @@ from gateway.config.site import BridgedPoint, BridgeRule, DeviceSpec, ExposeRule
 from gateway.config.tree import Mapping, Node, Scalar, Sequence, is_null, plain
 from gateway.config.values import Duration, Text, fault
 from gateway.core.errors import PathPart, Problem
-from gateway.core.point import Point, Value, ValueType
+from gateway.core.point import NUMBER_TYPES, Point, Value, ValueType
 
 _CLASSES: Final[dict[ValueType, type | tuple[type, ...]]] = {
     ValueType.BOOL: bool,
@@ -37,7 +37,6 @@ _WORDS: Final = {
     ValueType.BYTES: "bytes",
     ValueType.STRUCTURE: "an array or a structure",
 }
-_NUMBERS: Final = frozenset({ValueType.INT, ValueType.FLOAT})
 _REMEDIES: Final = {  # (from, to) → what turns one into the other
     (ValueType.FLOAT, ValueType.INT): "expr: round(value)",
     (ValueType.BOOL, ValueType.INT): "expr: int(value)",
@@ -342,13 +341,13 @@ def _misfit(model: DeviceBridge, source: Point, target: Point, quality: Point | 
         remedy = _REMEDIES.get((given, wanted), f"a point that is {_WORDS[wanted]}")
         found = f"{source.name}, {_WORDS[given]}, for {target.name}, {_WORDS[wanted]}"
         return Problem(("to",), found, remedy)
-    if model.deadband and wanted not in _NUMBERS:
+    if model.deadband and wanted not in NUMBER_TYPES:
         return Problem(
             ("deadband",), f"deadband for {_WORDS[wanted]}", "no deadband, as only numbers have one"
         )
     if not _is_value(model.substitute, wanted):
         return Problem(("bad", "value"), f"{shown(model.substitute)} for {target.name}", _WORDS[wanted])
-    if quality is not None and quality.type not in {ValueType.BOOL, *_NUMBERS}:
+    if quality is not None and quality.type not in {ValueType.BOOL, *NUMBER_TYPES}:
         found = f"{quality.name}, {_WORDS[quality.type]}, for the quality"
         return Problem(("quality",), found, "a tag for numbers, or for true or false")
     return None

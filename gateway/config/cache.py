@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Annotated, Any, Literal
+from typing import Annotated, Literal
 
 from pydantic import BeforeValidator, Field, WithJsonSchema
 
+from gateway.config.certificate_keys import all_or_none_problems
 from gateway.config.cluster import MEMBERS_MAX, ClusterSection, MemberNumbers, cluster_name
 from gateway.config.model import Model
 from gateway.config.values import Duration, FileRef, Host, HostPort, Size, Text
@@ -65,11 +66,7 @@ class CacheSection(Model):
             yield Problem((there,), f"{there} without {missing}", f"{missing}: beside it")
         if len(self.members) > MEMBERS_MAX:
             yield Problem(("members",), f"{len(self.members)} members", f"at most {MEMBERS_MAX}")
-        given: dict[str, Any] = {key: getattr(self, key) for key in ("ca", "cert", "key_file")}
-        if any(given.values()):
-            for key, value in given.items():
-                if value is None:
-                    yield Problem((), f"no '{key}'", f"{key}: ca, cert and key_file go together")
+        yield from all_or_none_problems(self)
         for place, one in enumerate(self.pin):
             if "*" in one.removesuffix("*"):
                 yield Problem(("pin", place), one, "a key, or the beginning of keys and one * behind it")

@@ -13,7 +13,7 @@ from gateway.config.links import with_files
 from gateway.config.models import HttpCaller
 from gateway.config.selection import Selection
 from gateway.config.site import CallerSpec
-from gateway.config.tree import Mapping, Node, Place
+from gateway.config.tree import FilePosition, Mapping, Node
 from gateway.config.whole_file import SECRET_BYTES_MAX, read_whole
 
 TOKEN_CHARACTERS_MIN: Final = 20
@@ -53,7 +53,7 @@ def token_digest(token: bytes) -> bytes:
     return hashlib.sha256(token).digest()
 
 
-def _digest(path: Path, place: Place, faults: Collector) -> bytes | None:
+def _digest(path: Path, place: FilePosition, faults: Collector) -> bytes | None:
     """Of the token in a file; None where there is none. Nothing of it is shown."""
     try:
         token = read_whole(path, SECRET_BYTES_MAX).removeprefix(_MARK).strip()

@@ -16,7 +16,7 @@ from gateway.config.faults import Collector, validate
 from gateway.config.maps import Expected, Frame, Given, expected_value, given_data, read_sections
 from gateway.config.model import Model, Name
 from gateway.config.scalars import shown
-from gateway.config.tree import Place, is_null, plain
+from gateway.config.tree import FilePosition, is_null, plain
 from gateway.config.tree import Sequence as List
 from gateway.config.values import fault
 from gateway.core.errors import ConfigError, Problem
@@ -105,7 +105,7 @@ class CaseFile(msgspec.Struct, frozen=True):
     """One file of cases, read."""
 
     path: Path
-    cases: tuple[tuple[SiteCase, Place], ...]
+    cases: tuple[tuple[SiteCase, FilePosition], ...]
 
 
 def case_files(directory: Path) -> list[Path]:
@@ -122,7 +122,7 @@ def load_cases(path: Path) -> CaseFile:
     return CaseFile(path, cases)
 
 
-def _read(path: Path, faults: Collector) -> Iterable[tuple[SiteCase, Place]]:
+def _read(path: Path, faults: Collector) -> Iterable[tuple[SiteCase, FilePosition]]:
     node = read_sections(path, ("cases",), faults, what="a file of cases")
     if node is None:
         return

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable
-from typing import Annotated, Any, Final, Literal
+from typing import Annotated, Final, Literal
 
 from pydantic import BeforeValidator, Field, WithJsonSchema
 
+from gateway.config.certificate_keys import all_or_none_problems
 from gateway.config.model import Model
 from gateway.config.scalars import shown
 from gateway.config.values import Duration, FileRef, Host, HostPort, fault
@@ -107,11 +108,7 @@ class ClusterSection(Model):
             yield Problem(
                 ("election",), "less than 3 heartbeats", "3 heartbeats or more: one may be late or lost"
             )
-        given: dict[str, Any] = {key: getattr(self, key) for key in ("ca", "cert", "key_file")}
-        if any(given.values()):
-            for key, value in given.items():
-                if value is None:
-                    yield Problem((), f"no '{key}'", f"{key}: ca, cert and key_file go together")
+        yield from all_or_none_problems(self)
 
     def _problems_of_keys(self) -> Iterable[Problem]:
         if self.algorithm == "pbft" and len(self.members) < DOUBTERS_MIN:

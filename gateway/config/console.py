@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import importlib.util
 import ipaddress
 from collections.abc import Iterable
 from typing import Annotated, Literal
@@ -10,6 +9,7 @@ from urllib.parse import urlsplit
 
 from pydantic import Field
 
+from gateway.config.installing import lacking
 from gateway.config.model import Model
 from gateway.config.values import Duration, FileRef, Host, HostPort, Text
 from gateway.core.errors import Problem
@@ -69,9 +69,8 @@ class ConsoleOpenId(Model):
             is_here = parts.hostname in {"localhost", "127.0.0.1", "::1"}
             if not parts.hostname or parts.scheme not in ({"http", "https"} if is_here else {"https"}):
                 yield Problem((key,), getattr(self, key), "an address with https://")
-        if importlib.util.find_spec("joserfc") is None:
-            expected = "the package: pip install 'edge-gateway[openid]'"
-            yield Problem((), "no package joserfc, with which tokens are checked", expected)
+        if lack := lacking("joserfc", package="joserfc", extra="openid"):
+            yield Problem((), *lack)
 
 
 class ConsoleSection(Model):

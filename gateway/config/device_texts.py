@@ -15,7 +15,7 @@ from typing import Any, Final
 import msgspec
 
 from gateway.config.reader import read
-from gateway.config.tree import Key, Mapping, Place, without
+from gateway.config.tree import FilePosition, Key, Mapping, without
 
 SECTION: Final = "devices"
 TAGS: Final = "tags"
@@ -33,7 +33,7 @@ class DeviceFile(msgspec.Struct, frozen=True):
 
     digest: bytes
     root: Mapping
-    tags: tuple[tuple[Key, Place, Place], ...]  # device, and where its tags are: key and value
+    tags: tuple[tuple[Key, FilePosition, FilePosition], ...]  # device, and where its tags are: key and value
 
 
 class DeviceTexts(msgspec.Struct, frozen=True, kw_only=True):
@@ -49,7 +49,7 @@ class UnreadMapping(Mapping):
 
     __slots__ = ("_read",)
 
-    def __init__(self, place: Place, read: Callable[[], Mapping]) -> None:
+    def __init__(self, place: FilePosition, read: Callable[[], Mapping]) -> None:
         self.place = place  # `items` and `places` are not there yet
         self._read = read
 

@@ -25,7 +25,7 @@ from gateway.config.repeat import array_fault, expand_tags
 from gateway.config.scalars import choice, did_you_mean, shown
 from gateway.config.site import DeviceSpec, ScanClass, TagSpec
 from gateway.config.tag import Tag
-from gateway.config.tree import Key, Mapping, Node, Place, is_null, merged, plain, without
+from gateway.config.tree import FilePosition, Key, Mapping, Node, is_null, merged, plain, without
 from gateway.config.values import NAME_EXPECTED, is_name
 from gateway.config.virtual import VirtualDevice, VirtualTag, as_virtual, keys_of
 from gateway.core.point import DESCRIPTION, Point
@@ -65,7 +65,7 @@ class Devices:
         self._used: set[str] = set()
         self._as_before: set[Key] = set()  # devices whose tags were not worked out again
         self._has_all_tags = True
-        self._template_tags: dict[str, dict[Key, tuple[Place, Node]]] = {}
+        self._template_tags: dict[str, dict[Key, tuple[FilePosition, Node]]] = {}
         self._unchanged: dict[str, Mapping] = {}  # by template: the tags of devices that say nothing of them
         self._shared: dict[tuple[str, int], TemplateTags] = {}  # by driver and id of what `_unchanged` has
         self._specs_of_templates: dict[tuple[str, str, int], TagSpec] = {}
@@ -155,7 +155,7 @@ class Devices:
                 place = self._section.places[spec.name]
                 self._faults.warn((place, found, f"one device for one unit (first: device {first})"))
 
-    def _template(self, name: str, place: Place, node: Mapping) -> None:
+    def _template(self, name: str, place: FilePosition, node: Mapping) -> None:
         self._faults.templates[name] = node
         if "use" in node.items:
             self._faults.add((node.places["use"], "use in a template", "no use: templates do not stack"))
@@ -184,7 +184,7 @@ class Devices:
             self._faults.add(fault)
         self._has_all_tags &= not found
 
-    def _device(self, name: str, place: Place, node: Mapping) -> None:
+    def _device(self, name: str, place: FilePosition, node: Mapping) -> None:
         template = self._template_of(node)
         own = without(node, *MERGED_KEYS)
         if template is not None:
@@ -237,7 +237,7 @@ class Devices:
         )
 
     def _link_of(
-        self, name: str, place: Place, own: Mapping, tags: Mapping, before: DeviceSpec | None
+        self, name: str, place: FilePosition, own: Mapping, tags: Mapping, before: DeviceSpec | None
     ) -> LinkOfDevice | None:
         """The link of a device; none is needed where every tag is calculated."""
         is_linked = "link" in own.items or "host" in own.items
@@ -350,7 +350,7 @@ class Devices:
             self._specs_of_templates[key] = TagSpec(name=name, model=model, point=_point("", name, model))
         return self._specs_of_templates[key]
 
-    def _check_tag(self, driver: str, node: Node, place: Place) -> _Checked:
+    def _check_tag(self, driver: str, node: Node, place: FilePosition) -> _Checked:
         """The model of one tag. Devices of one template share it: each node is validated once."""
         if (known := self._checked.get((driver, id(node)))) is not None:
             return known
@@ -372,7 +372,7 @@ class Devices:
         self._checked[driver, id(node)] = checked
         return checked
 
-    def _no_scan_class(self, name: str, place: Place) -> Found:
+    def _no_scan_class(self, name: str, place: FilePosition) -> Found:
         return place, f"no scan class '{name}'", choice(name, self._scans)
 
     def _hinted(self, fault: Found, driver: str) -> Found:
@@ -392,7 +392,11 @@ class Devices:
 
 
 def _mapping(node: Node | None) -> Mapping:
-    return node if isinstance(node, Mapping) else Mapping(node.place if node is not None else Place("", 1, 1))
+    return (
+        node
+        if isinstance(node, Mapping)
+        else Mapping(node.place if node is not None else FilePosition("", 1, 1))
+    )
 
 
 def _over(defaults: Mapping, tag: Node) -> Node:

@@ -25,9 +25,10 @@ from gateway.config.links import kind_of, with_files
 from gateway.config.patients import PatientsSection
 from gateway.config.scalars import choice, one_of, shown
 from gateway.config.site import UplinkSpec
-from gateway.config.tree import Mapping, Node, Place, is_null, plain
+from gateway.config.tree import FilePosition, Mapping, Node, is_null, plain
 from gateway.config.values import NAME_EXPECTED, is_name
 from gateway.config.whole_file import digest_of_file
+from gateway.core.errors import found_and_expected
 from gateway.core.orders import TellsOrders
 from gateway.core.patients import TellsAdmissions
 
@@ -258,7 +259,7 @@ def _check_places(
             faults.add((where, f"{place}, which source {owners[place]} reads", expected))
 
 
-def _place(node: Mapping, *path: str) -> Place:
+def _place(node: Mapping, *path: str) -> FilePosition:
     return locate(node, path, node.place)
 
 
@@ -294,7 +295,7 @@ def _wrong_order_places(
                 try:
                     reader.select(path)
                 except ValueError as error:
-                    found, _, expected = str(error).removeprefix("found ").partition(", expected ")
+                    found, expected = found_and_expected(error)
                     yield _place(node, "destinations", name, *keys), found, expected or "a place in an order"
 
 
@@ -327,5 +328,5 @@ def _wrong_where(
             try:
                 kinds.document_types[type_].select(path)
             except ValueError as error:
-                found, _, expected = str(error).removeprefix("found ").partition(", expected ")
+                found, expected = found_and_expected(error)
                 yield place, found, f"{expected or 'a place'}, in documents of type {type_}"

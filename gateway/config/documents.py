@@ -16,7 +16,7 @@ from gateway.config.model import Model, Name
 from gateway.config.reader import read
 from gateway.config.scalars import shown
 from gateway.config.shapes import Shared, SharedFiles
-from gateway.config.tree import Mapping, Place, place_of, plain
+from gateway.config.tree import FilePosition, Mapping, place_of, plain
 from gateway.config.tree import Sequence as List
 from gateway.config.values import fault
 from gateway.config.whole_file import read_whole
@@ -161,7 +161,7 @@ class DocumentMap(msgspec.Struct, frozen=True):
     about: About
     read: Read
     write: tuple[Write, ...]
-    cases: tuple[tuple[DocumentCase, Place], ...]
+    cases: tuple[tuple[DocumentCase, FilePosition], ...]
     root: Mapping | None
     shared: Shared = Shared()  # shapes and tables, also those of files that it uses
 
@@ -170,7 +170,7 @@ class DocumentMap(msgspec.Struct, frozen=True):
         assert self.root is not None, "the text of this map was given up"
         return [f"{self._place(one.path)}: found {one.found}, expected {one.expected}" for one in problems]
 
-    def _place(self, path: tuple[PathPart, ...]) -> Place:
+    def _place(self, path: tuple[PathPart, ...]) -> FilePosition:
         """Shapes may stand in another file."""
         root = self.shared.roots.get(str(path[1])) if path[0] == "shapes" else None
         return place_of(root or self.root, path)  # type: ignore[arg-type]  # `located` has seen to it

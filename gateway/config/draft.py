@@ -13,7 +13,7 @@ from typing import Any, Final
 import msgspec
 
 from gateway.config.scalars import BadScalar, resolve
-from gateway.config.tree import Place
+from gateway.config.tree import FilePosition
 
 _PLAIN: Final = re.compile(r"[A-Za-z][\w./%-]*(?: [\w./%-]+)*", re.ASCII)
 _BOOLS_ELSEWHERE: Final = frozenset({"on", "off", "yes", "no", "y", "n"})  # YAML 1.1 reads these as booleans
@@ -23,7 +23,7 @@ _COMMENT_MAX: Final = 100  # characters
 class Remark(msgspec.Struct, frozen=True):
     """What was left out or changed, and why."""
 
-    place: Place
+    place: FilePosition
     text: str
 
     def __str__(self) -> str:

@@ -15,7 +15,7 @@ from gateway.config.models import Exposed
 from gateway.config.repeat import shifted
 from gateway.config.scalars import choice, shown
 from gateway.config.site import DeviceSpec, ExposedPoint, ExposeRule, Path_
-from gateway.config.tree import Mapping, Node, Place, Sequence, is_null, plain, without
+from gateway.config.tree import FilePosition, Mapping, Node, Sequence, is_null, plain, without
 from gateway.core.pattern import glob
 from gateway.core.point import Point, ValueType
 
@@ -97,7 +97,7 @@ class Exposures:
             return None
         return ExposeRule(index=index, link=model.link, model=model, points=tuple(exposed), path=path)
 
-    def _without_structures(self, matched: list[ExposedPoint], place: Place) -> list[ExposedPoint]:
+    def _without_structures(self, matched: list[ExposedPoint], place: FilePosition) -> list[ExposedPoint]:
         """No server shows them. A pattern leaves them out; an entry that has nothing else is a fault."""
         found = [one for one in matched if one.declared.type is not ValueType.STRUCTURE or one.model.expr]
         if matched and not found:
@@ -143,7 +143,7 @@ class Exposures:
         return self._kinds.drivers[spec.driver].server
 
     def _points(
-        self, key: object, place: Place, node: Node, models: ServerModels, path: tuple[str | int, ...]
+        self, key: object, place: FilePosition, node: Node, models: ServerModels, path: tuple[str | int, ...]
     ) -> Iterator[ExposedPoint]:
         device, slash, tag = str(key).partition("/")
         if not isinstance(key, str) or not slash or "/" in tag:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from pathlib import Path
 from typing import Any, Final, get_origin
 
@@ -12,9 +12,10 @@ from pydantic import ValidationError
 from gateway.config.model import Model
 from gateway.config.reader import Fault
 from gateway.config.scalars import choice, clip, one_of, shown
-from gateway.config.tree import Mapping, Node, Place, Scalar, is_null, key_place_of, place_of, walk
+from gateway.config.tree import FilePosition, Mapping, Node, Scalar, is_null, key_place_of, place_of, walk
 from gateway.config.values import NAME_EXPECTED
 from gateway.core.errors import PathPart
+from gateway.core.figures import first_few
 from gateway.core.pattern import glob
 
 USERS_NAMED: Final = 3  # devices that a message names; the others are counted
@@ -37,7 +38,7 @@ _WORDS: Final = {
     "finite_number": "a finite number",
 }
 
-Found = tuple[Place, str, str]  # place, found, expected
+Found = tuple[FilePosition, str, str]  # place, found, expected
 
 
 class Collector:
@@ -48,14 +49,14 @@ class Collector:
         self._warnings: dict[Found, str] = {}
         self.left_out: list[str] = []
         self.is_readable = True  # False: a file is missing or broken, so what it holds is not known
-        self._silent: set[Place] = set()  # the reader has complained: what follows from it is noise
+        self._silent: set[FilePosition] = set()  # the reader has complained: what follows from it is noise
         self.lenient: set[str] = set()  # files that the gateway writes: what is wrong there is left out
         self.growing: set[str] = set()  # devices that may have other tags later: see `found_tags`
         self.templates: dict[str, Mapping] = {}
         self.own_secrets: Path | None = None  # folder of those that were set over the console
-        self.root: Node = Mapping(Place("", 1, 1))
+        self.root: Node = Mapping(FilePosition("", 1, 1))
 
-    def place_of(self, path: tuple[PathPart, ...]) -> Place:
+    def place_of(self, path: tuple[PathPart, ...]) -> FilePosition:
         """Where a path from the root was written, or what is nearest to it."""
         return place_of(self.root, path)
 
@@ -73,7 +74,7 @@ class Collector:
         self.is_readable = False
         self.add(found)
 
-    def silence(self, place: Place) -> None:
+    def silence(self, place: FilePosition) -> None:
         """Say nothing more of this place."""
         self._silent.add(place)
 
@@ -116,7 +117,7 @@ class Collector:
             place, what, expected = found
             template = origins.get(place)
             if template is not None and devices:
-                note = f"template {template}, used by {_listed(devices)}"
+                note = f"template {template}, used by {first_few(devices, USERS_NAMED)}"
             lines.append(str(Fault(place, what, expected, note)))
         return lines
 
@@ -124,11 +125,11 @@ class Collector:
         """One line for each warning, in the order of files and lines."""
         return [str(Fault(*found, note)) for found, note in sorted(self._warnings.items())]
 
-    def _template_places(self) -> dict[Place, str]:
+    def _template_places(self) -> dict[FilePosition, str]:
         return {place: name for name, node in self.templates.items() for place in _places(node)}
 
 
-def _places(node: Node) -> Iterable[Place]:
+def _places(node: Node) -> Iterable[FilePosition]:
     yield node.place
     if isinstance(node, Mapping):
         yield from node.places.values()
@@ -139,13 +140,7 @@ def _places(node: Node) -> Iterable[Place]:
             yield from _places(child)
 
 
-def _listed(devices: Sequence[str]) -> str:
-    named = ", ".join(devices[:USERS_NAMED])
-    more = len(devices) - USERS_NAMED
-    return f"{named} and {more} more" if more > 0 else named
-
-
-def validate(model: type[Model], node: Node, data: Any, places: Place) -> tuple[Any, list[Found]]:
+def validate(model: type[Model], node: Node, data: Any, places: FilePosition) -> tuple[Any, list[Found]]:
     """The model of `data` (which is `plain(node)`, or a part of it) or None, and what is wrong with it.
 
     A model with faults has sound fields that do not go together.
@@ -162,14 +157,14 @@ def validate(model: type[Model], node: Node, data: Any, places: Place) -> tuple[
     return result, found
 
 
-def locate(node: Node, path: tuple[PathPart, ...], otherwise: Place) -> Place:
+def locate(node: Node, path: tuple[PathPart, ...], otherwise: FilePosition) -> FilePosition:
     """Where a path within a node was written; `otherwise` where its first key is missing."""
     if not path or (isinstance(node, Mapping) and path[0] not in node.items):
         return node.place if not path and isinstance(node, Scalar) else otherwise
     return place_of(node, path)
 
 
-def _translate(model: type[Model], node: Node, detail: Any, otherwise: Place) -> Found:
+def _translate(model: type[Model], node: Node, detail: Any, otherwise: FilePosition) -> Found:
     kind: str = detail["type"]
     path = tuple(part for part in detail["loc"] if part != "[key]")
     is_key = len(path) != len(detail["loc"])
@@ -278,8 +273,3 @@ def _model_in(annotation: Any) -> type[Model] | None:
         if (inner := _model_in(argument)) is not None:
             return inner
     return None
-
-
-def exists(node: Node, path: tuple[PathPart, ...]) -> bool:
-    """Whether a path leads somewhere."""
-    return len(list(walk(node, path))) == len(path)

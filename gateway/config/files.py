@@ -9,7 +9,7 @@ from gateway.config.faults import Collector, unknown_key_expected
 from gateway.config.reader import read
 from gateway.config.scalars import clip, shown
 from gateway.config.sources import Sources
-from gateway.config.tree import Mapping, Node, Place, Scalar, Sequence, is_null
+from gateway.config.tree import FilePosition, Mapping, Node, Scalar, Sequence, is_null
 from gateway.core.errors import ConfigError
 
 MAIN_FILE: Final = "gateway.yaml"
@@ -66,7 +66,7 @@ class _Files:
         self._sources = sources
         self._taken = taken
         self._seen: set[Path] = set()
-        self.root = Mapping(Place("", 1, 1))
+        self.root = Mapping(FilePosition("", 1, 1))
 
     def take(self, path: Path, data: bytes) -> None:
         """One file and, after it, those it includes."""
@@ -76,13 +76,13 @@ class _Files:
         node, faults = read(data, str(path)) if known is None else (known, [])
         self._faults.read(faults)
         if not self._seen - {_identity(path)}:
-            self.root.place = Place(str(path), 1, 1)
+            self.root.place = FilePosition(str(path), 1, 1)
         if node is None and faults:
             self._faults.is_readable = False
             return
         if not isinstance(node, Mapping):
             found = "an empty file" if node is None or is_null(node) else _shape(node)
-            place = Place(str(path), 1, 1) if node is None else node.place
+            place = FilePosition(str(path), 1, 1) if node is None else node.place
             self._faults.unreadable((place, found, f"sections: {', '.join(SECTIONS)}"))
             return
         if known is None:
@@ -94,7 +94,7 @@ class _Files:
         if "include" in node.items:
             self._include(node.items["include"], path.parent)
 
-    def _section(self, key: str, place: Place, node: Node) -> None:
+    def _section(self, key: str, place: FilePosition, node: Node) -> None:
         if key in SINGLE:
             self._once(self.root, key, place, node, key)
         elif key in NAMED:
@@ -115,12 +115,12 @@ class _Files:
         elif key != "include":
             self._faults.add((place, f"unknown section '{clip(key)}'", unknown_key_expected(key, SECTIONS)))
 
-    def _collection(self, key: str, place: Place, empty: Node) -> Node:
+    def _collection(self, key: str, place: FilePosition, empty: Node) -> Node:
         if key not in self.root.items:
             self.root.put(key, place, empty)
         return self.root.items[key]
 
-    def _once(self, section: Mapping, key: str | int, place: Place, node: Node, name: str) -> None:
+    def _once(self, section: Mapping, key: str | int, place: FilePosition, node: Node, name: str) -> None:
         if key in section.items:
             first = section.places[key]
             self._faults.add((place, f"{clip(name)} again", f"it once (first: {first})"))
@@ -140,7 +140,7 @@ class _Files:
             else:
                 self._faults.add((item.place, _shape(item), "a list of files, such as [devices/*.yaml]"))
 
-    def _include_one(self, pattern: str, place: Place, directory: Path) -> None:
+    def _include_one(self, pattern: str, place: FilePosition, directory: Path) -> None:
         if _WILD & set(pattern):
             paths = self._glob(pattern, place, directory)
         else:
@@ -161,7 +161,7 @@ class _Files:
                 continue
             self.take(path, data)
 
-    def _glob(self, pattern: str, place: Place, directory: Path) -> list[Path]:
+    def _glob(self, pattern: str, place: FilePosition, directory: Path) -> list[Path]:
         try:
             paths = self._sources.matches(directory, pattern)
         except (ValueError, NotImplementedError, OSError) as error:

@@ -147,7 +147,7 @@ class FleetSection(Model):
         description="Updates on a stick. ask: a person imports them; automatic: they are imported when it is "
         "plugged in.",
     )
-    server: FleetServer | None = Field(None, description="This gateway keeps the fleet: see fleet-server.md.")
+    server: FleetServer | None = Field(None, description="This gateway keeps the fleet: see fleet.md.")
 
     def problems(self) -> Iterable[Problem]:
         for key, part in (("proxy", self.proxy), ("share", self.share), ("server", self.server)):

@@ -19,7 +19,8 @@ from gateway.config.reader import read
 from gateway.config.scalars import did_you_mean
 from gateway.config.site import DeviceSpec
 from gateway.config.sources import Sources
-from gateway.config.tree import Mapping, Node, Place, is_null, merged, plain, without
+from gateway.config.tree import FilePosition, Mapping, Node, is_null, merged, plain, without
+from gateway.core.figures import counted
 
 MATCH: Final = "match"
 WATCH: Final = "watch"
@@ -108,7 +109,7 @@ class FoundTags:
         self._sources: Final = sources
         self.names: Final[dict[str, frozenset[str]]] = {}  # by device
         self.files: Final[dict[str, str]] = {}  # by device
-        self.awaited: Final[dict[str, Place]] = {}  # devices at which nobody has looked yet
+        self.awaited: Final[dict[str, FilePosition]] = {}  # devices at which nobody has looked yet
 
     def add_to(self, root: Mapping, faults: Collector) -> None:
         """Put them among the tags of their devices. What is wrong with them is left out, with a warning."""
@@ -132,7 +133,7 @@ class FoundTags:
                     place = node.places.get(TAGS, devices.places[name])
                     device.put(TAGS, place, self._together(name, found, said, _child(template, TAGS), faults))
 
-    def _read(self, device: str, place: Place, faults: Collector) -> Mapping | None:
+    def _read(self, device: str, place: FilePosition, faults: Collector) -> Mapping | None:
         """The tags of a device; None where nobody has looked for them."""
         assert self._state is not None
         path = file_of(self._state, device)
@@ -186,7 +187,7 @@ def origins(devices: Iterable[DeviceSpec]) -> Iterator[str]:
     for one in devices:
         if one.found:
             count = len(one.found)
-            tags = f"{count} tag{'' if count == 1 else 's'}"
+            tags = counted(count, "tag")
             yield f"{one.name}: {tags} found at the device, as written down in {one.found_in}"
 
 
@@ -202,7 +203,7 @@ def _has_source(tag: Node) -> bool:
 
 def _child(node: Node | None, key: Any) -> Mapping:
     found = node.items.get(key) if isinstance(node, Mapping) and isinstance(key, str) else None
-    return found if isinstance(found, Mapping) else Mapping(Place("", 1, 1))
+    return found if isinstance(found, Mapping) else Mapping(FilePosition("", 1, 1))
 
 
 def _listed(names: list[str]) -> str:

@@ -1,13 +1,54 @@
-"""How a Python package that a configuration needs gets onto this gateway."""
+"""Which extra of pyproject.toml brings a library, and how a missing one gets onto this gateway."""
 
 from __future__ import annotations
 
+import importlib.util
+import shlex
 import sys
+from collections.abc import Mapping
 from pathlib import Path
+from typing import Final
+
+Libraries = Mapping[str, tuple[str, str]]
+"""Module → its package, and the extra that has it."""
+
+LIBRARIES: Final[Libraries] = {  # those of drivers are in drivers/kinds.py
+    "joserfc": ("joserfc", "openid"),
+    "grpc": ("grpcio", "storage"),
+    "grpc_health": ("grpcio-health-checking", "storage"),
+    "grpc_reflection": ("grpcio-reflection", "storage"),
+    "google": ("protobuf", "storage"),
+    "nats": ("nats-py", "nats"),
+    "tuf": ("tuf", "fleet"),
+    "securesystemslib": ("securesystemslib", "fleet"),
+    "spake2": ("spake2", "fleet"),
+    "pycurl": ("pycurl", "http3"),
+    "pkcs11": ("python-pkcs11", "pkcs11"),
+}
 
 
-def how_to_install(requirement: str) -> str:
-    """`requirement`: as it is typed for pip. A release would not start with files that pip added to it."""
-    if Path(sys.prefix, "release.json").exists():
-        return f"pip wheel {requirement}, and publish the wheels to the fleet as a driver"
-    return f"pip --python {sys.executable} install {requirement}"
+def lacking(module: str, *, package: str, extra: str) -> tuple[str, str] | None:
+    """(found, expected) if the module is not installed. Does not import it."""
+    if importlib.util.find_spec(module) is not None:
+        return None
+    return f"no package {package}", f"the extra {extra}: {how_to_install(extra)}"
+
+
+def what_to_install(module: str | None, among: Libraries = LIBRARIES) -> str | None:
+    """As `lacking`, in one sentence. None if the module's library is installed, or no extra has it."""
+    library = (module or "").partition(".")[0]
+    if library not in among:
+        return None
+    package, extra = among[library]
+    lack = lacking(library, package=package, extra=extra)
+    return None if lack is None else f"found {lack[0]}, expected {lack[1]}"
+
+
+def how_to_install(*extras: str) -> str:
+    """What brings these extras to this installation of the gateway."""
+    names = ",".join(extras)
+    # dpkg would not know files that pip added, and a release would not start with them.
+    if any(Path(sys.prefix, name).exists() for name in ("launcher.py", "release.json")):
+        return f"install a Debian package that has {names} among its `script/package --extras`"
+    # With its interpreter named, pip finds the gateway installed and fetches only the libraries.
+    return f"pip --python {shlex.quote(sys.executable)} install 'edge-gateway[{names}]'"

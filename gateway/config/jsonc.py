@@ -11,7 +11,7 @@ from typing import Final, NoReturn
 
 from gateway.config.reader import DEPTH_MAX, FILE_BYTES_MAX
 from gateway.config.scalars import NUMBER_CHARACTERS_MAX, clip
-from gateway.config.tree import Mapping, Node, Place, Scalar, Sequence
+from gateway.config.tree import FilePosition, Mapping, Node, Scalar, Sequence
 from gateway.core.errors import ConfigError
 
 _BLANK: Final = re.compile(r"(?:\s|//[^\n]*|/\*.*?\*/)*", re.DOTALL)
@@ -66,14 +66,14 @@ class _Reader:
             self._fail(f"more than {DEPTH_MAX} levels", "a flatter file")
         return self._mapping(place, depth) if piece == "{" else self._list(place, depth)
 
-    def _list(self, place: Place, depth: int) -> Sequence:
+    def _list(self, place: FilePosition, depth: int) -> Sequence:
         node = Sequence(place)
         while not self._ends("]"):
             node.items.append(self._value(depth + 1))
             self._separator("]")
         return node
 
-    def _mapping(self, place: Place, depth: int) -> Mapping:
+    def _mapping(self, place: FilePosition, depth: int) -> Mapping:
         node = Mapping(place)
         while not self._ends("}"):
             self._skip()
@@ -110,7 +110,7 @@ class _Reader:
         self._at = match.end()
         return match.lastgroup, match[0]
 
-    def _string(self, piece: str, place: Place) -> str:
+    def _string(self, piece: str, place: FilePosition) -> str:
         try:
             text = str(json.loads(piece, strict=False))
             text.encode()
@@ -128,13 +128,13 @@ class _Reader:
         assert match is not None  # it also matches nothing
         self._at = match.end()
 
-    def _place(self) -> Place:
+    def _place(self) -> FilePosition:
         count = self._text.count("\n", self._counted, self._at)
         if count:
             self._line += count
             self._line_start = self._text.rindex("\n", self._counted, self._at) + 1
         self._counted = self._at
-        return Place(self._file, self._line, self._at - self._line_start + 1)
+        return FilePosition(self._file, self._line, self._at - self._line_start + 1)
 
     def _shown(self) -> str:
         rest = self._text[self._at : self._at + 1]

@@ -16,7 +16,7 @@ from gateway.config.model import Model
 from gateway.config.models import ServerLink
 from gateway.config.scalars import choice, one_of, shown
 from gateway.config.site import LinkSpec, UplinkSpec
-from gateway.config.tree import Mapping, Node, Place, plain
+from gateway.config.tree import FilePosition, Mapping, Node, plain
 from gateway.config.values import NAME_EXPECTED, FileRef, is_name
 
 ModelT = TypeVar("ModelT", bound=Model)
@@ -38,7 +38,7 @@ class Links:
         self._kinds = kinds
         self._faults = faults
         self._drivers: dict[str, str] = {}  # link → driver, also of links with faults
-        self._owners: dict[str, Place] = {}  # wire → where its owner is
+        self._owners: dict[str, FilePosition] = {}  # wire → where its owner is
         self.specs: dict[str, LinkSpec] = {}
         self._unusable: set[str] = set()  # links whose driver cannot be used
         self.left_out: set[str] = set()  # devices on them
@@ -50,7 +50,7 @@ class Links:
         """Whether it is written, and came to nothing: its own faults say why."""
         return name in self._drivers and name not in self.specs
 
-    def _link(self, name: str | int, place: Place, node: Node) -> None:
+    def _link(self, name: str | int, place: FilePosition, node: Node) -> None:
         if not is_name(name):
             self._faults.add((place, f"{shown(name)} as the name of a link", NAME_EXPECTED))
             return
@@ -107,7 +107,7 @@ class Links:
             return models.server.link
         return models.link
 
-    def _own(self, spec: LinkSpec, place: Place, *, advice: str) -> bool:
+    def _own(self, spec: LinkSpec, place: FilePosition, *, advice: str) -> bool:
         wire = spec.model.wire()
         if wire is None:
             return True
@@ -116,7 +116,7 @@ class Links:
             self._faults.add((place, f"a second owner of the wire {wire}", f"{advice} (first: {first})"))
         return first == place
 
-    def of_device(self, name: str, place: Place, node: Mapping) -> LinkOfDevice | None:
+    def of_device(self, name: str, place: FilePosition, node: Mapping) -> LinkOfDevice | None:
         """The link of a device: the one it names, or one of its own from `host`."""
         link, host = node.items.get("link"), node.items.get("host")
         if link is not None and host is not None:
@@ -138,7 +138,7 @@ class Links:
         )
         return None
 
-    def _named(self, link: object, place: Place, device: str) -> LinkOfDevice | None:
+    def _named(self, link: object, place: FilePosition, device: str) -> LinkOfDevice | None:
         if not isinstance(link, str) or link not in self._drivers:
             self._faults.add((place, f"no link {shown(link)}", choice(link, self._drivers)), device=device)
             return LinkOfDevice("", self._kinds.implicit_driver, is_sound=False)
@@ -181,7 +181,7 @@ class Links:
 
 def kind_of(
     node: Node,
-    place: Place,
+    place: FilePosition,
     key: str,
     *,
     known: MappingOf[str, Any],
@@ -254,7 +254,7 @@ def _is_unusable(node: Node, kinds: Kinds, faults: Collector) -> bool:
     return True
 
 
-def with_files(model: ModelT, node: Node, place: Place, faults: Collector) -> ModelT:
+def with_files(model: ModelT, node: Node, place: FilePosition, faults: Collector) -> ModelT:
     """The model with the paths of its files made absolute; each is relative to the file it is written in."""
     update: dict[str, str | list[str]] = {}
     for name, field in type(model).model_fields.items():
@@ -278,7 +278,7 @@ def names_files(model: type[Model]) -> bool:
     return any(file_reference(field) is not None for field in model.model_fields.values())
 
 
-def _absolute(value: str, reference: FileRef, where: Place, faults: Collector) -> str:
+def _absolute(value: str, reference: FileRef, where: FilePosition, faults: Collector) -> str:
     credential = credential_name(value)
     if credential is None:
         path, expected = Path(where.file).parent / value, "the path of a file"
@@ -306,7 +306,7 @@ def _metadata(field: Any) -> list[Any]:
 
 
 def _check_file(
-    value: str, path: Path, reference: FileRef, place: Place, faults: Collector, *, expected: str
+    value: str, path: Path, reference: FileRef, place: FilePosition, faults: Collector, *, expected: str
 ) -> None:
     fault: Found | None = None
     try:

@@ -9,14 +9,13 @@ from __future__ import annotations
 import logging
 from collections.abc import Iterable
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 
 from gateway.config.alarms import AlarmsSection
 from gateway.config.analyze import AnalyzeSection
 from gateway.config.bridges import Bridges
-from gateway.config.cache import CacheSection
 from gateway.config.calculated import Calculated
 from gateway.config.callers import callers
 from gateway.config.cluster import ClusterSection
@@ -26,7 +25,7 @@ from gateway.config.device_tags import tags_with
 from gateway.config.device_texts import DeviceTexts
 from gateway.config.devices import Devices
 from gateway.config.exposures import Exposures
-from gateway.config.faults import Collector, locate, validate
+from gateway.config.faults import Collector
 from gateway.config.files import MAIN_FILE, main_file, read_files
 from gateway.config.found_tags import FoundTags
 from gateway.config.journal import JournalSection
@@ -35,28 +34,29 @@ from gateway.config.known_devices import KnownDevices
 from gateway.config.left_out import leave_out_calculated, leave_out_unfound
 from gateway.config.links import Links, uplinks, with_files
 from gateway.config.maps import Maps
-from gateway.config.model import Model
-from gateway.config.models import GatewaySection, HttpSection, ScanSection
+from gateway.config.models import GatewaySection, HttpSection
 from gateway.config.rules import Rules
 from gateway.config.scalars import shown
-from gateway.config.site import CONTINUOUS, ScanClass, Site
+from gateway.config.sections import (
+    read_cache,
+    read_fleet,
+    read_notify,
+    read_scans,
+    read_section,
+    read_sites,
+    read_storage,
+)
+from gateway.config.site import Site
 from gateway.config.sources import Sources
-from gateway.config.tree import Mapping, Place, Sequence, is_null, place_of, plain, without
-from gateway.config.values import NAME_EXPECTED, is_name
+from gateway.config.tree import Mapping, place_of, plain, without
 from gateway.config.version import version_of
 from gateway.config.virtual import is_over_time
 from gateway.core.errors import ConfigError, Problem
 
 if TYPE_CHECKING:
-    from gateway.config.fleet import FleetSpec
-    from gateway.config.notify import NotifySpec
-    from gateway.config.sites import SitesSpec
-    from gateway.config.storage import StorageSection
     from gateway.config.sync import ShadowSpec
 
 FORMAT_VERSION: Final = 1
-DEFAULT_SCAN: Final = ScanClass(name="normal", every_ns=1_000_000_000)
-"""The scan class of tags that name none, where the section `scan` does not define it."""
 
 _log = logging.getLogger("gateway.config")
 
@@ -126,15 +126,15 @@ def _assemble(
     before: Site | None,
 ) -> Site | None:
     _version(root, faults)
-    gateway = _single(GatewaySection, "gateway", root, faults)
-    http = _single(HttpSection, "http", root, faults)
-    journal = _single(JournalSection, "journal", root, faults)
-    alarms = _single(AlarmsSection, "alarms", root, faults)
-    cluster = _single(ClusterSection, "cluster", root, faults) if "cluster" in root.items else None
-    cache = _cache(root, cluster, faults) if "cache" in root.items else None
-    storage = _storage(root, cluster, faults) if "storage" in root.items else None
-    sites = _sites(root, gateway, faults) if "sites" in root.items else None
-    scans = _scans(root, faults)
+    gateway = read_section(GatewaySection, "gateway", root, faults)
+    http = read_section(HttpSection, "http", root, faults)
+    journal = read_section(JournalSection, "journal", root, faults)
+    alarms = read_section(AlarmsSection, "alarms", root, faults)
+    cluster = read_section(ClusterSection, "cluster", root, faults) if "cluster" in root.items else None
+    cache = read_cache(root, cluster, faults) if "cache" in root.items else None
+    storage = read_storage(root, cluster, faults) if "storage" in root.items else None
+    sites = read_sites(root, gateway, faults) if "sites" in root.items else None
+    scans = read_scans(root, faults)
     links = Links(section=root.items.get("links"), kinds=kinds, faults=faults)
     known = KnownDevices(
         DeviceTexts() if before is None else before.texts, {} if before is None else before.devices, scans
@@ -223,17 +223,17 @@ def _assemble(
             algorithm=cluster.algorithm if cluster else "",
             has_store=cluster is not None or cache is not None,
         ).build(root.items["sync"])
-    analyze = _single(AnalyzeSection, "analyze", root, faults)
+    analyze = read_section(AnalyzeSection, "analyze", root, faults)
     if analyze is not None and analyze.topic:
         analyze = rules.analyze(analyze, root.items["analyze"])
-    console = _single(ConsoleSection, "console", root, faults)
+    console = read_section(ConsoleSection, "console", root, faults)
     if console is not None and console.openid is not None:
         node = root.items["console"]
         assert isinstance(node, Mapping)
         openid = with_files(console.openid, node.items["openid"], node.places["openid"], faults)
         console = console.model_copy(update={"openid": openid})
-    notify = _notify(root, rules, faults) if "notify" in root.items else None
-    fleet = _fleet(root, gateway, cluster, rules, faults) if "fleet" in root.items else None
+    notify = read_notify(root, rules, faults) if "notify" in root.items else None
+    fleet = read_fleet(root, gateway, cluster, rules, faults) if "fleet" in root.items else None
     rules.history(None if journal is None else journal.history, root.items.get("journal"))
     if (
         gateway is None
@@ -311,128 +311,3 @@ def _version(root: Mapping, faults: Collector) -> None:
                 f"version: {FORMAT_VERSION}",
             )
         )
-
-
-def _cache(root: Mapping, cluster: ClusterSection | None, faults: Collector) -> CacheSection | None:
-    """On a member it needs no words about the cluster."""
-    section: CacheSection | None = _single(CacheSection, "cache", root, faults)
-    if section is None or section.cluster:
-        return section
-    if cluster is not None and cluster.algorithm != "pbft":
-        return section.of_member(cluster)
-    if "cluster" not in root.items or cluster is not None:
-        found = "cache on a gateway that is no member" if cluster is None else "cache with pbft"
-        expected = "cluster and members in it" if cluster is None else "another algorithm"
-        faults.add((root.items["cache"].place, found, expected))
-    return None
-
-
-def _storage(root: Mapping, cluster: ClusterSection | None, faults: Collector) -> StorageSection | None:
-    from gateway.config.storage import StorageSection  # for sites that have it
-
-    section: StorageSection | None = _single(StorageSection, "storage", root, faults)
-    place = root.places.get("storage", root.place)
-    if "cluster" not in root.items:
-        faults.add((place, "storage on a gateway that is no member", "`cluster`, which may have one member"))
-    elif cluster is not None and cluster.algorithm == "pbft":
-        faults.add((place, "storage with pbft", "another algorithm"))
-    node = root.items["storage"]
-    if section is None or not isinstance(node, Mapping):
-        return section
-    for name in ("copies", "copies_min"):
-        wanted = getattr(section, name)
-        if cluster is not None and wanted is not None and wanted > len(cluster.members):
-            expected = f"at most {len(cluster.members)}, as the cluster has members"
-            faults.add((node.items[name].place, f"{name}: {wanted}", expected))
-    for name in ("etcd", "nats", "s3"):
-        part = getattr(section, name)
-        if part is not None:
-            found = with_files(part, node.items[name], place, faults)
-            section = section.model_copy(update={name: found})
-    return with_files(section, node, place, faults)
-
-
-def _sites(root: Mapping, gateway: GatewaySection | None, faults: Collector) -> SitesSpec | None:
-    from gateway.config.sites import SitesSection, SitesSpec  # for sites that have others
-
-    section: SitesSection | None = _single(SitesSection, "sites", root, faults)
-    node, place = root.items["sites"], root.places.get("sites", root.place)
-    if "storage" not in root.items:
-        faults.add((place, "sites without storage", "`storage`, whose keys other sites have too"))
-    if section is None or gateway is None:
-        return None
-    if gateway.site is None:
-        faults.add((place, "sites at one without a name", "gateway: {site: NAME}"))
-        return None
-    for problem in section.problems_at(gateway.site):
-        faults.add((locate(node, problem.path, place), problem.found, problem.expected))
-    spare = [rule.match for rule in section.rules if rule.is_spare_at(gateway.site)]
-    if spare and "cache" in root.items:
-        found = f"a cache at a site that may give up its copy of {spare[0]}"
-        faults.add(
-            (root.places.get("cache", root.place), found, f"{gateway.site} in `always_at`, or no cache")
-        )
-    return SitesSpec(with_files(section, node, place, faults), msgspec.json.encode(plain(node)).decode())
-
-
-def _single(model: type[Model], key: str, root: Mapping, faults: Collector) -> Any:
-    node = root.items.get(key)
-    if node is None or is_null(node):
-        node = Mapping(root.places.get(key, root.place))
-        if model is GatewaySection:
-            faults.add((node.place, "no 'gateway'", "gateway: {name: NAME, site: SITE}"))
-            return None
-    result, found = validate(model, node, plain(node), root.places.get(key, root.place))
-    for fault in found:
-        faults.add(fault)
-    return None if found else result
-
-
-def _notify(root: Mapping, rules: Rules, faults: Collector) -> NotifySpec | None:
-    from gateway.config.notify import NotifySection, notify_spec  # for sites where somebody is told
-
-    section = _single(NotifySection, "notify", root, faults)
-    return None if section is None else notify_spec(section, root.items["notify"], faults, rules.notify)
-
-
-def _fleet(
-    root: Mapping,
-    gateway: GatewaySection | None,
-    cluster: ClusterSection | None,
-    rules: Rules,
-    faults: Collector,
-) -> FleetSpec | None:
-    from gateway.config.fleet import FleetSection, fleet_spec  # for gateways of a fleet
-
-    section = _single(FleetSection, "fleet", root, faults)
-    if section is None or gateway is None:
-        return None
-    spec = fleet_spec(section, gateway, root.items["fleet"], rules, faults)
-    return msgspec.structs.replace(spec, cluster=cluster)
-
-
-def _scans(root: Mapping, faults: Collector) -> dict[str, ScanClass]:
-    scans: dict[str, ScanClass] = {}
-    section = root.items.get("scan")
-    if isinstance(section, Mapping):
-        for name, node in section.items.items():
-            place: Place = section.places[name]
-            if not is_name(name):
-                faults.add((place, f"{shown(name)} as the name of a scan class", NAME_EXPECTED))
-                continue
-            value = plain(node)
-            if value == "continuous":
-                scans[str(name)] = ScanClass(name=str(name), every_ns=CONTINUOUS)
-                continue
-            data = value if isinstance(node, Mapping) else {"every": value}
-            model, found = validate(
-                ScanSection, node, data, node.place if isinstance(node, Sequence) else place
-            )
-            for where, what, expected in found:
-                where = where if isinstance(node, Mapping) else node.place
-                faults.add((where, what, f"{expected}, or continuous" if what == shown(value) else expected))
-            every_ns = model.every_ns if model is not None else DEFAULT_SCAN.every_ns
-            spread = model.spread if model is not None else False
-            scans[str(name)] = ScanClass(name=str(name), every_ns=every_ns, spread=spread)
-    scans.setdefault(DEFAULT_SCAN.name, DEFAULT_SCAN)
-    return scans

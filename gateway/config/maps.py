@@ -21,7 +21,7 @@ from gateway.config.model import Model, Name
 from gateway.config.reader import read
 from gateway.config.scalars import choice, did_you_mean, one_of, shown
 from gateway.config.sources import Sources
-from gateway.config.tree import Mapping, Node, Place, Scalar, is_null, plain
+from gateway.config.tree import FilePosition, Mapping, Node, Scalar, is_null, plain
 from gateway.config.tree import Sequence as List
 from gateway.config.values import fault, is_name
 from gateway.config.whole_file import read_whole
@@ -154,15 +154,15 @@ class MapFile(msgspec.Struct, frozen=True):
     name: str
     path: Path
     about: MapSection
-    place: Place
+    place: FilePosition
     template: Mapping
-    cases: tuple[tuple[Case, Place], ...]
+    cases: tuple[tuple[Case, FilePosition], ...]
 
 
 class CaseFault(msgspec.Struct, frozen=True):
     """What a case shows other than it expects."""
 
-    place: Place
+    place: FilePosition
     case: str
     found: str
     expected: str
@@ -259,8 +259,8 @@ class Maps:
         return f"the map {name}, which is for {taken.about.driver}", f"a map or template for {driver}"
 
 
-def _used(root: Mapping) -> dict[str, Place]:
-    names: dict[str, Place] = {}
+def _used(root: Mapping) -> dict[str, FilePosition]:
+    names: dict[str, FilePosition] = {}
     devices = root.items.get("devices")
     for device in devices.items.values() if isinstance(devices, Mapping) else ():
         use = device.items.get("use") if isinstance(device, Mapping) else None
@@ -290,7 +290,7 @@ def read_sections(
 
     What is wrong goes to `faults`, and None comes back where there is nothing to go on with.
     """
-    start = Place(str(path), 1, 1)
+    start = FilePosition(str(path), 1, 1)
     try:
         data = read_file(path)
     except OSError as error:
@@ -312,7 +312,7 @@ def read_sections(
 
 def read_map(path: Path, faults: Collector, sources: Sources | None = None) -> MapFile | None:
     """The map in a file; what is wrong goes to `faults`, and None comes back where it cannot be used."""
-    start = Place(str(path), 1, 1)
+    start = FilePosition(str(path), 1, 1)
     read_file = read_whole if sources is None else sources.read
     node = read_sections(path, SECTIONS, faults, what="a map", read_file=read_file)
     if node is None:
@@ -329,7 +329,7 @@ def read_map(path: Path, faults: Collector, sources: Sources | None = None) -> M
     return MapFile(path.stem, path, about, node.places["template"], template, cases)
 
 
-def _about(node: Mapping, start: Place, faults: Collector) -> MapSection | None:
+def _about(node: Mapping, start: FilePosition, faults: Collector) -> MapSection | None:
     section = node.items.get("map")
     if section is None or is_null(section):
         faults.add((start, "no 'map'", "map: {driver, maker, model, sources, checked}"))
@@ -341,7 +341,7 @@ def _about(node: Mapping, start: Place, faults: Collector) -> MapSection | None:
     return None if found else about
 
 
-def _cases(node: Node | None, faults: Collector) -> Iterable[tuple[Case, Place]]:
+def _cases(node: Node | None, faults: Collector) -> Iterable[tuple[Case, FilePosition]]:
     if node is None or is_null(node):
         return
     if not isinstance(node, List):

@@ -12,7 +12,7 @@ from gateway.config.site import ExposedPoint, ExposeRule
 from gateway.core.point import INNER, Point, ValueType
 
 
-class Noted(msgspec.Struct, frozen=True, kw_only=True):
+class NotedEvent(msgspec.Struct, frozen=True, kw_only=True):
     """One thing that is noted of one point. `point`: what its events are events of, in the journal."""
 
     exposure: Exposure
@@ -21,7 +21,7 @@ class Noted(msgspec.Struct, frozen=True, kw_only=True):
     point: Point
 
 
-def noted_of(rules: Iterable[ExposeRule]) -> Iterator[Noted]:
+def noted_of(rules: Iterable[ExposeRule]) -> Iterator[NotedEvent]:
     """Everything that servers note of what these entries of `expose` show.
 
     Names say of which point, so that what waits for clients keeps its meaning over a reload; where a server
@@ -42,7 +42,7 @@ def noted_of(rules: Iterable[ExposeRule]) -> Iterator[Noted]:
                     type=one.point.type,
                     priority=one.point.priority,
                 )
-                yield Noted(exposure=rule.model, exposed=one, note=note, point=point)
+                yield NotedEvent(exposure=rule.model, exposed=one, note=note, point=point)
 
 
 def event_point(server: str) -> Point:

@@ -142,7 +142,7 @@ class Buffer(Model):
         "7d",
         validate_default=True,
         alias="keep",
-        description="Longest time that undelivered values are kept.",
+        description="Longest time that undelivered values are kept. Time without power does not count.",
     )
     max_bytes: Annotated[int, Size("1MB")] = Field(
         "1GB", validate_default=True, alias="max", description="Most disk space for undelivered values."

@@ -14,7 +14,7 @@ import yaml
 
 from gateway.config.scalars import BadScalar, clip, resolve, shown
 from gateway.config.syntax import mistake_of
-from gateway.config.tree import Atom, Key, Mapping, Node, Place, Scalar, Sequence
+from gateway.config.tree import Atom, FilePosition, Key, Mapping, Node, Scalar, Sequence
 
 FILE_BYTES_MAX: Final = 16 * 1024 * 1024
 DEPTH_MAX: Final = 32  # a tag's `write.on.op` is at depth 8
@@ -24,7 +24,7 @@ FAULTS_MAX: Final = 200  # of one file: after that it is some other kind of file
 class Fault(msgspec.Struct, frozen=True):
     """What is wrong at one place."""
 
-    place: Place
+    place: FilePosition
     found: str
     expected: str
     note: str = ""
@@ -45,14 +45,14 @@ class _Stop(Exception):
 def read(data: bytes, file: str) -> tuple[Node | None, list[Fault]]:
     """The tree of one file and what is wrong with it; None for the tree where the file cannot be "
     "read to its end."""
-    start = Place(file, 1, 1)
+    start = FilePosition(file, 1, 1)
     if len(data) > FILE_BYTES_MAX:
         return None, [Fault(start, f"{len(data)} bytes", f"at most {FILE_BYTES_MAX}")]
     try:
         text = data.decode("utf-8-sig")
     except UnicodeDecodeError as error:
         before = data[: error.start].decode("utf-8", "replace")
-        place = Place(file, before.count("\n") + 1, len(before) - before.rfind("\n"))
+        place = FilePosition(file, before.count("\n") + 1, len(before) - before.rfind("\n"))
         return None, [Fault(place, f"the byte 0x{data[error.start]:02x}", "text in UTF-8")]
     reader = _Reader(text, file)
     try:
@@ -61,7 +61,7 @@ def read(data: bytes, file: str) -> tuple[Node | None, list[Fault]]:
         return None, reader.faults
     except yaml.YAMLError as error:
         line, column, found, expected = mistake_of(error, text)
-        return None, [*reader.faults, Fault(Place(file, line + 1, column + 1), found, expected)]
+        return None, [*reader.faults, Fault(FilePosition(file, line + 1, column + 1), found, expected)]
     return reader.root, reader.faults
 
 
@@ -70,13 +70,15 @@ class _Reader:
         self._text = text
         self._file = file
         self._stack: list[Mapping | Sequence] = []
-        self._keys: list[tuple[Key | None, Place] | None] = []  # of each open collection: the key that waits
+        self._keys: list[
+            tuple[Key | None, FilePosition] | None
+        ] = []  # of each open collection: the key that waits
         self._known: dict[str, Atom | object] = {}  # plain scalars seen: a file repeats few words very often
         self._line = 0
         self.root: Node | None = None
         self.faults: list[Fault] = []
 
-    def _fault(self, place: Place, found: str, expected: str) -> None:
+    def _fault(self, place: FilePosition, found: str, expected: str) -> None:
         self.faults.append(Fault(place, found, expected))
         if len(self.faults) >= FAULTS_MAX:
             raise _Stop
@@ -122,7 +124,7 @@ class _Reader:
                 above.items[key] = Scalar(value, place)
                 above.places[key] = where
 
-    def _plain(self, text: str, place: Place) -> Atom:
+    def _plain(self, text: str, place: FilePosition) -> Atom:
         try:
             value = self._known[text] = resolve(text)
         except BadScalar as bad:
@@ -151,7 +153,7 @@ class _Reader:
         self._stack.append(Mapping(place) if isinstance(event, yaml.MappingStartEvent) else Sequence(place))
         self._keys.append(None)
 
-    def _refuse_extras(self, event: Any, place: Place) -> None:
+    def _refuse_extras(self, event: Any, place: FilePosition) -> None:
         if event.anchor is not None:
             found = f"an anchor (&) '{clip(event.anchor)}'"
             self._fault(place, found, "the value itself; equal devices share a template")
@@ -161,7 +163,7 @@ class _Reader:
     def _wants_key(self) -> bool:
         return bool(self._keys) and self._keys[-1] is None and isinstance(self._stack[-1], Mapping)
 
-    def _key(self, key: Atom, place: Place, mapping: Mapping) -> Key | None:
+    def _key(self, key: Atom, place: FilePosition, mapping: Mapping) -> Key | None:
         """The key, or None for one that is refused: its value is dropped."""
         if isinstance(key, bool) or not isinstance(key, str | int):
             self._fault(place, f"{shown(key)} as a key", "a name or a whole number; quotes make text")
@@ -188,11 +190,11 @@ class _Reader:
                 above.items[key] = node
                 above.places[key] = place
 
-    def _place(self, event: Any) -> Place:
+    def _place(self, event: Any) -> FilePosition:
         mark = event.start_mark
         line = mark.line + 1
         if line == self._line:
             line = self._line  # one integer for all places of a line: there are many
         else:
             self._line = line
-        return Place(self._file, line, mark.column + 1)
+        return FilePosition(self._file, line, mark.column + 1)

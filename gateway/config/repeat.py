@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from gateway.config.faults import Found
 from gateway.config.scalars import choice, shown
-from gateway.config.tree import Atom, Key, Mapping, Node, Place, Scalar, Sequence, plain, without
+from gateway.config.tree import Atom, FilePosition, Key, Mapping, Node, Scalar, Sequence, plain, without
 
 if TYPE_CHECKING:
     from gateway.config.tag import Tag
@@ -87,7 +87,7 @@ def _has_repeat(node: Node) -> bool:
     return isinstance(node, Mapping) and "repeat" in node.items
 
 
-def _expand(name: str, place: Place, node: Mapping, *, into: Mapping) -> None:
+def _expand(name: str, place: FilePosition, node: Mapping, *, into: Mapping) -> None:
     repeat = plain(node.items["repeat"])
     first, over = repeat.get("first", 1), repeat.get("over", "at")
     rest = without(node, "repeat")
@@ -149,7 +149,7 @@ def _sum(text: str, by: int) -> str:
     return f"{int(text) + by:0{len(text)}d}"  # "00005" is a coil: its zeros count
 
 
-def _faults(key: Key, place: Place, tag: Mapping) -> Iterator[Found]:
+def _faults(key: Key, place: FilePosition, tag: Mapping) -> Iterator[Found]:
     node = tag.items["repeat"]
     if not isinstance(node, Mapping):
         yield node.place, shown(plain(node)), "{count: 3, stride: 2}"

@@ -18,7 +18,7 @@ from gateway.config.scalars import choice, clip, did_you_mean, one_of, shown
 from gateway.config.selection import Selection, attributes_of
 from gateway.config.site import AlarmRule, CommandRule, DeviceSpec, PublishRule, UplinkSpec
 from gateway.config.subscriptions import Subscriptions
-from gateway.config.tree import Mapping, Node, Place, Sequence, plain, walk
+from gateway.config.tree import FilePosition, Mapping, Node, Sequence, plain, walk
 from gateway.core.errors import PathPart
 
 if TYPE_CHECKING:  # a site without shadows or messages does not load their models
@@ -35,7 +35,7 @@ _PIECE: Final = re.compile(r"\{([^{}]*)\}|([{}])")
 class _Use(NamedTuple):
     """Who uses a topic: the rule (by place of its topic), what for, and for which point or device."""
 
-    place: Place
+    place: FilePosition
     purpose: str  # "publish", "commands", "reply" or "status"
     owner: str
 
@@ -69,10 +69,10 @@ class Rules:
         self._topics: dict[tuple[str, str], _Use] = {}  # (broker, topic)
         self._news: dict[tuple[str, str], str] = {}  # topics of the fleet, by uplink and as written
         self._brokers: dict[str, str] = {}  # of uplinks
-        self._clashes: set[tuple[Place, Place]] = set()
-        self._limited: set[Place] = set()  # topics that their broker does not take
+        self._clashes: set[tuple[FilePosition, FilePosition]] = set()
+        self._limited: set[FilePosition] = set()  # topics that their broker does not take
         # (uplink, device, metric) → the rule and the tag
-        self._metrics: dict[tuple[str, str, str], tuple[Place, str]] = {}
+        self._metrics: dict[tuple[str, str, str], tuple[FilePosition, str]] = {}
 
     def publish(self, section: Node | None) -> tuple[PublishRule, ...]:
         """The rules without a fault."""
@@ -176,7 +176,7 @@ class Rules:
             return True
         return False
 
-    def _claim_alarms(self, uplink: UplinkSpec, model: AlarmPublish, place: Place) -> None:
+    def _claim_alarms(self, uplink: UplinkSpec, model: AlarmPublish, place: FilePosition) -> None:
         """Alarms may share a topic, for each says which one it is; values and commands have other ones."""
         use = _Use(place, "alarms", "alarms")
         for device, tags in self.selection.matching(model.match):
@@ -307,7 +307,7 @@ class Rules:
             expected = f"traffic: {one_of(shares)}, or shares below 100%"
             self._fault(node, (), f"no traffic, and the classes of '{uplink.name}' take 100%", expected)
 
-    def _claim_metrics(self, rule: Publish, place: Place) -> None:
+    def _claim_metrics(self, rule: Publish, place: FilePosition) -> None:
         """A tag that is a metric of a node is so once; report one example for two rules."""
         for device, tags in self.selection.matching(rule.match, rule.where):
             for tag in tags:
@@ -321,7 +321,7 @@ class Rules:
     def _fault(self, node: Node, path: tuple[PathPart, ...], found: str, expected: str) -> None:
         self._faults.add((locate(node, path, node.place), found, expected))
 
-    def _topic(self, text: str, place: Place, known: Collection[str] = ()) -> bool:
+    def _topic(self, text: str, place: FilePosition, known: Collection[str] = ()) -> bool:
         known = known or [*PLACEHOLDERS, *self._attributes]
         is_sound = True
         for piece in _PIECE.finditer(text):
@@ -345,7 +345,7 @@ class Rules:
         return is_sound
 
     def _rendered(
-        self, rule: Publish | Commands, text: str, place: Place, purpose: str
+        self, rule: Publish | Commands, text: str, place: FilePosition, purpose: str
     ) -> Iterator[tuple[_Use, str]]:
         """Every topic of a rule with the point or device it is for."""
         pieces = re.split(r"\{([^{}]*)\}", text)
@@ -396,7 +396,7 @@ class Rules:
             topic = _PIECE.sub(lambda piece: self._names.get(piece[1], ""), text)
             self._claim(uplink, topic, _Use(place, "status", uplink.name))
 
-    def _topic_of_uplink(self, text: str, place: Place) -> bool:
+    def _topic_of_uplink(self, text: str, place: FilePosition) -> bool:
         for piece in _PIECE.finditer(text):
             if piece[1] not in self._names:
                 listed = one_of([f"{{{name}}}" for name in self._names])

@@ -14,8 +14,8 @@ import msgspec
 from gateway.config.faults import Collector
 from gateway.config.maps import installed_maps, read_sections
 from gateway.config.scalars import choice, shown
+from gateway.config.tree import FilePosition, Scalar, place_of, plain
 from gateway.config.tree import Mapping as Tree
-from gateway.config.tree import Place, Scalar, place_of, plain
 from gateway.config.tree import Sequence as List
 from gateway.config.whole_file import read_whole
 
@@ -85,7 +85,7 @@ class SharedFiles:
         return found
 
 
-def _used(root: Tree, faults: Collector) -> Iterator[tuple[str, Place]]:
+def _used(root: Tree, faults: Collector) -> Iterator[tuple[str, FilePosition]]:
     node = root.items.get("use")
     for one in [] if node is None else node.items if isinstance(node, List) else [node]:
         if isinstance(one, Scalar) and isinstance(one.value, str):

@@ -243,6 +243,10 @@ class Site(msgspec.Struct, frozen=True, kw_only=True):
         """What a link's driver has to do with."""
         return [device.as_read() for device in self.devices.values() if device.link == link]
 
+    def exposed_on(self, link: str) -> list[ExposeRule]:
+        """What a server shows."""
+        return [rule for rule in self.expose if rule.link == link]
+
     def beside(self, before: Site) -> Site:
         """The same site, with the devices of the one before that are as they were: none is there twice."""
         return msgspec.structs.replace(

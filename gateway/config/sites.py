@@ -12,16 +12,16 @@ from pydantic import Field
 from gateway.config.model import Model, Name
 from gateway.config.scalars import choice
 from gateway.config.values import Duration, FileRef, Host, HostPort, Size, Text, duration_text
+from gateway.core.clock import NS_PER_S
 from gateway.core.errors import PathPart, Problem
-from gateway.core.time_spans import SECOND_NS
 
 SITES_MAX: Final = 16
 RULES_MAX: Final = 1000
 PORT: Final = 7420
 RTO_S_MIN: Final = 30  # the lease of the lead, and what it takes to notice
-MS_NS: Final = SECOND_NS // 1000
+MS_NS: Final = NS_PER_S // 1000
 GATHER_NS: Final = 50 * MS_NS  # that the agent of a site gathers changes before it sends them …
-TOGETHER_NS: Final = GATHER_NS + SECOND_NS  # … and a set must not have changed
+TOGETHER_NS: Final = GATHER_NS + NS_PER_S  # … and a set must not have changed
 MERGES: Final = ("ask", "newest", "fields", "sum", "set")  # or a site, whose value counts
 _TOGETHER: Final = re.compile(r"[^{}*]*\{[^{}*/]*\}([^{}*]|\{[^{}*/]*\})*\*")
 Urgency: TypeAlias = Literal["urgent", "normal", "bulk"]
@@ -57,7 +57,7 @@ class SiteLine(Model):
 
     def takes_ns(self, size: int) -> int:
         """Until so many bytes are at the other end, and this one knows it."""
-        return self.round_trip_ns + (size * SECOND_NS // self.bytes_per_s if self.bytes_per_s else 0)
+        return self.round_trip_ns + (size * NS_PER_S // self.bytes_per_s if self.bytes_per_s else 0)
 
 
 class OtherSite(Model):
@@ -291,7 +291,7 @@ class SiteRule(Model):
             yield Problem(("lead",), "a site that leads", "none: with `all_or_none` all sites write")
         if self.rto_ns and self.take_over != "automatic":
             yield Problem(("rto",), "`rto` where people take over", "take_over: automatic, which keeps it")
-        elif 0 < self.rto_ns < RTO_S_MIN * SECOND_NS:
+        elif 0 < self.rto_ns < RTO_S_MIN * NS_PER_S:
             found = duration_text(self.rto_ns)
             yield Problem(("rto",), found, f"at least {RTO_S_MIN}s: so long a lost site may lead")
         if self.take_over == "automatic" and not self.lead:

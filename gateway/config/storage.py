@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import importlib.util
 from collections.abc import Iterable
 from typing import Annotated, Literal
 
 from pydantic import AfterValidator, Field
 
 from gateway.config.cluster import MEMBERS_MAX
+from gateway.config.installing import lacking
 from gateway.config.model import Model
 from gateway.config.values import FileRef, Host, HostPort, Text, url
 from gateway.core.errors import Problem
@@ -88,9 +88,8 @@ class NatsSection(Model):
             found = f"{len(self.monitoring)} for {len(self.addresses)} addresses"
             yield Problem(("monitoring",), found, "one for each server")
         yield from _credential_problems(self)
-        if importlib.util.find_spec("nats") is None:
-            expected = "the package: pip install 'edge-gateway[nats]'"
-            yield Problem((), "no package nats-py, with which NATS is asked", expected)
+        if lack := lacking("nats", package="nats-py", extra="nats"):
+            yield Problem((), *lack)
 
 
 class S3Section(Model):
@@ -198,6 +197,5 @@ class StorageSection(Model):
             yield Problem((), "cert or key_file alone", "both or none of them")
         if self.copies_min is not None and self.copies is not None and self.copies_min > self.copies:
             yield Problem(("copies_min",), str(self.copies_min), f"at most copies, which is {self.copies}")
-        if importlib.util.find_spec("grpc") is None:
-            expected = "the package: pip install 'edge-gateway[storage]'"
-            yield Problem((), "no package grpcio, with which programs are served", expected)
+        if lack := lacking("grpc", package="grpcio", extra="storage"):
+            yield Problem((), *lack)

@@ -6,7 +6,7 @@ from typing import Final
 
 from gateway.config.faults import Collector
 from gateway.config.site import UplinkSpec
-from gateway.config.tree import Place
+from gateway.config.tree import FilePosition
 
 
 class Subscriptions:
@@ -16,7 +16,7 @@ class Subscriptions:
         self._faults: Final = faults
         self._topics: Final[dict[str, set[str]]] = {}  # by uplink, as they are written
 
-    def add(self, uplink: UplinkSpec, topic: str, place: Place) -> None:
+    def add(self, uplink: UplinkSpec, topic: str, place: FilePosition) -> None:
         """Report the first one that its broker does not take. `topic`: as it is written."""
         topics = self._topics.setdefault(uplink.name, set())
         if topic in topics:

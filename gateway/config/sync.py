@@ -13,10 +13,10 @@ from gateway.config.model import Model, Name
 from gateway.config.publish import Patterns
 from gateway.config.scalars import choice, clip, one_of, shown
 from gateway.config.site import DeviceSpec, ExposeRule, TagSpec, UplinkSpec
-from gateway.config.tree import Node, Place, Sequence, plain
+from gateway.config.tree import FilePosition, Node, Sequence, plain
 from gateway.config.values import Duration, Text
 from gateway.core.errors import PathPart, Problem
-from gateway.core.point import Point, ValueType
+from gateway.core.point import NUMBER_TYPES, Point, ValueType
 
 if TYPE_CHECKING:
     from gateway.config.rules import Rules
@@ -24,7 +24,6 @@ if TYPE_CHECKING:
 CLUSTER: Final = "cluster"
 """The uplink of what the gateways of a cluster share with each other."""
 _OF_CONFIGURATION: Final = ("newest", "gateway", "cloud", "ask")
-_NUMBERS: Final = frozenset({ValueType.INT, ValueType.FLOAT})
 
 
 class Sync(Model):
@@ -131,7 +130,7 @@ class SyncRules:
         self._algorithm: Final = algorithm
         self._has_store: Final = has_store
         self._faults: Final = faults
-        self._names: Final[dict[str, Place]] = {}  # of documents
+        self._names: Final[dict[str, FilePosition]] = {}  # of documents
         self._owners: Final[dict[str, int]] = {}  # of tags: the rule that has each
 
     def build(self, section: Node | None) -> tuple[ShadowSpec, ...]:
@@ -231,7 +230,7 @@ class SyncRules:
             return "match", (f"{name}, which switches", expected)
         if self._owners.setdefault(name, index) != index:
             return "match", (f"{name} again", f"each tag in one rule (first: sync {self._owners[name] + 1})")
-        if model.both_changed == "sum" and kind not in _NUMBERS:
+        if model.both_changed == "sum" and kind not in NUMBER_TYPES:
             return "both_changed", (f"sum with {name}, a {kind.value}", "newest, or numbers alone")
         if model.both_changed in {"fields", "set"} and kind is not ValueType.STRUCTURE:
             return "both_changed", (

@@ -7,6 +7,7 @@ from typing import Annotated, ClassVar, Literal
 
 from pydantic import Field
 
+from gateway.config.certificate_keys import certificate_files
 from gateway.config.model import Model
 from gateway.config.values import FileRef
 from gateway.core.errors import Problem
@@ -32,7 +33,7 @@ class TlsKeys(Model):
 
     def files(self) -> tuple[str, ...]:
         """As `SourceModel.files`."""
-        return tuple(file for file in (self.ca, self.cert, self.key_file) if file is not None)
+        return certificate_files(self)
 
     def problems(self) -> Iterable[Problem]:
         yield from super().problems()

@@ -12,7 +12,7 @@ from collections.abc import Generator, Iterator
 from typing import Any, Final
 
 from gateway.config.reader import DEPTH_MAX, FILE_BYTES_MAX
-from gateway.config.tree import Mapping, Node, Place, Scalar, Sequence
+from gateway.config.tree import FilePosition, Mapping, Node, Scalar, Sequence
 from gateway.core.errors import ConfigError
 
 _TABLE: Final = re.compile(r"\s*(\[\[?)\s*([\w.\-\"' ]+?)\s*\]\]?\s*(?:#.*)?$")
@@ -40,12 +40,12 @@ def read_toml(data: bytes, file: str) -> Mapping:
         what = _LINE.sub("", str(error)).replace("(at )", "").strip()
         raise ConfigError(f"{file}:{where}: found broken TOML ({what}), expected TOML 1.0") from None
     places = dict(_places(text, file))
-    root = _tree(value, (), places, Place(file, 1, 1))
+    root = _tree(value, (), places, FilePosition(file, 1, 1))
     assert isinstance(root, Mapping)
     return root
 
 
-def _tree(value: Any, path: Path, places: dict[Path, Place], around: Place) -> Node:
+def _tree(value: Any, path: Path, places: dict[Path, FilePosition], around: FilePosition) -> Node:
     place = places.get(path, around)
     if len(path) > DEPTH_MAX:
         raise ConfigError(f"{place}: found more than {DEPTH_MAX} levels, expected a flatter file")
@@ -60,7 +60,7 @@ def _tree(value: Any, path: Path, places: dict[Path, Place], around: Place) -> N
     return Scalar(value if isinstance(value, str | int | float | bool) else str(value), place)
 
 
-def _places(text: str, file: str) -> Iterator[tuple[Path, Place]]:
+def _places(text: str, file: str) -> Iterator[tuple[Path, FilePosition]]:
     table: Path = ()
     counts: dict[Path, int] = {}
     lines = text.split("\n")
@@ -69,11 +69,11 @@ def _places(text: str, file: str) -> Iterator[tuple[Path, Place]]:
         line = lines[number]
         if match := _TABLE.match(line):
             table = _table(match[2], counts, is_list=match[1] == "[[")
-            yield table, Place(file, number + 1, len(line) - len(line.lstrip()) + 1)
+            yield table, FilePosition(file, number + 1, len(line) - len(line.lstrip()) + 1)
             number += 1
         elif match := _KEY.match(line):
             path = (*table, match[1].strip("\"'"))
-            yield path, Place(file, number + 1, match.start(1) + 1)
+            yield path, FilePosition(file, number + 1, match.start(1) + 1)
             number = yield from _items(lines, number, match.end(), path, file)
         else:
             number += 1
@@ -93,7 +93,7 @@ def _table(name: str, counts: dict[Path, int], *, is_list: bool) -> Path:
 
 def _items(
     lines: list[str], number: int, column: int, path: Path, file: str
-) -> Generator[tuple[Path, Place], None, int]:
+) -> Generator[tuple[Path, FilePosition], None, int]:
     """Places of the tables in a list, and where the value ends: the number of the line behind it."""
     depth = found = 0
     quote = ""
@@ -106,7 +106,7 @@ def _items(
                 continue
             elif piece in "[{":
                 if piece == "{" and depth == 1:
-                    yield (*path, found), Place(file, number + 1, match.start() + 1)
+                    yield (*path, found), FilePosition(file, number + 1, match.start() + 1)
                     found += 1
                 depth += 1
             elif piece in "]}":

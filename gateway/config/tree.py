@@ -13,7 +13,7 @@ Key: TypeAlias = str | int
 Atom: TypeAlias = str | int | float | bool | None
 
 
-class Place(msgspec.Struct, frozen=True, order=True, gc=False):
+class FilePosition(msgspec.Struct, frozen=True, order=True, gc=False):
     """Where something was written; line and column count from 1, columns in characters."""
 
     file: str
@@ -28,7 +28,7 @@ class Scalar(msgspec.Struct, gc=False):
     """One value without structure."""
 
     value: Atom
-    place: Place
+    place: FilePosition
 
 
 class Sequence:
@@ -36,7 +36,7 @@ class Sequence:
 
     __slots__ = ("items", "place")
 
-    def __init__(self, place: Place, items: Iterable[Node] = ()) -> None:
+    def __init__(self, place: FilePosition, items: Iterable[Node] = ()) -> None:
         self.items: list[Node] = list(items)
         self.place = place
 
@@ -46,12 +46,12 @@ class Mapping:
 
     __slots__ = ("items", "place", "places")
 
-    def __init__(self, place: Place) -> None:
+    def __init__(self, place: FilePosition) -> None:
         self.items: dict[Key, Node] = {}
-        self.places: dict[Key, Place] = {}
+        self.places: dict[Key, FilePosition] = {}
         self.place = place
 
-    def put(self, key: Key, place: Place, node: Node) -> None:
+    def put(self, key: Key, place: FilePosition, node: Node) -> None:
         """Set one entry."""
         self.items[key] = node
         self.places[key] = place
@@ -119,7 +119,7 @@ def walk(node: Node, path: Iterable[PathPart]) -> Iterator[Node]:
         node = child
 
 
-def place_of(root: Node, path: tuple[PathPart, ...]) -> Place:
+def place_of(root: Node, path: tuple[PathPart, ...]) -> FilePosition:
     """Where to point for a path: at the value, or where it is missing, at the nearest key above it."""
     node, place = root, root.place
     for part in path:
@@ -133,7 +133,7 @@ def place_of(root: Node, path: tuple[PathPart, ...]) -> Place:
     return node.place if isinstance(node, Scalar | Sequence) and path else place
 
 
-def key_place_of(root: Node, path: tuple[PathPart, ...]) -> Place:
+def key_place_of(root: Node, path: tuple[PathPart, ...]) -> FilePosition:
     """Where the last key of a path was written."""
     *above, last = path
     node = [root, *walk(root, above)][-1]

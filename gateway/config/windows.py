@@ -12,8 +12,9 @@ from gateway.config.scalars import shown
 from gateway.config.site import DeviceSpec, TagSpec
 from gateway.config.values import duration_ns
 from gateway.config.virtual import VirtualTag, is_over_time
+from gateway.core.clock import NS_PER_S
 from gateway.core.errors import Problem
-from gateway.core.time_spans import DAY_S, OVER_NUMBERS, OVER_TRUTH, SECOND_NS, Every
+from gateway.core.time_spans import DAY_S, OVER_NUMBERS, OVER_TRUTH, Every
 
 _CALL: Final = re.compile(r"\s*([a-z]+)\s*\((.*)\)\s*", re.DOTALL)
 _OTHERS: Final = ("scan", "start", "tolerance", "result", "learn")
@@ -41,8 +42,8 @@ def every_of(text: str) -> Every:
     if text in {"day", "month"}:
         return Every(unit="day" if text == "day" else "month")
     step_ns = duration_ns(text)
-    step_s = step_ns // SECOND_NS
-    if not step_s or step_ns % SECOND_NS or DAY_S % step_s:
+    step_s = step_ns // NS_PER_S
+    if not step_s or step_ns % NS_PER_S or DAY_S % step_s:
         raise ValueError(text)
     return Every(unit="step", step_s=step_s) if step_s < DAY_S else Every(unit="day")
 
@@ -151,7 +152,7 @@ def window_problems(tag: VirtualTag) -> Iterable[Problem]:
 
 def _every_problems(tag: VirtualTag, every: str) -> Iterable[Problem]:
     try:
-        length_ns = every_of(every).about_s * SECOND_NS
+        length_ns = every_of(every).about_s * NS_PER_S
     except ValueError:
         yield Problem(("every",), shown(every), _EVERY)
         return

@@ -26,13 +26,13 @@ from gateway.console.live import LiveTabs
 from gateway.console.login_pages import LoginPages, to_login
 from gateway.console.middleware import around
 from gateway.console.own_routes import OWN_ROUTES
-from gateway.console.page import Asked, Frame, Page
+from gateway.console.page import Frame, Page, PageRequest
 from gateway.console.page_list import PAGES
 from gateway.console.proxies import Proxies
 from gateway.console.static_files import StaticFiles
 from gateway.console.tag_routes import TagRoutes
 from gateway.console.visitors import Visitors, api_path, check_csrf, is_own_page, peer_of, proxy_user_of
-from gateway.management.attention import Attention
+from gateway.management.attention import ChangeSubscription
 from gateway.management.gateway_link import ANSWER_S, BACKUP_S, GatewayGone, GatewayLink
 from gateway.management.openapi import merged
 from gateway.management.request import Refused
@@ -58,7 +58,7 @@ class ConsoleApp:
         self._tls: Final = tls
         self.listens_since_ns = 0  # where it listens now
         self._tags: Final = TagRoutes(self.image)
-        self.attention: Final = Attention(self.gateway, self.image, tabs=lambda: self.tabs.count)
+        self.attention: Final = ChangeSubscription(self.gateway, self.image, tabs=lambda: self.tabs.count)
         self.visitors: Final = Visitors(self.gateway, cookie=cookie)
         self._proxies: Final = Proxies()
         static = StaticFiles()
@@ -121,7 +121,7 @@ class ConsoleApp:
             if not visitor.may(page.role):
                 raise Refused(403, f"this page is for the role {page.role} and above")
             await self.attention.look()
-            asked = Asked(request=request, visitor=visitor, gateway=self.gateway, image=self.image)
+            asked = PageRequest(request=request, visitor=visitor, gateway=self.gateway, image=self.image)
             return self._frame.fill(
                 request,
                 page.template,
@@ -157,7 +157,7 @@ class ConsoleApp:
         if path == "history.csv" and request.method == "GET":
             if visitor is None:
                 raise Refused(401, "log in first")
-            asked = Asked(request=request, visitor=visitor, gateway=self.gateway, image=self.image)
+            asked = PageRequest(request=request, visitor=visitor, gateway=self.gateway, image=self.image)
             return await history_csv(asked)
         if self._tags.serves(path):
             await self.attention.look()

@@ -14,7 +14,7 @@ import msgspec
 from starlette.responses import Response, StreamingResponse
 
 from gateway.console.answers import response_of
-from gateway.console.page import Asked
+from gateway.console.page import PageRequest
 from gateway.plan.spreadsheet import csv_cell
 
 ROWS: Final = 5000  # asked for at once
@@ -23,7 +23,7 @@ _SPANS: Final = ("time", "tag", "min", "max", "mean", "last", "unit", "good")
 _BOM: Final = "\ufeff"  # else Excel takes °C for something else
 
 
-async def history_csv(asked: Asked) -> Response:
+async def history_csv(asked: PageRequest) -> Response:
     """The same question as `/history/rows`. What it refuses is refused here, too."""
     first = await asked.ask("GET", "/history/rows", query=_query(asked, ""))
     if first.code != 200:
@@ -35,7 +35,7 @@ async def history_csv(asked: Asked) -> Response:
     return StreamingResponse(_lines(asked, page, zone), 200, headers, "text/csv; charset=utf-8")
 
 
-async def _lines(asked: Asked, page: dict[str, Any], zone: ZoneInfo) -> AsyncIterator[str]:
+async def _lines(asked: PageRequest, page: dict[str, Any], zone: ZoneInfo) -> AsyncIterator[str]:
     columns = _VALUES if page["every_s"] is None else _SPANS
     yield _BOM + ",".join(columns) + "\r\n"
     while True:
@@ -55,7 +55,7 @@ async def _lines(asked: Asked, page: dict[str, Any], zone: ZoneInfo) -> AsyncIte
         page = msgspec.json.decode(reply.body)
 
 
-def _query(asked: Asked, after: str, **more: str) -> str:
+def _query(asked: PageRequest, after: str, **more: str) -> str:
     fields = [
         (name, text) for name, text in parse_qsl(asked.request.url.query) if name not in {"limit", *more}
     ]

@@ -16,7 +16,7 @@ TABS_MAX: Final = 500
 NUMBERS_MAX: Final = 100_000
 
 
-class Wanted(msgspec.Struct, frozen=True):
+class TabSubscription(msgspec.Struct, frozen=True):
     """What a tab says: which tags it wants to hear of."""
 
     catalogue: Annotated[int, about("`catalogue` of `GET /tags`: what `tags` refers to.")]
@@ -29,7 +29,7 @@ class Wanted(msgspec.Struct, frozen=True):
     ] = False
 
 
-class Told(msgspec.Struct, frozen=True, omit_defaults=True):
+class TabUpdate(msgspec.Struct, frozen=True, omit_defaults=True):
     """One message to a tab, each second. What is empty is left out. Lists have pairs, in one row."""
 
     t: Annotated[int, about("The gateway's clock, in ms since 1970; 0 while there is no gateway.")]
@@ -54,7 +54,7 @@ class Told(msgspec.Struct, frozen=True, omit_defaults=True):
 class _Tab:
     """One that looks."""
 
-    def __init__(self, wanted: Wanted) -> None:
+    def __init__(self, wanted: TabSubscription) -> None:
         self.wanted = wanted
         self.seen = 0  # the last change that it was told
         self.is_due = True  # there is something to say
@@ -67,10 +67,10 @@ class _Tab:
         self.is_due = True
         self.stirred.set()
 
-    def hear(self, said: Wanted | Literal["seen"]) -> None:
+    def hear(self, said: TabSubscription | Literal["seen"]) -> None:
         """Another view in the same tab, or that it has taken a message."""
         self.has_taken = True
-        if isinstance(said, Wanted):
+        if isinstance(said, TabSubscription):
             self.wanted, self.seen, self.is_due = said, 0, True
         self.stirred.set()
 
@@ -108,7 +108,7 @@ class LiveTabs:
 
     async def _talk(self, socket: WebSocket) -> None:
         said = await _heard(socket)
-        tab = _Tab(said if isinstance(said, Wanted) else Wanted(0))
+        tab = _Tab(said if isinstance(said, TabSubscription) else TabSubscription(0))
         self._tabs.add(tab)
         both = {asyncio.ensure_future(self._tell(socket, tab)), asyncio.ensure_future(_hear(socket, tab))}
         try:
@@ -147,11 +147,11 @@ class LiveTabs:
         number = 0 if image.catalogue is None else image.catalogue.number
         if not image.is_live:
             return msgspec.json.encode(
-                Told(t=0, c=number, gone=self.gone or "it has not answered yet")
+                TabUpdate(t=0, c=number, gone=self.gone or "it has not answered yet")
             ).decode()
         values, qualities, ages = image.since(seen, numbers)
         tally = self.alarms
-        told = Told(
+        told = TabUpdate(
             t=image.now_ms,
             c=number,
             u=not image.is_synchronised,
@@ -169,14 +169,14 @@ async def _hear(socket: WebSocket, tab: _Tab) -> None:
         tab.hear(await _heard(socket))
 
 
-async def _heard(socket: WebSocket) -> Wanted | Literal["seen"]:
+async def _heard(socket: WebSocket) -> TabSubscription | Literal["seen"]:
     text = await socket.receive_text()
     try:
-        said = msgspec.json.decode(text, type=Wanted | Literal["seen"])
+        said = msgspec.json.decode(text, type=TabSubscription | Literal["seen"])
     except msgspec.MsgspecError as error:
         await socket.close(1003, str(error)[:100])
         raise WebSocketDisconnect(1003) from error
-    if isinstance(said, Wanted) and len(said.tags or ()) > NUMBERS_MAX:
+    if isinstance(said, TabSubscription) and len(said.tags or ()) > NUMBERS_MAX:
         await socket.close(1009, f"expected {NUMBERS_MAX} tags at most")
         raise WebSocketDisconnect(1009)
     return said

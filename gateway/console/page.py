@@ -32,7 +32,7 @@ GLANCE_S: Final = 1.5  # how old an answer may be that several pages share
 THEMES: Final = frozenset({"light", "dark"})  # else as the device has it
 
 
-class Asked(msgspec.Struct, frozen=True, kw_only=True):
+class PageRequest(msgspec.Struct, frozen=True, kw_only=True):
     """One request for a page."""
 
     request: Request
@@ -73,7 +73,7 @@ class Asked(msgspec.Struct, frozen=True, kw_only=True):
             raise
 
 
-Show: TypeAlias = Callable[[Asked], Awaitable[dict[str, Any]]]
+Show: TypeAlias = Callable[[PageRequest], Awaitable[dict[str, Any]]]
 """Works out what the template of a page needs."""
 
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import gc
 import logging
 import signal
@@ -16,6 +15,7 @@ from typing import Final
 import msgspec
 import uvicorn
 
+from gateway.aio.waiting import wait_at_most
 from gateway.api.server_tls import NoCertificate, ServerTls
 from gateway.console.app import ConsoleApp
 from gateway.console.connections import TimedConnection
@@ -56,9 +56,7 @@ class ConsoleServer:
         link.told = self._told
         tasks = [asyncio.create_task(link.run()), asyncio.create_task(self._renew())]
         try:
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(FIRST_S):
-                    await self._changed.wait()
+            await wait_at_most(FIRST_S, self._changed)
             while not self._is_stopping:
                 self._changed.clear()
                 await self._serve(self._settings or self._remembered())

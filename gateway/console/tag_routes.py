@@ -8,7 +8,7 @@ import msgspec
 from starlette.requests import HTTPConnection
 from starlette.responses import Response
 
-from gateway.console.live import Told, Wanted
+from gateway.console.live import TabSubscription, TabUpdate
 from gateway.console.tag_list import TagQuery, find_tags
 from gateway.console.visitors import Visitor, api_path
 from gateway.core.role import Role
@@ -70,7 +70,7 @@ class TagRoutes:
                 path="/live",
                 handle=self._want_socket,
                 summary="A WebSocket with what changes of the tags, each second.",
-                messages=(Wanted, Told),
+                messages=(TabSubscription, TabUpdate),
             ),
         )
         self._router: Final = Router(self.routes)

@@ -9,6 +9,8 @@ UNSYNCHRONISED: Final = (
 )
 """Reason for refusing what needs the true time, with the setting that helps."""
 
+NS_PER_S: Final = 1_000_000_000
+
 
 class Clock(Protocol):
     """Gives the time. Timers use `monotonic_ns`, so that a changed wall clock does not affect them."""

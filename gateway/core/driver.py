@@ -8,7 +8,7 @@ makes the `PointServer`, whose clients read the gateway's points, receive events
 from __future__ import annotations
 
 import enum
-from collections.abc import Callable, Collection, Coroutine, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Literal, Protocol, TypeAlias, runtime_checkable
 
 import msgspec
@@ -20,6 +20,7 @@ from gateway.core.frames import FrameLog
 from gateway.core.point import Layout, Value
 from gateway.core.ports import CommandService, CommandTarget, Sink
 from gateway.core.quality import Quality
+from gateway.core.tasks import Launch
 from gateway.core.wire_counts import WireCounts
 
 if TYPE_CHECKING:  # for annotations only
@@ -32,9 +33,6 @@ if TYPE_CHECKING:  # for annotations only
 
 DeviceState: TypeAlias = Literal["ok", "degraded", "demoted", "unknown"]
 """`degraded`: some of its data is missing. `demoted`: it does not answer and is asked less often."""
-
-Launch: TypeAlias = Callable[[str, Coroutine[object, object, None]], None]
-"""Runs a coroutine once in a task of its own: (name, coroutine)."""
 
 
 class LinkState(enum.Enum):
@@ -187,7 +185,7 @@ class ReportingLink(Protocol):
 
 
 class PointServer(Protocol):
-    """Lets clients read the gateway's points. With `Noting` it also reports events other than values."""
+    """Lets clients read the gateway's points. With `LogsEvents` it also reports events other than values."""
 
     @property
     def frames(self) -> FrameLog | None:
@@ -231,7 +229,7 @@ class AdaptingServer(Protocol):
 
 
 @runtime_checkable
-class Storing(Protocol):
+class KeepsFiles(Protocol):
     """A driver or a server that keeps files of its own, such as certificates."""
 
     def store_in(self, state: Path) -> None:
@@ -253,7 +251,7 @@ class PastValues(Protocol):
 
 
 @runtime_checkable
-class Recalling(Protocol):
+class ReadsHistory(Protocol):
     """A server whose clients read past values, or a driver that goes on from the last ones."""
 
     def recall_from(self, history: PastValues) -> None:

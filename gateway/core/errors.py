@@ -21,6 +21,12 @@ class Problem(msgspec.Struct, frozen=True):
         return f"{'.'.join(map(str, self.path))}: found {self.found}, expected {self.expected}"
 
 
+def found_and_expected(error: ValueError) -> tuple[str, str]:
+    """The two halves of "found …, expected …". Of another message: all of it, and nothing."""
+    found, _, expected = str(error).removeprefix("found ").partition(", expected ")
+    return found, expected
+
+
 class GatewayError(Exception):
     """Base of all exceptions of the gateway."""
 

@@ -1,6 +1,8 @@
-"""Figures as people read them."""
+"""Figures, and texts that may be long, as people read them."""
 
 from __future__ import annotations
+
+from collections.abc import Sequence
 
 
 def duration(seconds: float) -> str:
@@ -47,3 +49,19 @@ def range_text(low: float | None, high: float | None) -> str:
     if low is None:
         return f"{high:g} at most"
     return f"{low:g} at least" if high is None else f"{low:g} to {high:g}"
+
+
+def counted(number: int, noun: str) -> str:
+    """`1 frame`, `12 frames`: for nouns whose plural ends in s."""
+    return f"{number} {noun}" if number == 1 else f"{number} {noun}s"
+
+
+def shortened(text: str, characters: int) -> str:
+    """Its first characters, and `…` where it has more."""
+    return text if len(text) <= characters else f"{text[:characters]}…"
+
+
+def first_few(names: Sequence[str], shown_max: int) -> str:
+    """`a, b, c and 4 more`."""
+    more = len(names) - shown_max
+    return ", ".join(names[:shown_max]) + (f" and {more} more" if more > 0 else "")

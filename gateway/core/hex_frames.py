@@ -6,6 +6,7 @@ import re
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
+from gateway.core.figures import shortened
 from gateway.core.validation import Finding
 
 _PRINTED: Final = re.compile(r"\[([0-9A-Fa-f]+)\]\s*$")  # at the end of a line of `gateway frames --hex`
@@ -34,7 +35,7 @@ def hex_lines(data: bytes) -> Iterator[HexLine | Finding]:
         try:
             yield HexLine(number, bytes.fromhex(digits))
         except ValueError:
-            shown = repr(text if len(text) <= _CHARACTERS_SHOWN else f"{text[:_CHARACTERS_SHOWN]}…")
+            shown = repr(shortened(text, _CHARACTERS_SHOWN))
             yield Finding(line=number, found=shown, expected="octets as hexadecimal digits, such as 68 04 07")
 
 
@@ -44,8 +45,3 @@ def fault(line: int, message: str) -> Finding:
     if said is None:
         return Finding(line=line, found=message, expected="a frame of the standard")
     return Finding(line=line, place=said["place"] or "", found=said["found"], expected=said["expected"])
-
-
-def counted(count: int) -> str:
-    """`1 frame`, `12 frames`."""
-    return "1 frame" if count == 1 else f"{count} frames"

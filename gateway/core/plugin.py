@@ -51,6 +51,7 @@ if TYPE_CHECKING:  # only named here, as in `driver`
     from gateway.config.kinds import DocumentModels, DriverModels
     from gateway.config.maps import Given, Reading
     from gateway.demo.plant import Noise, Plant
+    from gateway.simulate.site import SiteSimulator
 
 CONTRACT: Final = 1
 """Version of the interfaces in `gateway.core.driver` and in this module."""
@@ -181,6 +182,10 @@ class DriverPlugin:
 
     def simulate(self) -> click.Command | None:
         """`gateway simulate KIND …`: simulates devices."""
+        return None
+
+    def site_simulator(self) -> SiteSimulator | None:
+        """Simulates this driver's part of `gateway demo plant`."""
         return None
 
     def validate(self) -> Validate | None:

@@ -33,6 +33,9 @@ class ValueType(enum.Enum):
     STRUCTURE = "structure"  # an array as a list, or a structure as a dict; never changed after it was made
 
 
+NUMBER_TYPES: Final = frozenset({ValueType.INT, ValueType.FLOAT})
+
+
 class Priority(enum.IntEnum):
     """The journal's lane for the values of a point. Alarms are delivered first."""
 

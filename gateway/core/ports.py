@@ -215,10 +215,10 @@ class ServerEventLog(Protocol):
 
 
 @runtime_checkable
-class Noting(Protocol):
+class LogsEvents(Protocol):
     """A server that also reports events which are not values, such as commands and frozen counters."""
 
-    def keep_notes(self, notebook: ServerEventLog) -> None:
+    def use_event_log(self, event_log: ServerEventLog) -> None:
         """Sets where these events are stored. Called before `run`."""
         ...
 

@@ -114,14 +114,14 @@ class Function(msgspec.Struct, frozen=True):
     is_part: bool = False  # of what others work out: quicker after them
 
 
-class Asked(NamedTuple):
+class FunctionCall(NamedTuple):
     """A function by its name, with its number: percentile(95)."""
 
     name: str
     argument: float = 0.0
 
     @classmethod
-    def of(cls, text: str) -> Asked:
+    def of(cls, text: str) -> FunctionCall:
         """Raises ValueError."""
         name, bracket, rest = text.strip().partition("(")
         if name not in FUNCTIONS or bool(bracket) is not rest.endswith(")"):

@@ -7,8 +7,9 @@ from typing import Final, Literal, TypeAlias
 
 import msgspec
 
+from gateway.core.clock import NS_PER_S
+
 DAY_S: Final = 86_400
-SECOND_NS: Final = 1_000_000_000
 OVER_NUMBERS: Final = (
     "mean", "min", "max", "std", "count", "first", "last", "delta", "total", "percentile", "slope", "until",
     "stuck",
@@ -31,7 +32,7 @@ class Every(msgspec.Struct, frozen=True):
 
     def bounds_ns(self, wall_ns: int, zone: tzinfo) -> tuple[int, int]:
         """The span that a moment is in. Where the clock is put back or forward, a day has 25 or 23 hours."""
-        now = datetime.fromtimestamp(wall_ns // SECOND_NS, zone)
+        now = datetime.fromtimestamp(wall_ns // NS_PER_S, zone)
         start = now.replace(hour=0, minute=0, second=0, microsecond=0, fold=0)
         if self.unit == "month":
             start = start.replace(day=1)
@@ -39,10 +40,10 @@ class Every(msgspec.Struct, frozen=True):
         end = start + timedelta(days=1)
         if self.unit == "day":
             return _ns(start), _ns(end)
-        day_ns, end_ns, step_ns = _ns(start), _ns(end), self.step_s * SECOND_NS
+        day_ns, end_ns, step_ns = _ns(start), _ns(end), self.step_s * NS_PER_S
         begin_ns = day_ns + (wall_ns - day_ns) // step_ns * step_ns
         return begin_ns, min(begin_ns + step_ns, end_ns)
 
 
 def _ns(moment: datetime) -> int:
-    return int(moment.timestamp()) * SECOND_NS
+    return int(moment.timestamp()) * NS_PER_S

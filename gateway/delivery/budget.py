@@ -10,9 +10,9 @@ from typing import Final
 import msgspec
 
 from gateway.config.slow_lines import Budget
+from gateway.core.clock import NS_PER_S
 from gateway.delivery.sparing import Sparing
 
-NS_PER_S: Final = 1_000_000_000
 AHEAD: Final = 0.03  # of a budget: so much more than its share of the time may be used before rules spare it
 ALARM_AT: Final = 0.8
 PAST_SHARE: Final = 0.1  # of a budget, for what was held back in the one before

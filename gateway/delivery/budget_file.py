@@ -8,7 +8,6 @@ from typing import Final
 
 import msgspec
 
-from gateway.core.errors import StorageError
 from gateway.delivery.budget import BudgetUse
 from gateway.disk.filesystem import FileSystem
 from gateway.disk.whole import WholeFile
@@ -24,11 +23,7 @@ class BudgetFile:
 
     def read(self) -> dict[str, BudgetUse]:
         """By uplink. Raises `StorageError` where it is damaged."""
-        body = self._file.read()
-        try:
-            return {} if body is None else msgspec.json.decode(body, type=dict[str, BudgetUse])
-        except msgspec.MsgspecError as error:
-            raise StorageError(f"{self._file.path}: is of another version: {error}") from error
+        return self._file.read_json(dict[str, BudgetUse], default={})
 
     def write(self, uses: Mapping[str, BudgetUse]) -> None:
         """Durable once it returns. Raises `StorageError`."""

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Awaitable, Callable, Collection, Coroutine, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from functools import partial
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 import msgspec
 
@@ -17,6 +17,7 @@ from gateway.core.alarms import AlarmPriority, Fault, ReportedAlarms, uplink_sou
 from gateway.core.clock import Clock
 from gateway.core.errors import StorageError
 from gateway.core.figures import size
+from gateway.core.tasks import Launch, RunInThread
 from gateway.delivery.budget import ALARM_AT, BudgetMeter, BudgetUse
 from gateway.delivery.budget_file import BudgetFile
 from gateway.delivery.sparing import Sparing
@@ -40,8 +41,8 @@ class Budgets:
         clock: Clock,
         filesystem: FileSystem,
         state: Path,
-        run_in_thread: Callable[[Callable[[], None]], Awaitable[None]],
-        launch: Callable[[str, Coroutine[Any, Any, None]], None],
+        run_in_thread: RunInThread,
+        launch: Launch,
         alarms: Callable[[], object],
     ) -> None:
         """`alarms()`: as in `Uplinks`."""

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Coroutine, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from functools import partial
-from typing import Any, Final, TypeAlias
+from typing import Final, TypeAlias
 
 from gateway.aio.memory import give_back
 from gateway.core.clock import Clock
 from gateway.core.errors import StorageError
+from gateway.core.tasks import Launch, RunInThread
 from gateway.flow.counters import Count, CounterFile
 
 _log = logging.getLogger("gateway.counters")
@@ -32,8 +33,8 @@ class CounterKeeper:
         file: CounterFile,
         *,
         clock: Clock,
-        run_in_thread: Callable[[Callable[[], None]], Awaitable[None]],
-        launch: Callable[[str, Coroutine[Any, Any, None]], None],
+        run_in_thread: RunInThread,
+        launch: Launch,
     ) -> None:
         self._file = file
         self._clock = clock
@@ -41,6 +42,7 @@ class CounterKeeper:
         self._launch = launch
         self._saved = hash(())  # of what was written last: with tags over time it is much
         self._is_closed = False
+        self._is_failing = False  # that is logged once
         self._next_ns = clock.monotonic_ns() + SAVE_EVERY_NS
 
     def read(self) -> tuple[Count, ...]:
@@ -88,8 +90,10 @@ class CounterKeeper:
     def _write(self, counts: tuple[Count, ...]) -> None:
         try:
             self._file.write(counts)
-            self._saved = hash(counts)
+            self._saved, self._is_failing = hash(counts), False
             if len(counts) > MANY:
                 give_back()  # the text of all of them took megabytes, and is not needed for minutes
         except StorageError as error:
-            _log.error("calculated counters are not kept for a restart", extra={"reason": str(error)})
+            if not self._is_failing:
+                _log.error("calculated counters are not kept for a restart", extra={"reason": str(error)})
+            self._is_failing = True

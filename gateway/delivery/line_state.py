@@ -5,7 +5,8 @@ from __future__ import annotations
 import enum
 from typing import Final
 
-NS_PER_S: Final = 1_000_000_000
+from gateway.core.clock import NS_PER_S
+
 WORSE_AFTER_NS: Final = 10 * NS_PER_S
 BETTER_AFTER_NS: Final = 60 * NS_PER_S
 TRY_AFTER_NS: Final = 300 * NS_PER_S  # a line that is spared shows no more what it can: it is tried again

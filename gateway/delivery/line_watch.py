@@ -8,7 +8,7 @@ from typing import Final
 
 import msgspec
 
-from gateway.api.lines import LineMoment, LineView
+from gateway.api.lines import LineInterval, LineView
 from gateway.api.source import BudgetStatus, rfc3339
 from gateway.core.clock import Clock
 from gateway.delivery.line_state import LineJudge, LineState
@@ -111,7 +111,7 @@ def line_view(name: str, line: LineWatch, *, budget: BudgetStatus | None, sends_
         sends_less=sends_less,
         past=tuple(
             [
-                LineMoment(
+                LineInterval(
                     until=rfc3339(one.until_ns),
                     line=one.state.value,
                     carries=round(one.carries, 1) or None,

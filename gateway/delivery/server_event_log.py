@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from functools import partial
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 import msgspec
 
@@ -16,6 +16,7 @@ from gateway.core.clock import Clock
 from gateway.core.errors import StorageError
 from gateway.core.ports import Frozen, Receipt
 from gateway.core.quality import SUBSTITUTED
+from gateway.core.tasks import Launch, RunInThread
 from gateway.disk.filesystem import FileSystem
 from gateway.disk.whole import WholeFile
 from gateway.flow.hub import Hub
@@ -27,7 +28,7 @@ SAVE_EVERY_NS: Final = 60_000_000_000  # of what counters were last; what was cl
 
 
 class ServerEventLog:
-    """As `core.ports.Notebook`."""
+    """As `core.ports.ServerEventLog`."""
 
     def __init__(
         self,
@@ -36,8 +37,8 @@ class ServerEventLog:
         *,
         hub: Hub,
         clock: Clock,
-        run_in_thread: Callable[[Callable[[], None]], Awaitable[None]],
-        launch: Callable[[str, Coroutine[Any, Any, None]], None],
+        run_in_thread: RunInThread,
+        launch: Launch,
     ) -> None:
         self._file: Final = WholeFile(filesystem, state / FILE)
         self._hub: Final = hub
@@ -68,16 +69,16 @@ class ServerEventLog:
     # For servers
 
     def note(self, batch: Batch) -> Receipt:
-        """As `core.ports.Notebook`."""
+        """As `core.ports.ServerEventLog`."""
         return self._hub.note(batch)
 
     def frozen(self, point: str) -> Frozen | None:
-        """As `core.ports.Notebook`."""
+        """As `core.ports.ServerEventLog`."""
         count = self._hub.tallies.counts.get(point)
         return None if count is None else count.frozen
 
     async def freeze(self, points: Sequence[str], *, clear: bool) -> Mapping[str, Frozen]:
-        """As `core.ports.Notebook`."""
+        """As `core.ports.ServerEventLog`."""
         async with self._turn:
             tallies, at_ns = self._hub.tallies, self._clock.wall_ns()
             frozen = {point: self._frozen_now(point, at_ns) for point in points}

@@ -16,10 +16,9 @@ from pathlib import Path
 from typing import Final
 
 from gateway.core.errors import GatewayError, LinkError, RemoteProtocolError
-from gateway.demo.child import Child, ChildFailed
+from gateway.demo.child import START_TIMEOUT_S, Child, ChildFailed
 from gateway.demo.mqtt_client import Level, MqttClient
 
-READY_TIMEOUT_S: Final = 10.0
 _LOOK_S: Final = 0.02
 _SYSTEM_PLACES: Final = ("/usr/sbin", "/usr/local/sbin", "/usr/local/bin")  # not on every user's PATH
 
@@ -48,9 +47,9 @@ class Broker:
         """For people."""
         return f"{self.kind.value} at mqtt://127.0.0.1:{self.port}"
 
-    def wait_ready(self, *, timeout_s: float = READY_TIMEOUT_S) -> None:
+    def wait_ready(self) -> None:
         """Wait until it answers a CONNECT; raises `ChildFailed` with its last words when it does not."""
-        deadline = time.monotonic() + timeout_s
+        deadline = time.monotonic() + START_TIMEOUT_S
         while True:
             self.child.require_running()
             client = MqttClient(host="127.0.0.1", port=self.port, client_id="ready", level=Level.V5)

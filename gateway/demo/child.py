@@ -6,12 +6,15 @@ import os
 import signal
 import subprocess
 import sys
+import time
+from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
 from gateway.core.errors import GatewayError
 from gateway.demo import guard
 
+START_TIMEOUT_S: Final = 120.0  # for one part, also on a small and busy machine
 _TAIL_BYTES: Final = 16384
 
 
@@ -46,11 +49,15 @@ class Child:
         """Whether the command is still there."""
         return self._process.poll() is None
 
+    def pids(self) -> list[int]:
+        """The process id of the command itself; none before it has started, and after its end."""
+        guard_pid = self._process.pid
+        return [int(pid) for pid in Path(f"/proc/{guard_pid}/task/{guard_pid}/children").read_text().split()]
+
     def kill(self) -> None:
         """SIGKILL to the command itself, as a power cut would end it."""
-        guard_pid = self._process.pid
-        for pid in Path(f"/proc/{guard_pid}/task/{guard_pid}/children").read_text().split():
-            os.kill(int(pid), signal.SIGKILL)
+        for pid in self.pids():
+            os.kill(pid, signal.SIGKILL)
         self._process.wait()
         self.ask_to_stop()  # closes the pipe
 
@@ -60,6 +67,17 @@ class Child:
             raise ChildFailed(
                 f"{self.name} ended with exit code {self._process.returncode}:\n{self.last_words()}"
             )
+
+    def wait_until(self, is_ready: Callable[[], bool]) -> None:
+        """Raises `ChildFailed` with its last words when it ends before, or takes too long."""
+        deadline = time.monotonic() + START_TIMEOUT_S
+        while not is_ready():
+            self.require_running()
+            if time.monotonic() >= deadline:
+                raise ChildFailed(
+                    f"{self.name} is not ready after {START_TIMEOUT_S:g} s:\n{self.last_words()}"
+                )
+            time.sleep(0.02)
 
     def last_words(self, lines: int = 12) -> str:
         """The end of its log, indented."""

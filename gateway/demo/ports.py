@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import atexit
+import functools
 import random
 import re
 import shutil
 import socket
+from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
@@ -63,14 +65,19 @@ def settle(config: Path, *, copy_to: Path) -> Place:
 
 def settle_any(config: Path, *, copy_to: Path) -> None:
     """A copy of `config` whose addresses on this machine are free."""
+    _copy(config, copy_to, lambda port: port if _is_free(port) else free_port())
+
+
+def copy_with_free_ports(config: Path, *, copy_to: Path) -> None:
+    """A copy of `config` in which every port of this machine is another, which this process holds."""
+    _copy(config, copy_to, lambda _port: free_port())
+
+
+def _copy(config: Path, copy_to: Path, choose: Callable[[int], int]) -> None:
     shutil.copytree(config, copy_to)
-    files = sorted(copy_to.rglob("*.yaml"))
-    texts = [path.read_text(encoding="utf-8") for path in files]
-    busy = {port for text in texts for port in _ADDRESS.findall(text) if not _is_free(int(port))}
-    for before in sorted(busy):
-        after = free_port()
-        texts = [text.replace(f"{HOST}:{before}", f"{HOST}:{after}") for text in texts]
-    for path, text in zip(files, texts, strict=True):
+    chosen = functools.cache(choose)
+    for path in sorted(copy_to.rglob("*.yaml")):
+        text = _ADDRESS.sub(lambda found: f"{HOST}:{chosen(int(found[1]))}", path.read_text(encoding="utf-8"))
         path.write_text(text, encoding="utf-8")
 
 

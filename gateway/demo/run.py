@@ -22,7 +22,7 @@ from gateway.core.errors import GatewayError, LinkError
 from gateway.core.figures import duration
 from gateway.core.role import Role
 from gateway.demo import broker as brokers
-from gateway.demo.child import Child, ChildFailed
+from gateway.demo.child import Child
 from gateway.demo.mqtt_client import MqttClient
 from gateway.demo.ports import HOST, Place, demo_config, settle
 from gateway.demo.tally import ROOT, Tally
@@ -32,7 +32,6 @@ from gateway.terminal.console import Console
 from gateway.terminal.table import TableView, glyphs_for
 from gateway.terminal.watch import GatewayClient, Screen, interrupted_by_sigterm, open_screen, refresh
 
-START_TIMEOUT_S: Final = 20.0  # for one part; a Raspberry Pi takes a few seconds for Python alone
 STOP_TIMEOUT_S: Final = 8.0
 LOOK_S: Final = 0.25
 WRITE_AFTER_S: Final = 3.0  # of values arriving
@@ -121,7 +120,7 @@ class _Demo:
         )
         broker = brokers.start(kind or brokers.choose(), directory=self._directory, port=ports.mqtt)
         self._children.append(broker.child)
-        _wait(plant, lambda: b"ready " in plant.log.read_bytes())
+        plant.wait_until(lambda: b"ready " in plant.log.read_bytes())
         broker.wait_ready()
         self._say(f"plant at {DEFAULT_DRIVER}://{HOST}:{ports.plant}, broker {broker.description}")
         self._observer = MqttClient(host=HOST, port=ports.mqtt, client_id="demo-observer")
@@ -130,14 +129,14 @@ class _Demo:
         state = self._directory / "state"
         state.mkdir()
         os.environ["STATE_DIRECTORY"] = str(state)  # as systemd would give it
-        visitor = _admit_visitor(state)
+        visitor = admit_visitor(state)
         self._gateway = self._child("gateway", self._command(place.config))
         self._client = GatewayClient(f"http://{HOST}:{ports.http}")
-        _wait(self._gateway, self._gateway_answers)
+        self._gateway.wait_until(self._gateway_answers)
         self._tally = Tally(site=self._client.status().site)
         self._say(f"gateway {place.config}, http://{HOST}:{ports.http}/v1/status, {ROOT}# at the broker")
         console = self._child("console", [*CONSOLE, "--state", str(state)])
-        _wait(console, lambda: b"console listens" in console.log.read_bytes())
+        console.wait_until(lambda: b"console listens" in console.log.read_bytes())
         self._say(f"look at it in a browser: http://{HOST}:{ports.console}/display#{visitor}")
 
     def _child(self, name: str, command: list[str]) -> Child:
@@ -306,17 +305,7 @@ class _Demo:
             )
 
 
-def _admit_visitor(state: Path) -> str:
+def admit_visitor(state: Path) -> str:
     """A token with which a browser comes in without a login. Viewers may try the plant's set-points."""
     tokens = Tokens(SystemClock(), state)
     return tokens.add("demo", Role.VIEWER, by="gateway demo", ends_ns=None, opens_pages=True, is_guest=True)
-
-
-def _wait(child: Child, is_ready: Callable[[], bool]) -> None:
-    """Until `is_ready()` or the time is over; raises `ChildFailed` with the child's last words."""
-    deadline = time.monotonic() + START_TIMEOUT_S
-    while not is_ready():
-        child.require_running()
-        if time.monotonic() >= deadline:
-            raise ChildFailed(f"{child.name} is not ready after {START_TIMEOUT_S:g} s:\n{child.last_words()}")
-        time.sleep(0.02)

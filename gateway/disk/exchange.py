@@ -32,7 +32,7 @@ def write_whole(folder: Path, name: str, data: bytes, folder_max: int) -> bool:
         if others + len(data) > folder_max:
             _log.warning("a file has no room", extra={"path": str(path), "bytes_max": folder_max})
             return False
-        replace_file(RealFileSystem(), path, new, data)
+        replace_file(RealFileSystem(), path, data, by_way_of=new)
     except OSError as error:
         _log.warning("a file cannot be written", extra={"path": str(path), "reason": error.strerror})
         return False

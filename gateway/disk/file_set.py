@@ -17,7 +17,7 @@ import msgspec
 
 from gateway.core.errors import StorageError
 from gateway.disk.filesystem import FileSystem
-from gateway.disk.whole import UNFINISHED, WholeFile, give_to_owner, replace_file
+from gateway.disk.whole import WholeFile, give_to_owner, replace_file
 
 BY_HAND: Final = ".by-hand"  # behind the name of a file with what somebody had written into it meanwhile
 _FILE_MODE: Final = 0o644
@@ -135,7 +135,7 @@ class FileSet:
                 path.parent.chmod(0o700 if is_secret else path.parent.parent.stat().st_mode & 0o777)
             new_mode = _SECRET_MODE if is_secret else _FILE_MODE
             mode = new_mode if known is None else known.st_mode & 0o777
-            replace_file(self._filesystem, path, path.with_name(path.name + UNFINISHED), data, mode=mode)
+            replace_file(self._filesystem, path, data, mode=mode)
             if known is None:
                 give_to_owner(path)
             elif os.geteuid() == 0:

@@ -1,7 +1,7 @@
 """Sealed segments made into one that is smaller, durably: beside them first, then in their place.
 
 Crash-safe at every step: a file whose name says that it is not finished is removed at the next start. One
-that is finished stands for those it was made of (see `Cover`), which are removed then if they are there.
+that is finished stands for those it was made of (see `SegmentRange`), and those that remain are removed then.
 """
 
 from __future__ import annotations
@@ -17,9 +17,9 @@ from gateway.disk.record import VOID, Damage, Entry, encode
 from gateway.disk.recovery import UNFINISHED
 from gateway.disk.segment import (
     HEADER_BYTES,
-    Cover,
     Scanner,
     Segment,
+    SegmentRange,
     encode_footer,
     encode_header,
     file_name,
@@ -71,7 +71,7 @@ def rewrite(
     """
     first, last = sources[0], sources[-1]
     generation = max(segment.cover.generation for segment in sources) + 1
-    cover = Cover(first.index, last.cover.upto, generation)
+    cover = SegmentRange(first.index, last.cover.upto, generation)
     path = directory / file_name(first.index, salt, cover)
     new = Segment(path=path, index=first.index, salt=salt, after=first.after, last=first.after)
     temporary = path.with_name(path.name + UNFINISHED)

@@ -68,9 +68,9 @@ class Segment(msgspec.Struct, kw_only=True):
         return self.path.name
 
     @property
-    def cover(self) -> Cover:
+    def cover(self) -> SegmentRange:
         """What it stands for."""
-        return parse_cover(self.path.name) or Cover(self.index, self.index, 0)
+        return parse_cover(self.path.name) or SegmentRange(self.index, self.index, 0)
 
     def physical(self, planned: int) -> int:
         """Where in the file to begin, to come by what was planned for that offset. From any thread."""
@@ -94,7 +94,7 @@ class Segment(msgspec.Struct, kw_only=True):
                 self.first_time_ns = time_ns
 
 
-class Cover(msgspec.Struct, frozen=True):
+class SegmentRange(msgspec.Struct, frozen=True):
     """The segments that a file stands for: `index` to `upto`, rewritten `generation` times."""
 
     index: int
@@ -102,7 +102,7 @@ class Cover(msgspec.Struct, frozen=True):
     generation: int
 
 
-def file_name(index: int, salt: int, cover: Cover | None = None) -> str:
+def file_name(index: int, salt: int, cover: SegmentRange | None = None) -> str:
     """Sorts by age. `cover` for one that was rewritten."""
     rewritten = f"-{cover.upto:08d}.{cover.generation}" if cover is not None else ""
     return f"{index:08d}-{salt:08x}{rewritten}.log"
@@ -114,13 +114,13 @@ def parse_name(name: str) -> tuple[int, int] | None:
     return (int(match[1]), int(match[2], 16)) if match else None
 
 
-def parse_cover(name: str) -> Cover | None:
+def parse_cover(name: str) -> SegmentRange | None:
     """What the file stands for, or None for a file that is no segment."""
     match = _NAME.fullmatch(name)
     if match is None:
         return None
     index = int(match[1])
-    return Cover(index, int(match[3] or index), int(match[4] or 0))
+    return SegmentRange(index, int(match[3] or index), int(match[4] or 0))
 
 
 def encode_header(segment: Segment, *, lane: int, created_ns: int) -> bytes:

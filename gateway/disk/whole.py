@@ -5,23 +5,28 @@ from __future__ import annotations
 import contextlib
 import os
 from pathlib import Path
-from typing import Final
+from typing import Final, TypeVar
 from zlib import crc32
+
+import msgspec
 
 from gateway.core.errors import StorageError
 from gateway.disk.filesystem import FileSystem
 
 UNFINISHED: Final = ".new"  # behind the name of what is being written
 _CHECK_DIGITS: Final = 8
+T = TypeVar("T")
 
 
 def replace_file(
-    filesystem: FileSystem, path: Path, new: Path, data: bytes, *, mode: int | None = None
+    filesystem: FileSystem, path: Path, data: bytes, *, mode: int | None = None, by_way_of: Path | None = None
 ) -> None:
-    """Give a file other contents by way of `new` beside it: after a power cut it has the old ones or these.
+    """Give a file other contents: after a power cut it has the old ones or these. Blocks. Raises `OSError`.
 
-    `mode`: that of a real file, before anything is in it. Blocks. Raises `OSError`.
+    `mode`: that of a real file, before anything is in it. `by_way_of`: where they are written first, in the
+    same directory; by default the file's name with `UNFINISHED` behind it.
     """
+    new = by_way_of or path.with_name(path.name + UNFINISHED)
     with contextlib.suppress(FileNotFoundError):
         filesystem.unlink(new)
     file = filesystem.create(new)
@@ -69,11 +74,18 @@ class WholeFile:
             raise StorageError(f"{self.path}: is damaged: its checksum is another")
         return body
 
+    def read_json(self, kind: type[T], *, default: T) -> T:
+        """What was written last, as JSON of this kind; `default` where nothing ever was."""
+        body = self.read()
+        try:
+            return default if body is None else msgspec.json.decode(body, type=kind)
+        except msgspec.MsgspecError as error:
+            raise StorageError(f"{self.path}: is of another version: {error}") from error
+
     def write(self, body: bytes) -> None:
         """Durable once it returns."""
-        new = self.path.with_name(self.path.name + UNFINISHED)
         try:
-            replace_file(self._filesystem, self.path, new, _check(body) + b"\n" + body)
+            replace_file(self._filesystem, self.path, _check(body) + b"\n" + body)
         except OSError as error:
             raise StorageError(f"{self.path}: cannot be written: {error.strerror or error}") from error
 

@@ -50,7 +50,7 @@ class LogSettings(msgspec.Struct, frozen=True, kw_only=True):
     waits_for_turn: bool = False  # the thread begins once the owner has put in all that came in together
 
 
-class Saving(msgspec.Struct, frozen=True):
+class PackingGain(msgspec.Struct, frozen=True):
     """Packing made a write smaller than planned."""
 
     segment: Segment
@@ -68,7 +68,7 @@ class Group:
         self.size = 0  # bytes
         self.done = 0  # items durable already, where a full disk interrupted
         self.last: Position = (0, 0)  # of the last record in it
-        self.savings: list[Saving] = []
+        self.savings: list[PackingGain] = []
         self._is_committed = False
         self._callbacks: list[Callable[[], None]] = []
 
@@ -117,7 +117,7 @@ class Writer:
         self._asked = 0  # signs of life, of the thread
         self._answered = 0
         self.bytes_written = 0  # as they stand on the disk
-        self.on_saving: Callable[[Saving], None] | None = None  # on the owner's thread
+        self.on_saving: Callable[[PackingGain], None] | None = None  # on the owner's thread
         self.on_failure: Callable[[StorageError], None] | None = None
         self._directory = directory
         self._filesystem = filesystem
@@ -398,7 +398,7 @@ class Writer:
             at += len(data)
         if saved:
             self._saved_bytes += saved
-            group.savings.append(Saving(segment, position_of(parts[-1]), saved))
+            group.savings.append(PackingGain(segment, position_of(parts[-1]), saved))
 
     def _planned(self, segment: Segment) -> int:
         """How much later its offsets were planned to be than they are."""
@@ -418,7 +418,7 @@ class Writer:
             self._write(footer, reserve_bytes=0)
             old.sealed = True
             if len(footer) != len(roll.footer):
-                group.savings.append(Saving(old, old.last, len(roll.footer) - len(footer)))
+                group.savings.append(PackingGain(old, old.last, len(roll.footer) - len(footer)))
         if self._segment is not roll.new:
             if self._file is not None:
                 self._file.close()

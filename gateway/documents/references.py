@@ -39,7 +39,7 @@ class References:
         self._known: OrderedDict[str, tuple[Reference, int]] = OrderedDict()  # by position; index of segment
         self._bytes: Counter[int] = Counter()  # by index of the segment
         self._total_bytes = 0
-        self.room_bytes = 0  # see `Beside`
+        self.room_bytes = 0  # see `ReferencedFiles`
         self.leaving_bytes = 0  # as above
 
     def __contains__(self, digest: object) -> bool:
@@ -105,9 +105,9 @@ class References:
         self._file.write(data)
 
     def total_bytes(self) -> int:
-        """See `Beside`."""
+        """See `ReferencedFiles`."""
         return self._total_bytes
 
     def bytes_with(self, segment: Segment) -> int:
-        """See `Beside`."""
+        """See `ReferencedFiles`."""
         return self._bytes[segment.index]

@@ -38,7 +38,7 @@ from gateway.documents.references import References
 from gateway.documents.repetitions import Repetitions
 from gateway.documents.spool import Spool
 from gateway.documents.translation import Translation
-from gateway.journal.cursor import Full
+from gateway.journal.cursor import OverflowPolicy
 from gateway.journal.jobs import Writing
 from gateway.journal.journal import Journal
 from gateway.journal.settings import JournalSettings
@@ -181,7 +181,7 @@ class DocumentStore:
         if queue is None:
             # Asked for again with more streams, the journal saves it with them before the next record.
             cursor = partial(
-                self.journal.cursor, name, lane=LANE, keep_ns=_ANY, max_bytes=_ANY, full=Full.BLOCK
+                self.journal.cursor, name, lane=LANE, keep_ns=_ANY, max_bytes=_ANY, full=OverflowPolicy.BLOCK
             )
             queue = self.queues[name] = DocumentQueue(
                 name,

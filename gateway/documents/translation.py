@@ -8,7 +8,7 @@ from typing import Final
 import msgspec
 
 from gateway.core.document import DOCUMENT_BYTES_MAX, AttachingKind, Document, HeadedKind
-from gateway.translate.document import DocumentTranslator, Written
+from gateway.translate.document import DocumentTranslator, WrittenMessage
 
 AS_IT_IS: Final = ""  # among the names of maps: the document itself
 
@@ -30,7 +30,7 @@ def written(
     translation: Translation,
     translators: Mapping[str, DocumentTranslator],
     load: Callable[[int], bytes],
-) -> dict[int, Written]:
+) -> dict[int, WrittenMessage]:
     """What is to be sent, by number; the document itself has no topic.
 
     `load(most)`: its bytes, or at least the first `most` of them where that is not 0; may block.
@@ -39,10 +39,10 @@ def written(
     """
     if not translation.maps:
         raise ValueError("no route takes it there")
-    found: list[Written] = []
+    found: list[WrittenMessage] = []
     for name in translation.maps:
         if name == AS_IT_IS:
-            found.append(Written(b"", document))
+            found.append(WrittenMessage(b"", document))
             continue
         translator = translators.get(name)
         if translator is None:

@@ -16,8 +16,9 @@ from gateway.core.bounded import Bound, Level
 from gateway.core.clock import Clock
 from gateway.core.point import Layout, Value
 from gateway.core.ports import AutomaticCommands
+from gateway.core.tasks import Launch
 from gateway.edge.echo import Echo
-from gateway.edge.lane import Lane, Launch, Passage, PendingValue, Read
+from gateway.edge.lane import ActiveRoute, Lane, PendingValue, Read
 from gateway.edge.route import Bridge, BridgePlan, Route
 from gateway.edge.status import BridgeStatus, bridge_status
 from gateway.flow.service import FlowService, Subscription
@@ -45,8 +46,8 @@ class Bridges(FlowService[BridgePlan]):
         self._clock = clock
         self._launch = launch
         self._lanes: dict[str, Lane] = {}
-        self._columns: dict[str, dict[Layout, dict[int, tuple[Passage, ...]]]] = {}
-        self.passages: dict[Route, Passage] = {}
+        self._columns: dict[str, dict[Layout, dict[int, tuple[ActiveRoute, ...]]]] = {}
+        self.active_routes: dict[Route, ActiveRoute] = {}
         self.lag: Final = 0  # no reader waits for a bridge
         self.is_replaying: Final = False  # nor does a bridge read from the disk
 
@@ -94,26 +95,26 @@ class Bridges(FlowService[BridgePlan]):
 
     def set(self, bridges: Iterable[Bridge]) -> None:
         """Carry these from now on. A route that stays keeps what waits; each is given another chance."""
-        known, self.passages = self.passages, {}
+        known, self.active_routes = self.active_routes, {}
         self._columns = {
             bridge.name: {
                 layout: {
-                    column: tuple(self._passage(route, known) for route in routes)
+                    column: tuple(self._active_route(route, known) for route in routes)
                     for column, routes in own.items()
                 }
                 for layout, own in bridge.routes.items()
             }
             for bridge in bridges
         }
-        for route, passage in known.items():
-            if route not in self.passages:
-                passage.lane.forget(passage)
-                passage.state = "gone"
+        for route, active in known.items():
+            if route not in self.active_routes:
+                active.lane.forget(active)
+                active.state = "gone"
         self._lanes = {
             name: lane for name, lane in self._lanes.items() if lane.waiting or self._leads_to(lane)
         }
 
-    def _passage(self, route: Route, known: Mapping[Route, Passage]) -> Passage:
+    def _active_route(self, route: Route, known: Mapping[Route, ActiveRoute]) -> ActiveRoute:
         device = route.target.device
         lane = self._lanes.get(device)
         if lane is None:
@@ -125,25 +126,25 @@ class Bridges(FlowService[BridgePlan]):
                 launch=self._launch,
                 is_open=self._is_open,
             )
-        passage = known.get(route) or Passage(route, lane)
-        passage.echo = Echo()
-        if passage.state == "loop":
-            passage.state = "idle"
-        self.passages[route] = passage
-        return passage
+        active = known.get(route) or ActiveRoute(route, lane)
+        active.echo = Echo()
+        if active.state == "loop":
+            active.state = "idle"
+        self.active_routes[route] = active
+        return active
 
     def _leads_to(self, lane: Lane) -> bool:
-        return any(passage.lane is lane for passage in self.passages.values())
+        return any(active.lane is lane for active in self.active_routes.values())
 
     def take_waiting(self) -> dict[str, Value]:
         """What would be written next, by device/tag; it is not any more."""
         found: dict[str, Value] = {}
         for lane in self._lanes.values():
-            found |= {passage.route.target.name: wish.value for passage, wish in lane.waiting.items()}
+            found |= {active.route.target.name: pending.value for active, pending in lane.waiting.items()}
             lane.waiting.clear()
         return found
 
-    def of_each(self) -> Iterator[tuple[str, list[Passage]]]:
+    def of_each(self) -> Iterator[tuple[str, list[ActiveRoute]]]:
         """What became of each bridge."""
         for name, layouts in self._columns.items():
             yield name, [one for columns in layouts.values() for found in columns.values() for one in found]
@@ -151,8 +152,8 @@ class Bridges(FlowService[BridgePlan]):
     def levels(self) -> tuple[Level, ...]:
         """What is bounded here."""
         waiting = sum(len(lane.waiting) for lane in self._lanes.values())
-        replaced = sum(passage.replaced for passage in self.passages.values())
-        return (WAITING.at(waiting, len(self.passages), replaced),)
+        replaced = sum(active.replaced for active in self.active_routes.values())
+        return (WAITING.at(waiting, len(self.active_routes), replaced),)
 
     def offer(self, batch: Batch, stream: str) -> None:
         """Reports of one bridge: changes, heartbeats, events."""
@@ -164,38 +165,38 @@ class Bridges(FlowService[BridgePlan]):
         for row, column in enumerate(
             batch.columns if batch.columns is not None else range(len(batch.values))
         ):
-            for passage in by_column.get(column, ()):
+            for active in by_column.get(column, ()):
                 value, own = batch.values[row], quality[row] if isinstance(quality, tuple) else quality
-                wanted = passage.route.wanted(value, own)
+                wanted = active.route.wanted(value, own)
                 is_news = not is_answer
-                if passage.route.shows_quality:  # a heartbeat repeats it, another value does not
-                    is_news = batch.kind is Kind.SCAN and value == passage.seen
-                passage.seen = value
-                if is_news or wanted != passage.last:
-                    self._take(passage, wanted)
+                if active.route.shows_quality:  # a heartbeat repeats it, another value does not
+                    is_news = batch.kind is Kind.SCAN and value == active.seen
+                active.seen = value
+                if is_news or wanted != active.last:
+                    self._take(active, wanted)
 
-    def _take(self, passage: Passage, wanted: Value) -> None:
-        if passage.state == "loop":
+    def _take(self, active: ActiveRoute, wanted: Value) -> None:
+        if active.state == "loop":
             return
         if wanted is None:  # what still waits is no longer what the source shows
-            passage.lane.forget(passage)
-            passage.state = "held"
+            active.lane.forget(active)
+            active.state = "held"
             return
         now_ns = self._clock.monotonic_ns()
-        if wanted != passage.last:
-            passage.last = wanted
-            hold_ns = passage.echo.changed(now_ns) if passage.route.may_circle else 0
+        if wanted != active.last:
+            active.last = wanted
+            hold_ns = active.echo.changed(now_ns) if active.route.may_circle else 0
             if hold_ns is None:
-                self._stop(passage)
+                self._stop(active)
                 return
-            passage.not_before_ns = now_ns + hold_ns
-        passage.lane.ask(passage, PendingValue(wanted, now_ns))
+            active.not_before_ns = now_ns + hold_ns
+        active.lane.ask(active, PendingValue(wanted, now_ns))
 
-    def _stop(self, passage: Passage) -> None:
-        passage.state = "loop"
-        passage.lane.forget(passage)
+    def _stop(self, active: ActiveRoute) -> None:
+        active.state = "loop"
+        active.lane.forget(active)
         facts = {
-            "bridge": passage.name,
+            "bridge": active.name,
             "expected": "a source that does not depend on the target; a reload starts the bridge again",
         }
         _log.error("a bridge is stopped: what it writes comes back to its source", extra=facts)

@@ -9,8 +9,8 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections import Counter
-from collections.abc import Callable, Coroutine
-from typing import Any, Final, TypeAlias
+from collections.abc import Callable
+from typing import Final, TypeAlias
 
 import msgspec
 
@@ -19,6 +19,7 @@ from gateway.core.command import CommandResult, Outcome, RefusalCause
 from gateway.core.point import Value
 from gateway.core.ports import AutomaticCommands
 from gateway.core.quality import is_good, of_value
+from gateway.core.tasks import Launch
 from gateway.edge.echo import Echo
 from gateway.edge.route import Route
 from gateway.flow.image import Reading
@@ -31,7 +32,6 @@ DOUBT_NS_MAX: Final = 60_000_000_000  # for a reading that says what became of a
 TRIES_MAX: Final = 3  # commands of one value that got no answer and were not carried out
 ROUNDED: Final = 1e-4  # share by which a number may be off for having been stored in a register
 
-Launch: TypeAlias = Callable[[str, Coroutine[Any, Any, None]], None]
 Read: TypeAlias = Callable[[str, str], Reading | None]
 
 
@@ -45,11 +45,11 @@ class PendingValue(msgspec.Struct, frozen=True):
 class _Doubt(msgspec.Struct, frozen=True):
     """A command without an answer."""
 
-    wish: PendingValue
+    pending: PendingValue
     since_ns: int
 
 
-class Passage:
+class ActiveRoute:
     """One route at work, and what became of its last value."""
 
     __slots__ = (
@@ -116,10 +116,10 @@ class Lane:
         """`is_open`: whether tasks may be launched yet; else values wait for `open`."""
         self.device: Final = device
         self._is_open = is_open
-        self.waiting: Final[dict[Passage, PendingValue]] = {}
+        self.waiting: Final[dict[ActiveRoute, PendingValue]] = {}
         self._commands = commands
         self._read = read
-        self._doubts: dict[Passage, _Doubt] = {}
+        self._doubts: dict[ActiveRoute, _Doubt] = {}
         self._clock = clock
         self._launch = launch
         self._is_running = False
@@ -127,21 +127,21 @@ class Lane:
         self.idle: Final = asyncio.Event()  # no command is under way
         self.idle.set()
 
-    def ask(self, passage: Passage, wish: PendingValue) -> None:
+    def ask(self, active: ActiveRoute, pending: PendingValue) -> None:
         """Write this next, instead of what still waits for the same tag."""
-        if passage in self.waiting:
-            passage.replaced += 1
-        passage.tries = 0
-        self.waiting[passage] = wish
-        self._doubts.pop(passage, None)
-        passage.state = "waiting"
+        if active in self.waiting:
+            active.replaced += 1
+        active.tries = 0
+        self.waiting[active] = pending
+        self._doubts.pop(active, None)
+        active.state = "waiting"
         self._woken.set()
         self._start()
 
-    def forget(self, passage: Passage) -> None:
+    def forget(self, active: ActiveRoute) -> None:
         """Write nothing of it that is not on its way."""
-        self.waiting.pop(passage, None)
-        self._doubts.pop(passage, None)
+        self.waiting.pop(active, None)
+        self._doubts.pop(active, None)
         self._woken.set()
 
     def open(self) -> None:
@@ -166,13 +166,13 @@ class Lane:
                 now_ns = self._clock.monotonic_ns()
                 self._forget_late(now_ns)
                 self._look_back(now_ns)
-                passage = next((one for one in self.waiting if one.not_before_ns <= now_ns), None)
-                if passage is None:
+                active = next((one for one in self.waiting if one.not_before_ns <= now_ns), None)
+                if active is None:
                     await self._pause(now_ns)
                 elif self.offline_reason():
                     await asyncio.sleep(LOOK_NS / 1e9)
                 else:
-                    await self._write(passage, self.waiting.pop(passage))
+                    await self._write(active, self.waiting.pop(active))
         finally:
             self._is_running = False
             self.idle.set()
@@ -192,66 +192,66 @@ class Lane:
     def _look_back(self, now_ns: int) -> None:
         """See whether the target shows what it was told when there was no answer. Only what it does not is
         written again."""
-        for passage, doubt in list(self._doubts.items()):
-            target = passage.route.target
+        for active, doubt in list(self._doubts.items()):
+            target = active.route.target
             reading = self._read(target.device, target.tag)
             if reading is not None and self.offline_reason():
-                self._doubts[passage] = _Doubt(doubt.wish, now_ns)
+                self._doubts[active] = _Doubt(doubt.pending, now_ns)
             elif reading is None or now_ns - doubt.since_ns > DOUBT_NS_MAX:
-                del self._doubts[passage]  # nobody reads it
+                del self._doubts[active]  # nobody reads it
             elif reading.monotonic_ns > doubt.since_ns and is_good(of_value(reading.quality)):
-                del self._doubts[passage]
-                if _is_same(reading.value, doubt.wish.value):
-                    passage.state = Outcome.VERIFIED.value
-                elif passage.tries < TRIES_MAX:
-                    self.waiting[passage] = doubt.wish
-                    passage.state = "waiting"
+                del self._doubts[active]
+                if _is_same(reading.value, doubt.pending.value):
+                    active.state = Outcome.VERIFIED.value
+                elif active.tries < TRIES_MAX:
+                    self.waiting[active] = doubt.pending
+                    active.state = "waiting"
 
-    async def _write(self, passage: Passage, wish: PendingValue) -> None:
-        route = passage.route
-        passage.echo.sent(self._clock.monotonic_ns())
+    async def _write(self, active: ActiveRoute, pending: PendingValue) -> None:
+        route = active.route
+        active.echo.sent(self._clock.monotonic_ns())
         result = await self._commands.command_automatically(
-            self.device, route.target.tag, wish.value, issuer=f"bridge:{route.source_name}"
+            self.device, route.target.tag, pending.value, issuer=f"bridge:{route.source_name}"
         )
         if result.is_passing or result.outcome is Outcome.EXPIRED:  # nothing was sent
-            passage.echo.acquit()
-            passage.not_before_ns = self._clock.monotonic_ns() + AGAIN_NS
-            passage.objection = result.reason
-            if passage.state == "waiting":  # else the source has no value any more, or the bridge is gone
-                self.waiting.setdefault(passage, wish)
+            active.echo.acquit()
+            active.not_before_ns = self._clock.monotonic_ns() + AGAIN_NS
+            active.objection = result.reason
+            if active.state == "waiting":  # else the source has no value any more, or the bridge is gone
+                self.waiting.setdefault(active, pending)
             return
-        passage.objection = ""
+        active.objection = ""
         if result.cause is RefusalCause.OVERTAKEN:  # somebody else wrote the tag since: that is what counts
-            passage.echo.acquit()
-            passage.replaced += 1
-            if passage.state == "waiting" and passage not in self.waiting:
-                passage.state = "idle"
+            active.echo.acquit()
+            active.replaced += 1
+            if active.state == "waiting" and active not in self.waiting:
+                active.state = "idle"
             return
-        passage.outcomes[result.outcome] += 1
-        was_fine = passage.result is None or passage.result.outcome in {Outcome.SENT, Outcome.VERIFIED}
+        active.outcomes[result.outcome] += 1
+        was_fine = active.result is None or active.result.outcome in {Outcome.SENT, Outcome.VERIFIED}
         is_fine = result.outcome in {Outcome.SENT, Outcome.VERIFIED}
-        passage.result = result
-        if passage.state == "waiting" and passage not in self.waiting:
-            passage.state = result.outcome.value
+        active.result = result
+        if active.state == "waiting" and active not in self.waiting:
+            active.state = result.outcome.value
             if result.outcome is Outcome.UNKNOWN:
-                self._doubts[passage] = _Doubt(wish, self._clock.monotonic_ns())
-                passage.tries += 1
+                self._doubts[active] = _Doubt(pending, self._clock.monotonic_ns())
+                active.tries += 1
         if was_fine and not is_fine:
-            facts = {"bridge": passage.name, "outcome": result.outcome.value, "reason": result.reason}
+            facts = {"bridge": active.name, "outcome": result.outcome.value, "reason": result.reason}
             _log.warning("a bridge does not reach its target", extra=facts)
         elif is_fine and not was_fine:
-            _log.info("a bridge reaches its target again", extra={"bridge": passage.name})
+            _log.info("a bridge reaches its target again", extra={"bridge": active.name})
 
     def _forget_late(self, now_ns: int) -> None:
         late = [
-            passage
-            for passage, wish in self.waiting.items()
-            if passage.route.within_ns is not None and now_ns - wish.since_ns > passage.route.within_ns
+            active
+            for active, pending in self.waiting.items()
+            if active.route.within_ns is not None and now_ns - pending.since_ns > active.route.within_ns
         ]
-        for passage in late:
-            del self.waiting[passage]
-            passage.state = "expired"
-            passage.outcomes[Outcome.EXPIRED] += 1
+        for active in late:
+            del self.waiting[active]
+            active.state = "expired"
+            active.outcomes[Outcome.EXPIRED] += 1
 
 
 def _is_same(found: Value, written: Value) -> bool:

@@ -3,15 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from typing import Final
 
 import msgspec
 
-from gateway.core.point import INNER, Layout, Point, Value, ValueType
+from gateway.core.point import INNER, NUMBER_TYPES, Layout, Point, Value, ValueType
 from gateway.core.quality import BAD, GOOD, LEVEL_MASK, Quality, of_value
 from gateway.flow.hub import Stream
-
-_NUMBERS: Final = frozenset({ValueType.INT, ValueType.FLOAT})
 
 
 class Route(msgspec.Struct, frozen=True, kw_only=True):
@@ -30,7 +27,7 @@ class Route(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def may_circle(self) -> bool:
         """Whether a value that comes back would be a fault, and could be told from one that does not."""
-        return not (self.has_feedback or self.shows_quality) and self.target.type in _NUMBERS
+        return not (self.has_feedback or self.shows_quality) and self.target.type in NUMBER_TYPES
 
     @property
     def source_name(self) -> str:

@@ -8,7 +8,7 @@ from collections.abc import Iterable
 import msgspec
 
 from gateway.core.command import Outcome
-from gateway.edge.lane import Passage
+from gateway.edge.lane import ActiveRoute
 
 
 class BridgeStatus(msgspec.Struct, frozen=True, kw_only=True):
@@ -16,25 +16,25 @@ class BridgeStatus(msgspec.Struct, frozen=True, kw_only=True):
 
     name: str  # from → to, as configured
     targets: int
-    states: dict[str, int]  # how many are sent, waiting, held … as `Passage` has it
+    states: dict[str, int]  # how many are sent, waiting, held … as `ActiveRoute` has it
     commands_total: dict[str, int] = {}  # by outcome
     replaced_total: int = 0  # values that gave way to newer ones before they were written
     trouble: str = ""  # the first target that does not have what its source shows, and why
 
 
-def bridge_status(bridges: Iterable[tuple[str, list[Passage]]]) -> tuple[BridgeStatus, ...]:
+def bridge_status(bridges: Iterable[tuple[str, list[ActiveRoute]]]) -> tuple[BridgeStatus, ...]:
     """Of each bridge, by its name and what became of its targets."""
     found = []
-    for name, passages in bridges:
-        outcomes = sum((passage.outcomes for passage in passages), Counter[Outcome]())
-        troubles = (f"{one.route.target.name}: {one.trouble}" for one in passages if one.trouble)
+    for name, active_routes in bridges:
+        outcomes = sum((active.outcomes for active in active_routes), Counter[Outcome]())
+        troubles = (f"{one.route.target.name}: {one.trouble}" for one in active_routes if one.trouble)
         found.append(
             BridgeStatus(
                 name=name,
-                targets=len(passages),
-                states=dict(sorted(Counter(passage.state for passage in passages).items())),
+                targets=len(active_routes),
+                states=dict(sorted(Counter(active.state for active in active_routes).items())),
                 commands_total={outcome.value: count for outcome, count in outcomes.items()},
-                replaced_total=sum(passage.replaced for passage in passages),
+                replaced_total=sum(active.replaced for active in active_routes),
                 trouble=next(troubles, ""),
             )
         )

@@ -26,7 +26,7 @@ from gateway.explain.words import report_words, shown, what_may_be_written
 from gateway.flow import unsynchronised
 from gateway.flow.image import Reading
 from gateway.flow.interventions import Intervention
-from gateway.flow.report import Standing, deadband_of
+from gateway.flow.report import PointReportState, deadband_of
 from gateway.flow.uplink import OwnMessages, Routes
 from gateway.plan.compiled import Compiled
 from gateway.plan.plugins import driver_plugin
@@ -37,7 +37,7 @@ from gateway.translate.match import Match, select
 from gateway.translate.payload import honest, label_of
 
 
-class Live(Protocol):
+class LivePorts(Protocol):
     """What only a running gateway has."""
 
     def reading(self, device: str, tag: str) -> Reading | None:
@@ -52,12 +52,12 @@ class Live(Protocol):
         """What people did to it."""
         ...
 
-    def standing(self, stream: str, layout: Layout, column: int) -> Standing | None:
+    def standing(self, stream: str, layout: Layout, column: int) -> PointReportState | None:
         """What was sent of it last."""
         ...
 
 
-class Place(msgspec.Struct, frozen=True):
+class ConfiguredTag(msgspec.Struct, frozen=True):
     """One tag in the configuration."""
 
     spec: TagSpec
@@ -86,7 +86,7 @@ class Guide:
         routes: Routes,
         objection: Callable[[ParsedCommand], str],
         command_topics: Callable[[str], Iterable[str]],
-        live: Live | None = None,
+        live: LivePorts | None = None,
     ) -> None:
         """`objection` judges a command, `command_topics(device/tag)` are where it can be asked for."""
         self._compiled: Final = compiled
@@ -105,7 +105,7 @@ class Guide:
             return self._of_now(place)
         return self._of_given(place, question)
 
-    def _find(self, name: str) -> Place:
+    def _find(self, name: str) -> ConfiguredTag:
         device, _, tag = name.partition("/")
         site = self._compiled.site
         spec = site.devices.get(device)
@@ -118,11 +118,11 @@ class Guide:
             layout for layout in self._compiled.layouts if layout.device == device and tag in layout.index
         )
         driver = "" if isinstance(one.model, VirtualTag) else spec.driver
-        return Place(one, layout, layout.index[tag], driver)
+        return ConfiguredTag(one, layout, layout.index[tag], driver)
 
     # Forward
 
-    def _of_now(self, place: Place) -> Explanation:
+    def _of_now(self, place: ConfiguredTag) -> Explanation:
         if self._live is None:
             raise ValueError(
                 "found no value to follow, expected --raw, --value or --write, or a running gateway"
@@ -143,7 +143,7 @@ class Guide:
         age_s = (self._clock.monotonic_ns() - reading.monotonic_ns) / 1e9
         return msgspec.structs.replace(found, age_s=round(age_s, 3))
 
-    def _read_now(self, place: Place, reading: Reading) -> list[Step]:
+    def _read_now(self, place: ConfiguredTag, reading: Reading) -> list[Step]:
         assert self._live is not None
         explainer, driver = explainer_of(place.driver), self._live.driver(place.device)
         if explainer is None:
@@ -161,14 +161,14 @@ class Guide:
             steps.append(Step(name="last scan", how=how, value=shown(reading.value)))
         return steps
 
-    def _is_later(self, place: Place, value: Value, reading: Reading) -> bool:
+    def _is_later(self, place: ConfiguredTag, value: Value, reading: Reading) -> bool:
         """Whether the device has said another value since the reading, as far as one can tell."""
         assert self._live is not None
         name = place.spec.point.name
         is_as_read = name not in self._compiled.expressions.tags and not self._live.interventions(name)
         return is_as_read and not is_bad(reading.quality) and value != reading.value
 
-    def _calculated(self, place: Place, live: Live, made: Value) -> Iterator[Step]:
+    def _calculated(self, place: ConfiguredTag, live: LivePorts, made: Value) -> Iterator[Step]:
         for one in self._compiled.virtual.points:
             if one.shown.point.name == place.spec.point.name:
                 for needed in one.inputs:
@@ -184,7 +184,7 @@ class Guide:
         yield from self._over_time(place, live)
         yield Step(name="expression", how=str(place.spec.model.expr), value=shown(made))
 
-    def _over_time(self, place: Place, live: Live) -> Iterator[Step]:
+    def _over_time(self, place: ConfiguredTag, live: LivePorts) -> Iterator[Step]:
         windows = self._compiled.windows
         for group in () if windows is None else windows.groups:
             if group.layout.device == place.spec.point.device:
@@ -197,13 +197,13 @@ class Guide:
                     yield Step(name="now", how=one.inside, value=now)
                     yield Step(name="time", how=group.said)
 
-    def _expression(self, place: Place, value: Value) -> list[Step]:
+    def _expression(self, place: ConfiguredTag, value: Value) -> list[Step]:
         expression = self._compiled.expressions.tags.get(place.spec.point.name)
         if expression is None:
             return []
         return [Step(name="expression", how=expression.expression.source, value=shown(value))]
 
-    def _of_given(self, place: Place, question: Question) -> Explanation:
+    def _of_given(self, place: ConfiguredTag, question: Question) -> Explanation:
         name = place.spec.point.name
         if not place.driver:
             raise ValueError(f"found a value for {name}, which is calculated: expected none, to see it live")
@@ -247,7 +247,7 @@ class Guide:
         return self._forward(place, steps, reading, is_given=True)
 
     def _forward(
-        self, place: Place, steps: list[Step], reading: Reading, *, is_given: bool = False
+        self, place: ConfiguredTag, steps: list[Step], reading: Reading, *, is_given: bool = False
     ) -> Explanation:
         point = place.spec.point
         device = self._compiled.site.devices[place.device]
@@ -274,7 +274,7 @@ class Guide:
             messages=tuple(self._messages(place, reading, is_given=is_given)),
         )
 
-    def _messages(self, place: Place, reading: Reading, *, is_given: bool) -> Iterator[Message]:
+    def _messages(self, place: ConfiguredTag, reading: Reading, *, is_given: bool) -> Iterator[Message]:
         batch = Batch(
             layout=place.layout,
             columns=(place.column,),
@@ -308,7 +308,7 @@ class Guide:
                         report=report,
                     )
 
-    def _report(self, place: Place, rule: PublishRule, reading: Reading, *, is_given: bool) -> str:
+    def _report(self, place: ConfiguredTag, rule: PublishRule, reading: Reading, *, is_given: bool) -> str:
         standing = None
         if self._live is not None and not is_given:
             standing = self._live.standing(stream_name(rule), place.layout, place.column)
@@ -324,7 +324,7 @@ class Guide:
 
     # Backward
 
-    def _backward(self, place: Place, asked: str) -> Explanation:
+    def _backward(self, place: ConfiguredTag, asked: str) -> Explanation:
         point = place.spec.point
         value = value_from_text(point, asked.encode())
         said = ParsedCommand(
@@ -358,7 +358,7 @@ class Guide:
             refused=refused,
         )
 
-    def _own_topics(self, place: Place) -> Iterator[str]:
+    def _own_topics(self, place: ConfiguredTag) -> Iterator[str]:
         """Where it can be set at uplinks that have their own topics."""
         for rule in self._compiled.site.commands:
             uplink = self._compiled.uplinks[rule.uplink]
@@ -367,7 +367,7 @@ class Guide:
             if isinstance(uplink, OwnMessages) and (columns is None or place.column in columns):
                 yield uplink.command_topic(place.device)
 
-    def _write_steps(self, place: Place, value: Value) -> Sequence[Step]:
+    def _write_steps(self, place: ConfiguredTag, value: Value) -> Sequence[Step]:
         name, steps = place.spec.point.name, list[Step]()
         write, expression = self._compiled.expressions.writes.get(name), place.spec.model.write
         if write is not None:
@@ -384,7 +384,7 @@ class Guide:
             data = explainer.held(parts, driver, place.device, place.spec.name)
         return [*steps, *explainer.write_steps(parts, place.device, place.spec.name, value, data)]
 
-    def _parts(self, place: Place) -> Any:
+    def _parts(self, place: ConfiguredTag) -> Any:
         return self._compiled.links[self._compiled.site.devices[place.device].link]
 
 
@@ -397,14 +397,14 @@ def bytes_of(text: str) -> bytes:
         raise ValueError(f"found {text!r}, expected bytes in hexadecimal, such as '0x42 0x94'") from None
 
 
-def _judged_by(place: Place, quality: Quality) -> str:
+def _judged_by(place: ConfiguredTag, quality: Quality) -> str:
     low, high = place.spec.point.low, place.spec.point.high
     if low is not None and high is not None:
         return f"range {low:g} to {high:g}"
     return "" if quality == GOOD else "as it was read"
 
 
-def _is_about(rule: PublishRule, place: Place) -> bool:
+def _is_about(rule: PublishRule, place: ConfiguredTag) -> bool:
     return place.column in kept_rule(rule).columns(place.layout)
 
 

@@ -21,7 +21,7 @@ from gateway.explain.onward import SHADOW
 from gateway.flow.hub import Hub
 from gateway.flow.image import Reading
 from gateway.flow.interventions import Intervention
-from gateway.flow.report import Standing
+from gateway.flow.report import PointReportState
 from gateway.flow.uplink import Routes
 from gateway.plan.compiled import Compiled
 from gateway.translate.command import ParsedCommand
@@ -30,7 +30,7 @@ ISSUER: Final = "explain"
 
 
 class ExplainService:
-    """Implements `ExplainSource` and `Live`. Reads what is in memory, asks no device and writes nothing."""
+    """Implements `ExplainSource` and `LivePorts`. Reads memory, asks no device and writes nothing."""
 
     def __init__(
         self,
@@ -70,10 +70,10 @@ class ExplainService:
         if found.way == "write" or found.source == "given":
             return found
         return msgspec.structs.replace(
-            found, steps=tuple(map(partial(self._with_wish, found.tag), found.steps))
+            found, steps=tuple(map(partial(self._with_desired, found.tag), found.steps))
         )
 
-    def _with_wish(self, tag: str, step: Step) -> Step:
+    def _with_desired(self, tag: str, step: Step) -> Step:
         """A shadow with what is wanted, and why the device does not show it."""
         known = self._shadows() if step.name == SHADOW else None
         if not isinstance(known, ShadowList):
@@ -90,17 +90,17 @@ class ExplainService:
         return self._commands.objection(said, issuer=ISSUER)
 
     def reading(self, device: str, tag: str) -> Reading | None:
-        """As `Live.reading`."""
+        """As `LivePorts.reading`."""
         return self._hub.image.find(device, tag)
 
     def driver(self, device: str) -> LinkDriver | None:
-        """As `Live.driver`."""
+        """As `LivePorts.driver`."""
         return self._driver_of(device)
 
     def interventions(self, point: str) -> tuple[Intervention, ...]:
-        """As `Live.interventions`."""
+        """As `LivePorts.interventions`."""
         return self._overrides.of(point)
 
-    def standing(self, stream: str, layout: Layout, column: int) -> Standing | None:
-        """As `Live.standing`."""
+    def standing(self, stream: str, layout: Layout, column: int) -> PointReportState | None:
+        """As `LivePorts.standing`."""
         return self._hub.standing(stream, layout, column)

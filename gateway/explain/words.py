@@ -7,7 +7,7 @@ from gateway.config.values import duration_text
 from gateway.core.point import Value
 from gateway.core.quality import Quality
 from gateway.core.way import Shown
-from gateway.flow.report import ReportOn, ReportPolicy, Standing
+from gateway.flow.report import PointReportState, ReportOn, ReportPolicy
 from gateway.translate.payload import encode
 
 
@@ -23,7 +23,7 @@ def report_words(
     deadband: float,
     unit: str,
     *,
-    standing: Standing | None,
+    standing: PointReportState | None,
     value: Value,
     quality: Quality,
     now_ns: int,

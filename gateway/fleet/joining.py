@@ -16,7 +16,7 @@ from pathlib import Path
 import msgspec
 
 from gateway.disk.filesystem import RealFileSystem
-from gateway.disk.whole import UNFINISHED, replace_file
+from gateway.disk.whole import replace_file
 from gateway.fleet.errors import FleetError
 from gateway.fleet.gateway_user import GatewayUser
 from gateway.fleet.identity import Identity, Member
@@ -215,7 +215,7 @@ def _public_signing_key(private: bytes, locations: Locations) -> str:
 
 
 def _write(path: Path, data: bytes, mode: int) -> None:
-    replace_file(RealFileSystem(), path, path.with_name(path.name + UNFINISHED), data, mode=mode)
+    replace_file(RealFileSystem(), path, data, mode=mode)
 
 
 def _remove_folder(path: Path) -> None:

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import secrets
 from typing import Final
 
+from gateway.aio.waiting import wait_at_most
 from gateway.fleet.local_socket import Question
 
 ACTION: Final = "await-news"
@@ -29,7 +29,5 @@ class News:
     async def await_news(self, question: Question) -> str:
         """The mark of the last announcement, once it differs from `seen`, or after `WAIT_S`."""
         if question.argument("seen") == self._mark:
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(WAIT_S):
-                    await self._announced.wait()
+            await wait_at_most(WAIT_S, self._announced)
         return self._mark

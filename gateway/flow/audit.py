@@ -52,7 +52,7 @@ class InterventionLine(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=
     until: str | None = None
 
 
-class Known(msgspec.Struct, kw_only=True):
+class KnownCommand(msgspec.Struct, kw_only=True):
     """A command seen before: what it said, and its answer."""
 
     key: Key
@@ -60,11 +60,11 @@ class Known(msgspec.Struct, kw_only=True):
     result: CommandResult
 
 
-class Opened(msgspec.Struct, kw_only=True):
+class AuditContents(msgspec.Struct, kw_only=True):
     """What the files held: commands taken and refused, oldest first, and what was wrong with the files."""
 
-    taken: list[Known]
-    refused: list[Known]
+    taken: list[KnownCommand]
+    refused: list[KnownCommand]
     problems: list[str]
 
 
@@ -109,7 +109,7 @@ class Audit:
             files, directory, "interventions", file_bytes_max=file_bytes_max, files_max=files_max
         )
 
-    def open(self, now_ns: int) -> Opened:
+    def open(self, now_ns: int) -> AuditContents:
         """Read everything, cut a torn last line, and close what a crash left open.
 
         With `unknown`, or with `rejected` where it waited for its turn.
@@ -127,7 +127,7 @@ class Audit:
                     known.result = _interrupted(known.result)
                     self._commands.append(_closing(known, now_ns), sync=False)
             self._commands.sync()
-        return Opened(
+        return AuditContents(
             taken=list(taken.values()), refused=list(refused.values()), problems=problems + more + torn
         )
 
@@ -291,7 +291,7 @@ def _line(command: Command, result: CommandResult, now_ns: int, step: str = "") 
     )
 
 
-def _closing(known: Known, now_ns: int) -> bytes:
+def _closing(known: KnownCommand, now_ns: int) -> bytes:
     target, value = msgspec.json.decode(known.said)
     return _json(
         AuditLine(
@@ -317,10 +317,10 @@ def _json(line: AuditLine) -> bytes:
     return _encode(line) + b"\n"
 
 
-def _known(read: tuple[Iterable[bytes], list[str]]) -> tuple[dict[Key, Known], list[str]]:
+def _known(read: tuple[Iterable[bytes], list[str]]) -> tuple[dict[Key, KnownCommand], list[str]]:
     """Commands by key, each with its last outcome. A damaged line is reported and left out."""
     lines, problems = read
-    commands: dict[Key, Known] = {}
+    commands: dict[Key, KnownCommand] = {}
     for number, text in enumerate(lines, start=1):
         try:
             line = _decode(text)
@@ -331,7 +331,7 @@ def _known(read: tuple[Iterable[bytes], list[str]]) -> tuple[dict[Key, Known], l
             continue
         result = CommandResult(id=line.id, outcome=line.outcome, reason=line.reason, value=line.result)
         key = (line.issuer, line.id)
-        commands[key] = Known(key=key, said=said_by(line.target, line.value), result=result)
+        commands[key] = KnownCommand(key=key, said=said_by(line.target, line.value), result=result)
     return commands, problems
 
 

@@ -14,7 +14,7 @@ import msgspec
 
 from gateway.core.batch import Batch, Kind
 from gateway.core.point import Layout, Point, Value, ValueType
-from gateway.flow.report import Reporter, ReportPolicy, Standing, deadband_of, part_of
+from gateway.flow.report import PointReportState, Reporter, ReportPolicy, deadband_of, part_of
 
 _NEVER_NS: Final = 1 << 63
 
@@ -122,7 +122,7 @@ class BendReporter:
         told.kind = Kind.SNAPSHOT
         return told
 
-    def standing(self, column: int) -> Standing | None:
+    def standing(self, column: int) -> PointReportState | None:
         """As `Reporter.standing`."""
         if self._spared:
             return self._plain.standing(column)
@@ -130,7 +130,7 @@ class BendReporter:
             return None
         place = self._own.index(column)
         line = self._lines[place]
-        return Standing(
+        return PointReportState(
             policy=self._policy,
             deadband=self._bands[place],
             last=line.value,

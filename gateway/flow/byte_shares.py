@@ -10,8 +10,6 @@ from typing import Final, Protocol
 
 from gateway.flow.outbox import Entry, Outbox
 
-_NO_CLASS: Final = ""
-
 
 class Sender(Protocol):
     """Something that has records, and counts the bytes of what was sent of them."""

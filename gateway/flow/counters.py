@@ -8,7 +8,6 @@ from typing import Final
 
 import msgspec
 
-from gateway.core.errors import StorageError
 from gateway.core.point import Value
 from gateway.disk.filesystem import FileSystem
 from gateway.disk.whole import WholeFile
@@ -34,11 +33,7 @@ class CounterFile:
 
     def read(self) -> tuple[Count, ...]:
         """Raises `StorageError` where it is damaged."""
-        body = self._file.read()
-        try:
-            return () if body is None else msgspec.json.decode(body, type=tuple[Count, ...])
-        except msgspec.MsgspecError as error:
-            raise StorageError(f"{self._file.path}: is of another version: {error}") from error
+        return self._file.read_json(tuple[Count, ...], default=())
 
     def write(self, counts: Iterable[Count]) -> None:
         """Durable once it returns. Raises `StorageError`."""

@@ -15,8 +15,9 @@ from typing import Any, Final, Protocol, TypeAlias
 import msgspec
 
 from gateway.config.values import duration_text
+from gateway.core.clock import NS_PER_S
 from gateway.core.quality import BAD, NOT_YET_READ, PARTIAL, UNCERTAIN, Quality
-from gateway.core.time_spans import DAY_S, SECOND_NS
+from gateway.core.time_spans import DAY_S
 from gateway.translate.expression import middle
 
 SHORT_SHARE: Final = 1000  # a short mean is over a thousandth of what is learned from: of a week ten minutes
@@ -36,7 +37,7 @@ Judged: TypeAlias = tuple[float | None, Quality]
 _NOT_YET: Final[Judged] = (None, BAD | NOT_YET_READ)
 
 
-class Moment(msgspec.Struct, frozen=True):
+class ReadingTime(msgspec.Struct, frozen=True):
     """When values were read."""
 
     wall_ns: int
@@ -46,7 +47,7 @@ class Moment(msgspec.Struct, frozen=True):
 class Detector(Protocol):
     """It says a number of values, or a quality that tells why it cannot. All it knows are its fields."""
 
-    def judge(self, values: Sequence[float], moment: Moment, setting: Setting) -> Judged:
+    def judge(self, values: Sequence[float], moment: ReadingTime, setting: Setting) -> Judged:
         """Say it, and learn."""
 
 
@@ -64,7 +65,7 @@ def learning(setting: Setting) -> str:
     begins = {"outlier": "after a tenth of it", "season": "on the third day", "unusual": "after it"}
     if setting.function not in begins:
         return ""
-    return f"from {duration_text(int(setting.learn_s * SECOND_NS))}; speaks {begins[setting.function]}"
+    return f"from {duration_text(int(setting.learn_s * NS_PER_S))}; speaks {begins[setting.function]}"
 
 
 class LongRun(msgspec.Struct):
@@ -91,7 +92,7 @@ class LongRun(msgspec.Struct):
         return off / spread if spread else 0.0
 
 
-class Shown(msgspec.Struct):
+class PeakScore(msgspec.Struct):
     """The highest score of late."""
 
     score: float = 0.0
@@ -112,14 +113,14 @@ class Outlier(msgspec.Struct):
     """Against the long run."""
 
     run: LongRun = msgspec.field(default_factory=LongRun)
-    shown: Shown = msgspec.field(default_factory=Shown)
+    shown: PeakScore = msgspec.field(default_factory=PeakScore)
 
-    def judge(self, values: Sequence[float], moment: Moment, setting: Setting) -> Judged:
+    def judge(self, values: Sequence[float], moment: ReadingTime, setting: Setting) -> Judged:
         """See `Detector`."""
         score = self.run.deviations(values[0], moment.seconds, setting.learn_s) / DEVIATIONS
         return self._said(score, moment, setting)
 
-    def _said(self, score: float, moment: Moment, setting: Setting) -> Judged:
+    def _said(self, score: float, moment: ReadingTime, setting: Setting) -> Judged:
         if self.run.seen_s * FIRST_SHARE < setting.learn_s:
             return _NOT_YET
         quality = UNCERTAIN | PARTIAL if self.run.seen_s < setting.learn_s else 0
@@ -133,9 +134,9 @@ class Season(Outlier):
     spread: list[float] = msgspec.field(default_factory=lambda: [0.0] * SLOTS)  # variances
     seen_s: list[float] = msgspec.field(default_factory=lambda: [0.0] * SLOTS)
 
-    def judge(self, values: Sequence[float], moment: Moment, setting: Setting) -> Judged:
+    def judge(self, values: Sequence[float], moment: ReadingTime, setting: Setting) -> Judged:
         """See `Detector`."""
-        local = datetime.fromtimestamp(moment.wall_ns / SECOND_NS, setting.zone)
+        local = datetime.fromtimestamp(moment.wall_ns / NS_PER_S, setting.zone)
         place = (local.hour * 3600 + local.minute * 60 + local.second) / SLOT_S
         slot, value = int(place), values[0]
         usual = self._usual(place)
@@ -168,7 +169,7 @@ class Despike(msgspec.Struct):
 
     last: list[float] = msgspec.field(default_factory=list)
 
-    def judge(self, values: Sequence[float], _moment: Moment, setting: Setting) -> Judged:
+    def judge(self, values: Sequence[float], _moment: ReadingTime, setting: Setting) -> Judged:
         """See `Detector`."""
         self.last = [*self.last[1 - SPIKE_OF :], values[0]]
         usual = middle(*self.last)
@@ -190,9 +191,9 @@ class DetectorAtWork:
     def judge(self, values: Sequence[float], wall_ns: int, monotonic_ns: int) -> Judged:
         """What it says of good values that were read at this time."""
         before_ns, self._monotonic_ns = self._monotonic_ns, monotonic_ns
-        seconds = 0.0 if before_ns is None else max(0, monotonic_ns - before_ns) / SECOND_NS
+        seconds = 0.0 if before_ns is None else max(0, monotonic_ns - before_ns) / NS_PER_S
         seconds = min(seconds, self.setting.learn_s / GAP_SHARE)
-        return self._detector.judge(values, Moment(wall_ns, seconds), self.setting)
+        return self._detector.judge(values, ReadingTime(wall_ns, seconds), self.setting)
 
     def adopt(self, before: DetectorAtWork) -> None:
         """After a reload: know what it learned. What users say of it may be new."""
@@ -215,7 +216,7 @@ def share(seconds: float, of_s: float) -> float:
 
 def _made(setting: Setting) -> type[Any]:
     if setting.function == "unusual":
-        from gateway.flow.joint_detector import Joint  # where somebody has one
+        from gateway.flow.joint_detector import JointDetector  # where somebody has one
 
-        return Joint
+        return JointDetector
     return {"outlier": Outlier, "season": Season, "despike": Despike}[setting.function]

@@ -8,6 +8,7 @@ from typing import Any, Final
 
 import msgspec
 
+from gateway.core.abilities import implements
 from gateway.core.batch import Batch
 from gateway.core.command import Command, CommandResult, Outcome, RefusalCause
 from gateway.core.point import Layout, Point, Value, ValueType
@@ -86,7 +87,7 @@ class _Memory(msgspec.Struct):
     monotonic_ns: int
 
 
-class Quick:
+class FastPath:
     """Many results at once: where every value is good and as expected, and every result too."""
 
     def __init__(self, parts: Sequence[tuple[Mapping[str, int], TagExpression]]) -> None:
@@ -145,7 +146,7 @@ class BlockExpressions:
         self._is_whole: Final = self._columns == tuple(range(len(layout)))
         self._given: Final = tuple(_CLASS[one.given] for one in self._by_column.values())
         self._quick: Final = (
-            Quick([({"value": column}, one) for column, one in self._by_column.items()]) if alone else None
+            FastPath([({"value": column}, one) for column, one in self._by_column.items()]) if alone else None
         )
 
     def is_like(self, other: BlockExpressions) -> bool:
@@ -175,7 +176,7 @@ class BlockExpressions:
         first = qualities[0] if qualities else quality
         batch.quality = first if all(one == first for one in qualities) else tuple(qualities)
 
-    def _apply_at_once(self, batch: Batch, quick: Quick) -> bool:
+    def _apply_at_once(self, batch: Batch, quick: FastPath) -> bool:
         """Whether that was possible."""
         if batch.columns is not None or not isinstance(batch.quality, int) or batch.quality & BAD:
             return False
@@ -244,7 +245,7 @@ class ScaledTarget:
         turned = self._turned(command)
         if isinstance(turned, CommandResult):
             return turned.reason
-        if not isinstance(self._target, JudgingTarget):
+        if not implements(self._target, JudgingTarget):
             return ""
         reason = self._target.value_objection(turned)
         if not reason or turned is command:

@@ -5,19 +5,21 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections import Counter
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Final, TypeAlias
 
 import msgspec
 
+from gateway.core.abilities import implements
 from gateway.core.bounded import Level
 from gateway.core.clock import Clock
 from gateway.core.command import Command, CommandResult, Outcome, RefusalCause
 from gateway.core.errors import StorageError
 from gateway.core.ports import CommandTarget, JudgingTarget
 from gateway.core.role import Role
-from gateway.flow.audit import NEVER_SENT, Audit, Key, Known, Opened, said_by
+from gateway.core.tasks import RunInThread
+from gateway.flow.audit import NEVER_SENT, Audit, AuditContents, Key, KnownCommand, said_by
 from gateway.flow.judgement import (
     Arrival,
     Objection,
@@ -34,14 +36,13 @@ from gateway.flow.judgement import (
 )
 from gateway.flow.memory import REFUSED, REFUSED_MAX, TAKEN, TAKEN_MAX, Memory
 from gateway.flow.point_queue import CommandTurn, PointQueues
-from gateway.flow.selections import SELECTIONS_MAX, Selected, Selections
+from gateway.flow.selections import SELECTIONS_MAX, OpenSelection, Selections
 from gateway.translate.command import ParsedCommand, Refusal
 
 log = logging.getLogger(__name__)
 
 DEADLINE_NS: Final = 10_000_000_000  # for a command whose issuer and rule set no time to live
 
-RunInThread: TypeAlias = Callable[[Callable[[], None]], Awaitable[None]]
 Progress: TypeAlias = Callable[[CommandResult], None]
 
 
@@ -58,7 +59,7 @@ class Gatekeeper:
         *,
         clock: Clock,
         audit: Audit,
-        opened: Opened,
+        opened: AuditContents,
         run_in_thread: RunInThread,
         offline_reason: Callable[[str], str],
         taken_max: int = TAKEN_MAX,
@@ -157,16 +158,16 @@ class Gatekeeper:
         objection = self._objection(command, arrival or Arrival(), policy or Policy(), route)
         if objection is not None:
             result = objection.result(command)
-            self._refused.remember(Known(key=key, said=said, result=result))
+            self._refused.remember(KnownCommand(key=key, said=said, result=result))
             return await self._refuse(command, result)
         limited = self._with_deadline(command, policy or Policy())
-        known = Known(key=key, said=said, result=command.result(Outcome.ACCEPTED))
+        known = KnownCommand(key=key, said=said, result=command.result(Outcome.ACCEPTED))
         self._taken.remember(known)
         answer = self._answers[key] = asyncio.get_running_loop().create_future()
         turn = self._queues.enter(limited, self._points[command.target].queue)
         selected = self._selections.take(command)
         try:
-            known.result = await self._carry_out(turn, route, on_progress, selected)
+            known.result = await self._execute_in_turn(turn, route, on_progress, selected)
         except BaseException:
             known.result = (
                 command.result(Outcome.UNKNOWN, "was interrupted; it may have been sent")
@@ -268,8 +269,8 @@ class Gatekeeper:
         result = command.result(Outcome.REJECTED, refusal.reason)
         return await self._refuse(command, result)
 
-    async def _carry_out(
-        self, turn: CommandTurn, route: CommandTarget, on_progress: Progress, selected: Selected | None
+    async def _execute_in_turn(
+        self, turn: CommandTurn, route: CommandTarget, on_progress: Progress, selected: OpenSelection | None
     ) -> CommandResult:
         command = turn.command
         try:
@@ -361,7 +362,7 @@ class Gatekeeper:
             log.error("a refused command is not in the audit file", extra=_facts(command, result, error))
         return result
 
-    async def _answer_again(self, command: Command, known: Known, said: bytes) -> CommandResult:
+    async def _answer_again(self, command: Command, known: KnownCommand, said: bytes) -> CommandResult:
         if said != known.said:
             target, value = msgspec.json.decode(known.said)
             reason = f"the id was used before, for {target} = {value}; expected an id of its own"
@@ -408,7 +409,7 @@ class Gatekeeper:
         """What is wrong with it whenever it comes: its point, or its value."""
         if (objection := objection_to_target(command, self._points)) is not None:
             return objection
-        if route is None or not isinstance(route, JudgingTarget):
+        if not implements(route, JudgingTarget):
             return None
         try:
             reason = route.value_objection(command)

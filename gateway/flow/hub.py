@@ -18,7 +18,7 @@ from gateway.flow.expressions import BlockExpressions
 from gateway.flow.image import Image
 from gateway.flow.overrides import Overrides, Shown
 from gateway.flow.reading_pace import ReadingPace, Window
-from gateway.flow.report import Reporter, ReportOn, ReportPolicy, Standing
+from gateway.flow.report import PointReportState, Reporter, ReportOn, ReportPolicy
 from gateway.flow.resettable_counters import ResettableCounters
 from gateway.flow.virtual import VirtualTags
 from gateway.flow.virtual_plan import VirtualPlan
@@ -325,7 +325,7 @@ class Hub:
             for made in self._virtual.follow(self._clock.wall_ns(), self._clock.monotonic_ns()):
                 self.put(made)
 
-    def standing(self, stream: str, layout: Layout, column: int) -> Standing | None:
+    def standing(self, stream: str, layout: Layout, column: int) -> PointReportState | None:
         """How far one point is in a stream; None where nothing of it was sent there yet."""
         found = (
             feed.reporter.standing(column) for feed in self._feeds.get(layout, ()) if feed.name == stream
@@ -534,13 +534,18 @@ class Hub:
         batch.epoch = self._epoch
         batch.seq = self._seq
         gathered = self._gathered
-        if gathered is None:
-            return self._append(((feed, batch),))
-        gathered.reported.append((feed, batch))
-        return gathered
+        if gathered is not None:
+            gathered.reported.append((feed, batch))
+            return gathered
+        self._receipts[feed.lane] = receipt = self._journal.append(((batch, feed.name),), lane=feed.lane)
+        self.counters.records += 1
+        self.counters.values_reported += len(batch.values)
+        for outbox in feed.outboxes:
+            outbox.offer(batch, feed.name)
+        return receipt
 
     def _append(self, reported: Sequence[tuple[_ReportStream, Batch]]) -> Receipt:
-        """To the journal, once for each lane, and to those who deliver it."""
+        """What was gathered: to the journal, once for each lane, and to those who deliver it."""
         lanes: dict[Priority, list[tuple[Batch, str]]] = {}
         for feed, batch in reported:
             assert feed.lane is not None

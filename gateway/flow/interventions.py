@@ -12,7 +12,6 @@ from typing import Final
 
 import msgspec
 
-from gateway.core.errors import StorageError
 from gateway.core.point import Value
 from gateway.disk.filesystem import FileSystem
 from gateway.disk.whole import WholeFile
@@ -116,11 +115,7 @@ class InterventionFile:
 
     def read(self) -> Interventions:
         """What holds. Raises `StorageError` where that cannot be told: then nothing may be assumed."""
-        body = self._file.read()
-        try:
-            return Interventions(() if body is None else msgspec.json.decode(body, type=list[Intervention]))
-        except msgspec.MsgspecError as error:
-            raise StorageError(f"{self._file.path}: is of another version: {error}") from error
+        return Interventions(self._file.read_json(list[Intervention], default=[]))
 
     def write(self, interventions: Interventions) -> None:
         """Durable once it returns; a crash leaves the old ones or the new ones. Raises `StorageError`."""

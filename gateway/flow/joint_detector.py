@@ -14,7 +14,7 @@ from typing import Final
 import msgspec
 
 from gateway.core.quality import BAD, NOT_YET_READ
-from gateway.flow.detectors import SHORT_SHARE, Judged, Moment, Setting, Shown, share
+from gateway.flow.detectors import SHORT_SHARE, Judged, PeakScore, ReadingTime, Setting, share
 
 LOOKS: Final = 10_000  # in the time that it learns
 FIT_SHARE: Final = 2 / 3
@@ -25,7 +25,7 @@ _EXACT: Final = 1e-9
 _NOT_YET: Final[Judged] = (None, BAD | NOT_YET_READ)
 
 
-class Joint(msgspec.Struct):
+class JointDetector(msgspec.Struct):
     """One for the tags of a machine."""
 
     short: list[float] = []
@@ -41,9 +41,9 @@ class Joint(msgspec.Struct):
     total: float = 0.0
     judged: int = 0
     latest: float = 0.0
-    shown: Shown = msgspec.field(default_factory=Shown)
+    shown: PeakScore = msgspec.field(default_factory=PeakScore)
 
-    def judge(self, values: Sequence[float], moment: Moment, setting: Setting) -> Judged:
+    def judge(self, values: Sequence[float], moment: ReadingTime, setting: Setting) -> Judged:
         """See `Detector`."""
         learn_s = setting.learn_s
         if len(self.short) != len(values):

@@ -8,7 +8,7 @@ from typing import Final
 
 from gateway.core.bounded import Bound
 from gateway.core.command import Outcome
-from gateway.flow.audit import Key, Known
+from gateway.flow.audit import Key, KnownCommand
 from gateway.flow.point_queue import IN_PROGRESS_MAX, WAITING_MAX
 
 TAKEN_MAX: Final = 10_000  # ids of accepted commands remembered; beyond it the oldest are forgotten
@@ -37,8 +37,8 @@ class Memory:
 
     __slots__ = ("_known", "forgotten", "limit")
 
-    def __init__(self, known: Iterable[Known], limit: int) -> None:
-        self._known: OrderedDict[Key, Known] = OrderedDict()
+    def __init__(self, known: Iterable[KnownCommand], limit: int) -> None:
+        self._known: OrderedDict[Key, KnownCommand] = OrderedDict()
         self.limit = limit
         self.forgotten = 0
         for one in known:
@@ -47,10 +47,10 @@ class Memory:
     def __len__(self) -> int:
         return len(self._known)
 
-    def get(self, key: Key) -> Known | None:
+    def get(self, key: Key) -> KnownCommand | None:
         return self._known.get(key)
 
-    def remember(self, known: Known) -> None:
+    def remember(self, known: KnownCommand) -> None:
         self._known[known.key] = known
         while len(self._known) > self.limit:
             key, oldest = next(iter(self._known.items()))

@@ -19,7 +19,7 @@ Way: TypeAlias = Literal["median", "vote"]
 _WAYS: Final[dict[str, Way]] = {"median": "median", "vote": "vote"}
 
 
-class Redundant(msgspec.Struct, frozen=True):
+class RedundancyRule(msgspec.Struct, frozen=True):
     """How several sensors become one value."""
 
     way: Way
@@ -50,7 +50,7 @@ class Redundant(msgspec.Struct, frozen=True):
         return None, worst(reasons, BAD | DISAGREE)
 
 
-def redundant(expression: Expression, tolerance: float | None) -> Redundant | None:
+def redundant(expression: Expression, tolerance: float | None) -> RedundancyRule | None:
     """What an expression is that has nothing but `median(…)` or `vote(…)` of tags; None for others."""
     tree = expression.tree
     if not isinstance(tree, ast.Call) or not isinstance(tree.func, ast.Name):
@@ -58,4 +58,4 @@ def redundant(expression: Expression, tolerance: float | None) -> Redundant | No
     way = _WAYS.get(tree.func.id)
     if way is None or not all(isinstance(one, ast.Name) for one in tree.args):
         return None
-    return Redundant(way, tolerance)
+    return RedundancyRule(way, tolerance)

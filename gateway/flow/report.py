@@ -35,7 +35,7 @@ class ReportPolicy(msgspec.Struct, frozen=True):
     heartbeat_ns: int = 0  # at least one report of each point in this time
 
 
-class Standing(msgspec.Struct, frozen=True, kw_only=True):
+class PointReportState(msgspec.Struct, frozen=True, kw_only=True):
     """Where one point stands: what was sent of it last, and what would have to happen for more."""
 
     policy: ReportPolicy
@@ -172,12 +172,12 @@ class Reporter:
         told.kind = Kind.SNAPSHOT
         return told
 
-    def standing(self, column: int) -> Standing | None:
+    def standing(self, column: int) -> PointReportState | None:
         """Of the point in a column of the layout; None where nothing was sent yet, or it is not ours."""
         place = self._place.get(column)
         if place is None or self._latest is None:
             return None
-        return Standing(
+        return PointReportState(
             policy=msgspec.structs.replace(self._policy, min_ns=self._min_ns),
             deadband=deadband_of(self._layout, column),
             last=self._last[place],

@@ -33,7 +33,7 @@ SELECTED: Final = Bound(
 Note: TypeAlias = Callable[[Command, CommandResult, str], Awaitable[None]]
 
 
-class Selected(msgspec.Struct, eq=False):
+class OpenSelection(msgspec.Struct, eq=False):
     """One selection, from the question to its use, its cancellation or its end."""
 
     command: Command  # as a command would be: who, which point, which value
@@ -49,7 +49,7 @@ class Selections:
         """`note(command, result, step)` writes a line to the audit file; it raises `StorageError`."""
         self._clock = clock
         self._note = note
-        self._by_target: dict[str, Selected] = {}
+        self._by_target: dict[str, OpenSelection] = {}
         self._crowded_out = 0
 
     def level(self) -> Level:
@@ -86,7 +86,7 @@ class Selections:
 
         A route whose driver cannot select accepts: the checks and the reservation alone are the selection.
         """
-        selected = Selected(command, route, asyncio.get_running_loop().create_future())
+        selected = OpenSelection(command, route, asyncio.get_running_loop().create_future())
         self._by_target[command.target] = selected
         result = command.result(Outcome.REJECTED)
         try:
@@ -97,7 +97,7 @@ class Selections:
                 self._end(selected)
         return result
 
-    async def _ask(self, selected: Selected) -> CommandResult:
+    async def _ask(self, selected: OpenSelection) -> CommandResult:
         command, route = selected.command, selected.route
         accepted = command.result(Outcome.ACCEPTED)
         try:
@@ -120,7 +120,7 @@ class Selections:
         await self._write_down(command, result, "select")
         return msgspec.structs.replace(result, id=command.id)
 
-    def take(self, command: Command) -> Selected | None:
+    def take(self, command: Command) -> OpenSelection | None:
         """The selection that `command` uses up; None where it names none. `objection` had none."""
         if not command.selection:
             return None
@@ -144,7 +144,7 @@ class Selections:
         if selected is not None:
             await self.give_up(selected, "cancelled by its issuer")
 
-    async def give_up(self, selected: Selected, reason: str) -> None:
+    async def give_up(self, selected: OpenSelection, reason: str) -> None:
         """End it here and at the device."""
         self._end(selected)
         await self._forget_at_device(selected)
@@ -152,7 +152,7 @@ class Selections:
         result = command.result(Outcome.EXPIRED, reason)
         await self._write_down(command, result, "cancel")
 
-    async def _forget_at_device(self, selected: Selected) -> None:
+    async def _forget_at_device(self, selected: OpenSelection) -> None:
         route, command = selected.route, selected.command
         if not isinstance(route, SelectTarget):
             return
@@ -171,11 +171,11 @@ class Selections:
                 extra={"target": command.target, "id": command.id, "fault": str(error)},
             )
 
-    def _find(self, selection: str) -> Selected | None:
+    def _find(self, selection: str) -> OpenSelection | None:
         found = (one for one in self._by_target.values() if one.command.id == selection and one.until_ns)
         return next(found, None)
 
-    def _end(self, selected: Selected) -> None:
+    def _end(self, selected: OpenSelection) -> None:
         if self._by_target.get(selected.command.target) is selected:
             del self._by_target[selected.command.target]
         if not selected.over.done():

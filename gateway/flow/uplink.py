@@ -7,7 +7,7 @@ an `UplinkPlugin`. Its `compile_uplink` works out everything that needs no netwo
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final, Protocol, TypeAlias, runtime_checkable
 
@@ -23,6 +23,7 @@ from gateway.core.driver import LinkState
 from gateway.core.errors import Problem
 from gateway.core.point import Layout, Value
 from gateway.core.quality import Quality
+from gateway.core.tasks import Launch, RunInThread
 from gateway.disk.filesystem import FileSystem
 from gateway.flow.hub import Stream
 from gateway.flow.image import Image
@@ -162,8 +163,8 @@ class UplinkPorts(msgspec.Struct, frozen=True, kw_only=True):
     """What the gateway offers one uplink."""
 
     clock: Clock
-    launch: Callable[[str, Coroutine[Any, Any, None]], None]  # runs a coroutine once in a task of its own
-    run_in_thread: Callable[[Callable[[], None]], Awaitable[None]]  # for reading and writing small files
+    launch: Launch  # runs a coroutine once in a task of its own
+    run_in_thread: RunInThread  # for reading and writing small files
     filesystem: FileSystem
     state: Path  # the state directory
     commands: UplinkCommands

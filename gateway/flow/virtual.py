@@ -15,7 +15,7 @@ from gateway.core.quality import BAD, INVALID, NOT_YET_READ, STALE, UNCERTAIN, Q
 from gateway.flow.counters import Count, start_of, what
 from gateway.flow.expressions import CLASSES
 from gateway.flow.image import Image, stale_after_ns
-from gateway.flow.virtual_parts import CalculatedTag, Memory, ResultBlock, Steps, Together, UpdateContext
+from gateway.flow.virtual_parts import CalculatedTag, CombinedTags, Memory, ResultBlock, Steps, UpdateContext
 from gateway.flow.virtual_plan import Source, VirtualPlan
 
 if TYPE_CHECKING:
@@ -23,6 +23,7 @@ if TYPE_CHECKING:
 
 NEVER_READ: Final = BAD | NOT_YET_READ
 LOOK_EVERY_NS: Final = 1_000_000_000  # for values that nobody reads any more
+IN_TRANSIT_NS: Final = 1_000_000_000  # how long an event may be on its way without counting as late
 TOGETHER_SHARE: Final = 4  # tags are calculated alone where less than a quarter of them may have changed
 _STALE: Final = UNCERTAIN | STALE
 
@@ -42,6 +43,7 @@ class VirtualTags:
         self._values: list[Value] = [None] * count
         self._quality: list[Quality] = [NEVER_READ] * count
         self._source_ns: list[int | None] = [None] * count
+        self._our_time_ns = [0] * count  # of results that are dated by our clock; else 0
         self._time_quality: list[Quality] = [0] * count
         self._has_times = False  # whether any device ever gave one
         self._classes: dict[int, type | tuple[type, ...]] = {}  # of what devices give
@@ -271,6 +273,10 @@ class VirtualTags:
             for tag in steps.tags:
                 self._date(tag)
         self._renew(tags, changed, moment)
+        if self._has_times:
+            for tag in steps.tags:
+                is_ours = self._source_ns[tag.place] is None and not self._quality[tag.place] & BAD
+                self._our_time_ns[tag.place] = moment.received_ns if is_ours else 0
         for block in steps.blocks:
             batch = self._batch(block, changed, moment)
             if batch is not None:
@@ -293,7 +299,7 @@ class VirtualTags:
                 values[tag.place], qualities[tag.place] = value, quality
                 changed.add(tag.place)
 
-    def _calculate_together(self, quick: Together, changed: set[int]) -> bool:
+    def _calculate_together(self, quick: CombinedTags, changed: set[int]) -> bool:
         """Whether that was possible, and worth it."""
         values, qualities = self._values, self._quality
         if len(changed) * TOGETHER_SHARE < len(quick.tags) or self._forced:
@@ -314,7 +320,11 @@ class VirtualTags:
         """The newest of the devices' times, where each of its tags has one: none is made up."""
         times = [None if slot in self._forced else self._source_ns[slot] for slot in tag.slots]
         known = [time for time in times if time is not None]
-        self._source_ns[tag.place] = max(known) if known and len(known) == len(times) else None
+        newest_ns = max(known) if known and len(known) == len(times) else None
+        # An event that was on its way would date this result before the one that it replaces.
+        if newest_ns is not None and 0 < self._our_time_ns[tag.place] - newest_ns <= IN_TRANSIT_NS:
+            newest_ns = None
+        self._source_ns[tag.place] = newest_ns
         doubt = 0
         for slot in tag.slots:
             doubt = worst(doubt, self._time_quality[slot])

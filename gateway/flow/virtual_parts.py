@@ -9,7 +9,7 @@ import msgspec
 
 from gateway.core.batch import Batch, Cause, Kind
 from gateway.core.point import Layout, Value
-from gateway.flow.expressions import Quick
+from gateway.flow.expressions import FastPath
 from gateway.flow.virtual_plan import VirtualPoint
 
 if TYPE_CHECKING:
@@ -102,7 +102,7 @@ class Steps:
     def __init__(self, picks: Iterable[tuple[int, int]]) -> None:
         self.picks = dict(picks)  # column → place
         self.latest: Batch | None = None  # whole, as it is in the places
-        self.quick: Together | None = None
+        self.quick: CombinedTags | None = None
         self.rest: list[CalculatedTag] = []  # those that are not calculated together
         self.tags: list[CalculatedTag] = []
         self.blocks: list[ResultBlock] = []
@@ -112,11 +112,11 @@ class Steps:
     def put_together(self, alone: list[CalculatedTag]) -> None:
         """`alone`: those of its tags that are made of devices' values only, and look at nothing else."""
         together = set(alone) if len(alone) >= TOGETHER_MIN else set[CalculatedTag]()
-        self.quick = Together(alone) if together else None
+        self.quick = CombinedTags(alone) if together else None
         self.rest = [tag for tag in self.tags if tag not in together]
 
 
-class Together:
+class CombinedTags:
     """The tags that are made of devices' values alone and look at nothing else: one function for all."""
 
     __slots__ = ("all", "inputs", "places", "tags")
@@ -125,7 +125,7 @@ class Together:
         self.tags = tags
         self.places = [tag.place for tag in tags]
         self.inputs = sorted({slot for tag in tags for slot in tag.slots})
-        self.all = Quick(
+        self.all = FastPath(
             [
                 ({f"_{number}_": slot for number, slot in enumerate(tag.slots)}, tag.point.shown)
                 for tag in tags

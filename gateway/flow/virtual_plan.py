@@ -9,7 +9,7 @@ import msgspec
 
 from gateway.core.point import Layout, Value
 from gateway.flow.expressions import TagExpression
-from gateway.flow.redundant import Redundant
+from gateway.flow.redundant import RedundancyRule
 from gateway.translate.expression_tags import Input
 
 if TYPE_CHECKING:  # a site without detectors does not load them
@@ -25,7 +25,7 @@ class VirtualPoint(msgspec.Struct, frozen=True, kw_only=True):
     shown: TagExpression
     names: tuple[str, ...]  # prev, dt, now: what it uses besides tags
     inputs: tuple[Input, ...]
-    redundant: Redundant | None = None  # its tags are sensors of one thing
+    redundant: RedundancyRule | None = None  # its tags are sensors of one thing
     detector: Setting | None = None  # it judges what the expression gives
     start: Value = None  # what `prev` is at first
     sources: frozenset[Source]

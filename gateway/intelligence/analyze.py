@@ -11,9 +11,9 @@ import math
 import secrets
 import subprocess
 import sys
-from collections.abc import Awaitable, Callable, Coroutine, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
-from typing import Any, Final
+from typing import Final
 
 import msgspec
 
@@ -24,10 +24,12 @@ from gateway.api.history import HistorySource, make_question
 from gateway.api.source import rfc3339
 from gateway.config.analyze import AnalyzeSection
 from gateway.config.values import duration_text
+from gateway.core.clock import NS_PER_S
 from gateway.core.errors import GatewayError
 from gateway.core.point import Point, ValueType
 from gateway.core.service import Service
-from gateway.core.time_spans import DAY_S, SECOND_NS
+from gateway.core.tasks import Launch
+from gateway.core.time_spans import DAY_S
 from gateway.flow.image import Reading
 from gateway.flow.uplink import CommandMessage
 from gateway.journal.buckets import Bucket
@@ -79,7 +81,7 @@ class Analysis(Service[AnalyzeSection]):
         read: Callable[[str, str], Reading | None],
         publish: Publish,
         connection: Callable[[str], int],
-        launch: Callable[[str, Coroutine[Any, Any, None]], None],
+        launch: Launch,
     ) -> None:
         """`connection(uplink)`: 0 while there is none."""
         self._history: Final = history
@@ -123,7 +125,7 @@ class Analysis(Service[AnalyzeSection]):
 
         async def work() -> None:
             try:
-                advice = await self.forecast(tag, ahead_ns / SECOND_NS)
+                advice = await self.forecast(tag, ahead_ns / NS_PER_S)
             except GatewayError as error:
                 refused(404, str(error))
             except asyncio.CancelledError:
@@ -151,7 +153,7 @@ class Analysis(Service[AnalyzeSection]):
         if point.type not in {ValueType.INT, ValueType.FLOAT}:
             raise GatewayError(f"{tag} is {point.type.value}, expected a number")
         answer, by = await self._answer(await self._question(point, ahead_s))
-        return _advice(point, self._history.wall_ns() + int(ahead_s * SECOND_NS), answer, by)
+        return _advice(point, self._history.wall_ns() + int(ahead_s * NS_PER_S), answer, by)
 
     async def advise_on(self, series: SeriesQuestion) -> SeriesAdvice:
         """For the policies between sites. Raises `GatewayError` where nobody can say."""
@@ -165,7 +167,7 @@ class Analysis(Service[AnalyzeSection]):
             every_s=series.every_s,
             to=rfc3339(self._history.wall_ns()),
             values=list(series.values),
-            within_s=min(self._section.within_ns / SECOND_NS, max(1.0, series.within_s - LOCAL_S)),
+            within_s=min(self._section.within_ns / NS_PER_S, max(1.0, series.within_s - LOCAL_S)),
             choices=series.choices,
         )
         answer, by = await self._answer(question)
@@ -205,7 +207,7 @@ class Analysis(Service[AnalyzeSection]):
             every_s=every_s,
             to=rfc3339(rows[-1].end_ns),
             values=[row.mean for row in rows],
-            within_s=self._section.within_ns / SECOND_NS,
+            within_s=self._section.within_ns / NS_PER_S,
         )
 
     async def _far_away(self, question: Question) -> Answer | None:
@@ -263,10 +265,10 @@ class LocalAnalyst:
         if found is None:
             known = sum([value is not None for value in question.values])
             seen, needed = (
-                duration_text(int(question.every_s * count) * SECOND_NS)
+                duration_text(int(question.every_s * count) * NS_PER_S)
                 for count in (known, max(VALUES_MIN, 3 * ahead))
             )
-            since = duration_text(int(question.every_s * missing) * SECOND_NS)
+            since = duration_text(int(question.every_s * missing) * NS_PER_S)
             reason = f", as it has no good value since {since}" if missing else ""
             raise GatewayError(
                 f"too little is recorded of {question.tag}: {seen}, and {needed} are needed{reason}"

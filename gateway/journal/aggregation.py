@@ -16,8 +16,8 @@ from gateway.journal.distinct import Distinct
 from gateway.journal.findings import Findings, Held
 from gateway.journal.lane_scan import LaneScan, Part
 from gateway.journal.parts import Known, before, spanning
-from gateway.journal.places import Places, Run
-from gateway.journal.samples import Gap, Sample, Why
+from gateway.journal.samples import Gap, GapReason, Sample
+from gateway.journal.segment_index import Run, SegmentIndex
 
 LOOK_BACK_BYTES_MAX: Final = 64 << 20  # read to find what held at the beginning; beyond it, that is not known
 
@@ -125,7 +125,7 @@ class LaneAggregation:
 
     def _follow(self, item: Item, epoch: int) -> None:
         if isinstance(item, Gap):  # what was lost may have been later: the next page looks for itself
-            if item.why is Why.DAMAGED:
+            if item.why is GapReason.DAMAGED:
                 self._last = None
             return
         if self._last is None or not item:
@@ -191,7 +191,7 @@ def read_parts(scan: LaneScan, parts: list[Part], end_ns: int) -> Iterator[Item 
         yield gap
 
 
-def around(known: Known, from_ns: int, to_ns: int) -> list[tuple[Segment, Places]]:
+def around(known: Known, from_ns: int, to_ns: int) -> list[tuple[Segment, SegmentIndex]]:
     """Segments in which points of the time are defined, that before it included."""
     parts = spanning(known, from_ns, to_ns)
     first = next(before(known, parts, from_ns), None)

@@ -8,7 +8,7 @@ import msgspec
 
 from gateway.disk.record import Position
 from gateway.journal.choice import ABOVE
-from gateway.journal.cursor import Cursor, Full
+from gateway.journal.cursor import Cursor, OverflowPolicy
 from gateway.journal.marks import Mark, Marks
 
 NEVER: Final = 1 << 63  # an offset no lane reaches
@@ -45,9 +45,9 @@ class Extent(msgspec.Struct, frozen=True):
 
     def look_at(self, cursor: Cursor, *, is_thinning_ready: bool) -> int:
         """The offset of the lane from which on something may have to be done about it."""
-        if cursor.full is Full.BLOCK:
+        if cursor.full is OverflowPolicy.BLOCK:
             return self.marks.before(cursor.low).offset + cursor.max_bytes + 1
-        if cursor.full is Full.THIN and is_thinning_ready:
+        if cursor.full is OverflowPolicy.THIN and is_thinning_ready:
             return self.marks.before(cursor.low).offset + int(cursor.max_bytes * ABOVE) + 1
         behind = self.marks.after(cursor.low)
         return (self.offset if behind is None else behind.offset) + cursor.max_bytes

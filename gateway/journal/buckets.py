@@ -18,14 +18,14 @@ from typing import Final
 
 import msgspec
 
+from gateway.core.clock import NS_PER_S
 from gateway.core.point import Point, Value
 from gateway.core.quality import is_good, of_value
 from gateway.core.time_functions import FUNCTIONS, Function, State, Times, joined
 from gateway.journal.samples import Sample
 
 LONG_AGO_NS: Final = -(1 << 63)
-SECOND_NS: Final = 1_000_000_000
-STEP_NS: Final = SECOND_NS  # wall clock and running time apart by more: the clock was set
+STEP_NS: Final = NS_PER_S  # wall clock and running time apart by more: the clock was set
 
 
 class Bucket(msgspec.Struct, frozen=True, kw_only=True):
@@ -249,7 +249,7 @@ class Track:
     ) -> None:
         """One value for each function: recorded, or held for a while."""
         recorded = () if held_ns or is_head else (value,)
-        times = Times((held_ns / SECOND_NS,), (at_ns / SECOND_NS,))
+        times = Times((held_ns / NS_PER_S,), (at_ns / NS_PER_S,))
         for place, function in enumerate(self._functions):
             if (is_late and function.is_ordered) or (is_head and not function.is_ordered):
                 continue

@@ -12,7 +12,7 @@ from gateway.disk.record import Position
 from gateway.disk.segment import Segment
 from gateway.journal import codec
 from gateway.journal.acknowledged import Range
-from gateway.journal.cursor import Cursor, Full
+from gateway.journal.cursor import Cursor, OverflowPolicy
 from gateway.journal.history import segment_note
 from gateway.journal.settings import JournalSettings
 from gateway.journal.thinning import FACTOR_MAX, Task
@@ -31,7 +31,7 @@ class Choice(msgspec.Struct, frozen=True):
 
 def is_due(lag_bytes: int, cursor: Cursor) -> bool:
     """Whether a backlog of so many bytes should be thinned."""
-    return cursor.full is Full.THIN and lag_bytes > int(cursor.max_bytes * ABOVE)
+    return cursor.full is OverflowPolicy.THIN and lag_bytes > int(cursor.max_bytes * ABOVE)
 
 
 def choose(

@@ -20,7 +20,7 @@ from gateway.core.point import Layout, Point, TemplatePoints, Value, ValueType
 from gateway.core.quality import Quality
 from gateway.disk.record import Entry, Position
 from gateway.journal.boots import Boot
-from gateway.journal.places import Doubt, Places, Span, times_and_doubt
+from gateway.journal.segment_index import SegmentIndex, Span, UndatedTimes, times_and_doubt
 
 
 class RecordType(enum.IntEnum):
@@ -79,7 +79,7 @@ class SegmentNote(msgspec.Struct, array_like=True, frozen=True):
 
     elapsed_ns: int
     counts: dict[str, int]
-    places: Places | None = None  # none in what older versions sealed
+    places: SegmentIndex | None = None  # none in what older versions sealed
     thinned: dict[str, int] = {}  # stream → of how many values one was kept
 
 
@@ -253,7 +253,7 @@ def decode_batch(entry: Entry, layout: Layout) -> Batch:
     )
 
 
-def batch_times(entry: Entry) -> tuple[Span, Doubt | None]:
+def batch_times(entry: Entry) -> tuple[Span, UndatedTimes | None]:
     """Between which times its values lie, and what is doubtful of them.
 
     A fraction of the cost of decoding it. Raises as `decode_batch`.

@@ -13,7 +13,7 @@ from gateway.journal.codec import CursorNote
 NO_MARK: Final[Position] = (1 << 32, 0)  # behind every position
 
 
-class Full(enum.Enum):
+class OverflowPolicy(enum.Enum):
     """What gives way when a cursor's bound is reached."""
 
     DROP_OLDEST = "drop_oldest"  # the cursor jumps forward, and what it lost is counted
@@ -36,7 +36,7 @@ class Cursor:
         ranges: tuple[Range, ...],
         keep_ns: int,
         max_bytes: int,
-        full: Full,
+        full: OverflowPolicy,
         ranges_max: int,
         changed: Callable[[], None],
         marks_at: Callable[[Position], tuple[Position, Position]] = lambda _: ((0, 0), NO_MARK),

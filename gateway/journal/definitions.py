@@ -9,13 +9,13 @@ from gateway.core.point import Layout
 from gateway.disk.log import Log
 from gateway.journal import codec
 from gateway.journal.codec import Layouts, RecordType
-from gateway.journal.placed import LanePlaces
+from gateway.journal.lane_index import LaneIndex
 
 
 class Definitions:
     """Of the active segment of one lane. For the owner's thread."""
 
-    def __init__(self, log: Log, places: LanePlaces, layouts: Layouts, config_version: str) -> None:
+    def __init__(self, log: Log, places: LaneIndex, layouts: Layouts, config_version: str) -> None:
         self.config_version = config_version  # of layouts defined from now on
         self.layout_ids: dict[Layout, bytes] = {}
         self.tags: dict[str, int] = {}
@@ -42,7 +42,7 @@ class Definitions:
         """Define it; its tag."""
         tag = self.reserve(stream)
         if (active := self._log.active) is not None:
-            self._places.book(active).add_stream(tag, active.planned)
+            self._places.builder(active).add_stream(tag, active.planned)
         self._log.append(RecordType.STREAM, self._log.end, 0, 0, codec.encode_stream(stream))
         self.tags[stream] = tag
         return tag
@@ -57,7 +57,7 @@ class Definitions:
                 f"{layout!r}: its definition has the checksum of another one; rename its scan class"
             )
         if (active := self._log.active) is not None:
-            self._places.book(active).add_layout(layout_id, active.planned)
+            self._places.builder(active).add_layout(layout_id, active.planned)
         self._log.append(RecordType.LAYOUT, self._log.end, 0, 0, body)
         self.layout_ids[layout] = layout_id
         return layout_id

@@ -9,7 +9,7 @@ from gateway.core.point import Value
 from gateway.core.quality import Quality
 from gateway.disk.record import Position
 from gateway.journal.buckets import STEP_NS
-from gateway.journal.samples import Gap, Sample, Why
+from gateway.journal.samples import Gap, GapReason, Sample
 
 _Moment: TypeAlias = tuple[int, int, int]  # epoch, running time, wall clock
 _Said: TypeAlias = tuple[int, Value, Quality]
@@ -55,4 +55,4 @@ class Distinct:
         self._epoch, self._monotonic_ns, self._wall_ns = epoch, monotonic_ns, wall_ns
         if not is_known or abs(wall_ns - expected_ns) <= STEP_NS:
             return None
-        return Gap(key=(epoch, sample.key[1], -1), from_ns=expected_ns, to_ns=wall_ns, why=Why.STEPPED)
+        return Gap(key=(epoch, sample.key[1], -1), from_ns=expected_ns, to_ns=wall_ns, why=GapReason.STEPPED)

@@ -9,14 +9,14 @@ from typing import Final, TypeAlias
 import msgspec
 
 from gateway.core.point import Layout
-from gateway.core.time_functions import Asked
+from gateway.core.time_functions import FunctionCall
 from gateway.disk.record import Position
 from gateway.disk.segment import Segment
 from gateway.journal.boots import Boot
 from gateway.journal.buckets import Bucket
 from gateway.journal.lane_scan import Part, Pick, Wanted
-from gateway.journal.places import Places
 from gateway.journal.samples import Sample
+from gateway.journal.segment_index import SegmentIndex
 
 QUESTIONS_MAX: Final = 4  # whose next page may be asked for; of others it is found out again
 HELD_MAX: Final = 6  # ends of chunks, of all lanes
@@ -41,7 +41,7 @@ class PageKey(msgspec.Struct, frozen=True):
     after: str
     to_ns: int
     every_ns: int
-    functions: tuple[Asked, ...]
+    functions: tuple[FunctionCall, ...]
     limit: int
 
 
@@ -55,11 +55,11 @@ class Findings:
         self._pages: dict[PageKey, tuple[Sequence[Bucket], str]] = {}
         self._pages_ns = 0
 
-    def names(self, segment: Segment, places: Places) -> frozenset[str] | None:
+    def names(self, segment: Segment, places: SegmentIndex) -> frozenset[str] | None:
         """The wanted points defined in a segment; None where nobody looked."""
         return self._names.get((segment.index, segment.salt, len(places.layouts)))
 
-    def note_names(self, segment: Segment, places: Places, names: Iterable[str]) -> frozenset[str]:
+    def note_names(self, segment: Segment, places: SegmentIndex, names: Iterable[str]) -> frozenset[str]:
         """What `names` says from now on."""
         found = frozenset(names)
         self._names[segment.index, segment.salt, len(places.layouts)] = found

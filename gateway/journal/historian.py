@@ -11,7 +11,7 @@ from typing import Final, TypeAlias
 import msgspec
 
 from gateway.core.errors import GatewayError, StorageError
-from gateway.core.time_functions import Asked
+from gateway.core.time_functions import FunctionCall
 from gateway.disk.filesystem import FileSystem
 from gateway.disk.record import Damage
 from gateway.disk.segment import Segment
@@ -21,6 +21,7 @@ from gateway.journal.buckets import Bucket, Spans, Track
 from gateway.journal.codec import Layouts
 from gateway.journal.distinct import Distinct
 from gateway.journal.findings import FindingsByQuestion, PageKey
+from gateway.journal.lane_index import DECODED_MAX
 from gateway.journal.lane_scan import HistoryLane, LaneScan, SegmentGone, Wanted
 from gateway.journal.parts import (
     Known,
@@ -31,9 +32,8 @@ from gateway.journal.parts import (
     recorded_since,
     touching,
 )
-from gateway.journal.placed import DECODED_MAX
-from gateway.journal.places import Places, Run
 from gateway.journal.samples import Gap, Key, Sample
+from gateway.journal.segment_index import Run, SegmentIndex
 
 LIMIT_MAX: Final = 10_000  # rows of one page
 PAGE_BYTES_MAX: Final = 32 << 20  # read for one page of raw values; with fewer rows it ends there
@@ -57,7 +57,7 @@ class Question(msgspec.Struct, frozen=True, kw_only=True):
     from_ns: int
     to_ns: int
     every_ns: int | None = None
-    functions: tuple[Asked, ...] = ()  # their states are in the buckets
+    functions: tuple[FunctionCall, ...] = ()  # their states are in the buckets
     limit: int = 1000  # rows of a page, 1 to `LIMIT_MAX`
     after: str = ""  # `Page.after` of the page before
     recorded_from_ns: int = 0  # by our clock; for raw values
@@ -75,7 +75,7 @@ class Page(msgspec.Struct, frozen=True, kw_only=True):
     after: str
 
 
-class Now(msgspec.Struct, frozen=True):
+class RunningEpoch(msgspec.Struct, frozen=True):
     """What is known of the present: values of the running epoch hold until `wall_ns`; epoch 0: none runs."""
 
     wall_ns: int
@@ -98,11 +98,11 @@ class Historian:
         self._report = report
         self._layouts = Layouts()  # of its own: the journal's belong to other threads
         self._findings = FindingsByQuestion()
-        self._known_dates: OrderedDict[tuple[str, int], tuple[Places, tuple[Boot, ...], Places]] = (
-            OrderedDict()
-        )
+        self._known_dates: OrderedDict[
+            tuple[str, int], tuple[SegmentIndex, tuple[Boot, ...], SegmentIndex]
+        ] = OrderedDict()
 
-    def ask(self, question: Question, now: Now) -> Pages:
+    def ask(self, question: Question, now: RunningEpoch) -> Pages:
         """One page. Raises `HistoryError` and `StorageError` from the steps."""
         if question.to_ns <= question.from_ns:
             raise HistoryError("the time asked for ends before it begins")
@@ -110,7 +110,7 @@ class Historian:
             raise HistoryError(f"limit: found {question.limit}, expected 1 to {LIMIT_MAX}")
         return self._guarded(question, now)
 
-    def _guarded(self, question: Question, now: Now) -> Pages:
+    def _guarded(self, question: Question, now: RunningEpoch) -> Pages:
         work = self._values if question.every_ns is None else self._buckets
         try:
             for _ in range(TRIES_MAX):
@@ -136,7 +136,7 @@ class Historian:
 
     # Raw values
 
-    def _values(self, question: Question, now: Now) -> Pages:
+    def _values(self, question: Question, now: RunningEpoch) -> Pages:
         after = _key(question.after)
         low, high = question.from_ns, question.to_ns
         known = yield from self._known()
@@ -167,7 +167,7 @@ class Historian:
 
     # Aggregates
 
-    def _buckets(self, question: Question, now: Now) -> Pages:
+    def _buckets(self, question: Question, now: RunningEpoch) -> Pages:
         every_ns = question.every_ns
         if every_ns is None or every_ns <= 0:
             raise HistoryError("every: expected a duration above 0")
@@ -241,7 +241,7 @@ class Historian:
         if len(names) > LIMIT_MAX:
             raise HistoryError(f"{len(names)} points match, at most {LIMIT_MAX} are aggregated at once")
 
-    def _dated(self, lane: HistoryLane, segment: Segment, places: Places) -> Places:
+    def _dated(self, lane: HistoryLane, segment: Segment, places: SegmentIndex) -> SegmentIndex:
         """By the boots that are known now. Kept, since each question wants it of every segment."""
         if lane.boots is None:
             return places

@@ -22,14 +22,14 @@ from gateway.disk.segment import Segment
 from gateway.disk.writer import Group, Notify, State
 from gateway.journal.boots import Boots
 from gateway.journal.codec import RECONSTRUCTED_MAX, Layouts
-from gateway.journal.cursor import Cursor, Full
+from gateway.journal.cursor import Cursor, OverflowPolicy
 from gateway.journal.historian import Historian
 from gateway.journal.jobs import Jobs, Writing
 from gateway.journal.lane import Lane, Streamed
 from gateway.journal.lane_recovery import LaneRecovery
 from gateway.journal.lane_scan import HistoryLane
 from gateway.journal.reader import Reader
-from gateway.journal.retention import Beside, Retention
+from gateway.journal.retention import ReferencedFiles, Retention
 from gateway.journal.settings import JournalSettings
 from gateway.journal.stats import JournalStats, lane_stats
 
@@ -80,7 +80,7 @@ class Journal:
         writing: Writing = Writing.THREAD,
         history_keep_ns: int = 0,
         history_max_bytes: int = 0,
-        beside: Beside | None = None,
+        beside: ReferencedFiles | None = None,
     ) -> None:
         """With `history_keep_ns` what was delivered stays so long, `history_max_bytes` in all.
 
@@ -248,7 +248,7 @@ class Journal:
         streams: frozenset[str],
         keep_ns: int,
         max_bytes: int,
-        full: Full,
+        full: OverflowPolicy,
         is_precise: bool = False,
     ) -> Cursor:
         """The cursor of this name where it was, or a new one at the end. Raises `ConfigError`.

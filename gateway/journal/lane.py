@@ -19,7 +19,7 @@ from gateway.disk.filesystem import FileSystem
 from gateway.disk.log import Log
 from gateway.disk.record import OVERHEAD_BYTES, Damage, Entry, Position, Record
 from gateway.disk.segment import Segment
-from gateway.disk.writer import Group, Notify, Saving, State
+from gateway.disk.writer import Group, Notify, PackingGain, State
 from gateway.journal import codec
 from gateway.journal.boots import Boots
 from gateway.journal.bounds import NEVER, Extent
@@ -32,16 +32,16 @@ from gateway.journal.codec import (
     RecordType,
     SegmentNote,
 )
-from gateway.journal.cursor import NO_MARK, Cursor, Full
+from gateway.journal.cursor import NO_MARK, Cursor, OverflowPolicy
 from gateway.journal.definitions import Definitions
 from gateway.journal.history import History, segment_note
 from gateway.journal.inventory import Missing, Waiting
 from gateway.journal.jobs import Jobs
+from gateway.journal.lane_index import LaneIndex
 from gateway.journal.lane_inventory import LaneInventory
 from gateway.journal.lane_recovery import LaneRecovery
 from gateway.journal.lane_thinning import LaneThinning
 from gateway.journal.marks import Mark, Marks
-from gateway.journal.placed import LanePlaces
 from gateway.journal.settings import JournalSettings
 
 Streamed: TypeAlias = tuple[Batch, str]
@@ -81,7 +81,7 @@ class Lane:
         self.cursors: dict[str, Cursor] = {}
         self.deleted_segments = 0
         self.keeps_history = False  # segments that every cursor passed stay until `delete_passed`
-        self.places = LanePlaces()
+        self.places = LaneIndex()
         self.inventory = LaneInventory(directory, filesystem)
         self._settings = settings
         self.thinning = LaneThinning(
@@ -236,7 +236,9 @@ class Lane:
             raise InvariantError(f"lane {self.priority.name}: no segment to append to")
         tags, layout_ids = definitions.tags, definitions.layout_ids
         room = min(self._settings.segment_bytes, self._mark_due - self._base, self._bound - self._base)
-        end, size, records = log.end, 0, list[Record]()
+        end, size = log.end, 0
+        records: list[Record] = []
+        taken: list[Batch] = []
         for batch, stream in batches:
             before, end = end, (batch.epoch, batch.seq)
             if batch.epoch != epoch or end <= before:
@@ -245,15 +247,15 @@ class Lane:
             layout_id = layout_ids.get(batch.layout) or definitions.layout(batch.layout)
             body = codec.encode_batch(batch, layout_id)
             records.append((end, tag, batch.received_ns, body))
+            taken.append(batch)
             size += len(body) + OVERHEAD_BYTES
             if active.size + size >= room:
                 break
-        some = batches if len(records) == len(batches) else batches[: len(records)]
-        self.places.book(active).add_batches(active.planned, log.end, [batch for batch, _ in some])
+        self.places.builder(active).add_batches(active.planned, log.end, taken)
         self._newest = log.append_all(RecordType.BATCH, records)
         self._data_end = end
         last_of, counts, values = self._last_of, self._counts, self.inventory.values
-        for batch, stream in some:
+        for batch, stream in batches[: len(taken)]:
             last_of[stream] = (epoch, batch.seq)
             counts[stream] += 1
             values[stream] += len(batch.values)
@@ -268,7 +270,7 @@ class Lane:
         streams: frozenset[str],
         keep_ns: int,
         max_bytes: int,
-        full: Full,
+        full: OverflowPolicy,
         is_precise: bool = False,
     ) -> Cursor:
         """The cursor of this name as it was saved, or a new one at the end. Raises `ConfigError`."""
@@ -374,7 +376,7 @@ class Lane:
         return self._elapsed_base_ns + self._clock.monotonic_ns()
 
     def _adopt(self, note: CursorNote) -> None:
-        full = Full(note.full)
+        full = OverflowPolicy(note.full)
         cursor = self._make(
             note.name, frozenset(note.streams), note.low, note.ranges, note.keep_ns, note.max_bytes, full
         )
@@ -390,7 +392,7 @@ class Lane:
         ranges: tuple[tuple[Position, Position], ...],
         keep_ns: int,
         max_bytes: int,
-        full: Full,
+        full: OverflowPolicy,
     ) -> Cursor:
         cursor = Cursor(
             name,
@@ -504,7 +506,7 @@ class Lane:
         body = codec.encode_note(note)
         self._newest = self.log.append(RecordType.CURSORS, self.log.end, 0, wall_ns, body)
         if (active := self.log.active) is not None:
-            self.places.book(active).add_life(self._epoch, wall_ns)
+            self.places.builder(active).add_life(self._epoch, wall_ns)
         self._is_save_due = self._is_changed = False
         self._saved_ns = now_ns
         self._saved_low = {note.name: note.low for note in notes}
@@ -523,7 +525,7 @@ class Lane:
         is_over, bound = False, NEVER
         for cursor in self.cursors.values():
             self._pass_idle(cursor)
-            if cursor.full is Full.BLOCK and cursor.is_configured:
+            if cursor.full is OverflowPolicy.BLOCK and cursor.is_configured:
                 is_over = self.extent().is_at_bound(cursor, was_over=self._is_over) or is_over
             else:
                 self.thinning.look_at(cursor)
@@ -538,7 +540,7 @@ class Lane:
             cursor.drop(upto.position, before.counts, upto.counts, mark=before.position)
             self._is_changed = True
 
-    def _on_saving(self, saving: Saving) -> None:
+    def _on_saving(self, saving: PackingGain) -> None:
         """A write took less room than planned."""
         if saving.segment is not self.log.active:
             self._base -= saving.size

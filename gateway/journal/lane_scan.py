@@ -16,9 +16,9 @@ from gateway.disk.segment import HEADER_BYTES, Scanner, Segment
 from gateway.journal import codec
 from gateway.journal.boots import Boot, Boots
 from gateway.journal.codec import Layouts, RecordType
-from gateway.journal.placed import LanePlaces
-from gateway.journal.places import Chunk, Places, defined_at, entry_at
-from gateway.journal.samples import Gap, Sample, Why
+from gateway.journal.lane_index import LaneIndex
+from gateway.journal.samples import Gap, GapReason, Sample
+from gateway.journal.segment_index import Chunk, SegmentIndex, defined_at, entry_at
 
 READ_BYTES: Final = 1 << 18  # between two pauses
 LAST_READ_BYTES: Final = 1 << 15  # where a part ends about here
@@ -43,7 +43,7 @@ class HistoryLane(msgspec.Struct, frozen=True):
 
     name: str
     log: Log
-    places: LanePlaces
+    places: LaneIndex
     boots: Boots | None = None  # to date what was recorded while our clock was not synchronised
 
 
@@ -51,7 +51,7 @@ class Part(msgspec.Struct, frozen=True):
     """Chunks [first, last) of a segment."""
 
     segment: Segment
-    places: Places
+    places: SegmentIndex
     first: int
     last: int
 
@@ -117,7 +117,7 @@ class LaneScan:
         """By which values are dated now."""
         return () if self._lane.boots is None else self._lane.boots.known
 
-    def names(self, segment: Segment, places: Places) -> set[str]:
+    def names(self, segment: Segment, places: SegmentIndex) -> set[str]:
         """The wanted points that are defined in a segment. Raises `SegmentGone`."""
         file = self._open(segment)
         self._without = frozenset()
@@ -215,7 +215,7 @@ class LaneScan:
         return samples(batch, pick)
 
     def _look_up(
-        self, file: File, segment: Segment, places: Places, layout_id: bytes, *, before: int
+        self, file: File, segment: Segment, places: SegmentIndex, layout_id: bytes, *, before: int
     ) -> None:
         key = int.from_bytes(layout_id, "little")
         for entry in defined_at(file, places.layouts, key, before=before, salt=segment.salt):
@@ -274,7 +274,11 @@ class LaneScan:
         self._broken = None
         from_ns = to_ns if self._last_ns is None else self._last_ns
         return Gap(
-            key=(epoch, seq, 1 << 30), from_ns=from_ns, to_ns=to_ns, why=Why.DAMAGED, lane=self._lane.name
+            key=(epoch, seq, 1 << 30),
+            from_ns=from_ns,
+            to_ns=to_ns,
+            why=GapReason.DAMAGED,
+            lane=self._lane.name,
         )
 
 

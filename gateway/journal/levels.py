@@ -57,7 +57,7 @@ FOOTERS: Final = Bound(
     beyond="the oldest is read again when it is needed",
     lost="forgotten",
     labels=("lane",),
-    holds=("placed.LanePlaces._decoded",),
+    holds=("lane_index.LaneIndex._decoded",),
 )
 
 

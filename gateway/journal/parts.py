@@ -10,10 +10,10 @@ from gateway.disk.record import Position
 from gateway.disk.segment import Segment
 from gateway.journal.buckets import STEP_NS
 from gateway.journal.lane_scan import Part
-from gateway.journal.places import Chunk, Places, Run
-from gateway.journal.samples import Gap, Why
+from gateway.journal.samples import Gap, GapReason
+from gateway.journal.segment_index import Chunk, Run, SegmentIndex
 
-Known: TypeAlias = list[tuple[Segment, Places]]
+Known: TypeAlias = list[tuple[Segment, SegmentIndex]]
 """The segments of a lane, oldest first, with what stands where in them."""
 
 
@@ -109,7 +109,7 @@ def off_gaps(runs: Mapping[int, Run]) -> list[Gap]:
             key=(new.epoch, 0, 0),
             from_ns=old.last_ns,
             to_ns=max(old.last_ns, new.first_ns),
-            why=Why.OFF,
+            why=GapReason.OFF,
         )
         for old, new in itertools.pairwise(runs.values())
     ]

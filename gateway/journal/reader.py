@@ -18,8 +18,8 @@ from gateway.journal.acknowledged import Range, covers
 from gateway.journal.boots import Boots
 from gateway.journal.codec import Layouts, RecordType
 from gateway.journal.cursor import Cursor
-from gateway.journal.placed import LanePlaces
-from gateway.journal.places import Places, defined_at, entry_at
+from gateway.journal.lane_index import LaneIndex
+from gateway.journal.segment_index import SegmentIndex, defined_at, entry_at
 
 READ_BYTES: Final = 1 << 18
 
@@ -60,7 +60,7 @@ class Reader:
         after: Position,
         cursor: Cursor | None,
         report: Callable[[str, Damage], None],
-        places: LanePlaces | None = None,
+        places: LaneIndex | None = None,
         boots: Boots | None = None,
     ) -> None:
         self.position = after  # everything up to here was read
@@ -74,7 +74,7 @@ class Reader:
         self._report = report
         self._lane_places = places
         self._boots = boots  # to date what was recorded while our clock was not synchronised
-        self._places: Places | None = None  # of the segment
+        self._places: SegmentIndex | None = None  # of the segment
         self._chain = after  # position of the last record given out
         self._after = after  # nothing up to here is given out (again)
         self._segment: Segment | None = None

@@ -42,7 +42,7 @@ class RetainedLane(Protocol):
         ...
 
 
-class Beside(Protocol):
+class ReferencedFiles(Protocol):
     """Files that records refer to: they go with the last segment that has such a record."""
 
     room_bytes: int  # that should stay free on the disk for the next one
@@ -86,7 +86,7 @@ class Retention:
         max_bytes: int,
         segment_bytes: int,
         free_bytes: Callable[[], int | None],
-        beside: Beside | None = None,
+        beside: ReferencedFiles | None = None,
     ) -> None:
         self._keep_ns = keep_ns
         self._max_bytes = max_bytes

@@ -14,7 +14,7 @@ Key: TypeAlias = tuple[int, int, int]
 """(epoch, seq, row): the order in which things were recorded, whatever clocks said."""
 
 
-class Why(enum.Enum):
+class GapReason(enum.Enum):
     """Why nothing is known of a time."""
 
     OFF = "the gateway was not running"
@@ -46,7 +46,7 @@ class Gap(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     key: Key
     from_ns: int
     to_ns: int
-    why: Why
+    why: GapReason
     lane: str = ""  # "" for all of them
 
     def touches(self, from_ns: int, to_ns: int) -> bool:

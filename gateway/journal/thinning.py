@@ -24,8 +24,8 @@ from gateway.disk.segment import Segment
 from gateway.journal import codec
 from gateway.journal.acknowledged import Range, covers
 from gateway.journal.codec import RecordType, SegmentNote, StoredBatch
-from gateway.journal.placed import note_entry
-from gateway.journal.places import PlaceBook
+from gateway.journal.lane_index import note_entry
+from gateway.journal.segment_index import SegmentIndexBuilder
 
 FACTOR_MAX: Final = 1024  # of so many values one is kept at least; beyond it the oldest are dropped
 
@@ -82,7 +82,7 @@ class Thinner:
         self._factor: dict[tuple[int, int], int] = {}  # (segment index, tag) → factor
         self._used: set[bytes] = set()  # layouts of what is kept
         self._last: dict[int, int] = {}  # type → number of the last record of those that say all anew
-        self._book = PlaceBook()
+        self._builder = SegmentIndexBuilder()
         self._defined: set[tuple[int, bytes]] = set()
         self.kept: Counter[int] = Counter()  # records by tag
         self.records: Counter[str] = Counter()
@@ -133,13 +133,13 @@ class Thinner:
 
     def placed(self, entry: Entry) -> None:
         """It stands there."""
-        note_entry(self._book, entry)
+        note_entry(self._builder, entry)
 
     def note(self, segment: Segment) -> bytes:
         """For the footer of what was made."""
         task = self._task
         counts = {self._name(tag): count for tag, count in self.kept.items()}
-        places = self._book.places().settled(segment)
+        places = self._builder.build().settled(segment)
         return codec.encode_note(SegmentNote(task.elapsed_ns, counts, places, dict(task.streams)))
 
     def _learn(self, entry: Entry) -> None:

@@ -75,7 +75,7 @@ class AlarmPast(Protocol):
 
 
 @runtime_checkable
-class Notifying(Protocol):
+class Notifier(Protocol):
     """The service that tells people."""
 
     def recipients(self) -> Sequence[msgspec.Struct]:
@@ -134,11 +134,11 @@ class AlarmRoutes:
 
     async def _recipients(self, _request: Request) -> Answer:
         notifying = self._notifying()
-        return answer(notifying.recipients() if isinstance(notifying, Notifying) else [])
+        return answer(notifying.recipients() if isinstance(notifying, Notifier) else [])
 
     async def _test(self, request: Request) -> Answer:
         notifying, name = self._notifying(), request.variables["name"]
-        if not isinstance(notifying, Notifying):
+        if not isinstance(notifying, Notifier):
             raise Refused(404, "nobody is told of alarms: `notify:` in the configuration says who is")
         try:
             fault = await notifying.test(name)

@@ -12,11 +12,12 @@ from typing import Final
 
 import msgspec
 
+from gateway.core.clock import NS_PER_S
+
 FREE: Final = 5  # without a wait
 WAIT_S_MAX: Final = 60
 FORGOTTEN_NS: Final = 3600_000_000_000
 KEYS_MAX: Final = 10_000
-_SECOND: Final = 1_000_000_000
 
 
 class Source(msgspec.Struct, frozen=True, kw_only=True):
@@ -45,7 +46,7 @@ class Attempts:
         binding = keys[:1] if self._count(keys[0], now_ns) == 0 else keys
         until_ns = max(self._known(key, now_ns).until_ns for key in binding)
         if until_ns > now_ns:
-            return -(-(until_ns - now_ns) // _SECOND)
+            return -(-(until_ns - now_ns) // NS_PER_S)
         for key in keys:
             wrong = self._known(key, now_ns)
             self._wrong.pop(key, None)  # it comes to the end
@@ -53,7 +54,7 @@ class Attempts:
                 del self._wrong[next(iter(self._wrong))]  # the one that was wrong the longest ago
             count = wrong.count + 1
             wait_s = 0 if count < FREE else min(1 << min(count - FREE, 10), WAIT_S_MAX)
-            self._wrong[key] = _Wrong(count, now_ns, now_ns + wait_s * _SECOND)
+            self._wrong[key] = _Wrong(count, now_ns, now_ns + wait_s * NS_PER_S)
         return 0
 
     def was_right(self, source: Source) -> None:

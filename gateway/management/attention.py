@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 from collections.abc import Callable
 from typing import Final
 
+from gateway.aio.waiting import wait_at_most
 from gateway.management.gateway_link import GatewayLink
 from gateway.management.tag_image import TagImage
 
@@ -19,7 +19,7 @@ def _now_s() -> float:
     return asyncio.get_running_loop().time()
 
 
-class Attention:
+class ChangeSubscription:
     """Has the gateway begin and end to tell what changes."""
 
     def __init__(self, gateway: GatewayLink, image: TagImage, *, tabs: Callable[[], int]) -> None:
@@ -36,9 +36,7 @@ class Attention:
         self._gateway.follow(is_wanted=True)
         if not self._image.is_live and self._gateway.is_up:
             self._came.clear()
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(FIRST_S):
-                    await self._came.wait()
+            await wait_at_most(FIRST_S, self._came)
 
     def came(self) -> None:
         """Values did. Ends it where nobody has looked for a while."""

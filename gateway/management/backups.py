@@ -18,7 +18,7 @@ from gateway.aio.threads import Worker
 from gateway.core.clock import Clock
 from gateway.disk.filesystem import RealFileSystem
 from gateway.disk.state_directory import RESTORE_REQUEST
-from gateway.disk.whole import UNFINISHED, replace_file
+from gateway.disk.whole import replace_file
 from gateway.management.access_log import AccessLog
 from gateway.management.job import Job, JobView
 from gateway.management.jobs import FOUND, Jobs
@@ -33,7 +33,7 @@ READING: Final = ("check", "restore")  # jobs that read the uploaded backup
 _NOT_IN_NAMES: Final = re.compile(r"[^A-Za-z0-9_.-]+")
 
 
-class BackupWish(msgspec.Struct, frozen=True, kw_only=True):
+class BackupBody(msgspec.Struct, frozen=True, kw_only=True):
     """With a passphrase it is encrypted, and has documents, patients and secrets too."""
 
     passphrase: str = ""
@@ -51,14 +51,14 @@ class Uploaded(msgspec.Struct, frozen=True, kw_only=True):
     size: int
 
 
-class RestoreWish(msgspec.Struct, frozen=True, kw_only=True):
+class RestoreBody(msgspec.Struct, frozen=True, kw_only=True):
     """`gateway`: the name of this gateway, typed by who wants it."""
 
     gateway: str = ""
     passphrase: str = ""
 
 
-class ResetWish(msgspec.Struct, frozen=True, kw_only=True):
+class ResetBody(msgspec.Struct, frozen=True, kw_only=True):
     """`gateway`: its name, typed by who wants it."""
 
     gateway: str = ""
@@ -97,7 +97,7 @@ class Backups:
                 path="/backup",
                 handle=self._back_up,
                 summary="Make a backup. 202: a job, whose result is the file.",
-                body=BackupWish,
+                body=BackupBody,
                 gives=JobView,
             ),
             Route(
@@ -113,7 +113,7 @@ class Backups:
                 path="/restore/look",
                 handle=self._look,
                 summary="Read the uploaded backup whole. 202: a job, which says in `backup` what is in it.",
-                body=RestoreWish,
+                body=RestoreBody,
                 gives=JobView,
             ),
             Route(
@@ -122,7 +122,7 @@ class Backups:
                 handle=self._restore,
                 summary="Restore the uploaded backup. 202: a job, which can be stopped while it reads it. "
                 "Then the gateway begins again with it, and the job says how that went.",
-                body=RestoreWish,
+                body=RestoreBody,
                 gives=JobView,
             ),
             Route(
@@ -130,12 +130,12 @@ class Backups:
                 path="/reset",
                 handle=self._reset,
                 summary="Back to as delivered: configuration, users and everything stored are deleted.",
-                body=ResetWish,
+                body=ResetBody,
             ),
         )
 
     async def _back_up(self, request: Request) -> Answer:
-        passphrase = request.json(BackupWish).passphrase
+        passphrase = request.json(BackupBody).passphrase
         if passphrase and len(passphrase) < PASSPHRASE_MIN:
             raise Refused(
                 400, f"found {len(passphrase)} characters", field="passphrase", expected="8 or more"
@@ -175,12 +175,12 @@ class Backups:
             raise Refused(507, f"the backup cannot be stored: {error.strerror}") from error
 
     async def _look(self, request: Request) -> Answer:
-        job = await self._read("check", request.caller, request.json(RestoreWish).passphrase)
+        job = await self._read("check", request.caller, request.json(RestoreBody).passphrase)
         return answer(job.view(), 202)
 
     async def _restore(self, request: Request) -> Answer:
-        wish, caller = request.json(RestoreWish), request.caller
-        self._judge_name(wish.gateway)
+        body, caller = request.json(RestoreBody), request.caller
+        self._judge_name(body.gateway)
 
         async def begin_again(job: Job) -> None:
             assert job.backup is not None
@@ -189,14 +189,14 @@ class Backups:
             upload = str(self._jobs.directory / UPLOAD)
             asked = RestoreRequest(backup=upload, by=caller.name, job=job.id, begun_ms=job.begun_ms)
             await self._worker.run(lambda: write_request(self._state, asked))
-            if wish.passphrase:
+            if body.passphrase:
                 # An open file that only this process and the one after it have
-                os.environ["GATEWAY_RESTORE_PASSPHRASE_FD"] = str(secret_file(wish.passphrase))
+                os.environ["GATEWAY_RESTORE_PASSPHRASE_FD"] = str(secret_file(body.passphrase))
             job.is_final = True
             job.lines.append("all of it is sound: the gateway begins again with it")
             self._restart()
 
-        job = await self._read("restore", caller, wish.passphrase, begin_again)
+        job = await self._read("restore", caller, body.passphrase, begin_again)
         return answer(job.view(), 202)
 
     async def _read(
@@ -225,7 +225,7 @@ class Backups:
         )
 
     async def _reset(self, request: Request) -> Answer:
-        self._judge_name(request.json(ResetWish).gateway)
+        self._judge_name(request.json(ResetBody).gateway)
         home = self._configuration
         if not os.access(home, os.W_OK):
             raise Refused(409, f"the gateway may not write {home}, so its configuration would stay")
@@ -254,7 +254,7 @@ class RestoreRequest(msgspec.Struct, frozen=True, kw_only=True):
 def write_request(state: Path, request: RestoreRequest) -> None:
     """On the disk when it returns: a power cut during the restart loses nothing, and leaves no half of it."""
     path, data = state / RESTORE_REQUEST, msgspec.json.encode(request)
-    replace_file(RealFileSystem(), path, path.with_name(f"{path.name}{UNFINISHED}"), data)
+    replace_file(RealFileSystem(), path, data)
 
 
 def secret_file(text: str) -> int:

@@ -5,10 +5,11 @@ from __future__ import annotations
 import asyncio
 import enum
 import logging
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable
 from typing import Any, Final, Protocol
 
 from gateway.core.errors import LinkError, RemoteProtocolError
+from gateway.core.tasks import Launch
 from gateway.management.request import Answer, Refused, Request
 from gateway.management.wire import (
     VERSION,
@@ -61,7 +62,7 @@ class Management(Protocol):
         ...
 
 
-class Speaker(enum.Flag):
+class ProgramRole(enum.Flag):
     """For whom a program at the socket may ask."""
 
     PEOPLE = enum.auto()  # who prove themselves to the gateway
@@ -76,15 +77,15 @@ class Channel(asyncio.Protocol):
         self,
         management: Management,
         *,
-        launch: Callable[[str, Coroutine[Any, Any, None]], None],
+        launch: Launch,
         admits: Callable[[asyncio.BaseTransport], str],
-        speaks_for: Callable[[asyncio.BaseTransport], Speaker] = lambda _: Speaker.PEOPLE,
+        speaks_for: Callable[[asyncio.BaseTransport], ProgramRole] = lambda _: ProgramRole.PEOPLE,
         gateway: str,
         settings: Settings,
     ) -> None:
         """`admits(transport)`: why the user at the other end may not come; empty for one who may."""
         self._find_speaker: Final = speaks_for
-        self._speaks_for = Speaker.PEOPLE
+        self._speaks_for = ProgramRole.PEOPLE
         self._management: Final = management
         self._launch: Final = launch
         self._admits: Final = admits
@@ -158,7 +159,9 @@ class Channel(asyncio.Protocol):
 
     def _take(self, message: Message) -> None:
         if isinstance(message, Ask):
-            if (Speaker.APPLICATIONS if message.application else Speaker.PEOPLE) not in self._speaks_for:
+            if (
+                ProgramRole.APPLICATIONS if message.application else ProgramRole.PEOPLE
+            ) not in self._speaks_for:
                 raise RemoteProtocolError("found a request for somebody whom this program may not speak for")
             if len(self._tasks) >= REQUESTS_MAX:
                 busy = Refused(503, f"{REQUESTS_MAX} requests are under way", headers=(("Retry-After", "1"),))
@@ -172,11 +175,11 @@ class Channel(asyncio.Protocol):
             self._management.follow(self, is_wanted=message.is_wanted)
         elif isinstance(message, ConsoleState):
             self._management.heard(self, message)
-        elif isinstance(message, StorageState) and Speaker.APPLICATIONS in self._speaks_for:
+        elif isinstance(message, StorageState) and ProgramRole.APPLICATIONS in self._speaks_for:
             self._management.heard_storage(self, message)
-        elif isinstance(message, AccessNote) and Speaker.APPLICATIONS in self._speaks_for:
+        elif isinstance(message, AccessNote) and ProgramRole.APPLICATIONS in self._speaks_for:
             self._management.noted(message)
-        elif isinstance(message, Reply) and Speaker.APPLICATIONS in self._speaks_for:
+        elif isinstance(message, Reply) and ProgramRole.APPLICATIONS in self._speaks_for:
             future = self._asked.get(message.number)
             if future is not None and not future.done():
                 future.set_result(message)

@@ -40,16 +40,16 @@ from gateway.management.request import (
 )
 from gateway.management.revert import Reverted
 from gateway.management.revisions import Revision
-from gateway.plan.trial import Effect, Tried
+from gateway.plan.trial import Effect, TrialResult
 
 CHECKS_MAX: Final = 3  # that wait; a page asks again
 CLOSE: Final = (("Connection", "close"),)
 """Whoever confirms a configuration does so over a new connection: the next request needs one then."""
 _LINE: Final = re.compile(r"(?s)(.+?):(\d+):(\d+): found (.*?), expected (.*)")
-TryOut = Callable[[Mapping[str, bytes | None]], Awaitable[Tried]]
+TryOut = Callable[[Mapping[str, bytes | None]], Awaitable[TrialResult]]
 
 
-class Texts(msgspec.Struct, frozen=True, kw_only=True):
+class FileChanges(msgspec.Struct, frozen=True, kw_only=True):
     """Files as they are to be; null: without this one."""
 
     files: dict[str, str | None]
@@ -83,7 +83,7 @@ class ConfigurationView(msgspec.Struct, frozen=True, kw_only=True):
     has_draft: bool
 
 
-class Checked(msgspec.Struct, frozen=True, kw_only=True):
+class CheckPassed(msgspec.Struct, frozen=True, kw_only=True):
     """No errors."""
 
     warnings: tuple[Fault, ...]
@@ -162,10 +162,20 @@ class ConfigurationResource:
             route("GET", "/files/{name*}", self._text, "One file as text.", gives=FileText),
             route("GET", "/schema", self._give_schema, "JSON Schema of the configuration."),
             route(
-                "POST", "/check", self._check, "Faults, by line. 422: it has some.", body=Texts, gives=Checked
+                "POST",
+                "/check",
+                self._check,
+                "Faults, by line. 422: it has some.",
+                body=FileChanges,
+                gives=CheckPassed,
             ),
             route(
-                "POST", "/diff", self._diff, "What would change and restart.", body=Texts, gives=Difference
+                "POST",
+                "/diff",
+                self._diff,
+                "What would change and restart.",
+                body=FileChanges,
+                gives=Difference,
             ),
             route(
                 "POST", "/apply", self._apply, "Take over on trial.", body=NewConfiguration, gives=ChangeView
@@ -226,7 +236,7 @@ class ConfigurationResource:
 
     # What would be
 
-    async def _tried(self, texts: Mapping[str, str | None]) -> tuple[dict[str, bytes], Tried]:
+    async def _tried(self, texts: Mapping[str, str | None]) -> tuple[dict[str, bytes], TrialResult]:
         if self._checks >= CHECKS_MAX:
             raise Refused(503, "other checks are under way", headers=(("Retry-After", "2"),))
         self._checks += 1
@@ -243,12 +253,14 @@ class ConfigurationResource:
         return there, files.wanted(texts, there)
 
     async def _check(self, request: Request) -> Answer:
-        _, tried = await self._tried(request.json(Texts).files)
+        _, tried = await self._tried(request.json(FileChanges).files)
         _refuse_faults(tried)
-        return answer(Checked(warnings=_faults(tried.warnings), version=tried.version, effect=tried.effect))
+        return answer(
+            CheckPassed(warnings=_faults(tried.warnings), version=tried.version, effect=tried.effect)
+        )
 
     async def _diff(self, request: Request) -> Answer:
-        texts = request.json(Texts).files
+        texts = request.json(FileChanges).files
         there, tried = await self._tried(texts)
         hide = (await self._worker.run(self._files)).texts.hide
 
@@ -424,7 +436,7 @@ def _changed_meanwhile(conflicts: Sequence[Conflict]) -> Answer:
     return Answer(409, msgspec.json.encode(body), PROBLEM)
 
 
-def _refuse_faults(tried: Tried) -> None:
+def _refuse_faults(tried: TrialResult) -> None:
     if tried.errors:
         count = "1 fault" if len(tried.errors) == 1 else f"{len(tried.errors)} faults"
         raise Refused(422, f"{count}: {tried.errors[0]}", faults=_faults(tried.errors))

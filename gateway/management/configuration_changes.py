@@ -15,6 +15,7 @@ from gateway.aio.threads import Worker
 from gateway.api.source import Status
 from gateway.core.clock import Clock
 from gateway.core.errors import StorageError
+from gateway.core.tasks import Launch
 from gateway.disk.file_set import FileSet
 from gateway.disk.filesystem import FileSystem
 from gateway.disk.state_directory import configuration_change
@@ -44,7 +45,7 @@ class ChangeView(msgspec.Struct, frozen=True, kw_only=True):
     down: tuple[str, ...]  # connections that were up before it, and are not now
 
 
-class OnTrial(msgspec.Struct, kw_only=True):
+class TrialState(msgspec.Struct, kw_only=True):
     """What is known of it while it runs."""
 
     by: str
@@ -72,7 +73,7 @@ class ConfigurationChanges:
         worker: Worker,
         status: Callable[[], Status],
         reload: Callable[[], Awaitable[Sequence[str]]],
-        launch: Callable[[str, Coroutine[Any, Any, None]], None],
+        launch: Launch,
         kept: Callable[[str, str, bool], None],
     ) -> None:
         """`kept(by, why, has_files)`: a change is to stay; called in the thread. Without files: secrets."""
@@ -85,7 +86,7 @@ class ConfigurationChanges:
         self._launch: Final = launch
         self._kept: Final = kept
         self._files: Final = FileSet(filesystem, configuration_change(state))
-        self._trial: OnTrial | None = None
+        self._trial: TrialState | None = None
         self._wake: Final = asyncio.Event()
         self._tasks: Final[set[asyncio.Task[None]]] = set()
 
@@ -112,7 +113,7 @@ class ConfigurationChanges:
                 f"a change by {self._trial.by} is on trial: confirm it, or take it back, before another one",
             )
 
-    def refuse_none(self) -> OnTrial:
+    def refuse_none(self) -> TrialState:
         """While nothing is on trial. Raises `Refused`."""
         if self._trial is None or self._trial.is_over:
             raise Refused(409, "no configuration is on trial: it was confirmed, or went back by itself")
@@ -153,7 +154,7 @@ class ConfigurationChanges:
         confirm_s: int,
     ) -> None:
         self.refuse_another()
-        trial = self._trial = OnTrial(
+        trial = self._trial = TrialState(
             by=by,
             why=why,
             files=(*files, *[f"secret {Path(name).name}" for name in secrets]),
@@ -199,7 +200,7 @@ class ConfigurationChanges:
         data = WholeFile(self._filesystem, revert_file(self._state)).read()
         return None if data is None else msgspec.json.decode(data, type=Reverted)
 
-    async def _watch(self, trial: OnTrial) -> None:
+    async def _watch(self, trial: TrialState) -> None:
         while self._trial is trial and not trial.is_over:
             if trial.is_confirmed and not self._down(trial) and self._has_begun(trial):
                 await self._keep(trial)
@@ -215,11 +216,11 @@ class ConfigurationChanges:
             except TimeoutError:
                 pass
 
-    def _has_begun(self, trial: OnTrial) -> bool:
+    def _has_begun(self, trial: TrialState) -> bool:
         """Connections that begin anew had time to say so."""
         return self._clock.monotonic_ns() >= trial.runs_since_ns + SETTLE_NS
 
-    async def _keep(self, trial: OnTrial) -> None:
+    async def _keep(self, trial: TrialState) -> None:
         def keep() -> None:
             self._files.keep()
             revert_file(self._state).unlink(missing_ok=True)
@@ -246,7 +247,7 @@ class ConfigurationChanges:
                 self._trial = None
         await self._reload()
 
-    def _down(self, trial: OnTrial) -> tuple[str, ...]:
+    def _down(self, trial: TrialState) -> tuple[str, ...]:
         """Those that the new configuration still has."""
         return tuple(sorted((trial.up & _lost(self._status())) - trial.without))
 

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Coroutine, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from functools import cache
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 import msgspec
 
@@ -14,6 +14,7 @@ from gateway.aio.threads import Worker
 from gateway.api.source import Status
 from gateway.core.clock import Clock
 from gateway.core.errors import StorageError
+from gateway.core.tasks import Launch
 from gateway.disk.filesystem import FileSystem
 from gateway.disk.state_directory import configuration_change
 from gateway.management.access_log import AccessLog
@@ -33,7 +34,7 @@ class ConfigurationPorts(msgspec.Struct, frozen=True, kw_only=True):
     status: Callable[[], Status]
     try_out: TryOut
     reload: Callable[[], Awaitable[Sequence[str]]]
-    launch: Callable[[str, Coroutine[Any, Any, None]], None]
+    launch: Launch
 
 
 def configuration_resource(

@@ -117,14 +117,14 @@ class DiscoveryResource:
         return await asyncio.shield(self._known)
 
     async def _scan(self, request: Request) -> Answer:
-        wish = request.json(Scan)
-        driver = self._driver_of(wish.link) if wish.link else wish.driver
+        asked = request.json(Scan)
+        driver = self._driver_of(asked.link) if asked.link else asked.driver
         if driver is None:
-            raise Refused(404, f"there is no link {wish.link:.100}", field="link", found=wish.link[:100])
+            raise Refused(404, f"there is no link {asked.link:.100}", field="link", found=asked.link[:100])
         tool = _tool((await self._discovery()).scans, driver, "driver")
         where = {option.name for option in tool.options if option.says_where}
-        given = where & wish.options.keys()
-        if bool(wish.link) == bool(given):
+        given = where & asked.options.keys()
+        if bool(asked.link) == bool(given):
             raise Refused(
                 400,
                 "name a link, or say with these options where the device is"
@@ -133,9 +133,9 @@ class DiscoveryResource:
                 field="link",
                 expected=f"a link, or {' or '.join(sorted(where))}",
             )
-        options = _words(tool, wish.options)
-        place = [str(self._home.absolute()), wish.link] if wish.link else []
-        about = wish.link or _address_in(options)
+        options = _words(tool, asked.options)
+        place = [str(self._home.absolute()), asked.link] if asked.link else []
+        about = asked.link or _address_in(options)
         if not about:
             raise Refused(400, "say where the device is", field="options", expected="host or port")
         folder = await self._worker.run(self._jobs.new_folder)
@@ -153,10 +153,10 @@ class DiscoveryResource:
         return answer(job.view(), 202)
 
     async def _import(self, request: Request) -> Answer:
-        wish = request.fields(Import)
-        tool = _tool((await self._discovery()).imports, wish.format, "format")
-        options = _words(tool, dict(_pairs(wish.option)))
-        if not wish.file or not (request.body or tool.asks_device):
+        asked = request.fields(Import)
+        tool = _tool((await self._discovery()).imports, asked.format, "format")
+        options = _words(tool, dict(_pairs(asked.option)))
+        if not asked.file or not (request.body or tool.asks_device):
             raise Refused(
                 400,
                 f"{tool.name} is read from a device: its address is `file`"
@@ -164,7 +164,7 @@ class DiscoveryResource:
                 else "expected the file as the body of the request, and its name as `file`",
                 field="file",
             )
-        name = _NOT_IN_FILES.sub("_", Path(wish.file).name).lstrip(".-")[-100:] or "file"
+        name = _NOT_IN_FILES.sub("_", Path(asked.file).name).lstrip(".-")[-100:] or "file"
 
         def keep() -> Path:
             folder = self._jobs.new_folder()
@@ -173,14 +173,14 @@ class DiscoveryResource:
             return folder
 
         folder = await self._worker.run(keep)
-        await self._log.change(request.caller, "import", f"{tool.name} {wish.file:.200}")
-        what = wish.file[:_TEXT_MAX] if tool.asks_device else str(folder / name)
+        await self._log.change(request.caller, "import", f"{tool.name} {asked.file:.200}")
+        what = asked.file[:_TEXT_MAX] if tool.asks_device else str(folder / name)
         job = self._jobs.start(
             IMPORT,
             request.caller.name,
             ["import", f"--out={folder / DRAFT}", *options, "--", tool.name, what],
             said=request.body.decode(errors="replace") if tool.asks_device else "",
-            about=wish.file[:100],
+            about=asked.file[:100],
             role=Role.ENGINEER,
             folder=folder,
         )

@@ -8,7 +8,7 @@ from typing import Annotated, Final, Literal, TypeAlias, TypeVar
 import msgspec
 
 from gateway.api.documents import (
-    WHY_CHARACTERS_MAX,
+    ContentForbidden,
     ContentRequest,
     DocumentAction,
     DocumentContent,
@@ -17,9 +17,9 @@ from gateway.api.documents import (
     DocumentsDone,
     DocumentsView,
     DocumentView,
-    MayNotLook,
     PassingDocuments,
 )
+from gateway.api.query import WHY_CHARACTERS_MAX
 from gateway.api.time_parsing import moment_ns
 from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError, StorageError
@@ -60,7 +60,7 @@ class DocumentSearch(DocumentFilter, frozen=True, kw_only=True):
     where: Annotated[dict[str, str], msgspec.Meta(max_length=20)] = {}
 
 
-class QueueDeed(msgspec.Struct, frozen=True, kw_only=True):
+class QueueAction(msgspec.Struct, frozen=True, kw_only=True):
     """What to do with the queue of a destination.
 
     `hold` sends nothing there until `release`, which also ends the pause between two attempts. `aside` puts
@@ -72,7 +72,7 @@ class QueueDeed(msgspec.Struct, frozen=True, kw_only=True):
     ids: Ids = ()  # of documents; `retry` without them: all
 
 
-class GivenUp(msgspec.Struct, frozen=True, kw_only=True):
+class DocumentsToGiveUp(msgspec.Struct, frozen=True, kw_only=True):
     """Which documents. Other destinations still get them."""
 
     id: list[str] = []
@@ -126,7 +126,7 @@ class DocumentResource:
                 path=queue,
                 handle=self._change,
                 summary="Hold or release a queue, put its next document aside, or send documents again.",
-                body=QueueDeed,
+                body=QueueAction,
                 gives=DocumentsDone,
             ),
             Route(
@@ -141,7 +141,7 @@ class DocumentResource:
                 path=f"{queue}/refused",
                 handle=self._delete,
                 summary="Give up what a destination refused or what was put aside.",
-                query=GivenUp,
+                query=DocumentsToGiveUp,
                 gives=DocumentsDone,
             ),
             Route(
@@ -206,7 +206,7 @@ class DocumentResource:
         return answer(self._service().status())
 
     async def _change(self, request: Request) -> Answer:
-        wanted = request.json(QueueDeed)
+        wanted = request.json(QueueAction)
         if wanted.do == "replay" and not wanted.ids:
             raise Refused(400, "found no document", field="ids", expected="those to send again")
         if wanted.ids and wanted.do not in {"retry", "replay"}:
@@ -217,18 +217,18 @@ class DocumentResource:
         return await self._do(request, "forget")
 
     async def _delete(self, request: Request) -> Answer:
-        wanted = request.fields(GivenUp)
+        wanted = request.fields(DocumentsToGiveUp)
         if bool(wanted.id) == wanted.all:
             raise Refused(400, "found no document", field="id", expected="ids, or all=true")
         return await self._do(request, "delete", ids=tuple(wanted.id))
 
     async def _do(
-        self, request: Request, deed: DocumentAction, *, ids: tuple[str, ...] = (), why: str = ""
+        self, request: Request, action: DocumentAction, *, ids: tuple[str, ...] = (), why: str = ""
     ) -> Answer:
         if not why.isprintable():
             raise Refused(400, "found control characters", field="why", expected="one line of text")
         wanted = DocumentRequest(
-            deed=deed,
+            action=action,
             destination=request.variables["destination"],
             by=request.caller.issuer,
             peer=request.caller.peer,
@@ -294,7 +294,7 @@ async def _done(work: Awaitable[T]) -> T:
         return await work
     except ValueError as error:
         raise Refused(400, str(error)) from None
-    except MayNotLook as error:
+    except ContentForbidden as error:
         raise Refused(403, str(error), expected="the right to look at documents") from None
     except Missing as error:
         raise Refused(404, str(error)) from None

@@ -11,10 +11,10 @@ from typing import Annotated, Any, Final, Literal
 import msgspec
 
 from gateway.api.alarms import AlarmList, AlarmsDone
-from gateway.api.cluster import Done
+from gateway.api.cluster import Applied
 from gateway.api.explain import Explanation
 from gateway.api.history import HistoryAnswer
-from gateway.api.operators import Held
+from gateway.api.operators import InterventionList
 from gateway.api.source import ClusterView, Status
 from gateway.management.questions import HistoryRowsQuery, about
 from gateway.management.request import Answer, Refused, Request, Route
@@ -30,7 +30,7 @@ class ExplainQuery(msgspec.Struct, frozen=True, kw_only=True):
     write: Annotated[str, about("A value to be written: nothing is.")] = ""
 
 
-class InterventionWish(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+class InterventionBody(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """What is to hold of a tag."""
 
     do: Literal["substitute", "block", "inhibit"]
@@ -41,7 +41,7 @@ class InterventionWish(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=
     )
 
 
-class AlarmWish(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+class AlarmBody(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """What is to be done about alarms."""
 
     do: Literal["acknowledge", "confirm", "comment", "shelve", "unshelve", "out-of-service", "in-service"]
@@ -53,7 +53,7 @@ class AlarmWish(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     ] = None
 
 
-class ClusterWish(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+class ClusterBody(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """What is to be done about the cluster."""
 
     do: Literal["transfer", "remove", "snapshot"]
@@ -103,22 +103,22 @@ def handed_on(status: StatusRoutes, *, has_cluster: Callable[[], bool]) -> tuple
             path="/interventions",
             handle=status.at("/v1/interventions"),
             summary="What people did to tags.",
-            gives=Held,
+            gives=InterventionList,
         ),
         Route(
             method="PUT",
             path=_TAG,
             handle=status.at(f"/v1{_TAG}"),
             summary="Substitute a value, take a tag out of service, or inhibit its commands.",
-            body=InterventionWish,
-            gives=Held,
+            body=InterventionBody,
+            gives=InterventionList,
         ),
         Route(
             method="DELETE",
             path=_TAG,
             handle=status.at(f"/v1{_TAG}"),
             summary="Let go of a tag.",
-            gives=Held,
+            gives=InterventionList,
         ),
         Route(
             method="GET",
@@ -132,8 +132,8 @@ def handed_on(status: StatusRoutes, *, has_cluster: Callable[[], bool]) -> tuple
             path="/cluster",
             handle=cluster,
             summary="Hand the lead over, or take a member out.",
-            body=ClusterWish,
-            gives=Done,
+            body=ClusterBody,
+            gives=Applied,
         ),
         Route(
             method="GET",
@@ -147,7 +147,7 @@ def handed_on(status: StatusRoutes, *, has_cluster: Callable[[], bool]) -> tuple
             path="/alarms",
             handle=status.at("/v1/alarms"),
             summary="Acknowledge, confirm, shelve or comment alarms, or take them out of service.",
-            body=AlarmWish,
+            body=AlarmBody,
             gives=AlarmsDone,
         ),
     )

@@ -10,9 +10,9 @@ import secrets
 import shutil
 import signal
 import sys
-from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 import msgspec
 
@@ -20,6 +20,7 @@ from gateway.aio.threads import Worker
 from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError
 from gateway.core.role import Role
+from gateway.core.tasks import Launch
 from gateway.management.backup_contents import BackupContents
 from gateway.management.job import EndedJob, Job, JobView
 from gateway.management.request import Answer, Refused, Request, Route, answer
@@ -51,7 +52,7 @@ class Jobs:
         *,
         clock: Clock,
         worker: Worker,
-        launch: Callable[[str, Coroutine[Any, Any, None]], None],
+        launch: Launch,
         ended: Path | None = None,
     ) -> None:
         """`directory`: for results, emptied now: they do not outlive the gateway. `ended`: an `EndedJob`."""

@@ -19,7 +19,7 @@ from gateway.status.recent_logs import LogLine, RecentLogs
 
 _LEVELS: Final = ("debug", "info", "warning", "error", "critical")
 _SERIES: Final = re.compile(r"([a-z-]+)-(\d{6,})\.jsonl")
-_LEFT_OUT: Final = frozenset({"bridges", "alarm-history", "traffic"})  # nobody's deeds
+_LEFT_OUT: Final = frozenset({"bridges", "alarm-history", "traffic"})  # nobody did these
 
 
 class LogQuery(msgspec.Struct, frozen=True, kw_only=True):
@@ -37,13 +37,13 @@ class LogLines(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class AuditQuery(msgspec.Struct, frozen=True, kw_only=True):
-    """Whose deeds, and which."""
+    """Which lines of the audit."""
 
     find: str = ""  # words that are in a line: a person, a tag, a text
     limit: Annotated[int, msgspec.Meta(ge=1, le=10_000)] = 200
 
 
-class Deed(msgspec.Struct, frozen=True, kw_only=True):
+class AuditEntry(msgspec.Struct, frozen=True, kw_only=True):
     """One line of the audit."""
 
     time: str
@@ -55,10 +55,10 @@ class Deed(msgspec.Struct, frozen=True, kw_only=True):
     why: str = ""
 
 
-class Deeds(msgspec.Struct, frozen=True, kw_only=True):
+class AuditEntries(msgspec.Struct, frozen=True, kw_only=True):
     """Newest first."""
 
-    deeds: list[Deed]
+    deeds: list[AuditEntry]
 
 
 class Records:
@@ -88,7 +88,7 @@ class Records:
                 handle=self._audit,
                 summary="Who did what to tags, alarms and users.",
                 query=AuditQuery,
-                gives=Deeds,
+                gives=AuditEntries,
             ),
             Route(
                 method="GET",
@@ -111,32 +111,34 @@ class Records:
 
     async def _audit(self, request: Request) -> Answer:
         query = request.fields(AuditQuery)
-        return answer(Deeds(deeds=await self._worker.run(lambda: self.find(query.find, query.limit))))
+        return answer(AuditEntries(deeds=await self._worker.run(lambda: self.find(query.find, query.limit))))
 
     async def _table(self, request: Request) -> Answer:
         query = request.fields(AuditQuery)
         deeds = await self._worker.run(lambda: self.find(query.find, query.limit))
-        heads = [field.name for field in msgspec.structs.fields(Deed)]
+        heads = [field.name for field in msgspec.structs.fields(AuditEntry)]
         zone = ZoneInfo(self._zone())
-        rows = [[_local(deed.time, zone), *(getattr(deed, head) for head in heads[1:])] for deed in deeds]
+        rows = [[_local(entry.time, zone), *(getattr(entry, head) for head in heads[1:])] for entry in deeds]
         table = csv_table(heads, rows)
         named = (("Content-Disposition", 'attachment; filename="audit.csv"'),)
         return Answer(200, table, "text/csv; charset=utf-8", named)
 
-    def find(self, text: str, limit: int) -> list[Deed]:
+    def find(self, text: str, limit: int) -> list[AuditEntry]:
         """Newest first. Blocks."""
         wanted = text.lower().split()
-        found: list[Deed] = []
+        found: list[AuditEntry] = []
         for series in self._series():
             count = 0
-            for deed in self._deeds(series):
-                line = f"{deed.series} {deed.by} {deed.did} {deed.about} {deed.value} {deed.why}".lower()
+            for entry in self._entries(series):
+                line = (
+                    f"{entry.series} {entry.by} {entry.did} {entry.about} {entry.value} {entry.why}".lower()
+                )
                 if all(word in line for word in wanted):
-                    found.append(deed)
+                    found.append(entry)
                     count += 1
                     if count == limit:
                         break
-        found.sort(key=lambda deed: deed.time, reverse=True)
+        found.sort(key=lambda entry: entry.time, reverse=True)
         return found[:limit]
 
     def _series(self) -> list[str]:
@@ -146,10 +148,10 @@ class Records:
             return []
         return sorted(set(names) - _LEFT_OUT)
 
-    def _deeds(self, series: str) -> Iterator[Deed]:
+    def _entries(self, series: str) -> Iterator[AuditEntry]:
         for line in newest_lines(self._directory, series):
             try:
-                yield _deed(series, msgspec.json.decode(line))
+                yield _entry(series, msgspec.json.decode(line))
             except msgspec.MsgspecError:  # torn by a power cut; the gateway says so at its start
                 continue
 
@@ -162,7 +164,7 @@ def _local(time: str, zone: ZoneInfo) -> str:
         return time
 
 
-def _deed(series: str, said: dict[str, Any]) -> Deed:
+def _entry(series: str, said: dict[str, Any]) -> AuditEntry:
     """Each series has words of its own."""
     did, outcome = said.get("did"), said.get("outcome", "")
     if not did:
@@ -174,7 +176,7 @@ def _deed(series: str, said: dict[str, Any]) -> Deed:
     ).strip()
     step = f"{said['step']} " if said.get("step") else ""
     value, peer = said.get("value"), said.get("peer")
-    return Deed(
+    return AuditEntry(
         time=str(said.get("time", "")),
         series=series,
         by=str(said.get("by") or said.get("issuer", "")).removeprefix("user:")

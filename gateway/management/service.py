@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import os
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
@@ -23,10 +23,11 @@ from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError
 from gateway.core.role import Role
 from gateway.core.service import Service, ServiceHealth
+from gateway.core.tasks import Launch
 from gateway.disk.filesystem import FileSystem
 from gateway.flow.hub import Hub
 from gateway.flow.schedule import GRID_NS
-from gateway.management.channel import Channel, Speaker, request_of
+from gateway.management.channel import Channel, ProgramRole, request_of
 from gateway.management.request import APPLICATION, Answer, Caller, Refused
 from gateway.management.wire import (
     AccessNote,
@@ -99,7 +100,7 @@ class ManagementService(Service[Compiled]):
         clock: Clock,
         state: Path,
         filesystem: FileSystem,
-        launch: Callable[[str, Coroutine[Any, Any, None]], None],
+        launch: Launch,
         configuration: Callable[[], ConfigurationPorts],
         operation: Callable[[], OperationPorts],
         system: Callable[[], SystemPorts],
@@ -366,11 +367,11 @@ def _is_own(transport: asyncio.BaseTransport) -> bool:
     return uid_behind(transport) in {0, os.geteuid()}
 
 
-def _speaks_for(transport: asyncio.BaseTransport) -> Speaker:
+def _speaks_for(transport: asyncio.BaseTransport) -> ProgramRole:
     """A console asks for people, the storage platform for applications, who started the gateway for both."""
     if _is_own(transport):
-        return Speaker.BOTH
-    return Speaker.APPLICATIONS if user_behind(transport) == STORAGE_USER else Speaker.PEOPLE
+        return ProgramRole.BOTH
+    return ProgramRole.APPLICATIONS if user_behind(transport) == STORAGE_USER else ProgramRole.PEOPLE
 
 
 def _wait_s(now_ns: int) -> float:

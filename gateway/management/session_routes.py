@@ -27,7 +27,7 @@ class SessionLine(msgspec.Struct, frozen=True, kw_only=True):
     is_this: bool  # the one that asks
 
 
-class Which(msgspec.Struct, frozen=True, kw_only=True):
+class SessionsQuery(msgspec.Struct, frozen=True, kw_only=True):
     """Whose sessions."""
 
     all: bool = False  # for administrators
@@ -51,7 +51,7 @@ class SessionRoutes:
                 path="/sessions",
                 handle=self._list,
                 summary="Your sessions; `all=true` for those of everybody, which administrators may see.",
-                query=Which,
+                query=SessionsQuery,
                 gives=tuple[SessionLine, ...],
             ),
             Route(method="DELETE", path="/sessions/{id}", handle=self._end, summary="End a session."),
@@ -59,7 +59,7 @@ class SessionRoutes:
 
     async def _list(self, request: Request) -> Answer:
         caller, now_ns = request.caller, self._clock.monotonic_ns()
-        is_all = request.fields(Which).all
+        is_all = request.fields(SessionsQuery).all
         if is_all and caller.role is not Role.ADMINISTRATOR:
             raise Refused(403, "sessions of others are for administrators", expected="administrator")
         lines = [

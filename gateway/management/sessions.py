@@ -15,7 +15,7 @@ import msgspec
 from gateway.core.clock import Clock
 from gateway.disk.filesystem import RealFileSystem
 from gateway.disk.state_directory import SESSIONS
-from gateway.disk.whole import UNFINISHED, replace_file
+from gateway.disk.whole import replace_file
 
 _log = logging.getLogger("gateway.management")
 
@@ -174,9 +174,8 @@ class Sessions:
 
     def write(self, data: bytes) -> None:
         """What `encoded` gave. Blocks. Where it cannot be, a restart ends sessions, and nothing else."""
-        new = self._path.with_name(self._path.name + UNFINISHED)
         try:
-            replace_file(RealFileSystem(), self._path, new, data, mode=0o600)
+            replace_file(RealFileSystem(), self._path, data, mode=0o600)
         except OSError as error:
             _log.warning("sessions will end with a restart", extra={"fault": f"{self._path}: {error}"})
 

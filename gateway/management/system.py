@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import platform
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable
 from importlib.metadata import distributions
 from pathlib import Path
 from typing import Any
@@ -12,6 +12,7 @@ import msgspec
 
 from gateway.aio.threads import Worker
 from gateway.core.clock import Clock
+from gateway.core.tasks import Launch
 from gateway.management.access_log import AccessLog
 from gateway.management.backups import Backups
 from gateway.management.jobs import Jobs
@@ -27,7 +28,7 @@ class SystemPorts(msgspec.Struct, frozen=True, kw_only=True):
     gateway: Callable[[], str]  # its name
     configuration: Path
     logs: RecentLogs
-    launch: Callable[[str, Coroutine[Any, Any, None]], None]
+    launch: Launch
     restart: Callable[[], None]
 
 
@@ -39,7 +40,7 @@ class Component(msgspec.Struct, frozen=True, kw_only=True):
     licence: str
 
 
-class About(msgspec.Struct, frozen=True, kw_only=True):
+class SystemInfo(msgspec.Struct, frozen=True, kw_only=True):
     """What runs here."""
 
     version: str
@@ -84,12 +85,12 @@ def system_routes(
             path="/about",
             handle=show,
             summary="Versions and licences of everything that runs here.",
-            gives=About,
+            gives=SystemInfo,
         ),
     )
 
 
-def about() -> About:
+def about() -> SystemInfo:
     """Reads the packages' own files."""
     components = []
     for one in distributions():
@@ -97,7 +98,7 @@ def about() -> About:
         name = fields["Name"]
         if name and name != "edge-gateway":
             components.append(Component(name=name, version=one.version, licence=_licence(fields)))
-    return About(
+    return SystemInfo(
         version=own_version(),
         python=platform.python_version(),
         system=_system(),

@@ -15,7 +15,7 @@ from gateway.core.errors import StorageError
 from gateway.core.role import Role
 from gateway.disk.filesystem import RealFileSystem
 from gateway.disk.state_directory import TOKENS
-from gateway.disk.whole import UNFINISHED, replace_file
+from gateway.disk.whole import replace_file
 
 PREFIX: Final = "gwt_"  # by which people, and programs that look for secrets in texts, know one
 TOKENS_MAX: Final = 500
@@ -131,10 +131,9 @@ class Tokens:
 
     def _replace(self, tokens: dict[str, Token]) -> None:
         self._is_unsaved, self._saved_ns = False, self._clock.monotonic_ns()
-        new = self._path.with_name(self._path.name + UNFINISHED)
         data = msgspec.json.format(msgspec.json.encode(_File(tokens=tokens)), indent=2) + b"\n"
         try:
-            replace_file(RealFileSystem(), self._path, new, data, mode=0o600)
+            replace_file(RealFileSystem(), self._path, data, mode=0o600)
         except OSError as error:
             raise StorageError(f"{self._path}: cannot be written: {error.strerror or error}") from error
         self._use(tokens)

@@ -95,7 +95,7 @@ class Incoming(msgspec.Struct, frozen=True, kw_only=True):
     uplink: str | None = None
 
 
-class Writing(msgspec.Struct, frozen=True, kw_only=True):
+class DriverWrite(msgspec.Struct, frozen=True, kw_only=True):
     """What it would make a driver do."""
 
     tag: str
@@ -150,7 +150,7 @@ class TranslationResource:
                 self._message,
                 "What a message on a command topic would write.",
                 body=Incoming,
-                gives=Writing,
+                gives=DriverWrite,
             ),
             route(
                 "POST",
@@ -237,11 +237,11 @@ class TranslationResource:
             ),
         )
 
-    def _message(self, request: Request) -> Writing:
+    def _message(self, request: Request) -> DriverWrite:
         asked = request.json(Incoming)
         found = Rehearsal(self._compiled()).written(asked.uplink, asked.topic, asked.payload.encode())
         sent = tuple([frame.hex(" ").upper() for frame in found.sent])
-        return Writing(tag=f"{found.device}/{found.tag}", value=shown(found.value), sent=sent)
+        return DriverWrite(tag=f"{found.device}/{found.tag}", value=shown(found.value), sent=sent)
 
     def _document(self, request: Request) -> Sequence[MessageView]:
         asked = request.json(GivenDocument)

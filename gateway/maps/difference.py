@@ -11,7 +11,9 @@ import msgspec
 
 from gateway.config.cases import MessageOf
 from gateway.config.maps import is_equal
-from gateway.config.tree import Place
+from gateway.config.tree import FilePosition
+from gateway.core.errors import found_and_expected
+from gateway.core.figures import counted
 from gateway.terminal.text import plain
 
 _ABSENT: Final = "nothing"
@@ -33,7 +35,7 @@ class Difference(msgspec.Struct, frozen=True):
             yield click.style(f"+ {plain(self.found)}", fg="green")
 
 
-class Found(msgspec.Struct, frozen=True):
+class ReceivedMessage(msgspec.Struct, frozen=True):
     """A message that came: its text, and what that says where it is an object."""
 
     topic: str
@@ -41,7 +43,7 @@ class Found(msgspec.Struct, frozen=True):
     said: Any
 
 
-def compared(expected: Iterable[MessageOf], found: Iterable[Found]) -> Iterator[Difference]:
+def compared(expected: Iterable[MessageOf], found: Iterable[ReceivedMessage]) -> Iterator[Difference]:
     """Each expected message against the found one of its topic that is most like it."""
     left = list(found)
     for one in expected:
@@ -58,7 +60,7 @@ def compared(expected: Iterable[MessageOf], found: Iterable[Found]) -> Iterator[
         yield Difference(extra.topic, None, text_of(extra.said))
 
 
-def _differences(expected: Any, found: Found) -> Iterator[Difference]:
+def _differences(expected: Any, found: ReceivedMessage) -> Iterator[Difference]:
     said = found.text if isinstance(expected, str) else found.said
     for path, one, other in compare(expected, said, ""):
         name = f"{path}: " if path else ""
@@ -84,7 +86,7 @@ def compare(expected: Any, found: Any, path: str) -> Iterator[tuple[str, str, st
         yield path, text_of(expected), text_of(found)
 
 
-def told(name: str, place: Place, differences: Iterable[Difference]) -> Iterator[str]:
+def told(name: str, place: FilePosition, differences: Iterable[Difference]) -> Iterator[str]:
     """A case that does not hold, for people."""
     yield f"{place}: {name}"
     about = None
@@ -98,7 +100,7 @@ def told(name: str, place: Place, differences: Iterable[Difference]) -> Iterator
 
 def sides(error: ValueError) -> tuple[str, str]:
     """Expected and found, out of an error for people."""
-    found, _, expected = str(error).removeprefix("found ").partition(", expected ")
+    found, expected = found_and_expected(error)
     return expected or "a case that fits", found
 
 
@@ -107,6 +109,6 @@ def text_of(value: Any) -> str:
     return value if isinstance(value, str) else json.dumps(value, ensure_ascii=False)
 
 
-def counted(cases: int, wrong: int) -> str:
+def summary_line(cases: int, wrong: int) -> str:
     """`1 case, none wrong`."""
-    return f"{cases} case{'' if cases == 1 else 's'}, {wrong or 'none'} wrong"
+    return f"{counted(cases, 'case')}, {wrong or 'none'} wrong"

@@ -10,19 +10,19 @@ from typing import Any
 import click
 
 from gateway.config.documents import DocumentCase, DocumentMap, load_document_map
-from gateway.config.tree import Place
+from gateway.config.tree import FilePosition
 from gateway.core.document import BinaryKind, Document
 from gateway.core.patients import Patient
-from gateway.maps.difference import Difference, Found, compared, counted, told
+from gateway.maps.difference import Difference, ReceivedMessage, compared, summary_line, told
 from gateway.plan.documents import as_bytes, document_translator
-from gateway.translate.document import DocumentTranslator, Written
+from gateway.translate.document import DocumentTranslator, WrittenMessage
 
 
 def check_document_map(path: Path) -> int:
     """Run the cases of one map and print them; how many do not hold. Raises `ConfigError`."""
     one = load_document_map(path)
     wrong = _wrong(one)
-    click.echo(f"{one.path.stem}: {counted(len(one.cases), len(wrong))}")
+    click.echo(f"{one.path.stem}: {summary_line(len(one.cases), len(wrong))}")
     for case, place, differences in wrong:
         for line in told(case.name, place, differences):
             click.echo(f"  {line}")
@@ -39,7 +39,7 @@ def faults_of_cases(path: Path) -> tuple[int, list[str]]:
     ]
 
 
-def _wrong(one: DocumentMap) -> list[tuple[DocumentCase, Place, list[Difference]]]:
+def _wrong(one: DocumentMap) -> list[tuple[DocumentCase, FilePosition, list[Difference]]]:
     patients = PatientsOfCase()
     translator = document_translator(one, gateway="gw1", site="site", patients=patients)
     return [
@@ -84,9 +84,9 @@ def _document(translator: DocumentTranslator, given: Any) -> bytes:
     )
 
 
-def _found(made: Written) -> Found:
+def _found(made: WrittenMessage) -> ReceivedMessage:
     """An object where it is JSON, else the list of its lines."""
     assert made.document.data is not None  # made in memory
     text = made.document.data.decode("utf-8", errors="replace")
     said: Any = json.loads(text) if text.startswith("{") else text.rstrip("\r").split("\r")
-    return Found(made.topic.decode(), text, said)
+    return ReceivedMessage(made.topic.decode(), text, said)

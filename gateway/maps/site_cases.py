@@ -14,11 +14,20 @@ from gateway.config.load import load
 from gateway.config.site import BridgeRule, CommandRule, PublishRule
 from gateway.core.errors import ConfigError
 from gateway.core.point import Value
-from gateway.maps.difference import Difference, Found, compare, compared, counted, sides, text_of, told
+from gateway.maps.difference import (
+    Difference,
+    ReceivedMessage,
+    compare,
+    compared,
+    sides,
+    summary_line,
+    text_of,
+    told,
+)
 from gateway.plan.bridges import bridge_name
 from gateway.plan.compiled import Compiled, compile_site
 from gateway.plan.kinds import kinds
-from gateway.plan.rehearsal import Made, Rehearsal
+from gateway.plan.rehearsal import Rehearsal, RehearsedMessage
 from gateway.translate.command_payload import PARSERS
 from gateway.translate.encoding import encoding_of
 from gateway.translate.payload import OBJECTS, Format
@@ -41,7 +50,7 @@ def check_site(directory: Path, files: Iterable[Path] = ()) -> int:
         cases = load_cases(path).cases
         wrong = [(case, place, found) for case, place in cases if (found := list(_run(stage, case, shown)))]
         failed += len(wrong)
-        click.echo(f"{path}: {counted(len(cases), len(wrong))}")
+        click.echo(f"{path}: {summary_line(len(cases), len(wrong))}")
         for case, place, differences in wrong:
             for line in told(case.name, place, differences):
                 click.echo(f"  {line}")
@@ -78,14 +87,14 @@ def _unlike(expected: Mapping[str, Any], found: Mapping[str, Value]) -> Iterator
             yield Difference(name, one, other)
 
 
-def _found(made: Made) -> Found:
+def _found(made: RehearsedMessage) -> ReceivedMessage:
     """What a payload says, where its format is one that can be read; else its text alone."""
     text = _as_text(made.payload)
     parse = PARSERS.get(Format(made.rule.model.format), PARSERS[Format.JSON])
     try:
-        return Found(made.topic, text, parse(made.payload))
+        return ReceivedMessage(made.topic, text, parse(made.payload))
     except ValueError:
-        return Found(made.topic, text, text)
+        return ReceivedMessage(made.topic, text, text)
 
 
 def _as_text(payload: bytes) -> str:

@@ -12,9 +12,9 @@ import msgspec
 from gateway.config.load import ConfigErrors, load
 from gateway.config.maps import Case, CaseFault, Expected, MapFile, is_equal
 from gateway.config.site import DeviceSpec
-from gateway.config.tree import Place, plain
+from gateway.config.tree import FilePosition, plain
 from gateway.core.driver import CompiledLink
-from gateway.core.errors import ConfigError
+from gateway.core.errors import ConfigError, found_and_expected
 from gateway.core.plugin import AddressingCases, CaseCodec
 from gateway.core.quality import describe
 from gateway.maps.seen import Calculated, calculated, seen
@@ -80,7 +80,7 @@ def untested(trial: Trial) -> list[str]:
     return [name for name, tag in tags if name not in read or (tag.point.writable and name not in written)]
 
 
-def _run(trial: Trial, case: Case, place: Place) -> Iterable[CaseFault]:
+def _run(trial: Trial, case: Case, place: FilePosition) -> Iterable[CaseFault]:
     try:
         if case.command is not None:
             yield from _run_command(trial, case, place)
@@ -102,7 +102,7 @@ def _run(trial: Trial, case: Case, place: Place) -> Iterable[CaseFault]:
                 yield CaseFault(place, case.name, found, f"{expected.value!r}, {expected.quality}")
 
 
-def _run_command(trial: Trial, case: Case, place: Place) -> Iterable[CaseFault]:
+def _run_command(trial: Trial, case: Case, place: FilePosition) -> Iterable[CaseFault]:
     assert case.command is not None
     tag, value = case.command.tag, case.command.value
     write = trial.by.expressions.writes.get(f"{DEVICE}/{tag}")
@@ -120,7 +120,7 @@ def _run_command(trial: Trial, case: Case, place: Place) -> Iterable[CaseFault]:
 
 
 def _facts(error: ValueError) -> tuple[str, str]:
-    found, _, expected = str(error).removeprefix("found ").partition(", expected ")
+    found, expected = found_and_expected(error)
     return found, expected or "a case that fits the map"
 
 

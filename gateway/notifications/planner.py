@@ -37,7 +37,7 @@ class Piece(msgspec.Struct, frozen=True, kw_only=True):
     alarm: AlarmView
 
 
-class Watched(msgspec.Struct, kw_only=True):
+class WatchedAlarm(msgspec.Struct, kw_only=True):
     """An alarm that nobody has acknowledged, or of which the recipient has heard."""
 
     onset: int  # sequence of its beginning: a later one is another alarm
@@ -45,7 +45,7 @@ class Watched(msgspec.Struct, kw_only=True):
     is_told: bool = False
 
 
-class Remembered(msgspec.Struct, frozen=True, kw_only=True):
+class SavedRecipient(msgspec.Struct, frozen=True, kw_only=True):
     """What a restart must not forget: of whom they heard, and what was not delivered."""
 
     told: dict[str, int] = {}  # alarm → its onset
@@ -55,11 +55,11 @@ class Remembered(msgspec.Struct, frozen=True, kw_only=True):
 class RecipientPlan:
     """Follows the alarms for one recipient."""
 
-    def __init__(self, recipient: Recipient, remembered: Remembered | None = None) -> None:
+    def __init__(self, recipient: Recipient, remembered: SavedRecipient | None = None) -> None:
         self.recipient: Final = recipient
         self._least: Final = AlarmPriority[recipient.priority.upper()]
         self._match: Final = Match(recipient.match)
-        self._watched: Final[dict[str, Watched]] = {}
+        self._watched: Final[dict[str, WatchedAlarm]] = {}
         self._known: Final = {} if remembered is None else dict(remembered.told)
         self.waiting: Final[deque[Piece]] = deque(() if remembered is None else remembered.waiting)
         self.dropped = 0  # pieces that waited too long in too long a row
@@ -77,7 +77,7 @@ class RecipientPlan:
             if watched is None or watched.onset != state.onset_sequence:
                 was_told = self._known.pop(state.name, None) == state.onset_sequence
                 due_ns = now_ns + (self.recipient.repeat_ns or 0 if was_told else self.recipient.after_ns)
-                self._watched[state.name] = Watched(
+                self._watched[state.name] = WatchedAlarm(
                     onset=state.onset_sequence,
                     due_ns=None if was_told and self.recipient.repeat_ns is None else due_ns,
                     is_told=was_told,
@@ -125,10 +125,10 @@ class RecipientPlan:
         """Try again then."""
         self._send_ns = again_ns
 
-    def remembered(self) -> Remembered:
+    def remembered(self) -> SavedRecipient:
         """For a restart."""
         told = {name: one.onset for name, one in self._watched.items() if one.is_told}
-        return Remembered(told=told, waiting=tuple(self.waiting))
+        return SavedRecipient(told=told, waiting=tuple(self.waiting))
 
     def _tell(self, what: What, state: AlarmState, now_ns: int) -> None:
         if not self.waiting:

@@ -5,9 +5,9 @@ from __future__ import annotations
 import datetime
 import logging
 import uuid
-from collections.abc import Callable, Collection, Coroutine, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 import msgspec
 
@@ -23,10 +23,11 @@ from gateway.core.bounded import Level
 from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError, StorageError
 from gateway.core.service import Service, ServiceHealth
+from gateway.core.tasks import Launch
 from gateway.disk.filesystem import FileSystem
 from gateway.disk.whole import WholeFile
 from gateway.notifications.mail import NotSent, send_mail
-from gateway.notifications.planner import WAITING, WAITING_MAX, Piece, RecipientPlan, Remembered, take_all
+from gateway.notifications.planner import WAITING, WAITING_MAX, Piece, RecipientPlan, SavedRecipient, take_all
 from gateway.notifications.text import Sender, body, subject
 from gateway.notifications.uplink_message import Publish, publish
 from gateway.notifications.webhook import post
@@ -93,7 +94,7 @@ class Notifications(Service[Site]):
         clock: Clock,
         filesystem: FileSystem,
         state: Path,
-        launch: Callable[[str, Coroutine[Any, Any, None]], None],
+        launch: Launch,
         publish: Publish,
     ) -> None:
         self._publish: Final = publish
@@ -125,7 +126,7 @@ class Notifications(Service[Site]):
         await self._save()
         self._worker.close()
 
-    async def _use(self, site: Site, remembered: Mapping[str, Remembered]) -> None:
+    async def _use(self, site: Site, remembered: Mapping[str, SavedRecipient]) -> None:
         spec, alarms = site.notify, self._alarms()
         if spec is None or alarms is None:
             raise GatewayError("this site has no alarms to tell of")
@@ -143,10 +144,10 @@ class Notifications(Service[Site]):
         self._end_following()
         self._end_following = alarms.subscribe(self._changed)
 
-    def _read(self) -> dict[str, Remembered]:
+    def _read(self) -> dict[str, SavedRecipient]:
         try:
             data = self._file.read()
-            return {} if data is None else msgspec.json.decode(data, type=dict[str, Remembered])
+            return {} if data is None else msgspec.json.decode(data, type=dict[str, SavedRecipient])
         except (StorageError, msgspec.MsgspecError) as error:
             _log.error("messages that were not delivered are lost", extra={"reason": str(error)})
             return {}

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
@@ -10,8 +10,8 @@ import msgspec
 
 from gateway.config.patients import PatientsSection
 from gateway.core.clock import Clock
-from gateway.core.errors import StorageError
 from gateway.core.patients import Admission, Event, Patient, TellsAdmissions
+from gateway.core.tasks import RunInThread
 from gateway.disk.filesystem import FileSystem
 from gateway.disk.state_directory import PATIENTS
 from gateway.disk.whole import WholeFile
@@ -36,7 +36,7 @@ class PatientRegister:
         filesystem: FileSystem,
         state: Path,
         clock: Clock,
-        run_in_thread: Callable[[Callable[[], None]], Awaitable[None]],
+        run_in_thread: RunInThread,
     ) -> None:
         """`kind`: who reads messages about admissions. Blocks; raises `StorageError`."""
         self.section = section
@@ -44,11 +44,7 @@ class PatientRegister:
         self._file: Final = WholeFile(filesystem, state / PATIENTS)
         self._clock: Final = clock
         self._run_in_thread: Final = run_in_thread
-        body = self._file.read()
-        try:
-            saved = SavedPatients() if body is None else msgspec.json.decode(body, type=SavedPatients)
-        except msgspec.MsgspecError as error:
-            raise StorageError(f"{self._file.path}: is of another version: {error}") from error
+        saved = self._file.read_json(SavedPatients, default=SavedPatients())
         self.beds: Final = Beds(dict(saved.beds))
         self.assignments: Final = Assignments(saved.assignments)
 

@@ -17,6 +17,7 @@ from gateway.core.clock import Clock
 from gateway.core.document import DocumentKind
 from gateway.core.errors import StorageError
 from gateway.core.patients import Patient, TellsAdmissions
+from gateway.core.tasks import RunInThread
 from gateway.disk.filesystem import FileSystem
 from gateway.flow.audit import FILE_BYTES_MAX, FILES_MAX, Series
 from gateway.patients.register import PatientRegister
@@ -41,7 +42,7 @@ class AssignedDevices:
         filesystem: FileSystem,
         state: Path,
         clock: Clock,
-        run_in_thread: Callable[[Callable[[], None]], Awaitable[None]],
+        run_in_thread: RunInThread,
         types: Mapping[str, DocumentKind],
     ) -> None:
         self.register: PatientRegister | None = None
@@ -148,7 +149,7 @@ class AssignedDevices:
             patient = self._patient(register, request)
             since = rfc3339(request.at_ns)
             line = PatientLine(
-                time=self._now(), by=request.by, did=request.deed, device=request.device, since=since
+                time=self._now(), by=request.by, did=request.action, device=request.device, since=since
             )
             await self._write(line)
             if patient is None:
@@ -169,7 +170,7 @@ class AssignedDevices:
         bed = register.bed_of(request.device)
         if not bed:
             raise ValueError(f"{request.device} stands at no bed: see `beds` in the configuration")
-        if request.deed == "release":
+        if request.action == "release":
             return None
         lying = register.patient_in(bed)
         if not request.number:

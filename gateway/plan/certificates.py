@@ -20,7 +20,7 @@ _PEM: Final = b"-----BEGIN CERTIFICATE-----"
 _DER: Final = b"\x30\x82"  # a sequence of 256 octets and more
 
 
-class Ending(msgspec.Struct, frozen=True):
+class CertificateExpiry(msgspec.Struct, frozen=True):
     """A certificate and the last moment at which it is taken."""
 
     where: str  # of the configuration: `link plc1`
@@ -35,10 +35,10 @@ class Ending(msgspec.Struct, frozen=True):
         return f"{self.where}: the certificate {self.path} runs out in {(self.end - now).days} days, on {day}"
 
 
-def ending_soon(site: Site, now: datetime.datetime) -> list[Ending]:
+def ending_soon(site: Site, now: datetime.datetime) -> list[CertificateExpiry]:
     """Those of `site` with less than `WARN_BEFORE` left, the first to end first. Reads files."""
     found = {
-        Ending(where, path, end)
+        CertificateExpiry(where, path, end)
         for where, path in _files(site)
         for end in _ends(path)
         if end - now < WARN_BEFORE

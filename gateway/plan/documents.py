@@ -12,15 +12,8 @@ from gateway.config.site import Site
 from gateway.core.errors import ConfigError, Problem
 from gateway.core.patients import AssignedPatients
 from gateway.plan.document_kinds import DocumentKinds
-from gateway.translate.document import (
-    DocumentSpec,
-    DocumentTranslator,
-    FieldSpec,
-    Form,
-    OutputSpec,
-    SetSpec,
-    compile_document_map,
-)
+from gateway.translate.document import DocumentTranslator, compile_document_map
+from gateway.translate.document_spec import DocumentSpec, FieldSpec, Form, OutputSpec, SetSpec
 from gateway.translate.faults import RuleError
 
 SYSTEMS: Final = "systems"  # the table that a site fills: names of authorities and code systems → addresses

@@ -25,7 +25,7 @@ from gateway.core.ports import Receipt
 from gateway.core.quality import BAD, NOT_YET_READ, Quality, parse
 from gateway.disk.filesystem import RealFileSystem
 from gateway.edge.bridges import Bridges
-from gateway.flow.audit import Audit, Opened
+from gateway.flow.audit import Audit, AuditContents
 from gateway.flow.gatekeeper import Gatekeeper
 from gateway.flow.hub import Hub, Stream
 from gateway.flow.image import Image
@@ -43,7 +43,7 @@ SCAN_NS: Final = 1_000_000_000  # between two readings of a case
 _UNREAD: Final = BAD | NOT_YET_READ
 
 
-class Made(msgspec.Struct, frozen=True):
+class RehearsedMessage(msgspec.Struct, frozen=True):
     """One message, and the rule that made it."""
 
     rule: PublishRule
@@ -51,13 +51,13 @@ class Made(msgspec.Struct, frozen=True):
     payload: bytes
 
 
-class Played(msgspec.Struct, frozen=True):
+class RehearsalResult(msgspec.Struct, frozen=True):
     """What comes of values that are read: messages, and by device/tag what bridges write to other devices.
 
     `readings`: by tag, of the last scan, before anything is calculated from them.
     """
 
-    messages: list[Made]
+    messages: list[RehearsedMessage]
     written: dict[str, Value]
     readings: dict[str, tuple[Value, Quality]] = {}
 
@@ -127,7 +127,7 @@ class Rehearsal:
         self._gatekeeper: Final = Gatekeeper(
             clock=clock,
             audit=Audit(RealFileSystem(), Path("audit")),  # never opened: nothing is accepted here
-            opened=Opened(taken=[], refused=[], problems=[]),
+            opened=AuditContents(taken=[], refused=[], problems=[]),
             run_in_thread=_never,
             offline_reason=lambda _device: "",
         )
@@ -141,7 +141,7 @@ class Rehearsal:
         )
         self._dispatcher.set_rules(compiled.site, compiled.layouts, compiled.writables)
 
-    def played(self, scans: Sequence[Scan]) -> Played:
+    def played(self, scans: Sequence[Scan]) -> RehearsalResult:
         """What comes of the last of these scans; tags that no scan has are not read yet.
 
         A value is reported where it changed, whatever the rule's `report` says of times. Raises ValueError,
@@ -163,7 +163,11 @@ class Rehearsal:
             launch=lambda _name, task: task.close(),
         )
         bridges.set(self.compiled.bridges.bridges)
-        streams_of_bridges = [(one, (bridges,)) for one in self.compiled.bridges.streams]
+        replace = msgspec.structs.replace
+        streams_of_bridges = [
+            (replace(one, policy=replace(one.policy, min_ns=0)), (bridges,))
+            for one in self.compiled.bridges.streams
+        ]
         hub.connect([*((stream, ()) for stream in streams), *streams_of_bridges], Image(layouts))
         hub.derive(self.compiled.virtual)
         columns: dict[Layout, list[tuple[Value, Quality]]] = {}
@@ -183,15 +187,17 @@ class Rehearsal:
             for layout, found in columns.items():
                 hub.put(_batch(layout, found, clock.now_ns))
         messages = [made for batch, name in kept.batches for made in self._made(self._rules[name], batch)]
-        return Played(messages, bridges.take_waiting(), {tag: one for (_, tag), one in values.items()})
+        return RehearsalResult(
+            messages, bridges.take_waiting(), {tag: one for (_, tag), one in values.items()}
+        )
 
-    def _made(self, rule: PublishRule, batch: Batch) -> Iterable[Made]:
+    def _made(self, rule: PublishRule, batch: Batch) -> Iterable[RehearsedMessage]:
         uplink = self.compiled.uplinks[rule.uplink]
         if isinstance(uplink, OwnMessages):
-            yield Made(rule, *uplink.message(rule, batch))
+            yield RehearsedMessage(rule, *uplink.message(rule, batch))
         for route in self._routes(stream_name(rule), batch.layout):
             for topic, payload in route.messages(batch):
-                yield Made(rule, topic.decode(), payload)
+                yield RehearsedMessage(rule, topic.decode(), payload)
 
     def _read(self, scan: Scan) -> dict[tuple[str, str], tuple[Value, Quality]]:
         """What the drivers give for it."""

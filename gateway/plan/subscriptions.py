@@ -16,7 +16,7 @@ from gateway.core.alarms import EVENTS
 from gateway.core.point import Layout, Priority
 from gateway.flow.outbox import Replay
 from gateway.flow.report import ReportOn, ReportPolicy
-from gateway.journal.cursor import Full
+from gateway.journal.cursor import OverflowPolicy
 from gateway.translate.match import Match, select
 
 LANES: Final = (Priority.ALARM, Priority.NORMAL)  # the most urgent first
@@ -103,7 +103,7 @@ def _kept_events(site: Site, link: LinkSpec) -> Iterator[Subscription]:
     model = link.model
     if not isinstance(model, EventServerLink):
         return
-    rules = [rule for rule in site.expose if rule.link == link.name]
+    rules = site.exposed_on(link.name)
     exposed = [(rule.model, one) for rule in rules for one in rule.points if one.model.has_events]
     noted = tuple(noted_of(rules))
     for group in model.takers():
@@ -183,16 +183,16 @@ def is_spilling(buffer: Buffer) -> bool:
     return buffer.durability == "spill"
 
 
-def full_of(buffer: Buffer, lane: Priority) -> Full:
+def full_of(buffer: Buffer, lane: Priority) -> OverflowPolicy:
     """What gives way in a lane when the buffer is full: alarms are never thinned."""
-    full = Full(buffer.full)
-    return Full.DROP_OLDEST if full is Full.THIN and lane is Priority.ALARM else full
+    full = OverflowPolicy(buffer.full)
+    return OverflowPolicy.DROP_OLDEST if full is OverflowPolicy.THIN and lane is Priority.ALARM else full
 
 
 def segment_bytes(site: Site, buffer: Buffer, lane: Priority) -> int:
     """Largest segments that keep the buffer's bound in a lane well."""
     bound = buffer_bytes(site, buffer, lane)
-    return bound // SEGMENTS_TO_THIN if full_of(buffer, lane) is Full.THIN else 4 * bound
+    return bound // SEGMENTS_TO_THIN if full_of(buffer, lane) is OverflowPolicy.THIN else 4 * bound
 
 
 def replay_of(buffer: Buffer) -> Replay:

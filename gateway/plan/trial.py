@@ -32,7 +32,7 @@ class Effect(msgspec.Struct, frozen=True, kw_only=True):
     tags_gone: int = 0
 
 
-class Tried(msgspec.Struct, frozen=True, kw_only=True):
+class TrialResult(msgspec.Struct, frozen=True, kw_only=True):
     """Errors and warnings are lines as `gateway check` prints them. Without an error there is an effect."""
 
     errors: tuple[str, ...] = ()
@@ -40,7 +40,7 @@ class Tried(msgspec.Struct, frozen=True, kw_only=True):
     version: str = ""
     effect: Effect | None = None
 
-    def below(self, home: Path) -> Tried:
+    def below(self, home: Path) -> TrialResult:
         """The same, with files by their names below `home`."""
         start = f"{home}/"
         errors, warnings = (
@@ -55,7 +55,7 @@ class Tried(msgspec.Struct, frozen=True, kw_only=True):
         return msgspec.structs.replace(self, errors=errors, warnings=warnings)
 
 
-class Running(msgspec.Struct, frozen=True, kw_only=True):
+class RunningSite(msgspec.Struct, frozen=True, kw_only=True):
     """What runs now."""
 
     compiled: Compiled
@@ -65,8 +65,8 @@ class Running(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def try_out(
-    path: Path, instead: Mapping[Path, bytes | None], *, state: Path, running: Running | None = None
-) -> Tried:
+    path: Path, instead: Mapping[Path, bytes | None], *, state: Path, running: RunningSite | None = None
+) -> TrialResult:
     """The configuration in `path` with other files; nothing is written, opened or taken over.
 
     `instead`: as for `Sources`. `running`: to say what would restart.
@@ -74,18 +74,18 @@ def try_out(
     before = None if running is None else running.site
     report = check(path, kinds(state=state, instead=instead), before=before)
     if report.site is None:
-        return Tried(errors=report.errors, warnings=report.warnings)
+        return TrialResult(errors=report.errors, warnings=report.warnings)
     links = {} if running is None else running.links
     layouts = () if running is None else running.layouts
     try:
         compiled = compile_site(report.site, known=links, layouts_known=layouts)
     except ConfigErrors as found:
-        return Tried(errors=found.errors, warnings=report.warnings)
+        return TrialResult(errors=found.errors, warnings=report.warnings)
     effect = None if running is None else _effect(running, compiled)
-    return Tried(warnings=report.warnings, version=report.site.version, effect=effect)
+    return TrialResult(warnings=report.warnings, version=report.site.version, effect=effect)
 
 
-def _effect(running: Running, new: Compiled) -> Effect:
+def _effect(running: RunningSite, new: Compiled) -> Effect:
     before = running.compiled
     old_parts: dict[str, Any] = {f"link {name}": link.parts for name, link in running.links.items()}
     new_parts: dict[str, Any] = {f"link {name}": parts for name, parts in new.links.items()}

@@ -17,7 +17,7 @@ import msgspec
 from gateway.config.load import ConfigErrors, check
 from gateway.plan.compiled import Link, compile_site, fingerprint
 from gateway.plan.kinds import kinds
-from gateway.plan.trial import Running, Tried, try_out
+from gateway.plan.trial import RunningSite, TrialResult, try_out
 
 TAGS_MIN: Final = 2_000  # of a site that is worth a process: it takes a second to start
 NICE: Final = 10
@@ -29,7 +29,7 @@ class _Asked(msgspec.Struct, frozen=True):
     instead: dict[str, bytes | None]
 
 
-async def try_out_apart(path: Path, instead: Mapping[Path, bytes | None], *, state: Path) -> Tried:
+async def try_out_apart(path: Path, instead: Mapping[Path, bytes | None], *, state: Path) -> TrialResult:
     """As `try_out`."""
     asked = _Asked(str(path), str(state), {str(one): data for one, data in instead.items()})
     process = await asyncio.create_subprocess_exec(
@@ -48,11 +48,11 @@ async def try_out_apart(path: Path, instead: Mapping[Path, bytes | None], *, sta
             process.kill()
     if process.returncode:
         lines = faults.decode(errors="replace").strip().splitlines() or [f"exit code {process.returncode}"]
-        return Tried(errors=(f"the configuration cannot be checked: {lines[-1]}",))
-    return msgspec.msgpack.decode(said, type=Tried)
+        return TrialResult(errors=(f"the configuration cannot be checked: {lines[-1]}",))
+    return msgspec.msgpack.decode(said, type=TrialResult)
 
 
-def _running(path: Path, state: Path) -> Running | None:
+def _running(path: Path, state: Path) -> RunningSite | None:
     """The configuration on disk, as if it ran; None where it has faults."""
     site = check(path, kinds(state=state)).site
     if site is None:
@@ -65,7 +65,7 @@ def _running(path: Path, state: Path) -> Running | None:
         name: Link(site.links[name], fingerprint(site, name), parts, None)  # type: ignore[arg-type]  # none is made
         for name, parts in compiled.links.items()
     }
-    return Running(compiled=compiled, site=site, links=links, layouts=compiled.own_layouts)
+    return RunningSite(compiled=compiled, site=site, links=links, layouts=compiled.own_layouts)
 
 
 def _main() -> None:

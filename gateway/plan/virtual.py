@@ -14,12 +14,12 @@ from gateway.config.device_tags import tags_with
 from gateway.config.site import ScanClass, Site, TagSpec
 from gateway.config.virtual import VirtualTag, is_of_each_moment
 from gateway.config.zones import zone_of
+from gateway.core.clock import NS_PER_S
 from gateway.core.errors import Problem
 from gateway.core.layout_index import LayoutIndex
 from gateway.core.point import INNER, Layout, ValueType
-from gateway.core.time_spans import SECOND_NS
 from gateway.flow.expressions import TagExpression
-from gateway.flow.redundant import Redundant, redundant
+from gateway.flow.redundant import RedundancyRule, redundant
 from gateway.flow.virtual_plan import Source, VirtualPlan, VirtualPoint
 from gateway.translate.expression import DETECTORS, KIND_OF, ExpressionError, Kind
 from gateway.translate.expression_tags import Calculation, compile_over_tags
@@ -27,7 +27,7 @@ from gateway.translate.expression_tags import Calculation, compile_over_tags
 if TYPE_CHECKING:  # a site without detectors does not load them
     from gateway.flow.detectors import Setting
 
-LEARN_NS: Final = 7 * 86_400 * SECOND_NS
+LEARN_NS: Final = 7 * 86_400 * NS_PER_S
 CYCLE_SHOWN_MAX: Final = 12  # tags of a cycle that are named
 
 
@@ -238,7 +238,7 @@ def _detector(one: _Made, model: VirtualTag, time_zone: str | None) -> Setting |
         return None
     from gateway.flow.detectors import Setting  # as above
 
-    learn_s = (model.learn or LEARN_NS) / SECOND_NS
+    learn_s = (model.learn or LEARN_NS) / NS_PER_S
     zone = zone_of(time_zone) if function == "season" else None
     return Setting(function, learn_s, one.spec.point.deadband, zone)
 
@@ -250,7 +250,7 @@ def _detecting(calculation: Calculation) -> str | None:
     return name if name in DETECTORS else None
 
 
-def _sensors(calculation: Calculation, model: VirtualTag) -> Redundant | None:
+def _sensors(calculation: Calculation, model: VirtualTag) -> RedundancyRule | None:
     if any(one.is_before for one in calculation.inputs):
         return None
     return redundant(calculation.expression, model.tolerance)

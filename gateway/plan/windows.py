@@ -18,7 +18,7 @@ from gateway.core.time_spans import OVER_TRUTH
 from gateway.flow.image import stale_after_ns
 from gateway.flow.virtual_plan import VirtualPlan
 from gateway.plan.history_rule import recorded_at_all
-from gateway.windows.plan import Place, WindowGroup, WindowPlan, WindowTag
+from gateway.windows.plan import ValuePosition, WindowGroup, WindowPlan, WindowTag
 
 _TYPES: Final = {  # of what stands in a function over time; else numbers
     "count": set(ValueType),
@@ -282,7 +282,9 @@ def _said(key: _Key) -> str:
     return f"every {key.every}" + (f", late {duration_text(key.late_ns)}" if key.late_ns else "")
 
 
-def _condition(site: Site, group: Grouped, places: LayoutIndex, problems: list[Problem]) -> Place | None:
+def _condition(
+    site: Site, group: Grouped, places: LayoutIndex, problems: list[Problem]
+) -> ValuePosition | None:
     """Where `while` is to be seen."""
     text = group.key.while_ or ""
     inner = f"{INNER}{group.key.device}/{condition_name(text)}"
@@ -291,7 +293,7 @@ def _condition(site: Site, group: Grouped, places: LayoutIndex, problems: list[P
         return None  # its own fault is told where it is calculated
     kind = place[0].points[place[1]].type
     if kind is ValueType.BOOL:
-        return Place(*place)
+        return ValuePosition(*place)
     found = f"{text}, which is {kind.value}"
     problems += [group.problem(one, "while", found, "what is true or false") for one in group.alike.specs]
     return None
@@ -299,7 +301,7 @@ def _condition(site: Site, group: Grouped, places: LayoutIndex, problems: list[P
 
 def _place(
     site: Site, group: Grouped, spec: TagSpec, call: Call, places: LayoutIndex, problems: list[Problem]
-) -> Place | None:
+) -> ValuePosition | None:
     """What a tag is made of."""
     function, inside = call.function, call.inside
     name = tag_in(inside, group.key.device, site.devices) or f"{INNER}{group.name_of(spec)}"
@@ -314,7 +316,7 @@ def _place(
         found_text = f"{function} of {inside}, which is {kind.value}"
         problems.append(group.problem(spec, "expr", found_text, f"{expected}{hint}"))
         return None
-    return Place(layout, column)
+    return ValuePosition(layout, column)
 
 
 def _model(spec: TagSpec) -> VirtualTag:

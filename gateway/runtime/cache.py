@@ -16,9 +16,9 @@ from gateway.api.answers import Handler
 from gateway.api.cluster import (
     FILES,
     PATH,
+    Applied,
     ChangesView,
     ClusterRequest,
-    Done,
     Interest,
     KeysView,
     KeyView,
@@ -227,11 +227,11 @@ class CacheService(Service[CacheSection]):
         self,
         request: ClusterRequest,
         *,
-        done: Callable[[KeyView | KeysView | Done], None],
+        done: Callable[[KeyView | KeysView | Applied], None],
         refused: Callable[[int, str], None],
     ) -> None:
         """As `ClusterSource.execute`."""
-        actions: dict[str, Callable[[ClusterRequest], Coroutine[Any, Any, KeyView | KeysView | Done]]] = {
+        actions: dict[str, Callable[[ClusterRequest], Coroutine[Any, Any, KeyView | KeysView | Applied]]] = {
             "get": self._get, "list": self._list, "put": self._change, "delete": self._change,
         }  # fmt: skip
         if request.action not in actions:
@@ -290,11 +290,11 @@ class CacheService(Service[CacheSection]):
         keys = tuple([_view(one, age_s) for one in copies])
         return KeysView(revision=self._store.revision, keys=keys, is_all=is_all)
 
-    async def _change(self, request: ClusterRequest) -> Done:
+    async def _change(self, request: ClusterRequest) -> Applied:
         value = request.value.encode() if request.action == "put" else None
         revision = await self._store.change(request.key.encode(), value)
         text = f"{request.action} is {'done' if revision else 'on disk here, and goes to the store'}"
-        return Done(done=text, revision=revision)
+        return Applied(done=text, revision=revision)
 
 
 def _counter(name: str, text: str, count: int) -> Family:

@@ -9,8 +9,8 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from gateway.aio.alarm import Alarm
 from gateway.aio.busy import busy_ns
+from gateway.aio.deadline_timer import DeadlineTimer
 from gateway.aio.supervisor import Supervisor
 from gateway.aio.threads import Worker
 from gateway.commands.dispatcher import CommandDispatcher
@@ -18,6 +18,7 @@ from gateway.commands.overrides import ManualOverrides
 from gateway.core.clock import Clock
 from gateway.core.command import Command, CommandResult
 from gateway.core.service import Part
+from gateway.core.tasks import RunInThread
 from gateway.delivery.counters import CounterKeeper
 from gateway.delivery.deliveries import Deliveries
 from gateway.delivery.server_event_log import ServerEventLog
@@ -53,7 +54,7 @@ class Core:
         clock: Clock,
         site_clock: Clock,
         reading: Worker,
-        run_in_thread: Callable[[Callable[[], None]], Awaitable[None]],
+        run_in_thread: RunInThread,
         state: Path,
         fail: Callable[[BaseException], None],
         leads: Callable[[], Awaitable[bool]],
@@ -80,7 +81,9 @@ class Core:
             offline_reason=self.links.offline_reason,
         )
         gatekeeper.told = told
-        self._alarm: Final = Alarm(loop=asyncio.get_running_loop(), clock=clock, fire=self._on_deadline)
+        self._alarm: Final = DeadlineTimer(
+            loop=asyncio.get_running_loop(), clock=clock, fire=self._on_deadline
+        )
         self.hub: Final = Hub(
             clock=clock,
             journal=store,

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import Final, Literal
 
@@ -11,6 +10,7 @@ import msgspec
 from gateway.api.documents import ContentRequest, DocumentRequest
 from gateway.api.source import rfc3339
 from gateway.core.clock import Clock
+from gateway.core.tasks import RunInThread
 from gateway.disk.filesystem import FileSystem
 from gateway.documents.records import id_text
 from gateway.documents.search import DocumentQuery
@@ -45,7 +45,7 @@ class DocumentAudit:
         state: Path,
         *,
         clock: Clock,
-        run_in_thread: Callable[[Callable[[], None]], Awaitable[None]],
+        run_in_thread: RunInThread,
     ) -> None:
         self._filesystem: Final = filesystem
         self._directory: Final = state / "audit"
@@ -73,7 +73,7 @@ class DocumentAudit:
         reason: str = "",
     ) -> None:
         """On disk when this returns. Raises `StorageError`."""
-        line = self._line(request.query, by=request.by, did=request.deed, outcome=outcome)
+        line = self._line(request.query, by=request.by, did=request.action, outcome=outcome)
         await self._append(
             msgspec.structs.replace(
                 line,

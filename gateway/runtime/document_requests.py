@@ -9,6 +9,7 @@ from typing import Final
 import msgspec
 
 from gateway.api.documents import (
+    ContentForbidden,
     ContentRequest,
     DocumentContent,
     DocumentList,
@@ -17,7 +18,6 @@ from gateway.api.documents import (
     DocumentRequest,
     DocumentsDone,
     DocumentsView,
-    MayNotLook,
 )
 from gateway.core.document import DOCUMENT_BYTES_MAX, Document, DocumentKind, HeadedKind
 from gateway.core.errors import GatewayError, StorageError
@@ -90,7 +90,7 @@ class DocumentRequests:
         if query.where:
             await self._audit.write_search(query, by=by, peer=peer, outcome="asked" if may_look else "failed")
             if not may_look:
-                raise MayNotLook(NO_RIGHT)
+                raise ContentForbidden(NO_RIGHT)
         found, has_more = await self._operations.page(query, limit=limit)
         return DocumentPage(
             documents=tuple(map(document_view, found)), next=id_text(found[-1].id) if has_more else None
@@ -133,7 +133,7 @@ class DocumentRequests:
     async def _judge(self, request: ContentRequest, *, may_look: bool) -> None:
         if not may_look:
             await self._audit.write_look(request, "failed", reason="has no right to look at documents")
-            raise MayNotLook(NO_RIGHT)
+            raise ContentForbidden(NO_RIGHT)
 
     async def _written_down(self, request: ContentRequest) -> bytes:
         """A document leaves once its line is on disk."""
@@ -147,7 +147,7 @@ class DocumentRequests:
             where = "`documents: readers` in the configuration"
             reason = f"{request.reader} may not look at documents, expected a user of {where}"
             await self._audit.write_look(request, "failed", reason=reason)
-            raise MayNotLook(reason)
+            raise ContentForbidden(reason)
         return await self._written_down(request)
 
     async def execute(self, request: DocumentRequest) -> DocumentsDone:
@@ -210,7 +210,7 @@ def _reader(kind: DocumentKind | None, places: Iterable[str]) -> FieldReader | N
 async def _execute(operations: DocumentOperations, request: DocumentRequest) -> DocumentsDone:
     name, ids = request.destination, request.query.ids
     by = request.by.removeprefix("user:")  # as the audit has users of the gateway
-    match request.deed:
+    match request.action:
         case "hold":
             await operations.hold(name, f"{request.why or 'no reason given'} ({by})")
             return DocumentsDone(done=f"{name} is held: nothing is sent there until it is released")

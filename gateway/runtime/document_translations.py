@@ -18,7 +18,7 @@ from gateway.documents.fields import FieldReader
 from gateway.documents.records import StoredDocument, id_text
 from gateway.documents.translation import Translation, unfit, written
 from gateway.plan.documents import document_translator
-from gateway.translate.document import DocumentTranslator, Written
+from gateway.translate.document import DocumentTranslator, WrittenMessage
 
 
 class DocumentTranslations:
@@ -85,7 +85,7 @@ class DocumentTranslations:
         self,
         stored: StoredDocument,
         number: int,
-        one: Written,
+        one: WrittenMessage,
         chunks: Callable[[], Iterator[bytes]],
     ) -> OutgoingDocument:
         document = one.document

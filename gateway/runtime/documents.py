@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -26,10 +26,11 @@ from gateway.core.bounded import Level
 from gateway.core.clock import Clock
 from gateway.core.document import DocumentKind, IndexedKind
 from gateway.core.document_transport import CountingTransport, LooksIntoDocuments
-from gateway.core.driver import Storing
+from gateway.core.driver import KeepsFiles
 from gateway.core.errors import StorageError
 from gateway.core.metrics import Family
 from gateway.core.service import Service, ServiceHealth
+from gateway.core.tasks import RunInThread
 from gateway.disk.filesystem import FileSystem
 from gateway.documents.fields import FieldReader
 from gateway.documents.routes import Route
@@ -61,7 +62,7 @@ class Documents(Service[DocumentsSpec]):
         filesystem: FileSystem,
         clock: Clock,
         supervisor: Supervisor,
-        run_in_thread: Callable[[Callable[[], None]], Awaitable[None]],
+        run_in_thread: RunInThread,
         types: Mapping[str, DocumentKind],
         publish: Publish,
     ) -> None:
@@ -206,7 +207,7 @@ class Documents(Service[DocumentsSpec]):
         }
         transports = [*(one.transport for one in sources.values())]
         for transport in [*transports, *(one.transport for one in destinations.values())]:
-            if isinstance(transport, Storing):
+            if isinstance(transport, KeepsFiles):
                 transport.store_in(self._state)
             if isinstance(transport, LooksIntoDocuments):
                 transport.read_with(self._types)

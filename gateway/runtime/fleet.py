@@ -14,13 +14,13 @@ import msgspec
 from gateway.aio.supervisor import Supervisor
 from gateway.config.fleet import FleetProxy, FleetShare, FleetSpec, FleetWebhook
 from gateway.config.values import HostPort
-from gateway.core.clock import Clock
+from gateway.core.clock import NS_PER_S, Clock
 from gateway.core.errors import LinkError
 from gateway.core.metrics import Family, Sample
 from gateway.core.service import Service, ServiceHealth
-from gateway.core.time_spans import SECOND_NS
+from gateway.core.tasks import RunInThread
 from gateway.disk.filesystem import FileSystem
-from gateway.disk.whole import UNFINISHED, replace_file
+from gateway.disk.whole import replace_file
 from gateway.fleet import news
 from gateway.fleet.agent.views import AgentView
 from gateway.fleet.errors import FleetError
@@ -44,7 +44,7 @@ from gateway.runtime.fleet_store import StoreOffer
 _log = logging.getLogger("gateway.fleet")
 
 LOOK_S: Final = 10.0  # between two questions to the agent
-ABSENT_NS_MAX: Final = 60 * SECOND_NS  # the agent may take so long to start, also after an update
+ABSENT_NS_MAX: Final = 60 * NS_PER_S  # the agent may take so long to start, also after an update
 PAUSE_S: Final = 1.0  # between two notifications, in both directions
 RETRY_S: Final = 5.0  # where the fleet server or the uplink is not there
 _TASKS: Final = ("fleet agent", "fleet news", "fleet server")
@@ -60,7 +60,7 @@ class FleetService(Service[FleetSpec]):
         filesystem: FileSystem,
         clock: Clock,
         supervisor: Supervisor,
-        run_in_thread: Callable[[Callable[[], None]], Awaitable[None]],
+        run_in_thread: RunInThread,
         publish: Callable[[str, bytes, bytes], Awaitable[str | None]],
         member: Callable[[], Any],
     ) -> None:
@@ -129,8 +129,7 @@ class FleetService(Service[FleetSpec]):
             data = msgspec.json.encode(settings)
             if not path.is_file() or path.read_bytes() != data:
                 path.parent.mkdir(mode=0o700, exist_ok=True)
-                new = path.with_name(path.name + UNFINISHED)
-                replace_file(self._filesystem, path, new, data, mode=0o600)
+                replace_file(self._filesystem, path, data, mode=0o600)
 
     async def _watch_agent(self) -> None:
         while True:
@@ -232,7 +231,7 @@ def agent_settings(spec: FleetSpec) -> FleetSettings:
         gateway=spec.gateway.name,
         site=spec.gateway.site or "",
         time_zone=spec.gateway.time_zone,
-        ask_s=section.ask_ns / SECOND_NS,
+        ask_s=section.ask_ns / NS_PER_S,
         bytes_per_s=section.speed or 0,
         line=section.line or "",
         cheap_minutes=None if section.cheap is None else (section.cheap.begin, section.cheap.end),

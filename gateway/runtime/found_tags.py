@@ -13,8 +13,8 @@ from typing import Any, Final
 from gateway.config.found_tags import file_of, read_found
 from gateway.config.load import ConfigErrors
 from gateway.core.clock import Clock
-from gateway.core.driver import Launch
 from gateway.core.errors import ConfigError
+from gateway.core.tasks import Launch
 from gateway.disk.filesystem import FileSystem
 from gateway.disk.whole import replace_file
 
@@ -99,7 +99,7 @@ class FoundTagsWriter:
             return ""
         self._try_out({device: data})
         self._filesystem.make_directory(path.parent)
-        replace_file(self._filesystem, path, path.with_suffix(".new"), data)
+        replace_file(self._filesystem, path, data, by_way_of=path.with_suffix(".new"))
         return (
             f"{len(found.tags)}, and {len(found.gone)} that are gone" if found.gone else str(len(found.tags))
         )

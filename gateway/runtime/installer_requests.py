@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Coroutine
-from typing import Any, Final
+from collections.abc import Callable
+from typing import Final
 from urllib.parse import parse_qsl
 
 import msgspec
@@ -15,6 +15,7 @@ from gateway.commands.dispatcher import CommandDispatcher
 from gateway.core.command import Outcome
 from gateway.core.firmware import FirmwareDriver, FirmwareLink, FirmwareState
 from gateway.core.quality import LEVEL_MASK
+from gateway.core.tasks import Launch
 from gateway.flow.image import Reading
 from gateway.runtime.links import Links
 from gateway.translate.command import ParsedCommand
@@ -31,7 +32,7 @@ class InstallerRequests:
         links: Links,
         read: Callable[[str, str], Reading | None],
         commands: CommandDispatcher,
-        launch: Callable[[str, Coroutine[Any, Any, None]], None],
+        launch: Launch,
         restart: Callable[[], None],
     ) -> None:
         self._links: Final = links

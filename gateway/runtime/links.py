@@ -19,11 +19,11 @@ from gateway.core.driver import (
     AskableDriver,
     CompiledLink,
     ConditionalDriver,
+    KeepsFiles,
     LinkDriver,
     LinkReport,
     PastValues,
-    Recalling,
-    Storing,
+    ReadsHistory,
     TagFindingDriver,
     TakeTags,
 )
@@ -99,6 +99,7 @@ class Links(Part):
                     driver.report_faults_to(alarms)
                 link = self._running[name] = Link(spec, fingerprint(site, name), parts, driver)
                 self._supervisor.spawn(link.task, driver.run)
+            self._running[name] = self._running.pop(name)  # in the order of the configuration
 
     def _made(self, spec: LinkSpec, parts: CompiledLink, sink: Sink) -> LinkDriver:
         try:
@@ -107,9 +108,9 @@ class Links(Part):
             _log.exception("driver cannot be made", extra={"link": spec.name, "driver": spec.driver})
             return FailedDriver(spec.model.peer(), f"its driver fails: {type(error).__name__}: {error}")
         if isinstance(driver, LinkDriver):
-            if isinstance(driver, Storing):
+            if isinstance(driver, KeepsFiles):
                 driver.store_in(self._state)
-            if isinstance(driver, Recalling) and self._history is not None:
+            if isinstance(driver, ReadsHistory) and self._history is not None:
                 driver.recall_from(self._history)
             if isinstance(driver, TagFindingDriver) and self._take_tags is not None:
                 driver.report_tags_to(self._take_tags)

@@ -19,13 +19,14 @@ from gateway.core.alarms import Alarms
 from gateway.core.clock import Clock
 from gateway.core.driver import DeviceReader
 from gateway.core.ports import ServerEventLog
+from gateway.core.tasks import RunInThread
 from gateway.delivery.deliveries import Deliveries
 from gateway.disk.filesystem import FileSystem
 from gateway.flow.hub import Hub
 from gateway.flow.image import Reading
 from gateway.flow.outbox import Position
 from gateway.journal.journal import Journal
-from gateway.plan.trial import Tried
+from gateway.plan.trial import TrialResult
 from gateway.status.history import HistoryService
 from gateway.status.recent_logs import RecentLogs
 
@@ -39,7 +40,7 @@ class Ports(msgspec.Struct, frozen=True, kw_only=True):
     # For every service
     clock: Clock
     supervisor: Supervisor  # tasks: `spawn` what runs on, `launch` what is done once
-    run_in_thread: Callable[[Callable[[], None]], Awaitable[None]]  # small writes to the state
+    run_in_thread: RunInThread  # small writes to the state
     filesystem: FileSystem
     state: Path  # directory of what is kept
     journal: Path  # directory of the journal, which may be on another disk
@@ -74,7 +75,9 @@ class Ports(msgspec.Struct, frozen=True, kw_only=True):
     cluster: Callable[[], ClusterSource | None]  # its store; None for a site without a cluster
     member: Callable[[], object]  # the service `cluster`: this gateway as a member; None for no member
     storage: Callable[[], object]  # the service `storage`
-    try_out: Callable[[Mapping[str, bytes | None]], Awaitable[Tried]]  # the configuration with other files
+    try_out: Callable[
+        [Mapping[str, bytes | None]], Awaitable[TrialResult]
+    ]  # the configuration with other files
     reload: Callable[[], Awaitable[Sequence[str]]]  # why it is refused; returns once it is taken over
     publish_document: Callable[[str, bytes, bytes], Awaitable[str | None]]  # uplink, topic, payload
     publish_alarm: Callable[[str, bytes, bytes], Awaitable[str | None]]  # as above, whatever the data budget

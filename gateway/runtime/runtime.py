@@ -21,6 +21,7 @@ from gateway.commands.dispatcher import REFUSED_AT_ONCE_MAX
 from gateway.config.files import main_file
 from gateway.config.load import ConfigErrors, load
 from gateway.config.site import Site
+from gateway.core.abilities import implements
 from gateway.core.alarms import Alarms, ReportedAlarms
 from gateway.core.bounded import Level
 from gateway.core.clock import Clock, TrustedClock
@@ -32,7 +33,7 @@ from gateway.explain.service import ExplainService
 from gateway.flow.audit import Audit
 from gateway.plan.compiled import Compiled, compile_site, have_same_uplinks, says_the_same
 from gateway.plan.kinds import kinds
-from gateway.plan.trial import Running, Tried, try_out
+from gateway.plan.trial import RunningSite, TrialResult, try_out
 from gateway.plan.trial_apart import TAGS_MIN, try_out_apart
 from gateway.runtime.core import Core
 from gateway.runtime.found_tags import FoundTagsWriter
@@ -338,13 +339,13 @@ class Gateway:
         service = self.services.find("uplinks")  # as above
         return service.connection(uplink) if isinstance(service, Uplinks) else 0
 
-    async def _try_out(self, files: Mapping[str, bytes | None]) -> Tried:
+    async def _try_out(self, files: Mapping[str, bytes | None]) -> TrialResult:
         home = main_file(self._config).parent
         instead = {home / name: data for name, data in files.items()}
         size = sum(len(data) for data in files.values() if data is not None)
         if max(len(self.hub.image), size // TAG_BYTES) > TAGS_MIN:
             return (await try_out_apart(self._config, instead, state=self._state)).below(home)
-        running = Running(
+        running = RunningSite(
             compiled=self.compiled, site=self.site, links=dict(self.links.running), layouts=self._own_layouts
         )
         tried = await self._loading.run(
@@ -362,11 +363,11 @@ class Gateway:
 
     def _alarms(self) -> Alarms | None:
         service: object = self.services.find("alarms")  # as above
-        return service if isinstance(service, Alarms) else None
+        return service if implements(service, Alarms) else None
 
     def _reported_alarms(self) -> ReportedAlarms | None:
         service: object = self.services.find("alarms")
-        return service if isinstance(service, ReportedAlarms) else None
+        return service if implements(service, ReportedAlarms) else None
 
     def _answer(self, method: bytes, path: str, query: str, who: str) -> Response | Pending | None:
         if path.startswith(UPDATES_PATH):

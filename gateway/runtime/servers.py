@@ -21,14 +21,14 @@ from gateway.core.command import Command, CommandResult
 from gateway.core.driver import (
     AdaptingServer,
     CompiledServer,
+    KeepsFiles,
     LinkReport,
     PastValues,
     PointServer,
-    Recalling,
-    Storing,
+    ReadsHistory,
 )
 from gateway.core.frames import FrameLog
-from gateway.core.ports import Noting, ServerEventLog
+from gateway.core.ports import LogsEvents, ServerEventLog
 from gateway.delivery.deliveries import Deliveries
 from gateway.edge.bridged_commands import BridgedCommandService, RefusingService
 from gateway.flow.delivery_queue import DeliveryQueue
@@ -112,11 +112,11 @@ class Servers(FlowService[Compiled]):
             if server is None:
                 driver = self._made(parts)
                 self._running[name] = Server(parts, driver)
-                if isinstance(driver, Noting):
-                    driver.keep_notes(self._event_log)
-                if isinstance(driver, Storing):
+                if isinstance(driver, LogsEvents):
+                    driver.use_event_log(self._event_log)
+                if isinstance(driver, KeepsFiles):
                     driver.store_in(self._state)
-                if isinstance(driver, Recalling):
+                if isinstance(driver, ReadsHistory):
                     driver.recall_from(self._history)
                 alarms: object = self._alarms()
                 if isinstance(driver, FaultReportingDriver) and isinstance(alarms, ReportedAlarms):
@@ -175,7 +175,7 @@ class Servers(FlowService[Compiled]):
     def commanded(self, command: Command, result: CommandResult) -> None:
         """As `CommandListener.commanded`: for servers that tell their clients."""
         for server in self._running.values():
-            if isinstance(server.driver, Noting):
+            if isinstance(server.driver, LogsEvents):
                 server.driver.commanded(command, result)
 
     # As a part of the status

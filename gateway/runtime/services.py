@@ -14,6 +14,7 @@ from typing import Any, Final, TypeVar
 import msgspec
 
 from gateway.api.answers import Answering, Pending, Response, StatusPage
+from gateway.core.abilities import implements
 from gateway.core.bounded import Level
 from gateway.core.command import Command, CommandResult
 from gateway.core.errors import GatewayError, InvariantError, LinkError, StorageError
@@ -272,21 +273,21 @@ class Services:
 
     async def leads(self) -> bool:
         """Whether this gateway carries out what only one of several may: so says its cluster."""
-        return any([await one.leads() for one in self.running() if isinstance(one, Leading)])
+        return any([await one.leads() for one in self.running() if implements(one, Leading)])
 
     async def publish_document(
         self, uplink: str, topic: bytes, payload: bytes, *, is_alarm: bool = False
     ) -> str | None:
         """As `DocumentPublisher.publish_document`."""
         for one in self.running():
-            if isinstance(one, DocumentPublisher):
+            if implements(one, DocumentPublisher):
                 return await one.publish_document(uplink, topic, payload, is_alarm=is_alarm)
         raise LinkError(f"uplink {uplink} does not run")
 
     async def accept_document(self, uplink: str, topic: bytes, payload: bytes) -> None:
         """As `DocumentAcceptor.accept_document`."""
         for one in self.running():
-            if isinstance(one, DocumentAcceptor):
+            if implements(one, DocumentAcceptor):
                 await one.accept_document(uplink, topic, payload)
                 return
         raise StorageError("documents are not served now")
@@ -304,7 +305,7 @@ class Services:
     def answer(self, method: bytes, path: str, query: str, who: str) -> Response | Pending | None:
         """The answer of the one whose request it is; None where it is nobody's."""
         for one in self.running():
-            if isinstance(one, Answering):
+            if implements(one, Answering):
                 for prefix, handle in one.handlers().items():
                     if path.startswith(prefix):
                         return handle(method, path, query, who)

@@ -15,15 +15,23 @@ BEATS_MIN: Final = 4  # questions to the journal within the time that systemd al
 BEAT_S: Final = 5.0  # so often at least; it is also how old the words of `systemctl status` may be
 
 
-def notify_systemd(message: str) -> None:
-    """sd_notify(3): one datagram to $NOTIFY_SOCKET; nothing where systemd did not ask for it."""
+def notify_systemd(message: str, *, may_wait: bool = True) -> None:
+    """sd_notify(3): one datagram to $NOTIFY_SOCKET; nothing where systemd did not ask for it.
+
+    Where systemd is behind with reading, this waits for room, or raises `BlockingIOError`.
+    """
     address = os.environ.get("NOTIFY_SOCKET", "")
     if not address:
         return
     if address.startswith("@"):
         address = "\0" + address[1:]
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_CLOEXEC) as sender:
+        sender.setblocking(may_wait)
         sender.sendto(message.encode(), address)
+
+
+def _notify_at_once(message: str) -> None:
+    notify_systemd(message, may_wait=False)
 
 
 def watchdog_s(environ: Mapping[str, str] = os.environ) -> float | None:
@@ -50,7 +58,7 @@ class Watchdog:
         silent: Callable[[], Sequence[str]],
         status: Callable[[], str],
         limit_s: float | None,
-        notify: Callable[[str], None] = notify_systemd,
+        notify: Callable[[str], None] = _notify_at_once,
     ) -> None:
         """`limit_s` is what `watchdog_s` says; without one there is only the status line."""
         self._ask = ask
@@ -88,6 +96,10 @@ class Watchdog:
             lines.append("WATCHDOG=1")
         if said != self._said:
             lines.append(f"STATUS={said}")
-            self._said = said
         if lines:
-            self._notify("\n".join(lines))
+            try:
+                self._notify("\n".join(lines))
+            except BlockingIOError:  # no value waits for systemd: the next beat says it again
+                _log.debug("systemd reads nothing at the moment")
+            else:
+                self._said = said

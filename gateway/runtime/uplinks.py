@@ -17,6 +17,7 @@ from gateway.api.answers import Handler
 from gateway.api.lines import PATH, LineList, answer_lines
 from gateway.api.source import UplinkStatus, rfc3339
 from gateway.config.site import Site, UplinkSpec
+from gateway.core.abilities import implements
 from gateway.core.bounded import Level
 from gateway.core.clock import Clock
 from gateway.core.driver import LinkState
@@ -26,6 +27,7 @@ from gateway.core.metrics import Family, Sample
 from gateway.core.point import Layout
 from gateway.core.rates import Rates, StateTimes
 from gateway.core.service import ServiceHealth
+from gateway.core.tasks import RunInThread
 from gateway.delivery.budgets import Budgets
 from gateway.delivery.deliveries import Deliveries
 from gateway.delivery.line_watch import line_view
@@ -57,7 +59,7 @@ LOOK_S: Final = 0.01  # how often that is looked at
 SILENT_NS_MAX: Final = 30_000_000_000  # it may take so long to connect, or to have something acknowledged
 
 
-class Running(msgspec.Struct):
+class RunningUplink(msgspec.Struct):
     """One uplink as it runs."""
 
     spec: UplinkSpec
@@ -86,7 +88,7 @@ class Uplinks(FlowService[Compiled]):
         commands: UplinkCommands,
         committed: Callable[[], Position],
         is_settled: Callable[[], bool],
-        run_in_thread: Callable[[Callable[[], None]], Awaitable[None]],
+        run_in_thread: RunInThread,
         filesystem: FileSystem,
         state: Path,
         accept_document: Callable[[str, bytes, bytes], Awaitable[None]],
@@ -116,7 +118,7 @@ class Uplinks(FlowService[Compiled]):
         self._analysis: Final = analysis
         self._fleet: Final = fleet
         self._site: Site
-        self._running: dict[str, Running] = {}
+        self._running: dict[str, RunningUplink] = {}
         self._count = 0
         self._rates: Final = Rates()
         self._times: Final = StateTimes()
@@ -146,12 +148,13 @@ class Uplinks(FlowService[Compiled]):
             if one is None:
                 parts = section.uplinks[name]
                 self._count += 1
-                one = self._running[name] = Running(spec, parts, self._made(spec, parts), self._count)
+                one = self._running[name] = RunningUplink(spec, parts, self._made(spec, parts), self._count)
                 one.delivered_ns = self._clock.monotonic_ns()
                 one.uplink.connect(self._feed(name, layouts))
                 self._supervisor.spawn(one.task, one.uplink.run)
             else:
                 one.uplink.connect(self._feed(name, layouts))
+                self._running[name] = self._running.pop(name)  # in the order of the configuration
             self._deliveries.attach(name, one.uplink.wake)
             self._policy.look(name, one.uplink.report())
         self._policy.reloaded()
@@ -197,7 +200,7 @@ class Uplinks(FlowService[Compiled]):
     ) -> str | None:
         """As `DocumentPublisher.publish_document`."""
         found = self._running.get(uplink)
-        if found is None or not isinstance(found.uplink, TakesDocuments):
+        if found is None or not implements(found.uplink, TakesDocuments):
             raise LinkError(f"uplink {uplink} does not run")
         if self._policy.is_used_up(uplink) and not is_alarm:
             raise LinkError(self._policy.reason(uplink))
@@ -362,7 +365,7 @@ class Uplinks(FlowService[Compiled]):
             )
         )
 
-    def _shown(self, name: str, one: Running) -> UplinkStatus:
+    def _shown(self, name: str, one: RunningUplink) -> UplinkStatus:
         report = one.uplink.report()
         cursors = self._deliveries.cursors(name)
         outboxes = list(chain.from_iterable(self._deliveries.lanes_of(name)))

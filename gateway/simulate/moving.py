@@ -53,6 +53,7 @@ class MovingValues:
     def __init__(self, layouts: Mapping[Layout, Sequence[Motion]], *, clock: Clock, every_ns: int) -> None:
         """`every_ns`: how often values move."""
         self.moves = 0
+        self.on_move: Callable[[Batch], None] = lambda _batch: None  # is told all values of a layout
         self._types: Final = {point.name: point.type for layout in layouts for point in layout.points}
         self.names: Final = tuple(self._types)
         self._layouts: Final = dict(layouts)
@@ -96,6 +97,7 @@ class MovingValues:
             batch = Batch(
                 layout=layout, values=values, received_ns=self._clock.wall_ns(), monotonic_ns=now_ns
             )
+            self.on_move(batch)
             self._image.update(batch)
             changed = self._reporters[layout].offer(batch, now_ns)
             if changed is not None:

@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import signal
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Final, Protocol
 
@@ -14,16 +13,19 @@ import msgspec
 from gateway.aio.clock import SystemClock
 from gateway.aio.lines_in import on_lines
 from gateway.aio.loop import run as run_loop
+from gateway.aio.waiting import wait_at_most
 from gateway.config.load import load
 from gateway.config.scalars import choice
 from gateway.config.site import LinkSpec, Site
 from gateway.config.values import HostPort
+from gateway.core.batch import Batch
 from gateway.core.clock import Clock
 from gateway.core.errors import ConfigError
 from gateway.plan.kinds import kinds
 from gateway.simulate.moving import MovingValues, Server
 from gateway.simulate.near import near
 from gateway.simulate.screen import say
+from gateway.simulate.site import SimulatedSite
 from gateway.simulate.typed import read_value_for
 from gateway.status.logs import set_up_logs
 
@@ -80,6 +82,42 @@ def run_stations(
     return run_loop(_serve(found, for_s=None if for_ns is None else for_ns / 1e9))
 
 
+async def serve_stations(
+    plant: SimulatedSite,
+    kind: str,
+    make: Callable[..., tuple[Server, MovingValues, str]],
+    *,
+    has_events: bool,
+) -> None:
+    """The stations of a simulated site, until cancelled. `make`: as that of a `Simulator`.
+
+    `has_events`: whether they report every change, with its time.
+    """
+
+    def tell(batch: Batch) -> None:
+        batch.source_time_ns = batch.received_ns  # a report can wait, so the station dates its values
+        for point, value in zip(batch.layout.points, batch.values, strict=True):
+            plant.witness.shows(point.name, value, event_ns=batch.received_ns if has_events else None)
+
+    async with asyncio.TaskGroup() as group:
+        for link in _links(plant.site, kind, None):
+            server, values, _ = make(
+                plant.site, link, listen=address_of(link), seed=0, every_ns=plant.step_ns, clock=plant.clock
+            )
+            values.on_move = tell
+            group.create_task(values.run(server, lambda: None))
+
+
+def address_of(link: LinkSpec) -> HostPort:
+    """Where the link looks for its devices. Raises `ConfigError` unless that is on this machine."""
+    address = near(getattr(link.model, "host", None))
+    if address is None:
+        raise ConfigError(
+            f"link {link.name}: found {link.model.peer()}, expected a port of 127.0.0.1 above 1023"
+        )
+    return address
+
+
 def _links(site: Site, kind: str, only: str | None) -> list[LinkSpec]:
     """The links to stations. Raises `ConfigError` where there is none."""
     links = {name: spec for name, spec in site.links.items() if spec.driver == kind and not spec.is_server}
@@ -115,9 +153,7 @@ async def _serve(served: Sequence[Stations], *, for_s: float | None) -> int:
             group.create_task(one.values.run(one.server, lambda one=one: _ready(one)))  # type: ignore[misc]  # bound now
             for one in served
         ]
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(for_s):
-                await stop.wait()
+        await wait_at_most(for_s, stop)
         for task in tasks:
             task.cancel()
     say(f"{sum(one.server.requests for one in served)} requests")

@@ -11,7 +11,7 @@ from gateway.config.site import Site
 from gateway.core.clock import Clock
 from gateway.core.figures import duration
 from gateway.core.service import Part, ServiceHealth
-from gateway.plan.certificates import Ending, ending_soon
+from gateway.plan.certificates import CertificateExpiry, ending_soon
 
 _log = logging.getLogger("gateway")
 
@@ -32,7 +32,7 @@ class ClockAndCertificates(Part):
         self._read_files: Final = read_files
         self._apart_ns = clock.wall_ns() - clock.monotonic_ns()
         self._step: tuple[int, int] | None = None  # by how much the clock was set last, and when
-        self._certificates: tuple[Ending, ...] = ()
+        self._certificates: tuple[CertificateExpiry, ...] = ()
         self._look_ns = 0  # at certificates
 
     def each_second(self) -> None:

@@ -14,7 +14,7 @@ from gateway.core.bounded import Bound, Level
 from gateway.core.clock import Clock
 from gateway.core.errors import StorageError
 from gateway.core.service import Service
-from gateway.journal.historian import HistoryError, Now, Page, Pages, Question
+from gateway.journal.historian import HistoryError, Page, Pages, Question, RunningEpoch
 from gateway.journal.journal import Journal
 from gateway.journal.retention import RetentionStats
 from gateway.plan.subscriptions import LANES
@@ -66,7 +66,7 @@ class HistoryService(Service[JournalSection]):
             return None
         self._journal.flush()
         started_ns = self._clock.monotonic_ns()
-        asked = _Asked(Now(self._clock.wall_ns(), self._journal.epoch), done, failed)
+        asked = _Asked(RunningEpoch(self._clock.wall_ns(), self._journal.epoch), done, failed)
         asked.deadline_ns = started_ns + ANSWER_NS_MAX
         self._at_work.add(asked)
         ends = {lane: self._journal.end(lane) for lane in LANES}
@@ -77,7 +77,9 @@ class HistoryService(Service[JournalSection]):
                 if self._clock.monotonic_ns() - started_ns < COMMIT_NS_MAX and not asked.is_given_up:
                     asyncio.get_running_loop().call_later(COMMIT_LOOK_S, begin)
                     return
-                asked.now = Now(asked.now.wall_ns, 0)  # the disk does not follow: only what it says is known
+                asked.now = RunningEpoch(
+                    asked.now.wall_ns, 0
+                )  # the disk does not follow: only what it says is known
             self._start(asked, question)
 
         begin()
@@ -151,7 +153,7 @@ class _Asked:
 
     def __init__(
         self,
-        now: Now,
+        now: RunningEpoch,
         done: Callable[[Page], None],
         failed: Callable[[int, str], None],
     ) -> None:

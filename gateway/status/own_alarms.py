@@ -11,15 +11,14 @@ import msgspec
 from gateway.api.source import JournalStatus, LinkStatus, UplinkStatus
 from gateway.config.site import Site
 from gateway.core.alarms import AlarmPriority, Fault, ReportedAlarms, link_source, site_source, uplink_source
-from gateway.core.clock import Clock
+from gateway.core.clock import NS_PER_S, Clock
 from gateway.core.service import Part
 from gateway.plan.alarms import has_own_alarms
 
 LOOK_EVERY_NS: Final = 5_000_000_000
-_S: Final = 1_000_000_000
-HOLDS_NS: Final = 30 * _S  # so long something must be wrong, or be well again: what flaps is one alarm
-UPLINK_NS: Final = 300 * _S  # a broker that is restarted is no alarm
-CLOCK_NS: Final = 900 * _S  # after a start it takes a while
+HOLDS_NS: Final = 30 * NS_PER_S  # so long something must be wrong, or be well again: what flaps is one alarm
+UPLINK_NS: Final = 300 * NS_PER_S  # a broker that is restarted is no alarm
+CLOCK_NS: Final = 900 * NS_PER_S  # after a start it takes a while
 OLD_BACKLOG_S: Final = 3600.0
 CODE_CHARACTERS_MAX: Final = 80
 _NUMBER: Final = re.compile(r"\d[\d.,:]*")

@@ -33,7 +33,7 @@ _REVISION: Final = attrgetter("revision")
 _details: Final = msgspec.msgpack.Decoder(Details).decode
 
 
-class Waiting(msgspec.Struct, frozen=True, eq=False):
+class RangeWaiter(msgspec.Struct, frozen=True, eq=False):
     """Somebody who wants to know when a key of a range changes."""
 
     first: bytes
@@ -54,7 +54,7 @@ class StoreCopy:
         self._updates: list[Update] = []
         self._changes = 0
         self._bytes = 0
-        self._waiting: set[Waiting] = set()
+        self._waiting: set[RangeWaiter] = set()
         self._arrivals: list[tuple[int, asyncio.Future[None]]] = []  # who waits for a revision
         self._gathering: asyncio.Future[None] | None = None
         self._asking: asyncio.Task[int] | None = None  # the engine, up to where all is confirmed
@@ -176,7 +176,7 @@ class StoreCopy:
             raise Failure(
                 REASON_FULL, f"found {WATCHES_MAX} watches at this member, expected fewer: ask another"
             )
-        waiting = Waiting(first, end, asyncio.get_running_loop().create_future())
+        waiting = RangeWaiter(first, end, asyncio.get_running_loop().create_future())
         self._waiting.add(waiting)
         try:
             done, _ = await asyncio.wait([waiting.woken], timeout=WORD_S)

@@ -12,6 +12,7 @@ from gateway.cluster.client import Compacted, Found, Gather, NoAnswer
 from gateway.cluster.queries import FOUND_MAX
 from gateway.cluster.wire.commands import Operation, Outcome
 from gateway.cluster.wire.watch import Update
+from gateway.core.abilities import implements
 from gateway.core.errors import GatewayError
 
 __all__ = ["Compacted", "Engine", "Found", "Gather", "NoAnswer", "SessionEnded", "Update", "WriteIdentity"]
@@ -94,6 +95,6 @@ async def change_each(
     engine: Engine, changes: Sequence[tuple[Operation, WriteIdentity]]
 ) -> Sequence[Outcome | BaseException]:
     """As `ChangesTogether.change_each`, with any engine."""
-    if isinstance(engine, ChangesTogether):
+    if implements(engine, ChangesTogether):
         return await engine.change_each(changes)
     return await asyncio.gather(*[engine.change(*change) for change in changes], return_exceptions=True)

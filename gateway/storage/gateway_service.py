@@ -146,11 +146,11 @@ class GatewayService:
         within_s = request.within.ToMilliseconds() / 1000 if request.HasField("within") else WITHIN_S
         if not 0 < within_s <= 86_400:
             raise invalid("within", f"{within_s:g} s", "more than 0 s, and at most a day")
-        wish: dict[str, object] = {"value": _plain(request.value), "within_s": within_s}
+        command: dict[str, object] = {"value": _plain(request.value), "within_s": within_s}
         if request.id:
-            wish["id"] = request.id
+            command["id"] = request.id
         path = f"/commands/{quote(device, safe='')}/{quote(tag, safe='')}"
-        reply = await self._ask(call, "POST", path, body=msgspec.json.encode(wish), is_change=True)
+        reply = await self._ask(call, "POST", path, body=msgspec.json.encode(command), is_change=True)
         while True:
             found = msgspec.json.decode(reply.body) if reply.body else {}
             outcome = found.get("outcome")

@@ -6,7 +6,6 @@ import asyncio
 import logging
 import sqlite3
 from collections.abc import Awaitable, Callable
-from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import Final, TypeVar
@@ -14,6 +13,7 @@ from typing import Final, TypeVar
 import msgspec
 
 from gateway.aio.threads import Worker
+from gateway.aio.waiting import wait_at_most
 from gateway.core.errors import StorageError, StorageFull
 from gateway.disk.database import storage_faults
 from gateway.storage.copy import FIRST, StoreCopy
@@ -95,9 +95,7 @@ class Indexer:
                 await self._pause()
 
     async def _pause(self) -> None:
-        with suppress(TimeoutError):
-            async with asyncio.timeout(PAUSE_S):
-                await self._wanted.wait()
+        await wait_at_most(PAUSE_S, self._wanted)
         self._wanted.clear()
 
     async def _reached(self, revision: int) -> None:

@@ -7,51 +7,35 @@ import contextlib
 import gc
 import logging
 import signal
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import msgspec
-from starlette.routing import BaseRoute
 
 from gateway.aio.supervisor import Supervisor
+from gateway.aio.waiting import wait_at_most
 from gateway.api.certificates import CertificateInfo
 from gateway.api.hosts import is_loopback
 from gateway.api.server_tls import NoCertificate, ServerTls
 from gateway.config.values import HostPort
 from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError
-from gateway.disk.filesystem import RealFileSystem
 from gateway.management.agreement import DrainChange, DrainView
-from gateway.management.gateway_link import GatewayLink
-from gateway.management.wire import Ask, Reply, SitesSettings, SitesState, StorageSettings, StorageState
-from gateway.storage.applications.access import ApplicationAccess
-from gateway.storage.calls import Judge, RpcService
+from gateway.management.wire import Ask, Reply, SitesState, StorageSettings, StorageState
 from gateway.storage.copy import StoreCopy
 from gateway.storage.drain import CALLS_S, MOVE_S, Drain, DrainingJudge
 from gateway.storage.drain import others as programs_elsewhere
-from gateway.storage.engine import Engine
-from gateway.storage.engines.choice import OpenEngine, open_engine
-from gateway.storage.gateway_service import GatewayService
-from gateway.storage.given_up_copies import GivenUpCopies
-from gateway.storage.guards_left import remove_guards
+from gateway.storage.engines.choice import open_engine
 from gateway.storage.health import HealthService
-from gateway.storage.http.rpc_endpoint import RpcEndpoint
 from gateway.storage.http.server import HttpServer
-from gateway.storage.http.token_endpoint import TokenEndpoint
-from gateway.storage.indexer import Indexer
 from gateway.storage.objects.members import MemberRecord
-from gateway.storage.objects.object_storage import ObjectSettings, ObjectStorage
-from gateway.storage.query_service import QueryService
+from gateway.storage.platform import OfferedServices, Platform, offered
 from gateway.storage.refusals import refuse
 from gateway.storage.server import STOP_S, RpcServer
 from gateway.storage.server_certificate import ServerCertificate
-from gateway.storage.storage_service import StorageService
 from gateway.storage.tag_feed import TagFeed
-
-if TYPE_CHECKING:  # a site without others does not load it
-    from gateway.storage.sites.service import SitesService
 
 _log = logging.getLogger("gateway.storage")
 
@@ -62,134 +46,16 @@ AGAIN_S: Final = 2.0  # until it is tried again to listen
 RENEW_S: Final = 24 * 3600.0  # between two looks at the certificate
 
 
-class Platform(msgspec.Struct, frozen=True, kw_only=True):
-    """What services are made of. Tasks of its `supervisor` end when the settings change."""
-
-    settings: StorageSettings
-    engine: OpenEngine
-    copy: StoreCopy
-    gateway: GatewayLink
-    tags: TagFeed
-    clock: Clock
-    files: Path  # what this process keeps
-    supervisor: Supervisor
-    at_end: contextlib.AsyncExitStack  # what is done after these tasks
-
-
-class Offer(msgspec.Struct, frozen=True, kw_only=True):
-    """What is served: `judged` for applications, `open` for anybody."""
-
-    judge: Judge
-    judged: Sequence[RpcService]
-    open: Sequence[RpcService] = ()
-    objects: ObjectStorage
-    applications: ApplicationAccess
-    sites: SitesService | None = None
-    http: Sequence[BaseRoute] = ()
-
-
-def offered(platform: Platform) -> Offer:
-    """All services there are."""
-    engine, copy, clock = platform.engine, platform.copy, platform.clock
-    files, cluster = platform.files, platform.settings.cluster
-    if platform.settings.engine:  # what only the cluster's own store knows stays untouched
-        files, cluster = files / platform.settings.engine, f"{cluster}/{platform.settings.engine}"
-        RealFileSystem().make_directory(files)
-    indexer = Indexer(files / "labels.sqlite", copy)
-    copies = None if platform.settings.sites is None else GivenUpCopies(engine, copy)
-    objects = ObjectStorage(
-        engine,
-        copy,
-        indexer,
-        directory=files / "objects",
-        member=str(platform.settings.member),
-        settings=ObjectSettings(
-            copies=platform.settings.copies,
-            copies_min=platform.settings.copies_min,
-            versions=platform.settings.versions,
-            s3=platform.settings.s3,
-            cluster=cluster,
-        ),
-        files=engine,
-        clock=clock,
-        given_up=copies,
-    )
-    for name, part in (("index of labels", indexer), ("objects", objects)):
-        platform.supervisor.spawn(name, part.run)
-        platform.at_end.push_async_callback(part.close)
-    programs: Engine = engine
-    sites = None
-    if platform.settings.sites is None or copies is None:
-        platform.supervisor.spawn("guards of other sites", partial(remove_guards, engine, copy))
-    else:
-        sites = _sites(platform, platform.settings.sites, objects, copies)
-        programs = sites.programs
-    storage = StorageService(
-        programs,
-        copy,
-        clock=clock,
-        replacing=objects.retention,
-        reading=None if sites is None else sites.use.read,
-        writing=None if sites is None else sites.use.write,
-        given_up=copies,
-    )
-    judged: list[RpcService] = [
-        storage,
-        QueryService(indexer, given_up=copies),
-        objects.service,
-        GatewayService(platform.tags),
-    ]
-    applications = ApplicationAccess(
-        engine, copy, clock, audience=platform.settings.cluster, count=indexer.usages
-    )
-    platform.supervisor.spawn("applications", applications.run)
-
-    async def answer(ask: Ask) -> Reply:
-        if sites is not None and ask.path.startswith("/sites"):
-            return await sites.answer(ask)
-        return await applications.answer(ask)
-
-    platform.gateway.answer = answer
-    applications.notes.send = platform.gateway.note
-    return Offer(
-        judge=applications.judge,
-        judged=judged,
-        open=[applications.service],
-        objects=objects,
-        applications=applications,
-        sites=sites,
-        http=[
-            *TokenEndpoint(applications.issuer).routes(),
-            *RpcEndpoint(judged, applications.judge).routes(),
-        ],
-    )
-
-
-def _sites(
-    platform: Platform, settings: SitesSettings, objects: ObjectStorage, copies: GivenUpCopies
-) -> SitesService:
-    from gateway.storage.sites.service import SitesService  # for sites that have others
-
-    sites = SitesService(
-        settings,
-        engine=platform.engine,
-        copy=platform.copy,
-        objects=objects,
-        copies=copies,
-        gateway=platform.gateway,
-        clock=platform.clock,
-        member=str(platform.settings.member),
-        files=platform.files,
-    )
-    platform.supervisor.spawn("other sites", sites.run)
-    return sites
-
-
 class StorageProcess:
     """`run` it, once."""
 
     def __init__(
-        self, gateway: Path, *, files: Path, clock: Clock, offer: Callable[[Platform], Offer] = offered
+        self,
+        gateway: Path,
+        *,
+        files: Path,
+        clock: Clock,
+        offer: Callable[[Platform], OfferedServices] = offered,
     ) -> None:
         """`gateway`: its management socket. `files`: what this process keeps."""
         self._files: Final = files
@@ -328,7 +194,7 @@ class StorageProcess:
                 self._state = StorageState(settings.listen, trouble=str(error))
                 self._gateway.tell(self._state)
                 _log.error("programs cannot be served", extra={"reason": str(error)})
-                await self._pause(AGAIN_S)
+                await wait_at_most(AGAIN_S, self._changed)
             else:
                 address = f"{settings.listen.rpartition(':')[0]}:{port}"
                 self._state = StorageState(address)
@@ -374,7 +240,7 @@ class StorageProcess:
         )
 
     async def _tell(
-        self, settings: StorageSettings, copy: StoreCopy, health: HealthService, offer: Offer
+        self, settings: StorageSettings, copy: StoreCopy, health: HealthService, offer: OfferedServices
     ) -> None:
         """The gateway, how it is: until something is to be otherwise."""
         looked_s, unsuited = asyncio.get_running_loop().time(), ""
@@ -392,14 +258,14 @@ class StorageProcess:
                 sites=SitesState() if offer.sites is None else offer.sites.status(),
             )
             self._gateway.tell(self._state)
-            await self._pause(TELL_S)
+            await wait_at_most(TELL_S, self._changed)
             is_due = asyncio.get_running_loop().time() - looked_s > RENEW_S
             newest = self._settings or settings
             if info is not None and (is_due or newest != settings) and not self._changed.is_set():
                 settings, looked_s = newest, asyncio.get_running_loop().time()
                 unsuited = await self._renew(settings, offer)
 
-    async def _renew(self, settings: StorageSettings, offer: Offer) -> str:
+    async def _renew(self, settings: StorageSettings, offer: OfferedServices) -> str:
         """The certificate, where it ends soon or the site has another one. Why that was not possible."""
         before = self._tls.info
         try:
@@ -409,11 +275,6 @@ class StorageProcess:
             _log.error("the certificate cannot be renewed", extra={"reason": str(error)})
             return f"the certificate cannot be renewed: {error}"
         return ""
-
-    async def _pause(self, for_s: float) -> None:
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(for_s):
-                await self._changed.wait()
 
 
 def _without_certificate(settings: StorageSettings) -> StorageSettings:

@@ -47,7 +47,7 @@ from gateway.storage.limits import (
 )
 from gateway.storage.page_tokens import next_key, token_for
 from gateway.storage.sessions import Sessions
-from gateway.storage.writes import Replacing, WritePlan, changed_meanwhile
+from gateway.storage.writes import ObjectRetention, WritePlan, changed_meanwhile
 
 PASSED_MAX: Final = 1000  # keys that are not shown, before others have a turn
 AHEAD_S: Final = 5.0  # that a watch waits for a revision which the store does not have yet
@@ -69,7 +69,7 @@ class StorageService:
         copy: StoreCopy,
         *,
         clock: Clock,
-        replacing: Replacing | None = None,
+        replacing: ObjectRetention | None = None,
         reading: Reading | None = None,
         writing: Callable[[bytes], None] | None = None,
         given_up: GivenUpCopies | None = None,

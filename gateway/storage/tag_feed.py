@@ -10,7 +10,7 @@ from typing import Final
 
 import msgspec
 
-from gateway.management.attention import Attention
+from gateway.management.attention import ChangeSubscription
 from gateway.management.gateway_link import GatewayLink
 from gateway.management.tag_image import TagImage
 from gateway.management.wire import Catalogue, Changes, Tags
@@ -30,7 +30,7 @@ class TagFeed:
             socket, tags=self._use, changed=self._take, alarms=lambda _: None, lost=self._lose
         )
         self._subscribers = 0
-        self._attention: Final = Attention(self.link, self.image, tabs=lambda: self._subscribers)
+        self._attention: Final = ChangeSubscription(self.link, self.image, tabs=lambda: self._subscribers)
         self._news: asyncio.Future[None] | None = None
 
     def _use(self, tags: Tags) -> None:

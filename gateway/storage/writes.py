@@ -21,7 +21,7 @@ from gateway.storage.limits import CONDITIONS_MAX, VALUE_BYTES_MAX, WRITE_BYTES_
 _encode: Final = msgspec.msgpack.Encoder().encode
 
 
-class Replacing(Protocol):
+class ObjectRetention(Protocol):
     """Who looks after objects when another call writes over them, or deletes them."""
 
     def replace(self, key: bytes, item: Item | None) -> tuple[Sequence[Check], Sequence[Put | Delete]]:
@@ -41,7 +41,7 @@ class WritePlan:
         *,
         clock: Clock,
         application: str,
-        replacing: Replacing | None = None,
+        replacing: ObjectRetention | None = None,
         writing: Callable[[bytes], None] | None = None,
     ) -> None:
         """`application`: who writes. `writing`: who is told of each key."""

@@ -10,12 +10,21 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
-from collections.abc import Callable, Collection, Coroutine
-from typing import Any, Final, TypeVar
+from collections.abc import Callable, Collection
+from typing import Final, TypeVar
 
-from gateway.api.cluster import ChangesView, ClusterRequest, ClusterSource, Done, Interest, KeysView, KeyView
+from gateway.api.cluster import (
+    Applied,
+    ChangesView,
+    ClusterRequest,
+    ClusterSource,
+    Interest,
+    KeysView,
+    KeyView,
+)
 from gateway.cluster.wire.commands import VALUE_BYTES_MAX
 from gateway.core.errors import GatewayError
+from gateway.core.tasks import Launch
 from gateway.sync.messages import WrongMessage, decode, encode_news
 from gateway.sync.other_side import OtherSide
 from gateway.sync.replica import News, Seen
@@ -40,7 +49,7 @@ class ClusterExchange:
         *,
         cluster: Callable[[], ClusterSource | None],
         gateway: str,
-        launch: Callable[[str, Coroutine[Any, Any, None]], None],
+        launch: Launch,
         heard: Callable[[str, News], None],
     ) -> None:
         """`heard(topic, news)`: what another one knows."""
@@ -179,7 +188,7 @@ class ClusterExchange:
         except GatewayError as error:
             raise _Refused(str(error)) from error
 
-    async def _ask(self, request: ClusterRequest) -> KeyView | KeysView | Done:
+    async def _ask(self, request: ClusterRequest) -> KeyView | KeysView | Applied:
         return await self._answer(
             lambda done, refused: self._source().execute(request, done=done, refused=refused)
         )

@@ -14,10 +14,11 @@ from typing import Any, Final
 
 from gateway.config.yaml_files import fault_of_name, yaml_files
 from gateway.core.errors import StorageError
+from gateway.core.tasks import RunInThread
 from gateway.disk.filesystem import FileSystem
-from gateway.disk.whole import UNFINISHED, replace_file
+from gateway.disk.whole import replace_file
 from gateway.sync.both_changed import CLOUD_OF, BothChanged, Settled, names_of, read, write
-from gateway.sync.messages import EVERY_WISH, Wish
+from gateway.sync.messages import ALL_DESIRED, DesiredChange
 from gateway.sync.other_side import OtherSide
 from gateway.sync.replica import News
 from gateway.sync.undecided import UndecidedFiles, chosen, question
@@ -43,7 +44,7 @@ class SharedConfiguration:
         *,
         check: Check,
         filesystem: FileSystem,
-        run_in_thread: Callable[[Callable[[], None]], Awaitable[None]],
+        run_in_thread: RunInThread,
         now_ms: Callable[[], int],
     ) -> None:
         """`home`: of the configuration. `directory`: for files that are wanted and have no error."""
@@ -57,7 +58,7 @@ class SharedConfiguration:
         self._filesystem: Final = filesystem
         self._run_in_thread: Final = run_in_thread
         self._now_ms: Final = now_ms
-        self._heard: list[News | Wish] = []
+        self._heard: list[News | DesiredChange] = []
         self._next_ms = 0  # not before, unless the other side says something
         self._checked: tuple[dict[str, str], dict[str, str]] | None = (
             None  # files, and what is wanted of them
@@ -69,7 +70,7 @@ class SharedConfiguration:
         """It applies from now on."""
         self.rule, self._next_ms = rule, 0
 
-    def hear(self, said: News | Wish) -> None:
+    def hear(self, said: News | DesiredChange) -> None:
         """To be taken by the next `look`."""
         self._heard.append(said)
 
@@ -106,11 +107,11 @@ class SharedConfiguration:
             if told and told != [text] and (wanted is None or wanted.value != text):
                 write(replica, f"desired/{name}", text, self.rule, self._now_ms(), decides=False)
 
-    def _take(self, said: News | Wish) -> None:
+    def _take(self, said: News | DesiredChange) -> None:
         if isinstance(said, News):
             self.side.hear(said)
             return
-        if EVERY_WISH in said.removed:
+        if ALL_DESIRED in said.removed:
             self.discard()
             return
         replica = self.side.replica
@@ -210,6 +211,6 @@ def _put_files(filesystem: FileSystem, home: Path, wanted: Mapping[str, str]) ->
         path = home / name
         try:
             path.parent.mkdir(parents=True, exist_ok=True)
-            replace_file(filesystem, path, path.with_name(path.name + UNFINISHED), text.encode())
+            replace_file(filesystem, path, text.encode())
         except OSError as error:
             raise StorageError(f"{path}: cannot be written: {error.strerror or error}") from error

@@ -3,23 +3,24 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Collection, Coroutine, Iterable, Mapping
-from typing import Any, Final
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
+from typing import Final
 
 from gateway.core.batch import Batch, Cause
 from gateway.core.clock import Clock
 from gateway.core.command import Command, CommandResult
 from gateway.core.figures import duration
 from gateway.core.quality import Quality
+from gateway.core.tasks import Launch
 from gateway.flow.image import Reading
 from gateway.flow.judgement import Arrival
 from gateway.sync.both_changed import CLOUD_OF
-from gateway.sync.messages import Wish, WrongMessage
+from gateway.sync.messages import DesiredChange, WrongMessage
 from gateway.sync.other_side import OtherSide
 from gateway.sync.plan import PlannedShadow
 from gateway.sync.replica import News
 from gateway.sync.shadow import Shadow, plain
-from gateway.sync.views import Place
+from gateway.sync.views import ShadowTopic
 from gateway.sync.writer import DONE, UNTIMED, Commands, DesiredWriter
 
 SETTLE_S: Final = 0.1  # changes that come together are told together
@@ -36,8 +37,8 @@ class DeviceShadows:
         commands: Commands,
         read: Callable[[str, str], Reading | None],
         clock: Clock,
-        launch: Callable[[str, Coroutine[Any, Any, None]], None],
-        tell: Callable[[Place, OtherSide], None],
+        launch: Launch,
+        tell: Callable[[ShadowTopic, OtherSide], None],
         save: Callable[[bool], None],
         leads: Callable[[], Awaitable[bool]],
     ) -> None:
@@ -50,8 +51,8 @@ class DeviceShadows:
         self._tell: Final = tell
         self._save: Final = save
         self._loop: Final = asyncio.get_running_loop()
-        self._shadows: dict[Place, Shadow] = {}
-        self._by_point: dict[tuple[str, str], Place] = {}
+        self._shadows: dict[ShadowTopic, Shadow] = {}
+        self._by_point: dict[tuple[str, str], ShadowTopic] = {}
         self._writer: Final = DesiredWriter(
             commands=commands,
             read=read,
@@ -60,19 +61,19 @@ class DeviceShadows:
             changed=self._touch_shadow,
             leads=leads,
         )
-        self._touched: Final[dict[Place, None]] = {}
+        self._touched: Final[dict[ShadowTopic, None]] = {}
         self._timer: asyncio.TimerHandle | None = None
         self._is_open = False
         self.lag: Final = 0  # no reader waits for a shadow
         self.is_replaying: Final = False
 
     def set(
-        self, planned: Iterable[PlannedShadow], side_of: Callable[[Place], OtherSide], *, is_sure: bool
+        self, planned: Iterable[PlannedShadow], side_of: Callable[[ShadowTopic], OtherSide], *, is_sure: bool
     ) -> None:
         """Share these from now on. `is_sure`: see `Shadow`."""
         known, self._shadows = self._shadows, {}
         for one in planned:
-            place = Place(one.uplink, one.topic)
+            place = ShadowTopic(one.uplink, one.topic)
             shadow = known.get(place)
             if shadow is None:
                 shadow = Shadow(one.device, side_of(place), one.tags, is_sure=is_sure)
@@ -99,7 +100,7 @@ class DeviceShadows:
         if self._timer is not None:
             self._timer.cancel()
 
-    def sides(self) -> Mapping[Place, OtherSide]:
+    def sides(self) -> Mapping[ShadowTopic, OtherSide]:
         """The other end of each."""
         return {place: one.side for place, one in self._shadows.items()}
 
@@ -138,36 +139,36 @@ class DeviceShadows:
         self._writer.took(shadow, command.tag)
         self.touch(place)
 
-    def hear(self, place: Place, said: News | Wish, arrival: Arrival) -> None:
+    def hear(self, place: ShadowTopic, said: News | DesiredChange, arrival: Arrival) -> None:
         """What the other end says. Raises `WrongMessage`."""
         shadow = self._shadows[place]
-        if isinstance(said, Wish):
-            self._wish(shadow, said, arrival)
+        if isinstance(said, DesiredChange):
+            self._desire(shadow, said, arrival)
         else:
             shadow.hear(said)
         self.touch(place)
 
-    def _wish(self, shadow: Shadow, wish: Wish, arrival: Arrival) -> None:
+    def _desire(self, shadow: Shadow, change: DesiredChange, arrival: Arrival) -> None:
         site = f"{CLOUD_OF}{shadow.side.replica.site.partition('/')[2]}"
         now_ms = self._now_ms()
-        if wish.at_ms is None:
+        if change.at_ms is None:
             if arrival.retained:
                 raise WrongMessage('found a retained message, which is of any age, expected its time as "t"')
             site, now_ms = UNTIMED + site, 0  # as old as can be: somebody must confirm it
-        elif wish.at_ms > now_ms + AHEAD_MS_MAX and self._clock.is_synchronised():
-            ahead = duration((wish.at_ms - now_ms) / 1000)
+        elif change.at_ms > now_ms + AHEAD_MS_MAX and self._clock.is_synchronised():
+            ahead = duration((change.at_ms - now_ms) / 1000)
             raise WrongMessage(f"t: found a time that is {ahead} ahead of our synchronised clock")
-        outdated = shadow.wish(wish, now_ms, site=site)
+        outdated = shadow.desire(change, now_ms, site=site)
         if outdated:
             raise WrongMessage(f"{', '.join(outdated)}: changed after this was said")
 
     # Shared
 
-    def shadows(self) -> Collection[tuple[Place, Shadow]]:
+    def shadows(self) -> Collection[tuple[ShadowTopic, Shadow]]:
         """As `Shared.shadows`."""
         return self._shadows.items()
 
-    def touch(self, place: Place) -> None:
+    def touch(self, place: ShadowTopic) -> None:
         """As `Shared.touch`."""
         self._touched[place] = None
         if self._is_open and self._timer is None:

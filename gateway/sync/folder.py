@@ -7,7 +7,7 @@ the file stays as it is, and the other ones are beside the folder.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any, Final
 
@@ -15,10 +15,11 @@ import msgspec
 
 from gateway.config.values import is_name
 from gateway.core.errors import StorageError
+from gateway.core.tasks import RunInThread
 from gateway.disk.filesystem import FileSystem
-from gateway.disk.whole import UNFINISHED, replace_file
+from gateway.disk.whole import replace_file
 from gateway.sync.both_changed import BothChanged, Settled, is_alike, names_of, read_all, write
-from gateway.sync.messages import PATH_CHARACTERS_MAX, Wish, WrongMessage
+from gateway.sync.messages import PATH_CHARACTERS_MAX, DesiredChange, WrongMessage
 from gateway.sync.other_side import OtherSide
 from gateway.sync.replica import News
 from gateway.sync.undecided import UndecidedFiles, chosen, question
@@ -49,7 +50,7 @@ class SharedFolder:
         *,
         known: Mapping[str, Any],
         filesystem: FileSystem,
-        run_in_thread: Callable[[Callable[[], None]], Awaitable[None]],
+        run_in_thread: RunInThread,
         now_ms: Callable[[], int],
     ) -> None:
         """`known`: by name, what the files had when this side looked last, as `known` had it before."""
@@ -72,7 +73,7 @@ class SharedFolder:
         self.side.use({PART: rule}, self._now_ms())
         self._is_settled = False
 
-    def hear(self, said: News | Wish) -> None:
+    def hear(self, said: News | DesiredChange) -> None:
         """To be merged by the next `look`, after what somebody changed here before. Raises `WrongMessage`."""
         if not isinstance(said, News):
             raise WrongMessage("found desired, expected documents: see shadow.md for the whole message")
@@ -208,9 +209,8 @@ class SharedFolder:
                     self._filesystem.sync_directory(self.directory)
                     del self.known[name], self._files[name]
                 else:
-                    new = path.with_name(path.name + UNFINISHED)
                     text = _as_text(_in_order(value, None if file is None else file.value))
-                    replace_file(self._filesystem, path, new, text)
+                    replace_file(self._filesystem, path, text)
                     self.known[name] = value
                     self._files[name] = _File(_NONE, value)  # read once more: somebody may be quick
         except OSError as error:

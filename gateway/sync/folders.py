@@ -4,19 +4,20 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Coroutine, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from gateway.api.shadows import ShadowView
 from gateway.core.errors import StorageError
+from gateway.core.tasks import Launch, RunInThread
 from gateway.disk.filesystem import FileSystem
 from gateway.sync.folder import SharedFolder
-from gateway.sync.messages import Wish
+from gateway.sync.messages import DesiredChange
 from gateway.sync.other_side import OtherSide
 from gateway.sync.plan import PlannedFolder
 from gateway.sync.replica import News
-from gateway.sync.views import Place
+from gateway.sync.views import ShadowTopic
 
 if TYPE_CHECKING:
     from gateway.sync.configuration import SharedConfiguration
@@ -35,10 +36,10 @@ class SharedFolders:
         *,
         state: Path,
         filesystem: FileSystem,
-        run_in_thread: Callable[[Callable[[], None]], Awaitable[None]],
-        launch: Callable[[str, Coroutine[Any, Any, None]], None],
+        run_in_thread: RunInThread,
+        launch: Launch,
         now_ms: Callable[[], int],
-        tell: Callable[[Place, OtherSide], None],
+        tell: Callable[[ShadowTopic, OtherSide], None],
         save: Callable[[bool], None],
         configuration: Path,
         check: Callable[[Mapping[str, str]], Awaitable[Sequence[str]]],
@@ -53,7 +54,7 @@ class SharedFolders:
         self._now_ms: Final = now_ms
         self._tell: Final = tell
         self._save: Final = save
-        self._folders: dict[Place, SharedFolder | SharedConfiguration] = {}
+        self._folders: dict[ShadowTopic, SharedFolder | SharedConfiguration] = {}
         self._turn: Final = asyncio.Lock()
         self._heard: list[Callable[[], None]] = []
         self.damage = ""
@@ -61,13 +62,13 @@ class SharedFolders:
     def set(
         self,
         planned: Iterable[PlannedFolder],
-        side_of: Callable[[Place], OtherSide],
-        known_of: Callable[[Place], Mapping[str, Any]],
+        side_of: Callable[[ShadowTopic], OtherSide],
+        known_of: Callable[[ShadowTopic], Mapping[str, Any]],
     ) -> None:
         """Share these from now on. `known_of(place)`: what its files had when they were looked at last."""
         before, self._folders = self._folders, {}
         for one in planned:
-            place = Place(one.uplink, one.topic)
+            place = ShadowTopic(one.uplink, one.topic)
             folder = before.get(place)
             if folder is None or folder.directory.name != one.name:
                 folder = self._made(one, side_of(place), known_of(place))
@@ -134,14 +135,14 @@ class SharedFolders:
                 return why_not
         return None
 
-    def __contains__(self, place: Place) -> bool:
+    def __contains__(self, place: ShadowTopic) -> bool:
         return place in self._folders
 
-    def sides(self) -> Mapping[Place, OtherSide]:
+    def sides(self) -> Mapping[ShadowTopic, OtherSide]:
         """The other end of each."""
         return {place: one.side for place, one in self._folders.items()}
 
-    def known(self) -> dict[Place, dict[str, Any]]:
+    def known(self) -> dict[ShadowTopic, dict[str, Any]]:
         """To be kept: see `set`."""
         return {place: dict(one.known) for place, one in self._folders.items()}
 
@@ -153,7 +154,7 @@ class SharedFolders:
             for name, why in one.faults.items()
         ]
 
-    def hear(self, place: Place, said: News | Wish, done: Callable[[], None]) -> None:
+    def hear(self, place: ShadowTopic, said: News | DesiredChange, done: Callable[[], None]) -> None:
         """What the other end says; `done()` once its files are written. Raises `WrongMessage`."""
         self._folders[place].hear(said)
         self._heard.append(done)

@@ -25,11 +25,11 @@ SITE_CHARACTERS_MAX: Final = 128
 PATH_CHARACTERS_MAX: Final = 512
 FORMAT: Final = 1
 SECONDS_MAX: Final = 100_000_000_000  # a time in ms below it is of 1973 or before
-EVERY_WISH: Final = "desired/"
-"""In `Wish.removed`: nothing at all is wanted any more."""
+ALL_DESIRED: Final = "desired/"
+"""In `DesiredChange.removed`: nothing at all is wanted any more."""
 
 
-class Wish(msgspec.Struct, frozen=True, kw_only=True):
+class DesiredChange(msgspec.Struct, frozen=True, kw_only=True):
     """What somebody wants who numbers nothing. `at_ms`: when he said so; None where he does not tell."""
 
     values: Mapping[str, Any]
@@ -67,7 +67,7 @@ def encode_news(news: News) -> bytes:
     return msgspec.json.encode(said)
 
 
-def decode(payload: bytes) -> News | Wish:
+def decode(payload: bytes) -> News | DesiredChange:
     """What a message says. Raises `WrongMessage`."""
     try:
         said = parse_json(payload.removeprefix(b"\xef\xbb\xbf"))  # as some editors save a file
@@ -80,7 +80,7 @@ def decode(payload: bytes) -> News | Wish:
         raise WrongMessage(
             f"found format {described(version)}, which is newer than this gateway: it knows {FORMAT}"
         )
-    return _news(said) if "from" in said else _wish(said)
+    return _news(said) if "from" in said else _desired_change(said)
 
 
 def _news(said: dict[str, Any]) -> News:
@@ -113,7 +113,7 @@ def _news(said: dict[str, Any]) -> News:
     )
 
 
-def _wish(said: dict[str, Any]) -> Wish:
+def _desired_change(said: dict[str, Any]) -> DesiredChange:
     for key in said:
         if key not in {"desired", "t", "format"}:
             why = ", which the gateway alone tells" if key in PARTS else ""
@@ -126,9 +126,9 @@ def _wish(said: dict[str, Any]) -> Wish:
     if at_ms is not None and at_ms < SECONDS_MAX:
         raise WrongMessage(f"t: found {at_ms}, which may be seconds, expected ms since 1970")
     if said["desired"] is None:
-        return Wish(values={}, removed=(EVERY_WISH,), at_ms=at_ms)
+        return DesiredChange(values={}, removed=(ALL_DESIRED,), at_ms=at_ms)
     desired = {_path("desired", name): value for name, value in _object(said["desired"], "desired").items()}
-    return Wish(
+    return DesiredChange(
         values={path: value for path, value in desired.items() if value is not None},
         removed=tuple([path for path, value in desired.items() if value is None]),
         at_ms=at_ms,

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Coroutine
-from typing import Any, Final, TypeAlias
+from collections.abc import Awaitable, Callable
+from typing import Final, TypeAlias
 
 from gateway.core.errors import LinkError
+from gateway.core.tasks import Launch
 from gateway.sync.messages import encode_news
 from gateway.sync.other_side import OtherSide
 
@@ -21,9 +22,7 @@ Publish: TypeAlias = Callable[[str, bytes, bytes], Awaitable[str | None]]
 class ShadowSender:
     """Of one uplink. A slow line gets fewer messages, each with more in it."""
 
-    def __init__(
-        self, uplink: str, *, publish: Publish, launch: Callable[[str, Coroutine[Any, Any, None]], None]
-    ) -> None:
+    def __init__(self, uplink: str, *, publish: Publish, launch: Launch) -> None:
         self.uplink: Final = uplink
         self.refusal = ""  # why the broker refuses its last message
         self.messages = 0

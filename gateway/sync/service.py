@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import logging
 import secrets
-from collections.abc import Awaitable, Callable, Collection, Coroutine, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from functools import partial
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 import msgspec
 
@@ -20,6 +20,7 @@ from gateway.core.clock import Clock
 from gateway.core.errors import StorageError
 from gateway.core.metrics import Family, Sample
 from gateway.core.service import ServiceHealth
+from gateway.core.tasks import Launch, RunInThread
 from gateway.disk.filesystem import FileSystem
 from gateway.flow.image import Reading
 from gateway.flow.judgement import Arrival
@@ -28,13 +29,13 @@ from gateway.flow.uplink import CommandMessage
 from gateway.sync.cluster import ClusterExchange
 from gateway.sync.devices import DeviceShadows
 from gateway.sync.folders import SharedFolders
-from gateway.sync.messages import Wish, WrongMessage, decode
+from gateway.sync.messages import DesiredChange, WrongMessage, decode
 from gateway.sync.other_side import OtherSide, SavedSide
 from gateway.sync.plan import SyncPlan
 from gateway.sync.replica import News, State
 from gateway.sync.sender import Publish, ShadowSender
 from gateway.sync.storage import SavedShadows, ShadowStorage
-from gateway.sync.views import Place, ShadowPages
+from gateway.sync.views import ShadowPages, ShadowTopic
 from gateway.sync.writer import Commands
 
 _log = logging.getLogger("gateway.sync")
@@ -76,8 +77,8 @@ class SyncService(FlowService[SyncPlan]):
         clock: Clock,
         filesystem: FileSystem,
         state: Path,
-        run_in_thread: Callable[[Callable[[], None]], Awaitable[None]],
-        launch: Callable[[str, Coroutine[Any, Any, None]], None],
+        run_in_thread: RunInThread,
+        launch: Launch,
         leads: Callable[[], Awaitable[bool]],
         cluster: Callable[[], ClusterSource | None],
         configuration: Path,
@@ -177,7 +178,7 @@ class SyncService(FlowService[SyncPlan]):
             )
         return self._cluster
 
-    def _side(self, place: Place) -> OtherSide:
+    def _side(self, place: ShadowTopic) -> OtherSide:
         saved = self._saved.sides.pop(_key(place), None)
         return OtherSide(saved or SavedSide(State(site=self._new_site())), new_site=self._new_site)
 
@@ -228,7 +229,7 @@ class SyncService(FlowService[SyncPlan]):
 
     # What the other ends say, and hear
 
-    def _sides(self) -> Mapping[Place, OtherSide]:
+    def _sides(self) -> Mapping[ShadowTopic, OtherSide]:
         return {**self._devices.sides(), **self._folders.sides()}
 
     async def _look_who_leads(self) -> None:
@@ -243,13 +244,13 @@ class SyncService(FlowService[SyncPlan]):
                 self._tell(place, side)
 
     def _of_cluster(self, topic: str, news: News) -> None:
-        place = Place(CLUSTER, topic)
+        place = ShadowTopic(CLUSTER, topic)
         if place in self._folders:
             self._folders.hear(place, news, lambda: None)
         elif place in self._sides():
             self._devices.hear(place, news, Arrival())
 
-    def _tell(self, place: Place, side: OtherSide) -> None:
+    def _tell(self, place: ShadowTopic, side: OtherSide) -> None:
         if place.uplink == CLUSTER:
             self._exchange().send(place.topic, side)
         elif self._is_leading or (place.uplink, place.topic) not in self._led:
@@ -257,7 +258,7 @@ class SyncService(FlowService[SyncPlan]):
 
     def hear(self, message: CommandMessage) -> None:
         """As `TakesMessages.hear`."""
-        place = Place(message.uplink, message.topic.removesuffix("/set"))
+        place = ShadowTopic(message.uplink, message.topic.removesuffix("/set"))
         side = self._sides().get(place)
         try:
             if message.skipped_bytes:
@@ -281,8 +282,8 @@ class SyncService(FlowService[SyncPlan]):
         self._to_acknowledge.append(message.acknowledge)
         self._save_soon()
 
-    def _check_room(self, side: OtherSide, said: News | Wish) -> None:
-        new = {*said.values, *said.removed} if isinstance(said, Wish) else set(said.paths)
+    def _check_room(self, side: OtherSide, said: News | DesiredChange) -> None:
+        new = {*said.values, *said.removed} if isinstance(said, DesiredChange) else set(said.paths)
         if len(side.replica) + len(new.difference(side.replica)) > PATHS_MAX:
             self._refused += 1
             raise WrongMessage(f"found more than {PATHS_MAX} paths in one shadow")
@@ -394,5 +395,5 @@ class SyncService(FlowService[SyncPlan]):
             yield Family(name=name, help=text, kind=kind, samples=(Sample(value),))  # type: ignore[arg-type]  # see above
 
 
-def _key(place: Place) -> str:
+def _key(place: ShadowTopic) -> str:
     return f"{place.uplink} {place.topic}"

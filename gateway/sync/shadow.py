@@ -11,7 +11,7 @@ import msgspec
 from gateway.core.point import Point, Value
 from gateway.core.quality import GOOD, Quality, is_good, of_value
 from gateway.sync.both_changed import BothChanged, Settled, is_gateway, read, write
-from gateway.sync.messages import EVERY_WISH, Wish
+from gateway.sync.messages import ALL_DESIRED, DesiredChange
 from gateway.sync.other_side import OtherSide
 from gateway.sync.replica import News
 from gateway.translate.command_value import Refused, value_from_json
@@ -31,7 +31,7 @@ class SyncedTag(msgspec.Struct, frozen=True, kw_only=True):
     is_led: bool = False  # only the leader of a cluster writes it
 
 
-class Wanted(msgspec.Struct, frozen=True):
+class PendingDesired(msgspec.Struct, frozen=True):
     """A value that is wanted, and that its device does not show."""
 
     tag: str
@@ -120,20 +120,20 @@ class Shadow:
         """Somebody wants a value; None: nothing more is wanted. As `Replica.write`."""
         write(self.side.replica, f"desired/{tag}", value, self._rule(tag), now_ms, site=site)
 
-    def wish(self, wish: Wish, now_ms: int, *, site: str) -> list[str]:
+    def desire(self, change: DesiredChange, now_ms: int, *, site: str) -> list[str]:
         """What somebody wants who numbers nothing. Tags of which newer wishes are known: they stay."""
-        at_ms = now_ms if wish.at_ms is None else wish.at_ms
-        if EVERY_WISH in wish.removed:
-            every = tuple([f"{EVERY_WISH}{tag}" for tag, _ in self.desired()])
-            wish = msgspec.structs.replace(wish, removed=every)
+        at_ms = now_ms if change.at_ms is None else change.at_ms
+        if ALL_DESIRED in change.removed:
+            every = tuple([f"{ALL_DESIRED}{tag}" for tag, _ in self.desired()])
+            change = msgspec.structs.replace(change, removed=every)
         outdated = []
-        for path, value in {**wish.values, **dict.fromkeys(wish.removed)}.items():
+        for path, value in {**change.values, **dict.fromkeys(change.removed)}.items():
             tag = path.partition("/")[2]
             found = self.wanted_now(tag)
-            if wish.at_ms is not None and found is not None and found.at_ms >= at_ms:
+            if change.at_ms is not None and found is not None and found.at_ms >= at_ms:
                 if found.value != value:
                     outdated.append(tag)
-            elif found is None or found.value != value or found.choices or wish.at_ms is not None:
+            elif found is None or found.value != value or found.choices or change.at_ms is not None:
                 self.want(tag, value, at_ms, site=site)
         return outdated
 
@@ -148,11 +148,11 @@ class Shadow:
             if (found := self.wanted_now(tag)) is not None:
                 yield tag, found
 
-    def differences(self) -> Iterator[Wanted]:
+    def differences(self) -> Iterator[PendingDesired]:
         """Wanted values that the device does not show."""
         for tag, found in self.desired():
             choices = tuple([None if one.is_removed else one.value for one in found.choices])
-            wanted = Wanted(tag, found.value, found.at_ms, found.site, choices=choices)
+            wanted = PendingDesired(tag, found.value, found.at_ms, found.site, choices=choices)
             synced = self.tags.get(tag)
             if synced is None:
                 fault = f"{self.device} has no tag {tag!r} in `sync`{nearest(tag, self.tags)}"

@@ -7,7 +7,6 @@ from typing import Any, Final
 
 import msgspec
 
-from gateway.core.errors import StorageError
 from gateway.disk.filesystem import FileSystem
 from gateway.disk.whole import WholeFile
 from gateway.sync.other_side import SavedSide
@@ -31,11 +30,7 @@ class ShadowStorage:
 
     def read(self) -> SavedShadows:
         """What was saved last. Raises `StorageError`."""
-        body = self._file.read()
-        try:
-            return SavedShadows() if body is None else msgspec.json.decode(body, type=SavedShadows)
-        except msgspec.MsgspecError as error:
-            raise StorageError(f"{self._file.path}: is of another version: {error}") from error
+        return self._file.read_json(SavedShadows, default=SavedShadows())
 
     def save(self, saved: SavedShadows) -> None:
         """Durable when it returns. Raises `StorageError`."""

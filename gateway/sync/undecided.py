@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from gateway.core.errors import StorageError
 from gateway.disk.filesystem import FileSystem
-from gateway.disk.whole import UNFINISHED, replace_file
+from gateway.disk.whole import replace_file
 from gateway.sync.both_changed import Settled, names_of
 from gateway.sync.replica import Change
 
@@ -58,7 +58,7 @@ class UndecidedFiles:
             for name, value in wanted.items():
                 path = self.directory / name
                 path.parent.mkdir(parents=True, exist_ok=True)
-                replace_file(self._filesystem, path, path.with_name(path.name + UNFINISHED), text_of(value))
+                replace_file(self._filesystem, path, text_of(value))
         except OSError as error:
             raise StorageError(f"{self.directory}: cannot be written: {error.strerror or error}") from error
         self._there = wanted

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Coroutine, Iterable, Iterator, Mapping, Sequence
-from typing import Any, Final, Protocol
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from typing import Final, Protocol
 
 import msgspec
 
@@ -12,6 +12,7 @@ from gateway.api.shadows import PATH, ShadowRequest, Shadows, ShadowView, answer
 from gateway.api.source import rfc3339
 from gateway.core.command import CommandResult
 from gateway.core.quality import is_good, of_value
+from gateway.core.tasks import Launch
 from gateway.flow.judgement import Policy
 from gateway.sync.shadow import Shadow, plain
 from gateway.sync.writer import DONE, Commands
@@ -21,21 +22,21 @@ from gateway.translate.faults import nearest
 from gateway.translate.payload import quality_text
 
 
-class Place(msgspec.Struct, frozen=True):
+class ShadowTopic(msgspec.Struct, frozen=True):
     """Where a shadow is shared."""
 
     uplink: str
     topic: str
 
 
-class Shared(Protocol):
+class ShadowViews(Protocol):
     """Knows the shadows."""
 
-    def shadows(self) -> Collection[tuple[Place, Shadow]]:
+    def shadows(self) -> Collection[tuple[ShadowTopic, Shadow]]:
         """All of them."""
         ...
 
-    def touch(self, place: Place) -> None:
+    def touch(self, place: ShadowTopic) -> None:
         """Something of it was changed."""
         ...
 
@@ -61,11 +62,11 @@ class ShadowPages:
 
     def __init__(
         self,
-        shared: Shared,
+        shared: ShadowViews,
         commands: Commands,
         *,
         now_ms: Callable[[], int],
-        launch: Callable[[str, Coroutine[Any, Any, None]], None],
+        launch: Launch,
         folders: Folders,
     ) -> None:
         self._folders: Final = folders
@@ -128,11 +129,11 @@ class ShadowPages:
             (place, one)
             for place, one in self._shared.shadows()
             if one.device == device
-            and (tag in one.tags or (request.deed == "discard" and one.wanted_now(tag) is not None))
+            and (tag in one.tags or (request.action == "discard" and one.wanted_now(tag) is not None))
         ]
-        if not found and request.deed == "discard" and self._folders.discard(name):
+        if not found and request.action == "discard" and self._folders.discard(name):
             return ""
-        if not found and request.deed == "confirm":
+        if not found and request.action == "confirm":
             version = "" if request.value is msgspec.UNSET else text_of(request.value)
             if (why_not := self._folders.choose(name, version)) is not None:
                 return why_not
@@ -140,7 +141,7 @@ class ShadowPages:
             names = [f"{one.device}/{tag}" for _, one in self._shared.shadows() for tag in one.tags]
             return f"it is not in `sync`{nearest(name, names)}"
         place, shadow = found[0]
-        if request.deed == "discard":
+        if request.action == "discard":
             shadow.want(tag, None, self._now_ms())
             self._shared.touch(place)
             return ""
@@ -168,7 +169,7 @@ def _why(result: CommandResult) -> str:
     return f"{result.outcome.value}: {result.reason}" if result.reason else result.outcome.value
 
 
-def view_of(place: Place, shadow: Shadow, tag: str) -> ShadowView:
+def view_of(place: ShadowTopic, shadow: Shadow, tag: str) -> ShadowView:
     """One tag."""
     wanted, reading = shadow.wanted_now(tag), shadow.reading(tag)
     quality = "" if reading is None or is_good(of_value(reading[1])) else quality_text(reading[1])

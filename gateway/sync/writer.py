@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Coroutine
+from collections.abc import Awaitable, Callable
 from typing import Any, Final, Protocol
 
 import msgspec
@@ -10,10 +10,11 @@ import msgspec
 from gateway.core.clock import Clock
 from gateway.core.command import CommandResult, Outcome, RefusalCause
 from gateway.core.figures import duration
+from gateway.core.tasks import Launch
 from gateway.flow.image import Reading
 from gateway.flow.judgement import Policy
 from gateway.sync.both_changed import is_gateway
-from gateway.sync.shadow import Shadow, Wanted, plain
+from gateway.sync.shadow import PendingDesired, Shadow, plain
 from gateway.translate.command import ParsedCommand
 
 DONE: Final = frozenset({Outcome.SENT, Outcome.VERIFIED})
@@ -59,7 +60,7 @@ class DesiredWriter:
         commands: Commands,
         read: Callable[[str, str], Reading | None],
         clock: Clock,
-        launch: Callable[[str, Coroutine[Any, Any, None]], None],
+        launch: Launch,
         changed: Callable[[Shadow], None],
         leads: Callable[[], Awaitable[bool]],
     ) -> None:
@@ -105,7 +106,7 @@ class DesiredWriter:
         """Whether something of it may become due, or too old, by time alone."""
         return any(not one.is_over for one in self._tries.get(shadow, {}).values())
 
-    def _attempt(self, shadow: Shadow, wanted: Wanted, issuer: str) -> str:
+    def _attempt(self, shadow: Shadow, wanted: PendingDesired, issuer: str) -> str:
         """Begin it where it is due. Why it differs; empty while that is not known yet."""
         tries, now_ns = self._tries.setdefault(shadow, {}), self._clock.monotonic_ns()
         one = tries.get(wanted.tag)
@@ -147,7 +148,9 @@ class DesiredWriter:
         one.is_over = True
         return "it was written, and the device shows another value since"
 
-    async def _write(self, shadow: Shadow, wanted: Wanted, one: _Try, issuer: str, within_ns: int) -> None:
+    async def _write(
+        self, shadow: Shadow, wanted: PendingDesired, one: _Try, issuer: str, within_ns: int
+    ) -> None:
         if shadow.tags[wanted.tag].is_led and not await self._leads():
             one.is_running = False
             one.count -= 1
@@ -181,7 +184,7 @@ class DesiredWriter:
         self._changed(shadow)
 
 
-def _question(wanted: Wanted) -> str:
+def _question(wanted: PendingDesired) -> str:
     if not wanted.choices:
         return ""
     values = " and ".join(map(_said, wanted.choices))

@@ -6,13 +6,12 @@ import http.client
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Final
-from urllib.parse import quote, urlencode
+from urllib.parse import urlencode
 
 import msgspec
 
 from gateway.api.answers import Refusal
 from gateway.api.control_socket import SOCKET
-from gateway.api.operators import PATH, Held
 from gateway.core.errors import GatewayError
 from gateway.terminal.http_client import SocketConnection, usual_state
 
@@ -33,17 +32,18 @@ class Refused(GatewayError):
         self.code: Final = code
 
 
-def ask(method: str, tag: str | None, state: Path | None, fields: Mapping[str, str]) -> list[str]:
-    """What holds then, a line each. Raises `GatewayError` with what the gateway says, or why it does not."""
-    target = PATH if tag is None else f"{PATH}/{quote(tag)}"
-    held = msgspec.json.decode(call(method, target, state, fields), type=Held).interventions
-    if not held:
-        return ["nothing is held" if tag in {None, "*/*"} else f"{tag} is free"]
-    return [one.said() for one in held]
+def call(
+    method: str,
+    target: str,
+    state: Path | None,
+    fields: Mapping[str, str | Sequence[str]],
+    *,
+    missing: str = "",
+) -> bytes:
+    """The answer of the gateway whose state is there. Raises `NoGateway`, `Refused`, `GatewayError`.
 
-
-def call(method: str, target: str, state: Path | None, fields: Mapping[str, str | Sequence[str]]) -> bytes:
-    """The answer of the gateway whose state is there. Raises `NoGateway`, `Refused`, `GatewayError`."""
+    `missing`: what people are told where it knows no such path, because the service is not configured.
+    """
     path = (state or usual_state()) / SOCKET
     connection = SocketConnection(path, timeout_s=ANSWER_TIMEOUT_S)
     try:
@@ -63,6 +63,8 @@ def call(method: str, target: str, state: Path | None, fields: Mapping[str, str 
         ) from error
     finally:
         connection.close()
+    if missing and response.status == http.client.NOT_FOUND:
+        raise GatewayError(missing)
     if response.status != 200:
         raise Refused(response.status, msgspec.json.decode(body, type=Refusal).error)
     return body

@@ -1,4 +1,4 @@
-"""Options of commands that ask a gateway over its control socket: where its state is, and who asks."""
+"""Options of commands that ask a running gateway: where its state is, who asks, and for whom it answers."""
 
 from __future__ import annotations
 
@@ -9,7 +9,9 @@ from typing import Any, Final, TypeVar
 import click
 
 Command = TypeVar("Command", bound=Callable[..., Any])
+"""A command's function, which an option decorates."""
 
+JSON_OPTION: Final = click.option("--json", "as_json", is_flag=True, help="For programs.")
 BY_OPTION: Final = click.option(
     "--by", envvar="SUDO_USER", default="", help="Your name, in addition to the user name."
 )

@@ -211,7 +211,7 @@ class TableView:
         else:
             room = max(room - 1, 1)  # the line that counts what is hidden
             shown, hidden = _most_telling(points, room * columns)
-        per_column = room if columns > 1 else len(shown)
+        per_column = -(-len(shown) // columns)
         tables = [self._table(part, width // columns) for part in _chunks(shown, per_column)]
         side_by_side: RenderableType = tables[0]
         if len(tables) > 1:
@@ -336,7 +336,9 @@ class TableView:
     def _link(self, link: LinkStatus) -> Text:
         text = self._state(link.name, link.state, link.peer, link.reason)
         if link.state == "up":
-            text.append(f"  {rate(link.requests_per_s)} requests/s  {rate(link.points_per_s)} points/s")
+            if link.requests_per_s:  # some devices report by themselves
+                text.append(f"  {rate(link.requests_per_s)} requests/s")
+            text.append(f"  {rate(link.points_per_s)} points/s")
         for number, what in ((link.timeouts_total, "timeouts"), (link.errors_total, "errors")):
             if number:
                 text.append(f"  {number} {what}", style="yellow")
@@ -362,7 +364,8 @@ class TableView:
 
     def _bridge(self, bridge: BridgeStatus) -> Text:
         state = "down" if bridge.trouble else "up"
-        text = self._state(bridge.name, state, f"{count(bridge.targets)} targets", bridge.trouble)
+        targets = "1 target" if bridge.targets == 1 else f"{count(bridge.targets)} targets"
+        text = self._state(bridge.name, state, targets, bridge.trouble)
         written = sum(bridge.commands_total.get(outcome, 0) for outcome in ("sent", "verified"))
         text.append(f"  {count(written)} written")
         return _line("bridge", text)

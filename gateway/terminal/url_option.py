@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from typing import Any, Final, TypeVar
+from typing import Final
 
 import click
 from click.core import ParameterSource
 
+from gateway.terminal.control_options import Command
+
 DEFAULT_URL: Final = "http://127.0.0.1:8080"
-Command = TypeVar("Command", bound=Callable[..., Any])
 
 
 def _found(context: click.Context, parameter: click.Parameter, value: str) -> str:

@@ -17,13 +17,13 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final, NoReturn, TypeAlias
 
 from gateway.core.document import ABSENT, Conversion, NodeKind
-from gateway.core.errors import Problem
+from gateway.core.errors import Problem, found_and_expected
 from gateway.translate.body_parts import (
     FOUND,
     NUMBERS,
     POINTER,
     SAME,
-    Made,
+    CompiledPart,
     Make,
     Scope,
     joined,
@@ -70,13 +70,13 @@ class BodyCompiler:
         self._shapes: Final = shapes
         self._tables: Final = tables
         self._conversions: Final = conversions
-        self._compiled: Final[dict[str, Made]] = {}
+        self._compiled: Final[dict[str, CompiledPart]] = {}
         self._open: Final[list[str]] = []
         self._includes = 0  # that are open
         self._is_endless = False
         self.problems: Final[list[Problem]] = []
 
-    def compile(self, body: Any, path: Path) -> Made:
+    def compile(self, body: Any, path: Path) -> CompiledPart:
         """Any body. Raises nothing: see `problems`."""
         if isinstance(body, str):
             return self._text(body, path)
@@ -85,11 +85,11 @@ class BodyCompiler:
             return self._directive(body, path) if has_directive else self._object(body, path)
         if isinstance(body, list):
             return self._list(body, path)
-        return Made(lambda _scope: body, SAME)
+        return CompiledPart(lambda _scope: body, SAME)
 
     # Objects and lists
 
-    def _object(self, body: Mapping[str, Any], path: Path) -> Made:
+    def _object(self, body: Mapping[str, Any], path: Path) -> CompiledPart:
         for key in body:
             if str(key).startswith("$"):
                 self._wrong((*path, key), repr(key), self._listed(key, _DIRECTIVES))
@@ -106,9 +106,9 @@ class BodyCompiler:
                     is_found = is_found or part.weight == weight
             return found if found and is_found else ABSENT
 
-        return Made(make, weight)
+        return CompiledPart(make, weight)
 
-    def _list(self, body: Sequence[Any], path: Path) -> Made:
+    def _list(self, body: Sequence[Any], path: Path) -> CompiledPart:
         parts = [self.compile(one, (*path, number)) for number, one in enumerate(body)]
         weight = weight_of(parts)
 
@@ -122,11 +122,11 @@ class BodyCompiler:
                     is_found = is_found or part.weight == weight
             return found if found and is_found else ABSENT
 
-        return Made(make, weight)
+        return CompiledPart(make, weight)
 
     # Directives
 
-    def _directive(self, body: Mapping[str, Any], path: Path) -> Made:
+    def _directive(self, body: Mapping[str, Any], path: Path) -> CompiledPart:
         rest = {key: one for key, one in body.items() if key not in _DIRECTIVES}
         if "$include" in body:
             return self._included(body, path)
@@ -134,11 +134,11 @@ class BodyCompiler:
         if len(alone) > 1 or (alone and rest):
             found = ", ".join([*alone, *rest])
             self._wrong(path, found, f"{alone[0]} alone")
-            return Made(lambda _scope: ABSENT, FOUND)
+            return CompiledPart(lambda _scope: ABSENT, FOUND)
         inner = self._alone(alone[0], body[alone[0]], path) if alone else self._object(rest, path)
         return self._conditional(inner, body, path)
 
-    def _included(self, body: Mapping[str, Any], path: Path) -> Made:
+    def _included(self, body: Mapping[str, Any], path: Path) -> CompiledPart:
         """An object with what another one has, too; its own keys win.
 
         `$include` has the name of a shape, whose keys are taken as if they stood here, or a body of its own.
@@ -155,7 +155,7 @@ class BodyCompiler:
             if self._is_endless or self._includes == DEPTH_MAX:
                 self._is_endless = True  # nothing more is included, or two of them would go on for years
                 self._wrong(("shapes", included), f"the shape {included} within itself", "another one")
-                return Made(lambda _scope: ABSENT, FOUND)
+                return CompiledPart(lambda _scope: ABSENT, FOUND)
             others = {key: one for key, one in shape.items() if key not in own}
             merged: dict[str, Any] = {}
             for key, one in body.items():
@@ -168,7 +168,7 @@ class BodyCompiler:
             self._merged(self.compile(included, (*path, "$include")), own, path), body, path
         )
 
-    def _merged(self, included: Made, own: Mapping[str, Any], path: Path) -> Made:
+    def _merged(self, included: CompiledPart, own: Mapping[str, Any], path: Path) -> CompiledPart:
         rest = self._object({key: one for key, one in own.items() if key not in _DIRECTIVES}, path)
 
         def make(scope: Scope) -> Any:
@@ -185,23 +185,25 @@ class BodyCompiler:
                     found.setdefault(key, one)
             return found
 
-        return Made(make, max(included.weight, rest.weight))
+        return CompiledPart(make, max(included.weight, rest.weight))
 
-    def _alone(self, key: str, body: Any, path: Path) -> Made:
+    def _alone(self, key: str, body: Any, path: Path) -> CompiledPart:
         path = (*path, key)
         if key == "$then":
             return self.compile(body, path)
         if key == "$refuse":
-            return Made(lambda _scope: _refuse(body), FOUND)
+            return CompiledPart(lambda _scope: _refuse(body), FOUND)
         if key in NUMBERS:
             inner, make = self.compile(body, path), NUMBERS[key]
-            return Made(lambda scope: make(inner.make(scope), scope), POINTER if key == "$link" else FOUND)
+            return CompiledPart(
+                lambda scope: make(inner.make(scope), scope), POINTER if key == "$link" else FOUND
+            )
         parts = [
             self.compile(one, (*path, number))
             for number, one in enumerate(body if isinstance(body, list) else [body])
         ]
         if key in _BETWEEN:
-            return Made(lambda scope: joined(parts, scope, _BETWEEN[key]), FOUND)
+            return CompiledPart(lambda scope: joined(parts, scope, _BETWEEN[key]), FOUND)
 
         def first(scope: Scope) -> Any:
             for part in parts:
@@ -210,11 +212,11 @@ class BodyCompiler:
                     return value[0] if part.is_many else value
             return ABSENT
 
-        return Made(first, weight_of(parts))
+        return CompiledPart(first, weight_of(parts))
 
-    def _conditional(self, inner: Made, body: Mapping[str, Any], path: Path) -> Made:
+    def _conditional(self, inner: CompiledPart, body: Mapping[str, Any], path: Path) -> CompiledPart:
         """`$when`: place → texts, of which one must stand there; `$with`: places that must have something."""
-        wanted: list[tuple[Make, Sequence[Made]]] = []
+        wanted: list[tuple[Make, Sequence[CompiledPart]]] = []
         when = body.get("$when", {})
         if not isinstance(when, Mapping):
             self._wrong((*path, "$when"), repr(when), "place → what must stand there")
@@ -244,14 +246,14 @@ class BodyCompiler:
                     return ABSENT
             return inner.make(scope)
 
-        return Made(make, inner.weight, inner.is_many)
+        return CompiledPart(make, inner.weight, inner.is_many)
 
     # Texts
 
-    def _text(self, text: str, path: Path) -> Made:
+    def _text(self, text: str, path: Path) -> CompiledPart:
         named = _PLACEHOLDER.findall(text)
         if not named:
-            return Made(lambda _scope: text, SAME)
+            return CompiledPart(lambda _scope: text, SAME)
         parts = [self._placeholder(one, path) for one in named]
         if text == f"{{{named[0]}}}":
             return parts[0]
@@ -273,21 +275,21 @@ class BodyCompiler:
                 pieces += [plain_text(value), behind]
             return "".join(pieces)
 
-        return Made(make, weight)
+        return CompiledPart(make, weight)
 
-    def _placeholder(self, text: str, path: Path) -> Made:
+    def _placeholder(self, text: str, path: Path) -> CompiledPart:
         """`PID-3[*] | Identifier`: a place, and what is made of what stands there, step by step."""
         place, *names = [one.strip() for one in text.split("|")]
         place = place.removesuffix(_OPTIONAL)
         if place == _NUMBER_OF:
-            return Made(lambda scope: scope.number, SAME)
+            return CompiledPart(lambda scope: scope.number, SAME)
         if names and names[0] in self._shapes and place not in self._fields:
             return self._shaped(place, names, path)
         steps = self._steps(names, path)
         if place in self._fields or place in self._constants:
             steps = [*self._fields.get(place, self._constants.get(place, ())), *steps]
             weight = FOUND if place in self._fields else SAME
-            return Made(lambda scope: stepped(scope.fields[place], steps, place), weight)
+            return CompiledPart(lambda scope: stepped(scope.fields[place], steps, place), weight)
         find = self._nodes(place, path)
 
         def value(node: Any) -> Any:
@@ -306,9 +308,9 @@ class BodyCompiler:
             return [one for one in found if one is not ABSENT] or ABSENT
 
         is_many = "[*]" in place
-        return Made(make_all if is_many else make, FOUND, is_many=is_many)
+        return CompiledPart(make_all if is_many else make, FOUND, is_many=is_many)
 
-    def _shaped(self, place: str, names: Sequence[str], path: Path) -> Made:
+    def _shaped(self, place: str, names: Sequence[str], path: Path) -> CompiledPart:
         shape, find = self._shape(names[0], path), self._nodes(place, path)
         steps = self._steps(names[1:], path)
         is_many = "[*]" in place or shape.is_many
@@ -329,21 +331,21 @@ class BodyCompiler:
                 found += value if shape.is_many else [value]
             return found or ABSENT
 
-        return Made(make, max(shape.weight, POINTER), is_many=is_many)
+        return CompiledPart(make, max(shape.weight, POINTER), is_many=is_many)
 
-    def _shape(self, name: str, path: Path) -> Made:
+    def _shape(self, name: str, path: Path) -> CompiledPart:
         """Compiled once; a list is spliced into the list in which it is used."""
         known = self._compiled.get(name)
         if known is not None:
             return known
         if name in self._open or len(self._open) == DEPTH_MAX:
             self._wrong(path, f"the shape {name} within itself", "another one")
-            return Made(lambda _scope: ABSENT, FOUND)
+            return CompiledPart(lambda _scope: ABSENT, FOUND)
         self._open.append(name)
         body = self._shapes[name]
         made = self.compile(body, ("shapes", name))
         self._open.pop()
-        made = self._compiled[name] = Made(
+        made = self._compiled[name] = CompiledPart(
             made.make, made.weight, is_many=made.is_many or isinstance(body, list)
         )
         return made
@@ -371,7 +373,7 @@ class BodyCompiler:
         try:
             return self._source.nodes(place)
         except ValueError as error:
-            found, _, expected = str(error).removeprefix("found ").partition(", expected ")
+            found, expected = found_and_expected(error)
             self._wrong(path, found, expected)
             return lambda _node: ()
 

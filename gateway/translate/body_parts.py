@@ -33,7 +33,7 @@ Make: TypeAlias = Callable[[Scope], Any]
 """What is written; `ABSENT` where it is left out."""
 
 
-class Made(NamedTuple):
+class CompiledPart(NamedTuple):
     """One piece of a body, compiled."""
 
     make: Make
@@ -88,12 +88,12 @@ def _urn(text: str) -> str:
     return f"urn:uuid:{digits[:8]}-{digits[8:12]}-{digits[12:16]}-{digits[16:20]}-{digits[20:]}"
 
 
-def weight_of(parts: Sequence[Made]) -> int:
+def weight_of(parts: Sequence[CompiledPart]) -> int:
     """Of what consists of them."""
     return max((part.weight for part in parts), default=SAME)
 
 
-def joined(parts: Sequence[Made], scope: Scope, between: str) -> Any:
+def joined(parts: Sequence[CompiledPart], scope: Scope, between: str) -> Any:
     """One text of several."""
     found: list[str] = []
     for part in parts:

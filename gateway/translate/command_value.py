@@ -8,6 +8,7 @@ import json
 import math
 from typing import Any, Final, NoReturn
 
+from gateway.core.figures import shortened
 from gateway.core.point import Point, Value, ValueType
 from gateway.translate.faults import nearest
 
@@ -116,7 +117,7 @@ def value_from_text(point: Point, payload: bytes) -> Value:
 
 def shown(text: str) -> str:
     """A text quoted and shortened for a reason."""
-    cut = text if len(text) <= SHOWN_CHARACTERS_MAX else text[:SHOWN_CHARACTERS_MAX] + "…"
+    cut = shortened(text, SHOWN_CHARACTERS_MAX)
     return ascii(cut) if any(not character.isprintable() for character in cut) else repr(cut)
 
 

@@ -9,10 +9,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from datetime import datetime
-from enum import Enum
 from typing import Any, Final, NamedTuple, TypeAlias
-
-import msgspec
 
 from gateway.core.document import (
     ABSENT,
@@ -24,79 +21,25 @@ from gateway.core.document import (
     NodeKind,
     Select,
 )
-from gateway.core.errors import Problem
+from gateway.core.errors import Problem, found_and_expected
 from gateway.core.patients import FIELDS as PATIENT_FIELDS
 from gateway.core.patients import AssignedPatients
 from gateway.translate.body_parts import Scope
 from gateway.translate.document_body import compile_body
+from gateway.translate.document_spec import DocumentSpec, FieldSpec, Form, OutputSpec, SetSpec
 from gateway.translate.faults import RuleError, nearest
 from gateway.translate.payload import rfc3339
-from gateway.translate.steps import ANY, Tables, number_of, plain_text
+from gateway.translate.steps import ANY, number_of, plain_text
 from gateway.translate.topic import TopicTemplate, check_topic
 
 MESSAGES_MAX: Final = 10_000  # out of one document
-JSON: Final = "json"
 OURS: Final = ("gateway", "site")  # what {…} may name besides fields
 RECEIVED: Final = "received"  # and, outside of topics, when the document came
 _PLACEHOLDER: Final = re.compile(r"\{([^{}]*)\}")
 Path: TypeAlias = tuple[str | int, ...]
 
 
-class Form(Enum):
-    """What a field is taken for."""
-
-    TEXT = "text"
-    NUMBER = "number"  # with all its digits
-    TIME = "time"  # ISO 8601, as exact as the document has it
-
-
-class FieldSpec(msgspec.Struct, frozen=True, kw_only=True):
-    """One field: where it stands, and what is made of it."""
-
-    name: str
-    at: str
-    form: Form = Form.TEXT
-    values: tuple[tuple[str, str], ...] = ()  # codes of the document → ours; another code is refused
-    when: tuple[tuple[str, tuple[str, ...]], ...] = ()  # place → what must stand there, else it is absent
-
-
-class SetSpec(msgspec.Struct, frozen=True, kw_only=True):
-    """What stands at one place of a document that is made: a text with {fields} in it, or a value."""
-
-    at: str
-    text: str | int | bool
-    needs: str = ""  # a field without which it is left out, for texts without one
-
-
-class OutputSpec(msgspec.Struct, frozen=True, kw_only=True):
-    """One message for each part: an object of fields, or a document.
-
-    Of several `sets` at one place the first that is not left out counts. A `body` is written instead of them:
-    see `translate/body.py`.
-    """
-
-    topic: str
-    type: str = JSON
-    sets: tuple[SetSpec, ...] = ()  # none: all fields by their names
-    body: Any = None
-
-
-class DocumentSpec(msgspec.Struct, frozen=True, kw_only=True):
-    """A whole map for documents of one type."""
-
-    type: str
-    when: tuple[tuple[str, tuple[str, ...]], ...] = ()  # which documents, or parts, it is for
-    one_of: tuple[str, ...] = ()  # fields of which one must be there, else it is not for that part
-    each: str = ""
-    fields: tuple[FieldSpec, ...] = ()
-    shapes: Mapping[str, Any] = {}  # for bodies
-    tables: Tables = {}
-    patient: tuple[str, str] | None = None  # names of the fields with device and time
-    needs_patient: bool = True  # a document of a device that nobody had is refused
-    outputs: tuple[OutputSpec, ...]
-
-
-class Written(NamedTuple):
+class WrittenMessage(NamedTuple):
     """One message out of a document."""
 
     topic: bytes
@@ -143,7 +86,7 @@ class DocumentTranslator:
         self._when: Final = _conditions(spec.when, kind)
         self._names: Final = names
 
-    def forward(self, document: Document) -> list[Written]:
+    def forward(self, document: Document) -> list[WrittenMessage]:
         """The messages, in order; none where the map is not for such a document.
 
         Raises ValueError, for people, with nothing of the document in it.
@@ -221,7 +164,7 @@ class DocumentTranslator:
         return found
 
     @staticmethod
-    def _written(output: _Output, scope: Scope) -> Written | None:
+    def _written(output: _Output, scope: Scope) -> WrittenMessage | None:
         data = output.write(scope)
         if data is None:
             return None
@@ -233,7 +176,7 @@ class DocumentTranslator:
             listed = ", ".join(name for name in output.topic.names if name not in OURS)
             expected = f"expected texts that can stand in a topic: {listed}"
             raise ValueError(f"{output.topic.text}: {expected}") from None
-        return Written(topic, Document.of(output.type, data))
+        return WrittenMessage(topic, Document.of(output.type, data))
 
 
 def compile_document_map(
@@ -368,7 +311,7 @@ def _check(problems: list[Problem], path: Path, make: Any) -> Any:
     try:
         return make()
     except ValueError as error:
-        found, _, expected = str(error).removeprefix("found ").partition(", expected ")
+        found, expected = found_and_expected(error)
         problems.append(Problem(path, found, expected))
         return None
 

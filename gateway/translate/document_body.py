@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 from gateway.core.document import ABSENT, BodyKind, Conversion, ConvertingKind, DocumentKind, NodeKind
-from gateway.core.errors import Problem
+from gateway.core.errors import Problem, found_and_expected
 from gateway.translate.body import BodyCompiler, Path
 from gateway.translate.body_parts import Scope
 from gateway.translate.steps import CONVERSIONS, Tables
@@ -45,7 +45,7 @@ def compile_body(
     try:
         write = target.write_body(body)
     except ValueError as error:
-        found, _, expected = str(error).removeprefix("found ").partition(", expected ")
+        found, expected = found_and_expected(error)
         problems.append(Problem(path, found, expected))
         return None
 

@@ -20,6 +20,7 @@ from typing import Any, Final, NoReturn, TypeAlias
 
 import msgspec
 
+from gateway.core.figures import counted, shortened
 from gateway.core.point import ValueType
 from gateway.core.time_spans import OVER_NUMBERS
 from gateway.translate.faults import nearest
@@ -361,7 +362,7 @@ class _Checker:
             if name in OVER_NUMBERS:
                 wanted += "; of one tag over time: every: 15m or over: 1h beside expr"
             count = len(node.args)
-            self._refuse(node, f"{name} with {count} argument{'s' * (count != 1)}", wanted)
+            self._refuse(node, f"{name} with {counted(count, 'argument')}", wanted)
         kinds = [self.check(part, depth) for part in node.args]
         for part, found in zip(node.args, kinds, strict=True):
             if name in _OF_WHOLE:
@@ -407,7 +408,7 @@ class _Checker:
 
     def _shown(self, node: ast.expr) -> str:
         text = ast.get_source_segment(self._source, node) or type(node).__name__
-        return repr(text if len(text) <= 40 else text[:40] + "…")
+        return repr(shortened(text, 40))
 
     def _refuse(self, node: ast.expr, found: str, expected: str) -> NoReturn:
         before = self._source.encode()[: node.col_offset].decode(errors="replace")

@@ -69,7 +69,8 @@ class Template:
                 places.append(_SLOTS[source])
         pieces[-1][0].append(_escaped(encoding.close))
         before, after = ((b"".join(texts), picker(tuple(places))) for texts, places in pieces)
-        self._before: Piece = before
+        # Mostly the value comes first, and what stands before it never changes.
+        self._before: Final = before if pieces[0][1] else (before[0] % (), None)
         self._after: Piece = after
         self._encode = encoding.encode
         self._write_time = write_time
@@ -98,7 +99,7 @@ class Template:
             given = (*given, received, write(KIND_NAMES[batch.kind]), write(CAUSE_NAMES[batch.cause]), units)
         head, of_head = self._before
         tail, of_tail = self._after
-        return head % of_head(given), tail % of_tail(given)
+        return head if of_head is None else head % of_head(given), tail % of_tail(given)
 
 
 @functools.lru_cache(maxsize=_ORIGINS_MAX)

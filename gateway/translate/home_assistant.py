@@ -47,7 +47,7 @@ _CLASS_OF: Final = {unit: name for name, units in _CLASSES.items() for unit in u
 _COUNTERS: Final = frozenset({"energy", "gas", "reactive_energy", "volume", "water"})
 
 
-class Home(msgspec.Struct, frozen=True, kw_only=True):
+class DiscoverySettings(msgspec.Struct, frozen=True, kw_only=True):
     """Where Home Assistant listens, and who we are."""
 
     prefix: str  # of discovery topics
@@ -81,7 +81,7 @@ def identifier(text: str) -> str:
     return f"{re.sub(r'[^a-zA-Z0-9_-]', '_', text)}_{zlib.crc32(text.encode()):08x}"
 
 
-def discovery(home: Home, entity: Entity) -> tuple[str, bytes] | None:
+def discovery(home: DiscoverySettings, entity: Entity) -> tuple[str, bytes] | None:
     """The retained message that makes Home Assistant show a point; None where it has nothing for its type."""
     if entity.point.type in {ValueType.BYTES, ValueType.STRUCTURE}:
         return None

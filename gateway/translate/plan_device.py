@@ -90,7 +90,7 @@ class DevicePlan:
                 if units is not None and batch.columns is not None:
                     units = self._units_of(batch.columns)
                 head, tail = template.ends(batch, quality=doubts, units=units or b"")
-                return [(self._topic, head + text + tail)]
+                return [(self._topic, b"".join((head, text, tail)))]
         return [
             (self._topic, self._encoding.encode(self._object(batch, rows, part=part, historical=historical)))
             for part, rows in enumerate(_without_repeats(rows_of(batch, self._wanted)))

@@ -15,7 +15,8 @@ from typing import Final
 
 import msgspec
 
-NS_PER_S: Final = 1_000_000_000
+from gateway.core.clock import NS_PER_S
+
 LOOK_BACK_NS: Final = 3 * NS_PER_S  # of the time between acknowledgements
 LOOK_BACK_NS_MIN: Final = NS_PER_S // 2  # less says nothing
 SPAN_NS: Final = 5 * NS_PER_S  # of a line that is always in use and runs empty

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
-NS_PER_S: Final = 1_000_000_000
+from gateway.core.clock import NS_PER_S
+
 ANY: Final = 1 << 40  # messages or bytes: no limit
 _AT_ONCE: Final = 0.05  # of a second's share: with the rest spread, no second ever has more than the rate
 _AFTER_DROPS: Final = 0.8  # of what was taken in a second

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Callable
 from typing import Final
 
-from gateway.aio.alarm import Alarm
+from gateway.aio.deadline_timer import DeadlineTimer
 from gateway.aio.endpoint import Endpoint
 from gateway.core.clock import Clock
 
@@ -39,10 +39,12 @@ class SendScheduler:
         self.guard(self._send)
         self.guard(self._endpoint.flush)
 
-    def alarm(self, clock: Clock, fire: Callable[[int], None]) -> Alarm:
+    def alarm(self, clock: Clock, fire: Callable[[int], None]) -> DeadlineTimer:
         """A timer for the uplink, after `begin`."""
         assert self._loop is not None
-        return Alarm(loop=self._loop, clock=clock, fire=lambda now_ns: self.guard(lambda: fire(now_ns)))
+        return DeadlineTimer(
+            loop=self._loop, clock=clock, fire=lambda now_ns: self.guard(lambda: fire(now_ns))
+        )
 
     def guard(self, work: Callable[[], None]) -> None:
         """Do it here, where nobody hears an exception: it comes out of `run`, where the supervisor does."""

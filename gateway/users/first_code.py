@@ -14,7 +14,7 @@ import msgspec
 from gateway.core.errors import GatewayError
 from gateway.disk.filesystem import RealFileSystem
 from gateway.disk.state_directory import FIRST_CODE
-from gateway.disk.whole import UNFINISHED, give_to_owner, replace_file
+from gateway.disk.whole import give_to_owner, replace_file
 
 MINUTES: Final = 15
 LETTERS: Final = "23456789ABCDEFGHJKMNPQRSTVWXYZ"  # none that looks like another one
@@ -39,9 +39,8 @@ class FirstCode:
         code = "".join(secrets.choice(LETTERS) for _ in range(LENGTH))
         until_ns = time.monotonic_ns() + MINUTES * 60_000_000_000
         data = msgspec.json.encode(_StoredCode(_digest(code), boot_id(), until_ns))
-        new = self._path.with_name(self._path.name + UNFINISHED)
         try:
-            replace_file(RealFileSystem(), self._path, new, data, mode=0o600)
+            replace_file(RealFileSystem(), self._path, data, mode=0o600)
             give_to_owner(self._path)
         except OSError as error:
             raise GatewayError(f"{self._path}: cannot be written: {error.strerror or error}") from error

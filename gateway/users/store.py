@@ -19,7 +19,7 @@ import msgspec
 from gateway.core.errors import GatewayError
 from gateway.core.role import Role
 from gateway.disk.filesystem import RealFileSystem
-from gateway.disk.whole import UNFINISHED, give_to_owner, replace_file
+from gateway.disk.whole import give_to_owner, replace_file
 from gateway.users.passwords import hashed, is_outdated, is_password
 
 __all__ = ["FILE", "Account", "Role", "User", "UserStore", "UsersError", "plain_name"]
@@ -246,8 +246,7 @@ class UserStore:
                 if keeps_administrator and not any(map(is_administrator, users.values())):
                     raise Conflict("nobody could administer the gateway any more: add another first")
                 data = msgspec.json.format(msgspec.json.encode(_Stored(users=users)), indent=2) + b"\n"
-                new = self.path.with_name(self.path.name + UNFINISHED)
-                replace_file(RealFileSystem(), self.path, new, data, mode=0o600)
+                replace_file(RealFileSystem(), self.path, data, mode=0o600)
                 give_to_owner(self.path)
         except OSError as error:
             raise UsersError(f"{self.path}: cannot be changed: {error.strerror}") from error

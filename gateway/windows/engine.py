@@ -9,9 +9,9 @@ from typing import Final, TypeAlias
 import msgspec
 
 from gateway.core.batch import Batch, Cause
+from gateway.core.clock import NS_PER_S
 from gateway.core.point import Layout
 from gateway.core.quality import CLOCK_NOT_SYNCHRONISED, SPAN_START, UNCERTAIN
-from gateway.core.time_spans import SECOND_NS
 from gateway.flow.counters import Count
 from gateway.windows.group import LOOK_NS, SpanGroup
 from gateway.windows.late import LateGroup
@@ -20,7 +20,7 @@ from gateway.windows.plan import WindowGroup, WindowPlan
 from gateway.windows.saved import SavedSpans, count_of, names_count
 from gateway.windows.scans import Source
 
-CLOCK_STEP_NS: Final = SECOND_NS
+CLOCK_STEP_NS: Final = NS_PER_S
 Group: TypeAlias = SpanGroup | LateGroup
 
 

@@ -11,7 +11,7 @@ import msgspec
 
 from gateway.aio.memory import give_back
 from gateway.core.service import Service
-from gateway.core.time_functions import Asked
+from gateway.core.time_functions import FunctionCall
 from gateway.journal.buckets import Bucket
 from gateway.journal.historian import LIMIT_MAX, Page, Question
 from gateway.windows.engine import TimeWindows
@@ -65,7 +65,7 @@ class _Together:
             from_ns=from_ns,
             to_ns=to_ns,
             every_ns=self.missing[0].step_ns or to_ns - from_ns,
-            functions=tuple([Asked(name) for name in self._functions()]),
+            functions=tuple([FunctionCall(name) for name in self._functions()]),
             limit=LIMIT_MAX,
             own_ns=self.own_ns,
         )

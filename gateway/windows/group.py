@@ -8,18 +8,27 @@ from functools import partial
 from typing import Final
 
 from gateway.core.batch import Batch, Cause, Kind, all_columns
+from gateway.core.clock import NS_PER_S
 from gateway.core.point import Layout
 from gateway.core.quality import LEVEL_MASK, of_value
-from gateway.core.time_spans import SECOND_NS
 from gateway.flow.compact_values import compact
 from gateway.windows.missing import Known, Missing, MissingTag
 from gateway.windows.plan import SO_FAR_NS, WindowGroup
 from gateway.windows.resting import RunningTags
 from gateway.windows.running import LongRunningTag, RunningTag, running_tag
-from gateway.windows.saved import NEVER_NS, LastSpan, Names, Resting, Saved, Told, told_again, told_together
+from gateway.windows.saved import (
+    NEVER_NS,
+    LastSpan,
+    Names,
+    Resting,
+    Saved,
+    SpanResult,
+    told_again,
+    told_together,
+)
 from gateway.windows.scans import Source
 
-LOOK_NS: Final = 10 * SECOND_NS  # at the latest then it is seen that the clock was set
+LOOK_NS: Final = 10 * NS_PER_S  # at the latest then it is seen that the clock was set
 
 
 class SpanGroup:
@@ -46,7 +55,7 @@ class SpanGroup:
         self.tags: Final = RunningTags(plan.tags, made)
         self.sources: list[Source] = []
         self.start_ns = self.end_ns = self.next_ns = NEVER_NS
-        self._told: dict[int, Told] = {}  # by column: what another run, or configuration, told last
+        self._told: dict[int, SpanResult] = {}  # by column: what another run, or configuration, told last
         self._last: LastSpan | None = None  # what was told last since
         self._is_true: bool | None = None  # `while`; None: not known
         if plan.condition is None:
@@ -96,7 +105,7 @@ class SpanGroup:
         at_ns = self.next_ns
         self._settle(at_ns - self.apart_ns)
         for running in self.running:
-            running.slide()
+            running.slide(at_ns - self.apart_ns)
         is_finished = at_ns >= self.end_ns
         made = self._batch(wall_ns, monotonic_ns, is_finished=is_finished)
         if is_finished:
@@ -219,7 +228,7 @@ class SpanGroup:
             self._told, self._last = {}, LastSpan(self.start_ns, compact(made.values), made.quality)
         return made
 
-    def _told_of(self, column: int) -> Told | None:
+    def _told_of(self, column: int) -> SpanResult | None:
         return self._told.get(column) if self._last is None else self._last.told(column)
 
     # Over reloads and restarts
@@ -296,5 +305,6 @@ class SpanGroup:
                 running.spans_until_ns = saved.spans_until_ns
             if saved.start_ns == self.start_ns != NEVER_NS:
                 running.before, running.unknown_from_ns = saved.state, saved.until_ns
+                running.known_from_ns = monotonic_ns  # at the earliest: the span may end without a value
                 running.is_partial = running.spans is not None
         return None if self.plan.so_far else told_again(self.plan.layout, self._told, wall_ns, monotonic_ns)

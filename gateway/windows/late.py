@@ -15,19 +15,19 @@ from typing import Final
 import msgspec
 
 from gateway.core.batch import Batch, Cause, Kind
+from gateway.core.clock import NS_PER_S
 from gateway.core.point import Layout, Value
 from gateway.core.quality import BAD, NOT_YET_READ, Quality, of_value, worst
 from gateway.core.time_functions import FUNCTIONS, joined
-from gateway.core.time_spans import SECOND_NS
 from gateway.journal.samples import Sample
 from gateway.windows.group import LOOK_NS
 from gateway.windows.missing import Known, Missing, MissingTag
 from gateway.windows.open_span import OpenSpan, ReadValues, SpanValues, ToldValues
 from gateway.windows.plan import WindowGroup
 from gateway.windows.running import PARTLY_KNOWN, result
-from gateway.windows.saved import NEVER_NS, Saved, Told, told_again, told_of
+from gateway.windows.saved import NEVER_NS, Saved, SpanResult, told_again, told_of
 
-AGAIN_NS: Final = SECOND_NS  # late values come in bursts: so long a span waits before it is told again
+AGAIN_NS: Final = NS_PER_S  # late values come in bursts: so long a span waits before it is told again
 
 
 class LateGroup:
@@ -56,7 +56,7 @@ class LateGroup:
         self._quality: dict[int, Quality] = {}  # of what a tag is made of, last
         self._spans: deque[OpenSpan] = deque()  # the newest last
         self._changed_ns = NEVER_NS  # when a finished span is told again
-        self._told: dict[int, Told] = {}
+        self._told: dict[int, SpanResult] = {}
         self._spans_until_ns: dict[int, int] = {}  # beginnings of spans that another run knew
         self._first_ns: dict[int, int] = {}  # of first values; until the history was asked what was before
         self.next_ns = 0

@@ -8,18 +8,19 @@ from typing import Final, NamedTuple
 
 import msgspec
 
+from gateway.core.clock import NS_PER_S
 from gateway.core.point import Layout, Point, Value, ValueType
 from gateway.core.quality import Quality
-from gateway.core.time_spans import SECOND_NS, Every
+from gateway.core.time_spans import Every
 from gateway.flow.expressions import Made, TagExpression
 from gateway.translate.expression import Kind, compile_expression
 
 _ITSELF: Final = compile_expression("value", value=Kind.FLOAT)
 SLIDES: Final = 60  # of `over`: how often it is said anew while it passes
-SO_FAR_NS: Final = 10 * SECOND_NS  # how often an unfinished span is told
+SO_FAR_NS: Final = 10 * NS_PER_S  # how often an unfinished span is told
 
 
-class Place(NamedTuple):
+class ValuePosition(NamedTuple):
     """Where a value is."""
 
     layout: Layout
@@ -51,7 +52,7 @@ class WindowGroup(msgspec.Struct, frozen=True, kw_only=True, eq=False):
     tags: tuple[WindowTag, ...]  # by column of `layout`
     every: Every | None = None
     over_ns: int = 0
-    condition: Place | None = None  # a span is as long as it is true
+    condition: ValuePosition | None = None  # a span is as long as it is true
     so_far: bool = False
     late_ns: int = 0  # for so long a finished span is told again
     said: str  # `every 15m`
@@ -68,7 +69,7 @@ class WindowGroup(msgspec.Struct, frozen=True, kw_only=True, eq=False):
     @property
     def step_ns(self) -> int:
         """Of `over`: how far it moves at once."""
-        return max(SECOND_NS, self.over_ns // SLIDES // SECOND_NS * SECOND_NS)
+        return max(NS_PER_S, self.over_ns // SLIDES // NS_PER_S * NS_PER_S)
 
     @property
     def told_every_ns(self) -> int:
@@ -77,7 +78,7 @@ class WindowGroup(msgspec.Struct, frozen=True, kw_only=True, eq=False):
             return self.step_ns
         if self.every is None:
             return SO_FAR_NS if self.so_far else 0
-        length_ns = self.every.about_s * SECOND_NS
+        length_ns = self.every.about_s * NS_PER_S
         return min(SO_FAR_NS, length_ns) if self.so_far else length_ns
 
 

@@ -19,11 +19,11 @@ from gateway.windows.packed_states import (
     unpack_states,
 )
 from gateway.windows.plan import WindowTag
-from gateway.windows.running import LongRunningTag, RunningTag, Standing
+from gateway.windows.running import LongRunningTag, RunningTag, SpanProgress
 
 _pack: Final = msgspec.msgpack.Encoder().encode
 _unpacked: Final = msgspec.msgpack.Decoder(list[State]).decode
-_standing: Final = attrgetter(*Standing._fields)
+_standing: Final = attrgetter(*SpanProgress._fields)
 _Of: TypeAlias = Callable[[Sequence[Any], Times, Sequence[Any]], State]
 Folded: TypeAlias = dict[_Of, State]
 """By what folds it: `Function.of`."""
@@ -36,7 +36,7 @@ class RunningTags:
         """`made`: of each of the tags."""
         self._tags: Final = tags
         self._awake: list[RunningTag] | None = made
-        self._standings: list[Standing] = []  # most tags of a group have one and the same …
+        self._standings: list[SpanProgress] = []  # most tags of a group have one and the same …
         self._which = b""  # … or one of these
         self._befores = b""  # empty where nothing is known of before
         self._states = b""
@@ -105,7 +105,7 @@ class RunningTags:
             self._befores = _pack(befores) if any(befores) else b""
         except OverflowError:  # an integer beyond 64 bits
             return
-        self._standings = [Standing(*one) for one in standings]
+        self._standings = [SpanProgress(*one) for one in standings]
         self._which = _pack(which) if len(standings) > 1 else b""
         self._states, self._awake = states, None
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any, Final, NamedTuple
 
+from gateway.core.clock import NS_PER_S
 from gateway.core.point import Point, Value
 from gateway.core.quality import BAD, INVALID, LEVEL_MASK, NOT_YET_READ, PARTIAL, UNCERTAIN, Quality, worst
 from gateway.core.time_functions import FUNCTIONS, Function, State, Times, joined
-from gateway.core.time_spans import SECOND_NS
 from gateway.windows.plan import WindowTag
 from gateway.windows.sliding import Sliding
 
@@ -53,7 +53,7 @@ class ToldSpans:
         if not known:
             return None
         values = [value for _, value in known]
-        begins = [time_ns / SECOND_NS for time_ns, _ in known]
+        begins = [time_ns / NS_PER_S for time_ns, _ in known]
         return self._function.of(values, Times([self._span_s] * len(values), begins), values)
 
 
@@ -71,7 +71,7 @@ def result(
     return tag.fitted(point, made, 0 if is_whole else PARTLY_KNOWN)
 
 
-class Standing(NamedTuple):
+class SpanProgress(NamedTuple):
     """Where a tag stands in its span: mostly the same for all tags of a group. See `RunningTag`."""
 
     begins_ns: int = 0
@@ -88,7 +88,7 @@ class RunningTag:
     There may be 100,000: what only others need is in `LongRunningTag`.
     """
 
-    __slots__ = (*Standing._fields, "before", "function", "state", "tag")
+    __slots__ = (*SpanProgress._fields, "before", "function", "state", "tag")
 
     begins_ns: int  # what happened before belongs to another span
     is_partial: bool
@@ -107,7 +107,7 @@ class RunningTag:
         self,
         tag: WindowTag,
         *,
-        standing: Standing = Standing(),  # noqa: B008 - it is frozen
+        standing: SpanProgress = SpanProgress(),  # noqa: B008 - it is frozen
         before: State = None,
         state: State = None,
     ) -> None:
@@ -127,8 +127,13 @@ class RunningTag:
     def begin(self, begins_ns: int, *, is_partial: bool = False) -> None:
         """A new span."""
         self.begins_ns, self.is_partial = begins_ns, is_partial
-        self.unknown_from_ns = self.known_from_ns = self.first_ns = None
-        self.before = self.state = None
+        self.unknown_from_ns = self.before = self.state = None
+        if self._is_known_at(begins_ns):
+            self.known_from_ns = self.first_ns = None
+
+    def _is_known_at(self, now_ns: int) -> bool:
+        """The first value can come before the end of an earlier span is noticed."""
+        return self.known_from_ns is None or self.known_from_ns <= now_ns
 
     def begin_anew(self) -> None:
         """Forget what was in the time just past."""
@@ -150,7 +155,7 @@ class RunningTag:
         if self.spans is not None and time_ns > self.spans_until_ns:
             self.spans.take(time_ns, value, quality)
 
-    def slide(self) -> None:
+    def slide(self, until_ns: int) -> None:
         """One step of `over` is complete."""
 
     def fill(self, states: Sequence[State], are_whole: Sequence[bool]) -> None:
@@ -207,11 +212,13 @@ class LongRunningTag(RunningTag):
             self.sliding = Sliding(self.function, len(self.partials))
             self.partials = (True,) * len(self.partials)
 
-    def slide(self) -> None:
+    def slide(self, until_ns: int) -> None:
         """As `RunningTag.slide`."""
         if self.partials:
             self.partials = (*self.partials[1:], self.is_partial or self.known_from_ns is not None)
-            self.is_partial, self.known_from_ns = False, None
+            self.is_partial = False
+            if self._is_known_at(until_ns):
+                self.known_from_ns = None
         if self.sliding is not None:
             self.sliding.add(self.state)
             self.state = None

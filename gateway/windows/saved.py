@@ -23,7 +23,7 @@ RESTING: Final = "tags over time that rest"
 NAMES: Final = "names of tags over time"
 
 
-class Told(msgspec.Struct, frozen=True, array_like=True):
+class SpanResult(msgspec.Struct, frozen=True, array_like=True):
     """What a finished span said."""
 
     start_ns: int
@@ -31,7 +31,7 @@ class Told(msgspec.Struct, frozen=True, array_like=True):
     quality: Quality
 
 
-NOTHING_TOLD: Final = Told(0, None, 0)
+NOTHING_TOLD: Final = SpanResult(0, None, 0)
 
 
 class Saved(msgspec.Struct, frozen=True, array_like=True):
@@ -43,22 +43,22 @@ class Saved(msgspec.Struct, frozen=True, array_like=True):
     until_ns: int  # so far `state` goes
     spans_until_ns: int  # beginnings of spans that are in `state`; -1: it is made of none
     state: State
-    told: Told | None
+    told: SpanResult | None
 
 
-class ToldTogether(msgspec.Struct, frozen=True, array_like=True):
+class GroupResult(msgspec.Struct, frozen=True, array_like=True):
     """What finished spans of many tags said; what they have in common is there once."""
 
     start_ns: int | Sequence[int | None]  # None: none has ended
     values: Sequence[bool | int | float | None]
     quality: Quality | Sequence[Quality]
 
-    def each(self) -> Iterator[Told | None]:
+    def each(self) -> Iterator[SpanResult | None]:
         """By tag."""
         starts = repeat(self.start_ns) if isinstance(self.start_ns, int) else self.start_ns
         qualities = repeat(self.quality) if isinstance(self.quality, int) else self.quality
         for start_ns, value, quality in zip(starts, self.values, qualities, strict=False):
-            yield None if start_ns is None else Told(start_ns, value, quality)
+            yield None if start_ns is None else SpanResult(start_ns, value, quality)
 
 
 class LastSpan(msgspec.Struct, frozen=True):
@@ -68,7 +68,7 @@ class LastSpan(msgspec.Struct, frozen=True):
     values: Sequence[Value]
     quality: Quality | tuple[Quality, ...]
 
-    def told(self, column: int) -> Told:
+    def told(self, column: int) -> SpanResult:
         """Of one tag."""
         quality = self.quality[column] if isinstance(self.quality, tuple) else self.quality
         return told_of(self.values[column], quality, self.start_ns)
@@ -90,7 +90,7 @@ class Resting(msgspec.Struct, frozen=True, array_like=True):
     until_ns: int
     befores: bytes  # both as `RunningTags.packed` has them
     states: bytes
-    told: ToldTogether | None
+    told: GroupResult | None
 
     def each(self, names: Names) -> Iterator[Saved]:
         """By tag."""
@@ -145,27 +145,29 @@ class SavedSpans:
         return msgspec.json.decode(text if text.startswith("[") else _unpacked(text), type=list[Saved])
 
 
-def told_of(value: Value, quality: Quality, start_ns: int) -> Told:
+def told_of(value: Value, quality: Quality, start_ns: int) -> SpanResult:
     """For `Saved`."""
-    return Told(start_ns, _number(value), quality)
+    return SpanResult(start_ns, _number(value), quality)
 
 
-def told_together(last: LastSpan | None, told: Mapping[int, Told], count: int) -> ToldTogether | None:
+def told_together(last: LastSpan | None, told: Mapping[int, SpanResult], count: int) -> GroupResult | None:
     """For `Resting`: of the last finished span, or by column what was told before."""
     if last is not None:
-        return ToldTogether(last.start_ns, [_number(value) for value in last.values], last.quality)
+        return GroupResult(last.start_ns, [_number(value) for value in last.values], last.quality)
     if not told:
         return None
     own = [told.get(column, NOTHING_TOLD) for column in range(count)]
     starts = [None if one is NOTHING_TOLD else one.start_ns for one in own]
-    return ToldTogether(starts, [one.value for one in own], [one.quality for one in own])
+    return GroupResult(starts, [one.value for one in own], [one.quality for one in own])
 
 
 def _number(value: Value) -> bool | int | float | None:
     return value if isinstance(value, bool | int | float) else None
 
 
-def told_again(layout: Layout, told: Mapping[int, Told], wall_ns: int, monotonic_ns: int) -> Batch | None:
+def told_again(
+    layout: Layout, told: Mapping[int, SpanResult], wall_ns: int, monotonic_ns: int
+) -> Batch | None:
     """What the last finished spans said, by column: until the next one ends there is nothing else."""
     if not told:
         return None

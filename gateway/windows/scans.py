@@ -16,10 +16,10 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from gateway.core.batch import Batch
+from gateway.core.clock import NS_PER_S
 from gateway.core.point import Layout, Value, ValueType
 from gateway.core.quality import BAD, LEVEL_MASK, NOT_YET_READ, Quality, of_value
 from gateway.core.time_functions import FUNCTIONS, Function, State, Times
-from gateway.core.time_spans import SECOND_NS
 from gateway.windows.plan import WindowTag
 from gateway.windows.resting import Folded, RunningTags
 from gateway.windows.running import RunningTag
@@ -27,7 +27,7 @@ from gateway.windows.whole_scans import WholeScans
 
 SCANS_TOGETHER: Final = 96  # that are folded at once: more take less time, and more room
 SMALL_TOGETHER: Final = 128  # of numbers that take little room
-LATE_NS: Final = SECOND_NS  # younger values stay as they are: the end of a span may be noticed so late
+LATE_NS: Final = NS_PER_S  # younger values stay as they are: the end of a span may be noticed so late
 NEVER_READ: Final = BAD | NOT_YET_READ
 LONG_AGO_NS: Final = -(1 << 63)
 _HELD: Final[frozenset[int]] = frozenset()
@@ -209,7 +209,7 @@ class Source:
             return
         for tag in self.columns[column]:
             if tag.begins_ns <= happened_ns and not (is_late and tag.function.is_ordered):
-                times = Times((0.0,), ((happened_ns + self.apart_ns) / SECOND_NS,))
+                times = Times((0.0,), ((happened_ns + self.apart_ns) / NS_PER_S,))
                 state = tag.function.of((value,), times, (value,))
                 if state is not None:
                     tag.take(state)
@@ -268,8 +268,8 @@ class Source:
         if self._holds_ns:
             fresh = [min(end, at + self._holds_ns) for at, end in zip(reads_ns, ends, strict=True)]
             is_whole, ends = fresh == ends, fresh
-        seconds = [max(0, end - at) / SECOND_NS for at, end in zip(begins_ns, ends, strict=True)]
-        begins = [(at + self.apart_ns) / SECOND_NS for at in begins_ns] if self._needs_begins else ()
+        seconds = [max(0, end - at) / NS_PER_S for at, end in zip(begins_ns, ends, strict=True)]
+        begins = [(at + self.apart_ns) / NS_PER_S for at in begins_ns] if self._needs_begins else ()
         return Times(seconds, begins), is_whole
 
     def _settle_whole(self, until_ns: int) -> bool:

@@ -19,7 +19,7 @@ from gateway.aio.loop import loop_factory
 from gateway.aio.tcp import TcpOpener
 from tests.aio.memory import LoopClock, Network, until
 from tests.aio.talk import Listener
-from tests.patience import patience
+from tests.patience import patience, within
 from tests.virtual_time import now_ns, run
 
 S = 1_000_000_000
@@ -301,7 +301,7 @@ def test_a_peer_that_vanishes_is_noticed(factory: Callable[[], asyncio.AbstractE
             owner.react = lambda what: up.set() if what == "up" else None
             endpoint = Endpoint("l", TcpOpener("127.0.0.1", listener.getsockname()[1]), clock=SystemClock())
             task = asyncio.get_running_loop().create_task(endpoint.keep(owner))
-            await asyncio.wait_for(up.wait(), patience(5))
+            await within(5, up.wait())
             assert endpoint._pump is not None
             assert endpoint._pump._transport is not None
             ours = endpoint._pump._transport.get_extra_info("socket")

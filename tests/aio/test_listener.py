@@ -17,15 +17,17 @@ import pytest
 
 from gateway.aio.clock import SystemClock
 from gateway.aio.endpoint import Backoff
-from gateway.aio.listener import Connection, Full, Limits, Listener, Over, Refusal
+from gateway.aio.listener import Connection, EvictionPolicy, Limits, Listener, Medium, Refusal
 from gateway.aio.loop import loop_factory
 from gateway.aio.pump import Owner
 from gateway.aio.tls import TlsFault, TlsFiles, client_context, server_context
+from gateway.core.clock import Clock
 from gateway.core.errors import InvariantError
 from tests.aio.memory import until
 from tests.aio.talk import Listener as Told
 from tests.aio.talk import Talk
 from tests.certificates import Authority
+from tests.hand_clock import HandClock
 from tests.patience import patience
 from tests.peers import require
 
@@ -80,16 +82,17 @@ def served(
     *,
     factory: Factory = asyncio.new_event_loop,
     host: str = "127.0.0.1",
-    over: Over = Over.TCP,
+    over: Medium = Medium.TCP,
     tls: ssl.SSLContext | None = None,
     limits: Limits | None = None,
+    clock: Clock | None = None,
 ) -> tuple[Listener, Hall]:
     """A listener that a script speaks to."""
-    hall = Hall()
+    hall, clock = Hall(), clock or SystemClock()
 
     async def main() -> Listener:
         listener = Listener(
-            "scada", host, 0, accept=hall.accept, clock=SystemClock(), over=over, tls=tls, limits=limits
+            "scada", host, 0, accept=hall.accept, clock=clock, over=over, tls=tls, limits=limits
         )
         task = asyncio.get_running_loop().create_task(listener.serve())
         await until(lambda: listener.bound is not None)
@@ -199,7 +202,7 @@ def test_where_it_is_so_configured_the_one_silent_longest_makes_room() -> None:
         lines[2][1].write(b"y")
         assert await lines[2][0].read(1) == b"y"
 
-    _listener, hall = served(script, limits=Limits(connections_max=2, full=Full.DROP_IDLE))
+    _listener, hall = served(script, limits=Limits(connections_max=2, full=EvictionPolicy.DROP_IDLE))
     assert hall.owners[1].told[-1] == ("down", "room was needed for another, and it was silent longest")
 
 
@@ -239,12 +242,14 @@ def test_who_says_nothing_is_closed_and_who_speaks_is_not(factory: Factory) -> N
         while not closed.done():
             speaks[1].write(b".")
             await speaks[0].read(1)
+            clock.go_on(0.01)
             await asyncio.sleep(0.01)
         assert len(listener.connections) == 1
         silent[1].close()
         speaks[1].close()
 
-    listener, _hall = served(script, factory=factory, limits=Limits(idle_ns=200_000_000))
+    clock = HandClock()
+    listener, _hall = served(script, factory=factory, limits=Limits(idle_ns=200_000_000), clock=clock)
     assert listener.idle == 1
 
 
@@ -304,13 +309,12 @@ def test_each_sender_of_datagrams_has_a_session_of_its_own_and_idle_ones_are_for
             with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as third:
                 third.sendto(b"3", listener.bound)
                 await until(lambda: listener.refused[Refusal.FULL] == 1)
-            await until(lambda: not listener.connections)
+            await until(lambda: clock.go_on(0.05) or not listener.connections)
             two.send(b"again")
             await until(lambda: len(hall.owners) == 3)
 
-    listener, hall = served(
-        script, factory=factory, over=Over.UDP, limits=Limits(connections_max=2, idle_ns=200_000_000)
-    )
+    clock, limits = HandClock(), Limits(connections_max=2, idle_ns=200_000_000)
+    listener, hall = served(script, factory=factory, over=Medium.UDP, limits=limits, clock=clock)
     assert [owner.told[:3] for owner in hall.owners[:2]] == [
         ["up", b"1a", b"1b"],
         ["up", b"2", ("down", "nothing was heard for 0.2 s")],
@@ -352,7 +356,7 @@ def test_a_tls_client_shows_its_certificate_and_who_has_none_is_refused(
         writer.close()
         await until(lambda: listener.refused[Refusal.HANDSHAKE] == 2)
 
-    _listener, hall = served(script, factory=factory, over=Over.TLS, tls=server_context(ours))
+    _listener, hall = served(script, factory=factory, over=Medium.TLS, tls=server_context(ours))
     (connection,) = hall.connections
     assert connection.peer.certificate is not None
     assert theirs.cert is not None
@@ -380,7 +384,7 @@ def test_openssl_as_a_client_comes_in_with_tls_12_and_13(tmp_path: Path, version
         process.kill()
         await process.wait()
 
-    served(script, over=Over.TLS, tls=server_context(ours))
+    served(script, over=Medium.TLS, tls=server_context(ours))
 
 
 def test_an_old_version_of_tls_is_not_spoken(tmp_path: Path) -> None:
@@ -420,4 +424,4 @@ def files_digest(of: TlsFiles) -> str:
 
 def test_a_listener_without_its_certificates_is_a_fault_of_ours() -> None:
     with pytest.raises(InvariantError):
-        Listener("l", "::", 0, accept=Hall().accept, clock=SystemClock(), over=Over.TLS)
+        Listener("l", "::", 0, accept=Hall().accept, clock=SystemClock(), over=Medium.TLS)

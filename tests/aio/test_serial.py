@@ -42,13 +42,13 @@ def port(tmp_path: Path) -> Iterator[Port]:
     port.unplug()
 
 
-def endpoint(path: Path | str, line: SerialLine = LINE, *, patience_s: float = 5) -> Endpoint:
+def endpoint(path: Path | str, line: SerialLine = LINE, *, open_timeout_s: float = 0) -> Endpoint:
     clock = SystemClock()
     return Endpoint(
         "rs485a",
         SerialOpener(str(path), line, clock=clock),
         clock=clock,
-        open_timeout_s=patience_s,
+        open_timeout_s=open_timeout_s or patience(5),
         backoff=Backoff(first_s=0.01, limit_s=0.05),
     )
 
@@ -137,7 +137,7 @@ def test_a_port_that_hangs_while_it_is_opened_holds_up_nothing_and_is_closed_whe
         return opened[-1]
 
     monkeypatch.setattr(port_module, "_opened", slow)
-    owner, link = Listener(), endpoint(port.path, patience_s=0.05)
+    owner, link = Listener(), endpoint(port.path, open_timeout_s=0.05)
 
     async def script() -> None:
         turns = 0
@@ -171,7 +171,7 @@ def test_a_port_that_opens_too_late_is_what_the_next_attempt_uses(
         return real(path, line)
 
     monkeypatch.setattr(port_module, "_opened", slow)
-    owner, link = Listener(), endpoint(port.path, patience_s=0.03)
+    owner, link = Listener(), endpoint(port.path, open_timeout_s=0.03)
 
     async def script() -> None:
         await until(lambda: bool(link.last_error))
@@ -193,7 +193,7 @@ def test_a_port_that_opens_after_the_end_is_closed(port: Port, monkeypatch: pyte
     monkeypatch.setattr(port_module, "_opened", slow)
 
     async def main() -> None:
-        link = endpoint(port.path, patience_s=0.02)
+        link = endpoint(port.path, open_timeout_s=0.02)
         task = asyncio.get_running_loop().create_task(link.keep(Listener()))
         await until(lambda: bool(link.last_error))
         task.cancel()

@@ -127,6 +127,32 @@ def test_stop_waits_for_the_end_of_one_and_frees_its_name() -> None:
     run(main())
 
 
+@pytest.mark.parametrize("is_in_a_group", [True, False])
+def test_what_only_looks_like_a_stop_is_a_crash(is_in_a_group: bool) -> None:
+    """A child of a task group fails, or the task waits for something that was cancelled."""
+    starts = 0
+
+    async def child() -> None:
+        await asyncio.sleep(1)
+        raise ZeroDivisionError
+
+    async def driver() -> None:
+        nonlocal starts
+        starts += 1
+        if not is_in_a_group:
+            raise asyncio.CancelledError
+        async with asyncio.TaskGroup() as group:
+            group.create_task(child())
+
+    async def main() -> None:
+        async with Supervisor() as supervisor:
+            supervisor.spawn("link", driver)
+            await asyncio.sleep(30)
+
+    run(main())
+    assert starts > 3
+
+
 def test_a_crash_while_stopped_is_not_started_again() -> None:
     starts = 0
 

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from gateway.aio.clock import SystemClock
-from gateway.aio.endpoint import Back, Backoff, Endpoint, LinkState
+from gateway.aio.endpoint import Backoff, Endpoint, LinkState, RestoredWhen
 from gateway.aio.loop import loop_factory
 from gateway.aio.udp import UdpOpener
 from tests.aio.memory import until
@@ -38,7 +38,7 @@ async def next_of(far: socket.socket) -> tuple[bytes, Any]:
 
 def endpoint(host: str, port: int) -> Endpoint:
     backoff = Backoff(first_s=0.01, limit_s=0.02)
-    return Endpoint("u", UdpOpener(host, port), clock=SystemClock(), backoff=backoff, back=Back.HEARD)
+    return Endpoint("u", UdpOpener(host, port), clock=SystemClock(), backoff=backoff, back=RestoredWhen.HEARD)
 
 
 @LOOPS

@@ -406,7 +406,7 @@ def test_a_site_without_alarms_does_not_load_their_engine(tmp_path: Path) -> Non
 
 
 def test_a_device_that_never_answered_since_the_start_is_silent(tmp_path: Path) -> None:
-    """It was gone before: nobody saw it stop."""
+    """influxdata/kapacitor#1784: what was gone before a reboot raised no alarm, as nobody saw it stop."""
     text = """
 version: 1
 gateway: {name: gw}

@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from gateway.aio.threads import Worker
-from gateway.api.cluster import ClusterSource, Done, KeyView
+from gateway.api.cluster import Applied, ClusterSource, KeyView
 from gateway.api.cluster_files import ClusterFiles
 from gateway.api.http import HttpServer
 from gateway.cluster.contents import Contents
@@ -38,7 +38,7 @@ class Store(ClusterSource):
     def execute(self, request: Any, *, done: Any, refused: Any) -> None:
         if request.action == "put":
             self.keys[request.key] = request.value
-            done(Done(done="put is done", revision=len(self.keys)))
+            done(Applied(done="put is done", revision=len(self.keys)))
         else:
             done(KeyView(key=request.key, value=self.keys.get(request.key)))
 

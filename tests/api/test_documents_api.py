@@ -101,7 +101,7 @@ def test_who_did_it_is_the_user_of_the_socket() -> None:
     source = Source()
     assert ask(source, "PUT", "/new%20lab", "do=hold&why=moving&by=Jane")[0] == 200
     (request,) = source.done
-    assert (request.deed, request.destination, request.by, request.why) == (
+    assert (request.action, request.destination, request.by, request.why) == (
         "hold", "new lab", "Jane (joe)", "moving",
     )  # fmt: skip
 

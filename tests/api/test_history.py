@@ -21,7 +21,7 @@ from gateway.core.point import Point, Value, ValueType
 from gateway.core.quality import BAD, COMM_LOST, GOOD
 from gateway.journal.buckets import Spans, Track
 from gateway.journal.historian import Page, Question
-from gateway.journal.samples import Gap, Sample, Why
+from gateway.journal.samples import Gap, GapReason, Sample
 from tests.api.fake_source import FakeSource
 from tests.patience import patience
 
@@ -161,7 +161,7 @@ def test_more_functions_are_those_of_tags_over_time() -> None:
 
 def test_quality_and_origin_of_time_travel_with_each_value_and_gaps_are_gaps() -> None:
     question = question_of("tag=pump/state&from=-1h", NOW_NS)
-    gap = Gap(key=(5, 10, -1), from_ns=NOW_NS, to_ns=NOW_NS + 60 * S, why=Why.OFF)
+    gap = Gap(key=(5, 10, -1), from_ns=NOW_NS, to_ns=NOW_NS + 60 * S, why=GapReason.OFF)
     answer = answer_of(question, Page(rows=[sample(1), sample(1, BAD | COMM_LOST), gap], after="5-9-2"))
     said = msgspec.json.decode(msgspec.json.encode(answer))
     assert said["after"] == "5-9-2"

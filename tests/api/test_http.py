@@ -15,9 +15,10 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from gateway.aio.threads import Worker
-from gateway.api import http
-from gateway.api.answers import Pending
+from gateway.api import http, http_connection
+from gateway.api.answers import Pending, Response
 from gateway.api.http import HttpServer
+from gateway.api.http_connection import HttpConnection
 from gateway.api.source import Points, Status
 from tests.api.fake_source import FakeSource, plant_status, point
 from tests.patience import patience
@@ -43,11 +44,11 @@ def serve(scenario: Scenario, *, loop_factory: Callable[[], asyncio.AbstractEven
 
 
 def test_a_client_that_takes_nothing_does_not_hold_up_the_end(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(http.Routes, "answer", lambda *_args, **_more: http.Response(200, bytes(32 << 20)))
+    monkeypatch.setattr(http.Routes, "answer", lambda *_args, **_more: Response(200, bytes(32 << 20)))
     monkeypatch.setattr(http, "CLOSE_TIMEOUT_S", 0.05)
     aborted: list[object] = []
     monkeypatch.setattr(
-        http._Connection, "abort", lambda connection: aborted.append(connection._transport.abort())
+        HttpConnection, "abort", lambda connection: aborted.append(connection._transport.abort())
     )
 
     async def scenario(server: HttpServer, _source: FakeSource) -> None:
@@ -218,7 +219,7 @@ def test_names_of_this_machine_are_served(host: str) -> None:
 
 
 def test_a_slow_header_is_cut_however_it_trickles(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(http, "HEADER_TIMEOUT_S", 0.2)
+    monkeypatch.setattr(http_connection, "HEADER_TIMEOUT_S", 0.2)
 
     async def scenario(server: HttpServer, _source: FakeSource) -> None:
         reader, writer = await asyncio.open_connection(*server.address)
@@ -245,7 +246,7 @@ def test_a_slow_header_is_cut_however_it_trickles(monkeypatch: pytest.MonkeyPatc
 
 
 def test_an_idle_connection_is_closed(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(http, "IDLE_TIMEOUT_S", 0.1)
+    monkeypatch.setattr(http_connection, "IDLE_TIMEOUT_S", 0.1)
 
     async def scenario(server: HttpServer, _source: FakeSource) -> None:
         assert await talk(server, b"", eof=False) == b""
@@ -293,8 +294,8 @@ def test_the_seventeenth_connection_is_told_so_where_all_are_being_answered(
 
 
 def test_a_client_that_does_not_read_is_not_answered_without_end(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(http, "IDLE_TIMEOUT_S", 0.3)
-    monkeypatch.setattr(http, "HEADER_TIMEOUT_S", 0.3)
+    monkeypatch.setattr(http_connection, "IDLE_TIMEOUT_S", 0.3)
+    monkeypatch.setattr(http_connection, "HEADER_TIMEOUT_S", 0.3)
 
     async def scenario(server: HttpServer, source: FakeSource) -> None:
         source.point_list = [point(f"d/{index}", "x" * 1000) for index in range(500)]
@@ -388,7 +389,7 @@ def test_any_bytes_get_answers_or_a_close_and_nothing_else(data: bytes, cut: int
     async def main() -> None:
         worker = Worker("http")
         routes, wire = http.Routes(FakeSource(), worker=worker), _Wire()
-        connection = http._Connection(routes, set(), worker, is_full=False, is_loopback=True)
+        connection = HttpConnection(routes, set(), worker, is_full=False, is_loopback=True)
         connection.connection_made(wire)  # type: ignore[arg-type]  # only what is used
         for start in range(0, len(data), cut):
             if not wire.is_closed:

@@ -25,7 +25,6 @@ PATIENT = b"Quimbleford, Ottoline"
 def cheap(monkeypatch: pytest.MonkeyPatch) -> None:
     """A key that costs nothing."""
     monkeypatch.setattr(encryption, "COST", (4, 1, 1))
-    monkeypatch.setattr("gateway.cli.backup.os.nice", lambda _step: 0)
 
 
 @pytest.fixture

@@ -8,7 +8,7 @@ import pytest
 from gateway.aio.clock import SystemClock
 from gateway.aio.threads import Worker
 from gateway.cache import store as store_module
-from gateway.cache.file import CacheFile, Copy, Heard
+from gateway.cache.file import CacheFile, Copy, KnownRevision
 from gateway.cache.store import CachedStore, Settings, Unreached
 from gateway.cluster import watchers
 from gateway.core.errors import GatewayError, StorageError
@@ -41,7 +41,7 @@ class Site:
     async def _connect(self):
         if self.member is None:
             raise GatewayError("nobody is there")
-        async with client_of(self.member, self.certificates, patience_s=0.3) as client:
+        async with client_of(self.member, self.certificates, patience_s=20) as client:
             look = client.look
 
             async def counted(*range_):
@@ -212,7 +212,7 @@ def test_the_age_of_a_copy_counts_the_time_in_which_the_gateway_was_off(site):
             await cache.get(b"recipe")
         file = CacheFile(site.folder / "cache")
         heard, _, _ = file.open()
-        file.keep((), gone=(), heard=Heard(heard.revision, heard.at_s - 86_400), now_s=heard.at_s)
+        file.keep((), gone=(), heard=KnownRevision(heard.revision, heard.at_s - 86_400), now_s=heard.at_s)
         file.close()
         async with site.cache() as cache:
             await until(lambda: cache.revision)
@@ -312,7 +312,7 @@ def test_it_keeps_to_its_size_and_forgets_what_nobody_asks_for(site):
 def test_a_damaged_file_is_set_aside_and_others_are_said_with_their_name(tmp_path):
     (tmp_path / "cache").write_bytes(b"no database" * 100)
     file = CacheFile(tmp_path / "cache")
-    assert file.open() == (Heard(0, 0), [], [])
+    assert file.open() == (KnownRevision(0, 0), [], [])
     assert file.set_aside == tmp_path / "cache.damaged"
     assert file.set_aside.read_bytes() == b"no database" * 100
     assert (tmp_path / "cache").stat().st_mode & 0o7 == 0
@@ -321,10 +321,10 @@ def test_a_damaged_file_is_set_aside_and_others_are_said_with_their_name(tmp_pat
     with pytest.raises(GatewayError, match=r"folder: .*Is a directory"):
         CacheFile(tmp_path / "folder").open()
     file = CacheFile(tmp_path / "other")
-    assert file.open() == (Heard(0, 0), [], [])
-    file.keep([Copy(b"k", b"v", 3)], gone=[], heard=Heard(4, 5), now_s=0)
+    assert file.open() == (KnownRevision(0, 0), [], [])
+    file.keep([Copy(b"k", b"v", 3)], gone=[], heard=KnownRevision(4, 5), now_s=0)
     file.close()
-    assert file.open() == (Heard(4, 5), [(b"k", 2, 3)], [])
+    assert file.open() == (KnownRevision(4, 5), [(b"k", 2, 3)], [])
     file.close()
     with pytest.raises(GatewayError, match="other is not open"):
         file.wait(b"k", b"v")

@@ -10,7 +10,7 @@ from gateway.cli.service import (
     PACKAGED_UNIT,
     UNIT_FILE,
     Answer,
-    Host,
+    HostSystem,
     execute,
     install_steps,
     look,
@@ -49,8 +49,8 @@ class Machine:
         return Answer(1, "no") if self.refuses and self.refuses in self.ran[-1] else Answer(0, "")
 
     @property
-    def host(self) -> Host:
-        return Host(root=self.root, run=self.run)
+    def host(self) -> HostSystem:
+        return HostSystem(root=self.root, run=self.run)
 
 
 @pytest.fixture

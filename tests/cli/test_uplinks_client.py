@@ -2,17 +2,17 @@
 
 from __future__ import annotations
 
-from gateway.api.lines import LineMoment, LineView
+from gateway.api.lines import LineInterval, LineView
 from gateway.api.source import BudgetStatus
 from gateway.cli.uplinks_client import lines_of
 
 
 def test_rows_and_a_plot():
     past = [
-        LineMoment(until=f"2026-01-01T{n // 12:02}:{n * 5 % 60:02}:00Z", line="good", sent=n)
+        LineInterval(until=f"2026-01-01T{n // 12:02}:{n * 5 % 60:02}:00Z", line="good", sent=n)
         for n in range(287)
     ]
-    past.append(LineMoment(until="2026-01-02T00:00:00Z", line="bad", sent=8_000))
+    past.append(LineInterval(until="2026-01-02T00:00:00Z", line="bad", sent=8_000))
     full = LineView(
         name="cloud", line="bad", carries=2_500.0, need=8_000.0, past=tuple(past), sends_less="it is slow"
     )

@@ -312,3 +312,31 @@ def test_a_link_ends_although_its_library_loses_the_cancellation(is_there: bool)
         assert task.cancelled()
 
     run(main())
+
+
+@pytest.mark.parametrize("where", ["connect", "work"])
+def test_a_link_goes_on_although_its_library_raises_a_cancellation_that_nobody_asked_for(where: str) -> None:
+    steps = []
+
+    async def step(name: str) -> None:
+        steps.append(name)
+        if name == where and steps.count(name) == 1:
+            raise asyncio.CancelledError  # as by waiting for a request that it has given up
+
+    @asynccontextmanager
+    async def connect() -> AsyncIterator[None]:
+        await step("connect")
+        yield
+
+    async def work(_client: None) -> None:
+        await step("work")
+        await asyncio.sleep(3600)
+
+    async def main() -> None:
+        connection = ClientConnection("line", "plant", connect, clock=LoopClock())
+        task = asyncio.create_task(connection.keep(work))
+        await asyncio.sleep(60)
+        assert (steps.count("connect"), connection.state) == (2, LinkState.UP)
+        task.cancel()
+
+    run(main())

@@ -88,5 +88,6 @@ def run_conformance(site: Site, runner: Sequence[str | Path], output: Path) -> N
             site.hold(number, how=signal.SIGCONT)
     found = results(output.read_text())
     assert not [one for one in found if one["fault"]], output.read_text()
+    assert process.returncode == 0, output.read_text()
     assert [one["case"] for one in found] == CASES * ROUNDS, output.read_text()
     assert failures >= 3, "the list was over before enough gateways failed"

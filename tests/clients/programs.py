@@ -51,7 +51,7 @@ def run(*command: str | Path, cwd: Path | None = None, within_s: float = 60) -> 
 def build(*command: str | Path, cwd: Path) -> str:
     """What a compiler said. Its first run fetches and compiles all that the SDK needs."""
     assert shutil.which(str(command[0])), f"{command[0]} is missing: these tests need it"
-    return run("nice", *command, cwd=cwd, within_s=900)
+    return run(*command, cwd=cwd, within_s=900)
 
 
 def go_program(code: str, folder: Path) -> Path:
@@ -69,7 +69,7 @@ def cargo(*words: str | Path, cwd: Path = CLIENTS / "rust") -> Path:
     """Run it, and return the folder of what it built, which all tests share."""
     assert shutil.which("cargo"), "cargo is missing: these tests need it"
     target = Path(os.environ.get("CARGO_TARGET_DIR", CLIENTS / "rust/target"))
-    run("nice", "cargo", *words, "--quiet", "--target-dir", target, cwd=cwd, within_s=1800)
+    run("cargo", *words, "--quiet", "--target-dir", target, cwd=cwd, within_s=1800)
     return target / "debug"
 
 

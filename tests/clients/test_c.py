@@ -5,8 +5,10 @@ from __future__ import annotations
 import importlib
 import json
 import re
+import socketserver
 import subprocess
 import sys
+import threading
 from pathlib import Path
 
 import pytest
@@ -78,12 +80,25 @@ def test_the_example_runs(storage: Storage, library: Path, tmp_path: Path) -> No
     assert wrong.returncode == 2
 
 
+def test_a_gateway_that_closes_the_connection_does_not_end_the_program(library: Path, tmp_path: Path) -> None:
+    """As SIGPIPE would."""
+    example = compiled(FOLDER / "example.c", library, tmp_path)
+    with socketserver.TCPServer(("127.0.0.1", 0), socketserver.BaseRequestHandler) as closing:
+        threading.Thread(target=closing.serve_forever).start()
+        address = f"127.0.0.1:{closing.server_address[1]}"
+        options = json.dumps({"addresses": [address], "timeout_s": 2})
+        done = subprocess.run([example, options], capture_output=True, text=True, check=False)
+        closing.shutdown()
+    assert done.returncode == 1
+    assert address in done.stdout
+
+
 def runner(language: str, library: Path, folder: Path) -> list[str | Path]:
     """As a command."""
     if language == "python":
         return [sys.executable, FOLDER / "python/conformance.py", "--library", library]
     if language == "javascript":
-        assert (FOLDER / "javascript/node_modules").exists(), "run script/setup --test"
+        assert (FOLDER / "javascript/node_modules").exists(), "script/test all installs it"
         return [node(), FOLDER / "javascript/conformance.mjs", "--library", library]
     flags = f"CGO_LDFLAGS=-L{library.parent} -Wl,-rpath,{library.parent}"
     build("env", flags, "go", "build", "-o", folder / "conformance", "./conformance", cwd=FOLDER / "go")

@@ -93,7 +93,7 @@ async def test_a_write_that_is_given_up_holds_up_no_other(tmp_path: Path) -> Non
 @in_loop
 async def test_who_never_hears_is_told_that_it_may_have_happened(tmp_path: Path) -> None:
     judge = Losing()
-    async with members(tmp_path, judge=judge) as (member,), client_of(member, timeout_s=1) as client:
+    async with members(tmp_path, judge=judge) as (member,), client_of(member, timeout_s=3) as client:
         await client.write("a", "1")
         judge.lose = {"Write": set(range(1000)), "Read": set(range(1000))}
         with pytest.raises(eg.Unknown, match="the answer was lost"):
@@ -101,7 +101,7 @@ async def test_who_never_hears_is_told_that_it_may_have_happened(tmp_path: Path)
         with pytest.raises(eg.Unavailable):
             await client.read("a")
         judge.reason = REASON_UNAVAILABLE
-        with pytest.raises(eg.Unavailable, match="no gateway answered within 1 s"):
+        with pytest.raises(eg.Unavailable, match="no gateway answered within 3 s"):
             await client.write("a", "3")
 
 

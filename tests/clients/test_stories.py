@@ -61,6 +61,7 @@ class Program:
         process.wait()
 
 
+@pytest.mark.long
 def test_a_vision_station_finds_what_failed_on_line_3_yesterday(storage: Storage, tmp_path: Path) -> None:
     secret = secret_of(storage, "vision", "--may", "read,write pictures/*")
     station = Program("vision_station.py", storage, secret, tmp_path)

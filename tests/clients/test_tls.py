@@ -89,10 +89,11 @@ def test_a_gateway_shows_who_it_is(write: Any, tmp_path: Path) -> None:
         server = RpcServer([StorageService(engine, copy, clock=SystemClock())], judge=LocalJudge())
         address = f"127.0.0.1:{await server.start('127.0.0.1:0', credentials)}"
         async with asyncio.timeout(patience(20)):
-            assert await write(address, authority.file) == "written"
-            refused = await write(address, other.file)
-            assert refused.startswith("Unavailable: no gateway answered within 1 s")
-            assert "certificate" in refused.lower()
+            while (said := await write(address, authority.file)) != "written":  # 1 s may be too short here
+                assert "certificate" not in said.lower()
+            while "certificate" not in (said := await write(address, other.file)).lower():
+                assert said != "written"
+            assert said.startswith("Unavailable: no gateway answered within 1 s")
         await server.stop()
         following.cancel()
 

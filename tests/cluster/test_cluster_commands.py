@@ -23,10 +23,11 @@ def test_values_of_all_sizes_and_the_store_off_the_disk_of_who_is_left(tmp_path:
             file.write_text("é" * (size // 2))
             assert "put is done" in members.cluster(1, "put", "recipe/1", "--file", str(file))
             assert members.cluster(1, "get", "recipe/1").rstrip("\n") == file.read_text()
-        file.write_text("x" * (VALUE_BYTES_MAX + 1))
-        assert "larger than 1048576 bytes" in members.cluster(1, "put", "recipe/1", "--file", str(file))
-        file.write_bytes(b"abc\xff")
-        assert "found byte 0xff at 3" in members.cluster(1, "put", "recipe/1", "--file", str(file))
+        for data in (b"x" * (VALUE_BYTES_MAX + 1), b"abc\xff"):  # too long for a value, or no text: a file
+            file.write_bytes(data)
+            assert "put is done" in members.cluster(1, "put", "recipe/1", "--file", str(file))
+            members.cluster(1, "get", "recipe/1", "--output", str(tmp_path / "back"))
+            assert (tmp_path / "back").read_bytes() == data
         assert "put is done" in members.cluster(1, "put", "recipe/2", "4 & 2 = ü?")
 
         found = json.loads(members.cluster(1, "get", "recipe/2", "--json"))
@@ -36,7 +37,7 @@ def test_values_of_all_sizes_and_the_store_off_the_disk_of_who_is_left(tmp_path:
 
         assert "another process holds it" in members.cluster(1, "snapshot", str(snapshot), "--from-disk")
         members.gateways[1].kill()
-        assert "2 keys at revision 4" in members.cluster(1, "snapshot", str(snapshot), "--from-disk")
+        assert "2 keys at revision 6" in members.cluster(1, "snapshot", str(snapshot), "--from-disk")
         config = str(members.gateways[1].config_dir)
         assert "is there already: nothing is changed" in members.cluster(1, "restore", str(snapshot), config)
         (members.gateways[1].state / "cluster").rename(tmp_path / "cluster.old")

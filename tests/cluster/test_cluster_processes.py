@@ -81,6 +81,7 @@ def new_leader(members: Members) -> int | None:
     return leader if leader and members.view(leader).get("state") == "leader" else None
 
 
+@pytest.mark.long
 def test_a_member_whose_disk_is_full_hands_the_lead_over_and_catches_up_once_there_is_room(
     tmp_path: Path, background: Background, small_disk: Path
 ) -> None:

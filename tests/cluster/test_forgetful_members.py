@@ -116,9 +116,8 @@ def test_a_copy_waits_for_who_alone_can_know_that_it_is_old(tmp_path: Path) -> N
     asyncio.run(go())
 
 
-@pytest.mark.parametrize(
-    "algorithm", ["paxos", "zab", *(pytest.param(name, marks=pytest.mark.long) for name in ("raft", "pbft"))]
-)
+@pytest.mark.long
+@pytest.mark.parametrize("algorithm", ["paxos", "zab", "raft", "pbft"])
 def test_all_start_again_with_copies_of_what_they_had(tmp_path: Path, algorithm: str) -> None:
     """Moved to larger disks: nobody has forgotten anything."""
 

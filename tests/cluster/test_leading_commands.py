@@ -37,6 +37,7 @@ def site(plant: Plant, port: int) -> dict[str, Any]:
     }  # fmt: skip
 
 
+@pytest.mark.long
 def test_a_command_is_carried_out_once_whoever_leads(tmp_path: Path, background: Background) -> None:
     require("paho")
     plant = Plant(background)

@@ -82,6 +82,7 @@ def now_trouble(members: Together, number: int, now_ns: int) -> str:
     return members.running[number].standing.trouble(now_ns)
 
 
+@pytest.mark.long
 def test_spare_members_are_those_that_are_there(tmp_path: Path) -> None:
     async def go() -> None:
         async with Together(tmp_path) as members:

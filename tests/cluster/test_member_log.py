@@ -104,6 +104,7 @@ def test_a_log_that_is_cut_anywhere_has_all_before_the_cut_and_goes_on() -> None
     assert seen == set(range(len(written) + 1))  # all of it, where only room for more is missing
 
 
+@pytest.mark.long
 def test_each_spoiled_bit_is_noticed_or_in_the_last_write() -> None:
     """Below what was synced later it is a loss, and never another record."""
     disk, written = filled(4)

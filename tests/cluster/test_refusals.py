@@ -41,6 +41,7 @@ from gateway.core.errors import GatewayError
 from gateway.demo.ports import free_port
 from gateway.disk.filesystem import RealFileSystem
 from tests.certificates import Authority
+from tests.patience import patience
 
 HOST = "127.0.0.1"
 NAME = "plant"
@@ -141,13 +142,13 @@ def client_of(
     name: str = "",
     *,
     others: Mapping[int, MemberAddress] | None = None,
-    patience_s: float = 1.0,
+    patience_s: float | None = None,
 ) -> ClusterClient:
     bound = member.incoming.listener.bound
     assert bound is not None
     tls = contexts(certificates.files(name or client_name_of(NAME)))[0]
     places = {1: MemberAddress(*bound), **(others or {})}
-    return ClusterClient(NAME, places, clock=SystemClock(), tls=tls, patience_s=patience_s)
+    return ClusterClient(NAME, places, clock=SystemClock(), tls=tls, patience_s=patience_s or patience(1))
 
 
 HELLO = Hello(VERSION, NAME, 2, 1)
@@ -277,7 +278,7 @@ def test_clients_hear_what_is_wrong_with_what_they_ask(tmp_path: Path, certifica
                     await client.put(b"", b"v")
                 assert await client.range(b"a", b"z", limit=10) == ()
             with pytest.raises(NoAnswer, match=r"found a certificate for broker, expected client\.plant"):
-                async with client_of(member, certificates, "broker"):
+                async with client_of(member, certificates, "broker", patience_s=min(patience(1), 30)):
                     pass
 
     asyncio.run(go())

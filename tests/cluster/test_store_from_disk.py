@@ -18,6 +18,7 @@ from gateway.runtime.cluster_from_disk import save_from_disk
 from tests.cluster.one_process import NAME, Together
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("algorithm", ["raft", "paxos", "zab", "pbft"])
 def test_the_store_comes_off_one_disk(tmp_path: Path, algorithm: str) -> None:
     async def go() -> int:

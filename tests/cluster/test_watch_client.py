@@ -85,7 +85,7 @@ def test_from_too_long_ago_names_the_oldest_revision_that_is_kept(
 def test_a_member_that_is_gone_for_good_is_no_silence(tmp_path: Path, certificates: Certificates) -> None:
     async def go() -> None:
         async with a_member(tmp_path, certificates) as member:
-            client = client_of(member, certificates)  # with a patience of 1 s
+            client = client_of(member, certificates)
             revision = (await client.look(b"")).revision
         with pytest.raises(NoAnswer, match=f"after revision {revision}: member 1: connection refused"):
             await anext(client.watch(b"k", from_revision=revision + 1))

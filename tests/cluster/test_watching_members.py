@@ -24,10 +24,8 @@ PREFIX = b"recipe/"
 SEEN = 100  # writes before each trouble, and after the last
 
 
-@pytest.mark.parametrize(
-    "algorithm",
-    ["raft", *[pytest.param(one, marks=pytest.mark.long) for one in ("paxos", "zab", "pbft")]],
-)
+@pytest.mark.long
+@pytest.mark.parametrize("algorithm", ["raft", "paxos", "zab", "pbft"])
 def test_the_member_that_tells_is_killed_and_another_one_goes_on(tmp_path: Path, algorithm: str) -> None:
     times = {"heartbeat": "100ms", "election": "600ms"}
     members = Doubters(tmp_path) if algorithm == "pbft" else Members(tmp_path, algorithm=algorithm, **times)

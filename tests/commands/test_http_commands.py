@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 
-from gateway.commands.callers import Callers, Understood
+from gateway.commands.callers import Callers, ParsedRequest
 from gateway.commands.http_commands import FORBIDDEN_WRITTEN_MAX, WAIT_S, WAITING_MAX, HttpCommands
 from gateway.core.command import CommandResult, Outcome
 from gateway.translate.command import ParsedCommand
@@ -17,8 +17,8 @@ VERIFIED = CommandResult(id="a", outcome=Outcome.VERIFIED)
 
 
 class _Callers(Callers):
-    def understood(self, *_: object) -> Understood:
-        return Understood(SAID)
+    def understood(self, *_: object) -> ParsedRequest:
+        return ParsedRequest(SAID)
 
 
 class _Service:

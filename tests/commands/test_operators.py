@@ -16,7 +16,8 @@ from hypothesis import strategies as st
 
 from gateway.api.control_socket import SOCKET
 from gateway.api.http import HttpServer
-from gateway.api.operators import Held, InvalidOverride, OverrideRequest, override_request_of
+from gateway.api.operators import InterventionList, OverrideRequest, override_request_of
+from gateway.cli.operators_client import ask
 from gateway.commands.overrides import ManualOverrides
 from gateway.core.errors import GatewayError
 from gateway.core.point import Layout, Point, ValueType
@@ -24,7 +25,6 @@ from gateway.core.quality import BAD, BLOCKED, SUBSTITUTED, UNCERTAIN
 from gateway.disk.filesystem import RealFileSystem
 from gateway.flow.audit import Audit
 from gateway.flow.interventions import FILE, InterventionFile
-from gateway.terminal.control_client import ask
 from tests.api.fake_source import FakeSource
 from tests.flow.hub_rig import Rig, S, stream
 from tests.patience import patience
@@ -188,7 +188,7 @@ def wish(action: Any, tag: str = "d/t", **more: Any) -> OverrideRequest:
     return OverrideRequest(action=action, tag=tag, by="anna", **more)
 
 
-async def fulfilled(setup: Setup, wanted: OverrideRequest) -> Held | tuple[int, str]:
+async def fulfilled(setup: Setup, wanted: OverrideRequest) -> InterventionList | tuple[int, str]:
     said: list[Any] = []
     setup.setup.execute(wanted, done=said.append, refused=lambda code, why: said.append((code, why)))
     await setup.settle()
@@ -268,7 +268,7 @@ def test_where_it_is_not_known_what_is_inhibited_nothing_is_written(tmp_path: Pa
         refused = await fulfilled(setup, wish("inhibit", "d/mode"))
         assert isinstance(refused, tuple)
         assert refused[0] == 409
-        assert await fulfilled(setup, wish("release", "*/*")) == Held(interventions=())
+        assert await fulfilled(setup, wish("release", "*/*")) == InterventionList(interventions=())
         assert setup.setup.objection("d/mode") == ""
         assert setup.audited()[-1]["did"] == "released from what was not known"
         setup.audit.close()
@@ -278,7 +278,7 @@ def test_where_it_is_not_known_what_is_inhibited_nothing_is_written(tmp_path: Pa
 
 @given(st.sampled_from([b"PUT", b"DELETE"]), st.text(max_size=40), st.text(max_size=80))
 def test_any_request_is_a_wish_or_is_refused(method: bytes, path: str, query: str) -> None:
-    with contextlib.suppress(InvalidOverride):
+    with contextlib.suppress(ValueError):
         made = override_request_of(method, f"/v1/interventions/{path}", query, who="anna")
         assert made.tag.count("/") == 1
         assert "anna" in made.by

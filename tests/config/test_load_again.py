@@ -12,6 +12,7 @@ from gateway.config.load import ConfigErrors, load
 from gateway.config.site import Site
 from gateway.plan.compiled import compile_site
 from gateway.plan.kinds import kinds
+from tests.seeds import seeds
 
 SITE = {
     "gateway.yaml": """
@@ -98,7 +99,7 @@ def outcome(directory: Path, before: Site | None) -> tuple[Site | None, object]:
     return site.without_text(), told
 
 
-@pytest.mark.parametrize("seed", range(8))
+@seeds(2, of=8)
 def test_whatever_changes_a_reload_says_what_a_start_says(tmp_path: Path, seed: int) -> None:
     write(tmp_path, SITE)
     running, told = outcome(tmp_path, None)

@@ -264,6 +264,7 @@ def test_problems_of_rooms_are_pointed_out_once_where_the_user_must_edit(tmp_pat
     ]
 
 
+@pytest.mark.long
 def test_ten_thousand_tags_load(tmp_path: Path) -> None:
     lines = [
         HEAD,

@@ -1,8 +1,13 @@
-"""`gateway check` accepts the configuration examples of the pages that have no such test of their own."""
+"""Every YAML block of every page is checked: here by `gateway check`, or by the test named in `ELSEWHERE`.
+
+A new block needs no entry if it is a whole configuration. For a fragment, `AROUND` has the lines that its
+page leaves out, and `WITHIN` the keys above it.
+"""
 
 from __future__ import annotations
 
 import re
+import textwrap
 from pathlib import Path
 
 import pytest
@@ -11,21 +16,76 @@ from gateway.config.load import check
 from gateway.plan.kinds import kinds
 from tests.config.documentation import ROOT
 
+FOLDERS = "clients configs docs drivers examples firmware_bridge proto systemd translation_maps".split()
+PAGES = [
+    *ROOT.glob("*.md"),
+    *(page for name in FOLDERS for page in (ROOT / name).rglob("*.md") if "node_modules" not in page.parts),
+]
+BLOCK = re.compile(r"^ *```ya?ml\b(.*?\n.*?)^ *```$", re.DOTALL | re.MULTILINE)
+PLAIN = "\n"  # a block without a word behind `yaml`
+ELSEWHERE = [  # page, how the blocks begin, and the test that takes all such blocks
+    ("README.md", PLAIN, "tests/test_readme.py"),
+    ("docs/alarms.md", PLAIN, "tests/alarms/test_alarm_docs.py"),
+    ("docs/bridges.md", PLAIN, "tests/plan/test_docs_bridges.py"),
+    ("docs/cloud-brokers.md", " files: ", "tests/uplink/mqtt/test_presets.py"),
+    ("docs/cluster.md", PLAIN, "tests/cluster/test_docs_cluster.py"),
+    ("docs/configuration.md", "", "tests/config/test_documentation.py"),
+    ("docs/console.md", "\nscrape_configs:", "tests/console/test_operation_api.py"),
+    ("docs/detectors.md", " plant\ndevices:", "tests/plan/test_docs_detectors.py"),
+    ("docs/documents.md", (" map\n", " body\n"), "tests/maps/test_docs_translation.py"),
+    ("docs/maps.md", (PLAIN, " map\n"), "tests/maps/test_device_maps.py"),
+    ("docs/maps.md", " cases\n", "tests/maps/test_docs_translation.py"),
+    ("docs/shadow.md", "\nsync:", "tests/sync/test_shadow_docs.py"),
+    ("docs/slow-lines.md", PLAIN, "tests/delivery/test_docs_slow_lines.py"),
+    ("docs/sparkplug.md", PLAIN, "tests/uplink/sparkplug/test_docs_sparkplug.py"),
+    ("docs/tags.md", (PLAIN, " plant\n"), "tests/translate/test_docs_tags.py"),
+    ("docs/tags.md", " hall\n", "tests/maps/test_docs_translation.py"),
+    ("docs/windows.md", (" plant\n", " late\n", " oee\n"), "tests/windows/test_docs_windows.py"),
+    ("drivers/can/signals/README.md", PLAIN, "tests/drivers/can/test_signals_docs.py"),
+    ("drivers/dicom/README.md", " map\n", "tests/drivers/dicom/test_dicom_maps.py"),
+    ("drivers/dnp3/README.md", PLAIN, "tests/drivers/dnp3/test_dnp3_site.py"),
+    ("drivers/iec104/README.md", PLAIN, "tests/drivers/iec104/test_iec104_site.py"),
+    ("drivers/modbus/README.md", PLAIN, "tests/drivers/modbus/test_assemble.py"),
+    ("drivers/opcua/README.md", PLAIN, "tests/drivers/opcua/test_opcua_examples.py"),
+]
+
 CLUSTER = 'cluster: {name: plant-north, member: 1, members: {1: "10.0.0.11:7400"}}'
 UPLINKS = 'uplinks: {cloud: {kind: mqtt, url: "mqtt://broker.example"}}'
-PAGES = {  # with the lines that their examples leave out
+PUMP = (
+    "devices: {pump-1: {host: 10.0.0.11, unit: 1, defaults: {type: uint16}, tags: "
+    '{flow: {at: "ir:0"}, speed: {at: "hr:0", write: {}}, mode: {at: "hr:1"}, temp: {at: "hr:2"}}}}'
+)
+MACHINE = "links: {machine: {driver: can, channel: can0, database: [machine.dbc]}}"
+AROUND = {  # by page: lines that its examples leave out
+    "docs/commands.md": [UPLINKS, PUMP],
+    "docs/forecasts.md": [UPLINKS],
+    "docs/patients.md": [PUMP, "links: {bus: {driver: modbus, host: 10.0.0.12}}"],
+    "docs/publishing.md": [UPLINKS, PUMP],
     "docs/sites.md": [CLUSTER, 'storage: {listen: "127.0.0.1:7410"}'],
     "docs/storage.md": [CLUSTER],
-    "docs/console.md": [],
-    "docs/forecasts.md": [UPLINKS],
-    "docs/history.md": [],
-    "docs/patients.md": [
-        "links: {bus: {driver: modbus, host: 10.0.0.11}}",
-        'devices: {pump-1: {link: bus, unit: 1, tags: {flow: {at: "ir:0", type: uint16}}}}',
+    "drivers/can/README.md": [MACHINE],
+    "drivers/can/canopen/README.md": [
+        MACHINE,
+        'templates: {simulated_drive: {tags: {status: {at: "0x6041/0:uint16"}}}}',
     ],
-    "drivers/fhir/README.md": [],
+    "drivers/can/j1939/README.md": ["links: {truck: {driver: can, channel: can0, address: 0xF9}}"],
     "drivers/rtos/README.md": ["links: {boiler-board: {driver: rtos, host: 10.0.0.40}}"],
-    "drivers/s7/README.md": [],
+}
+PLCS = "".join(
+    f"  plc-{n}: {{host: plc{n}, unit: 1, tags: {{t: {{at: 30001, type: int16}}, high: {{at: 10001}}}}}}\n"
+    for n in (1, 2, 3)
+)
+ENGINE = "devices:\n  engine:\n    link: truck\n    source: 0\n    tags:\n"
+WITHIN = {  # by page and first key: what stands above such a fragment, and how deep it is indented there
+    ("docs/commands.md", "topic"): ("commands:\n  - uplink: cloud\n", 4),
+    ("docs/publishing.md", "topic"): ("publish:\n  - uplink: cloud\n", 4),
+    ("docs/publishing.md", "match"): ("publish:\n  - uplink: cloud\n", 4),
+    ("docs/sites.md", "rules"): ("sites:\n", 2),
+    ("docs/sites.md", "others"): ("sites:\n", 2),
+    ("drivers/can/README.md", "tags"): ("devices:\n  pump:\n    link: machine\n", 4),
+    ("drivers/can/j1939/README.md", "target"): (ENGINE, 6),
+    ("drivers/dicom/README.md", "ct"): ("documents:\n  sources:\n", 4),
+    ("drivers/dicom/README.md", "research"): ("documents:\n  destinations:\n", 4),
 }
 SITES = [  # what the single rules of docs/sites.md leave out
     "  ca: sites.pem",
@@ -33,13 +93,23 @@ SITES = [  # what the single rules of docs/sites.md leave out
     "  key_file: north.key",
     "  others: {south: {lines: {a: {addresses: [10.2.0.11]}}}, west: {lines: {a: {addresses: [10.3.0.11]}}}}",
 ]
+DATABASE = """VERSION ""
+BO_ 385 Pump: 8 Pump
+ SG_ Speed : 0|16@1+ (1,0) [0|3000] "rpm" Gateway
+BO_ 513 Command: 8 Gateway
+ SG_ TargetSpeed : 0|16@1+ (1,0) [0|3000] "rpm" Pump
+"""
 FILE = re.compile(r"[\w-]+\.(?:pem|key|tgz)\b")
 
 
-def examples(page: str) -> list[str]:
-    found = re.findall(r"^```yaml\n(.*?)^```$", (ROOT / page).read_text(), re.DOTALL | re.MULTILINE)
-    assert found, page
-    return [text for text in found if not text.startswith("scrape_configs:")]  # that one is for Prometheus
+def examples(page: Path) -> list[str]:
+    """Those that no other test takes."""
+    name = page.relative_to(ROOT).as_posix()
+    return [
+        block.partition("\n")[2]
+        for block in BLOCK.findall(page.read_text())
+        if not any(name == other and block.startswith(begins) for other, begins, _ in ELSEWHERE)
+    ]
 
 
 def completed(text: str, lines: list[str]) -> str:
@@ -48,19 +118,43 @@ def completed(text: str, lines: list[str]) -> str:
     return text + "".join(f"{line}\n" for line in missing)
 
 
+def whole(page: str, text: str) -> str:
+    """A configuration with this example in it."""
+    if within := WITHIN.get((page, text.partition(":")[0].strip())):
+        above, depth = within
+        text = above + textwrap.indent(textwrap.dedent(text), " " * depth)
+    if text.startswith("sites:"):
+        text = completed(text, SITES)
+    if page == "docs/tags.md":
+        text += PLCS
+    return completed(text, ["version: 1", "gateway: {name: gw1, site: north}", *AROUND.get(page, [])])
+
+
 @pytest.mark.parametrize(
-    ("page", "number"), [(page, number) for page in PAGES for number in range(len(examples(page)))]
+    ("page", "text"),
+    [
+        pytest.param(name, text, id=f"{name}-{number}")
+        for page in sorted(PAGES)
+        for name in [page.relative_to(ROOT).as_posix()]
+        for number, text in enumerate(examples(page))
+    ],
 )
 def test_the_example_is_accepted(
-    page: str, number: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    page: str, text: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    text = examples(page)[number]
-    if page == "docs/sites.md" and text.startswith(" "):
-        text = "sites:\n" + completed(text, SITES)
-    text = completed(text, ["version: 1", "gateway: {name: gw1, site: north}", *PAGES[page]])
+    text = whole(page, text)
     for name in FILE.findall(text) + re.findall(r"credential:([\w-]+)", text):
         (tmp_path / name).write_text(f"{name:x<32}")
         (tmp_path / name).chmod(0o600)
+    (tmp_path / "machine.dbc").write_text(DATABASE)
     monkeypatch.setenv("CREDENTIALS_DIRECTORY", str(tmp_path))
     (tmp_path / "gateway.yaml").write_text(text)
     assert check(tmp_path, kinds()).errors == ()
+
+
+@pytest.mark.parametrize(("page", "begins", "test"), ELSEWHERE)
+def test_blocks_that_are_left_to_another_test_have_one(
+    page: str, begins: str | tuple[str, ...], test: str
+) -> None:
+    assert any(block.startswith(begins) for block in BLOCK.findall((ROOT / page).read_text()))
+    assert Path(page).name in (ROOT / test).read_text()

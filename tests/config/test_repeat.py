@@ -10,7 +10,7 @@ from drivers.modbus.tag import ModbusTag
 from gateway.config.load import ConfigErrors, load
 from gateway.config.repeat import shifted
 from gateway.config.site import Site
-from gateway.config.tree import Place, Scalar
+from gateway.config.tree import FilePosition, Scalar
 from tests.config.kinds import kinds
 
 SITE = """
@@ -153,4 +153,4 @@ def test_points_of_a_pattern_stay_in_their_table(tmp_path: Path) -> None:
     ],
 )
 def test_of_bits_the_first_one_grows(at: str, next_at: str) -> None:
-    assert shifted(Scalar(at, Place("f", 1, 1)), 16) == Scalar(next_at, Place("f", 1, 1))
+    assert shifted(Scalar(at, FilePosition("f", 1, 1)), 16) == Scalar(next_at, FilePosition("f", 1, 1))

@@ -24,6 +24,7 @@ def test_the_schema_in_the_repository_is_fresh() -> None:
     assert (CONFIGS / "gateway.schema.json").read_text() == schema_text(kinds()), "run `gateway schema`"
 
 
+@pytest.mark.long
 def test_the_schema_is_the_same_each_time() -> None:
     assert schema_text(kinds()) == schema_text(kinds())
 

@@ -48,7 +48,11 @@ class PbftLaws(Laws):
             return
         plain = DECODER.decode(message.body)
         if isinstance(plain, ViewChange):
-            self._left[node] = max(plain.view, self._left.get(node, 0))
+            left = self._left.get(node, 0)
+            for claim in plain.prepared:  # a crash may have kept the commit back; now all know of it
+                if claim.view >= left:
+                    self._words.setdefault((node, "Commit", claim.view, claim.slot), claim.digest)
+            self._left[node] = max(plain.view, left)
         elif isinstance(plain, PrePrepare | Prepare | Commit):
             place = (node, type(plain).__name__, plain.view, plain.slot)
             if place not in self._words and plain.view < self._left.get(node, 0):

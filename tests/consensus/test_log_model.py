@@ -15,6 +15,7 @@ from gateway.consensus.membership import Membership, encode_members
 from gateway.consensus.replicated_log import Mark, RecoveredLog, ReplicatedLog
 from gateway.consensus.strategy import ENTRY_KIND_MAX, NOBODY, Kind, Load, Members, Ready, Record, Snapshot
 from gateway.core.errors import InvariantError
+from tests.seeds import seeds
 
 FIRST = Members((1, 2, 3))
 MEMORY = 700
@@ -353,7 +354,7 @@ def test_what_comes_late_from_the_disk_is_not_applied_behind_a_snapshot() -> Non
     assert replicated_log.take_committed() == (Record(Kind.COMMAND, 10, 2),)
 
 
-@pytest.mark.parametrize("seed", range(25))
+@seeds(8, of=25)
 def test_a_member_finds_the_log_that_it_had(seed: int) -> None:
     life = Life(seed)
     for _ in range(150):

@@ -347,6 +347,7 @@ def test_the_value_that_the_primary_selects_is_close_enough_to_the_local_clock()
     assert prepares(council, 3)
 
 
+@pytest.mark.long
 def test_a_client_or_primary_cannot_fill_the_memory_of_others() -> None:
     council = Council(puppets=(1,))
     requests = council.cores[2]._requests
@@ -360,6 +361,7 @@ def test_a_client_or_primary_cannot_fill_the_memory_of_others() -> None:
     assert not prepares(council, 3)
 
 
+@pytest.mark.long
 def test_an_honest_primary_proposes_no_more_than_others_take() -> None:
     council = Council()
     for size in (1 << 20, 4 << 20):

@@ -48,7 +48,7 @@ def config(plant: Plant) -> dict[str, Any]:
         "gateway": {"name": "gw1", "site": "hall"},
         "http": {"listen": "127.0.0.1:0"},
         "scan": {"normal": "200ms"},
-        "links": {"plc": {"driver": "modbus", "host": f"127.0.0.1:{plant.port}", "timeout": "300ms"}},
+        "links": {"plc": {"driver": "modbus", "host": f"127.0.0.1:{plant.port}", "timeout": "3s"}},
         "devices": {"oven": {"link": "plc", "unit": 1, "demote": {"retry": "1s"}, "tags": tags}},
     }
 

@@ -38,7 +38,9 @@ def no_administrator(console: Console) -> Iterator[Callable[[], None]]:
     users.path.write_bytes(before)
 
 
-@pytest.mark.parametrize(("scheme", "rules"), [("light", None), ("dark", ["color-contrast"])])
+@pytest.mark.parametrize(
+    ("scheme", "rules"), [pytest.param("light", None, marks=pytest.mark.long), ("dark", ["color-contrast"])]
+)
 def test_no_page_keeps_anybody_out(
     open_page: Callable[..., Any],
     console: Console,

@@ -47,6 +47,7 @@ def console(storage: Storage) -> Iterator[Console]:
     assert "Traceback" not in made.log, made.log
 
 
+@pytest.mark.long
 def test_from_the_first_secret_to_the_end(
     open_page: Callable[..., Any], storage: Storage, console: Console
 ) -> None:
@@ -98,5 +99,6 @@ def test_from_the_first_secret_to_the_end(
     assert deeds == ["add-application", "add-application", "change-application", "revoke-application"]
 
 
+@pytest.mark.long
 def test_others_do_not_see_it(open_page: Callable[..., Any]) -> None:
     assert "is for the role administrator" in open_page("vera", "system/applications").inner_text("main")

@@ -28,7 +28,7 @@ gateway: {{name: gw1}}
 http: {{listen: "127.0.0.1:0"}}
 scan: {{normal: 200ms}}  # ask Otto first
 links:
-  plc: {{driver: modbus, host: "127.0.0.1:{port}", timeout: 300ms}}
+  plc: {{driver: modbus, host: "127.0.0.1:{port}", timeout: 3s}}
 include: devices/*.yaml
 """
 OVEN = """\
@@ -84,6 +84,7 @@ def waiting_ms(seconds: float) -> float:
     return patience(seconds) * 1000
 
 
+@pytest.mark.long
 def test_a_fault_is_shown_in_its_line(open_page: Callable[..., Any], oven: Path) -> None:
     page = open_oven(open_page("erik", "configuration"))
     type_behind(page, "unit: 1", "\nlnk: plc")
@@ -107,6 +108,7 @@ def test_a_fault_is_shown_in_its_line(open_page: Callable[..., Any], oven: Path)
     assert oven.read_text() == OVEN
 
 
+@pytest.mark.long
 def test_a_draft_survives_its_tab_its_session_and_a_change_by_hand(
     open_page: Callable[..., Any], console: Console, oven: Path
 ) -> None:
@@ -129,6 +131,7 @@ def test_a_draft_survives_its_tab_its_session_and_a_change_by_hand(
     assert oven.read_text() == by_hand
 
 
+@pytest.mark.long
 def test_what_is_confirmed_stays_with_its_comments(
     open_page: Callable[..., Any], console: Console, oven: Path
 ) -> None:
@@ -145,6 +148,7 @@ def test_what_is_confirmed_stays_with_its_comments(
     tags.wait_for_selector("text=r2", timeout=waiting_ms(15))
 
 
+@pytest.mark.long
 def test_the_editor_says_where_nothing_can_be_written(open_page: Callable[..., Any]) -> None:
     """What makes the gateway say so is in tests/management: root may write everywhere."""
     page = open_page("erik", "you")
@@ -184,6 +188,7 @@ def test_only_a_new_connection_confirms(console: Console, oven: Path) -> None:
     assert oven.read_text().endswith("# new\n")
 
 
+@pytest.mark.long
 def test_of_two_who_edit_at_once_the_second_takes_over_what_fits_and_chooses_the_rest(
     open_page: Callable[..., Any], oven: Path
 ) -> None:
@@ -220,6 +225,7 @@ def test_of_two_who_edit_at_once_the_second_takes_over_what_fits_and_chooses_the
     second.wait_for_selector("#notices:not(:has-text('on trial'))", state="attached", timeout=waiting_ms(15))
 
 
+@pytest.mark.long
 def test_without_a_connection_the_one_of_before_comes_back(
     open_page: Callable[..., Any], console: Console, oven: Path
 ) -> None:
@@ -253,6 +259,7 @@ def test_a_gateway_that_is_killed_starts_with_the_one_of_before(
     assert again.locator(".cm-line", has_text="unit: 10").count() == 1  # his text is still there
 
 
+@pytest.mark.long
 def test_devices_are_found_on_a_link_and_come_into_the_editor(
     open_page: Callable[..., Any], console: Console, plant: Plant, oven: Path
 ) -> None:
@@ -274,6 +281,7 @@ def test_devices_are_found_on_a_link_and_come_into_the_editor(
         page.click("#undo-file")
 
 
+@pytest.mark.long
 def test_a_list_is_imported_and_what_is_wrong_is_refused_at_once(console: Console) -> None:
     erik = ApiClient(console, "erik")
     table = b"Name;Host;Slave;Address;Type\nspeed;10.0.0.3;4;40001;UINT16\n"
@@ -301,6 +309,7 @@ def test_a_list_is_imported_and_what_is_wrong_is_refused_at_once(console: Consol
     assert erik("POST", "import?format=csv&file=x.csv").json["field"] == "file"
 
 
+@pytest.mark.long
 def test_a_server_that_describes_itself_is_imported(console: Console, tmp_path: Path) -> None:
     """Over a connection of the tool's own, which needs a folder for its certificate."""
     (tmp_path / "gateway.yaml").write_text(
@@ -326,6 +335,7 @@ def test_a_server_that_describes_itself_is_imported(console: Console, tmp_path: 
             server.terminate()
 
 
+@pytest.mark.long
 def test_a_scan_can_be_stopped(console: Console, plant: Plant) -> None:
     erik = ApiClient(console, "erik")
     plant.is_silent = True
@@ -340,6 +350,7 @@ def test_a_scan_can_be_stopped(console: Console, plant: Plant) -> None:
         plant.is_silent = False
 
 
+@pytest.mark.long
 def test_pasted_registers_and_documents_are_translated(open_page: Callable[..., Any]) -> None:
     page = open_page("erik", "translation?tag=oven/count")
     page.fill("#tag [name=data]", "1 2")

@@ -99,6 +99,7 @@ def test_the_sites_own_certificate_holds_at_once_and_can_be_taken_back(
     assert ask(secure, "GET", "/login")[0] == 200
 
 
+@pytest.mark.long
 def test_an_administrator_replaces_the_certificate_on_its_page(
     secure: Console, chromium: Any, tmp_path: Path
 ) -> None:

@@ -163,6 +163,7 @@ def test_a_program_looks_with_a_token_that_says_so(console: Console) -> None:
     assert anna("POST", "tokens", display).code == 400
 
 
+@pytest.mark.long
 def test_people_find_and_read_a_document_and_nothing_of_it_stays(
     console: Console, open_page: Callable[..., Any]
 ) -> None:
@@ -201,6 +202,7 @@ def test_people_find_and_read_a_document_and_nothing_of_it_stays(
     assert not PLANTED.search(kept.encode())
 
 
+@pytest.mark.long
 def test_engineers_give_up_on_the_page_what_was_set_aside(
     console: Console, open_page: Callable[..., Any]
 ) -> None:

@@ -29,6 +29,7 @@ def test_a_gateway_that_keeps_no_fleet_says_so(console):
     assert (said.code, "keeps no fleet" in said.json["detail"]) == (404, True)
 
 
+@pytest.mark.long
 def test_a_stopped_rollout_goes_on_and_returns(open_page, console, fleet):
     require("axe-core")
     page = open_page("anna", "you", bypass_csp=True, viewport={"width": 390, "height": 800})

@@ -49,6 +49,7 @@ def test_a_frozen_console_looks_dead_within_four_seconds_and_catches_up(
     page.wait_for_selector("body:not(.not-live)", timeout=patience(10) * 1000)
 
 
+@pytest.mark.long
 def test_numbers_are_as_fine_as_their_deadband(open_page: Callable[..., Any], plant: Plant) -> None:
     page = open_page("vera", "tags?find=temperature", java_script_enabled=False)
     assert page.inner_text("[data-name='oven/temperature'] .value") == "21.5"  # the sensor says 21.46
@@ -62,6 +63,7 @@ def test_numbers_are_as_fine_as_their_deadband(open_page: Callable[..., Any], pl
         set_temperature(plant, 21.46)
 
 
+@pytest.mark.long
 def test_times_are_of_the_plant_of_the_browser_or_utc(open_page: Callable[..., Any]) -> None:
     page = open_page("vera", "you", timezone_id="Asia/Tokyo")
     begun = page.locator("td[data-label=since] time").first
@@ -77,6 +79,7 @@ def test_times_are_of_the_plant_of_the_browser_or_utc(open_page: Callable[..., A
     assert len(moments) == 1, "the same moment in three zones"
 
 
+@pytest.mark.long
 def test_names_may_be_long_or_run_from_right_to_left(open_page: Callable[..., Any]) -> None:
     page = open_page("vera", "tags?find=oven", viewport={"width": 390, "height": 800})
     wide = "document.documentElement.scrollWidth - document.documentElement.clientWidth"

@@ -59,6 +59,7 @@ def test_what_the_device_refuses_is_said_in_the_dialog(open_page: Callable[..., 
         plant.refuses_writes = False
 
 
+@pytest.mark.long
 def test_the_dialog_says_that_somebody_else_was_quicker(
     open_page: Callable[..., Any], console: Console
 ) -> None:
@@ -70,6 +71,7 @@ def test_the_dialog_says_that_somebody_else_was_quicker(
     assert page.input_value("#write [name=value]") == "90"
 
 
+@pytest.mark.long
 def test_the_filter_stands_in_the_address_and_names_are_no_markup(open_page: Callable[..., Any]) -> None:
     page = open_page("vera", "tags")
     page.fill("[name=find]", "evil")
@@ -88,6 +90,7 @@ def test_the_filter_stands_in_the_address_and_names_are_no_markup(open_page: Cal
     assert page.evaluate(width) == 0
 
 
+@pytest.mark.long
 def test_what_is_typed_survives_another_configuration(
     open_page: Callable[..., Any], console: Console, plant: Plant
 ) -> None:
@@ -108,6 +111,7 @@ def test_what_is_typed_survives_another_configuration(
         console.gateway.reload()
 
 
+@pytest.mark.long
 def test_a_clock_that_is_set_back_is_said_and_the_page_goes_on(open_page: Callable[..., Any]) -> None:
     page = open_page("vera", "")
 
@@ -130,6 +134,7 @@ def test_a_clock_that_is_set_back_is_said_and_the_page_goes_on(open_page: Callab
     assert not page.locator("body.not-live").count()
 
 
+@pytest.mark.long
 def test_nine_tabs_are_live(open_page: Callable[..., Any]) -> None:
     first = open_page("vera", "tags")
     pages = [first, *(first.context.new_page() for _ in range(8))]

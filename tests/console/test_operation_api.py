@@ -8,6 +8,7 @@ from itertools import islice
 from typing import Any
 
 import pytest
+import yaml
 from websockets.sync.client import connect
 
 from tests.console.api_client import ApiClient
@@ -16,7 +17,7 @@ from tests.console.console_process import PASSWORD, Console
 from tests.console.whole_site import OFFSET
 from tests.patience import patience
 from tests.system.plant import Plant
-from tests.system.waiting import until
+from tests.system.waiting import ROOT, until
 
 pytestmark = pytest.mark.interop
 
@@ -91,7 +92,12 @@ def test_the_journal_says_what_it_keeps_and_what_waits_for_each_uplink(otto: Api
 def test_metrics_are_there_for_prometheus_and_as_json(console: Console) -> None:
     anna = ApiClient(console, "anna")
     token = anna("POST", "tokens", {"name": "prometheus"}).json["token"]
-    text = ask(console.url, "GET", "api/v1/metrics", token=token)
+    [example] = re.findall(
+        r"```yaml\n(scrape_configs:.*?)```", (ROOT / "docs/console.md").read_text(), re.DOTALL
+    )
+    [job] = yaml.safe_load(example)["scrape_configs"]
+    assert job["authorization"].get("type", "Bearer") == "Bearer"  # the default of Prometheus
+    text = ask(console.url, "GET", job["metrics_path"].removeprefix("/"), token=token)
     assert text.headers["content-type"].startswith("text/plain")
     assert b'gateway_link_state{link="plc",state="up"} 1.0' in text.body
     metrics = {one["name"]: one for one in ask(console.url, "GET", "api/v1/metrics.json", token=token).json}

@@ -67,6 +67,7 @@ def test_the_first_administrator_comes_in_with_the_code_of_the_machine(
     assert any(line["did"] == "first-administrator" for line in audited(console))
 
 
+@pytest.mark.long
 def test_a_wrong_password_is_said_and_a_new_one_from_the_machine_helps(
     open_page: Callable[..., Any], console: Console, users: UserStore
 ) -> None:
@@ -90,6 +91,7 @@ def test_a_wrong_password_is_said_and_a_new_one_from_the_machine_helps(
     assert refused[-1]["peer"] == "127.0.0.1"
 
 
+@pytest.mark.long
 def test_a_locked_page_goes_on_where_it_was_with_what_was_typed(
     open_page: Callable[..., Any], console: Console
 ) -> None:
@@ -115,6 +117,7 @@ def test_a_locked_page_goes_on_where_it_was_with_what_was_typed(
     page.wait_for_selector("text=The old password is wrong")
 
 
+@pytest.mark.long
 def test_an_administrator_adds_people_and_a_display_that_only_looks(
     open_page: Callable[..., Any], console: Console, users: UserStore
 ) -> None:
@@ -271,6 +274,7 @@ def test_changes_from_pages_of_other_sites_are_refused(console: Console) -> None
     assert came_in.headers["location"] == "./evil.example/x"
 
 
+@pytest.mark.long
 def test_wrong_passwords_wait_and_known_browsers_do_not(console: Console, users: UserStore) -> None:
     users.add("mary", Role.VIEWER, PASSWORD)
     right = {"name": "mary", "password": PASSWORD}

@@ -35,6 +35,7 @@ def test_the_overview_has_the_worst_first(open_page: Callable[..., Any], console
     assert "good" in rows.last.get_attribute("class")
 
 
+@pytest.mark.long
 def test_engineers_see_what_passes_on_a_link_and_how_long_answers_take(open_page: Callable[..., Any]) -> None:
     page = open_page("erik", "links/plc")
     used = page.locator("#link dl div", has_text="Utilisation").locator("dd")
@@ -56,6 +57,7 @@ def test_engineers_see_what_passes_on_a_link_and_how_long_answers_take(open_page
     page.click("#watch:has-text('Stop')")
 
 
+@pytest.mark.long
 def test_a_silent_device_is_bad_on_every_page_until_it_is_read_again(
     open_page: Callable[..., Any], plant: Plant, console: Console
 ) -> None:
@@ -107,6 +109,7 @@ def at_the_pointer(page: Any, tag: int) -> list[str]:
     return seen
 
 
+@pytest.mark.long
 def test_a_trend_of_several_tags_is_zoomed_and_moved(open_page: Callable[..., Any]) -> None:
     page = open_page("vera", "trends?tag=oven/count&tag=oven/temperature&span=600000")
     assert any(re.match(r"\d", text) for text in at_the_pointer(page, 0))

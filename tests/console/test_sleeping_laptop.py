@@ -24,6 +24,7 @@ def console(whole_site: Console) -> Console:
     return whole_site
 
 
+@pytest.mark.long
 def test_a_page_that_slept_says_so_and_catches_up(open_page: Callable[..., Any]) -> None:
     """Its connection is gone, and nobody could tell it."""
     page, slept_ms, connections, is_awake = open_page("vera", ""), 0, 0, True

@@ -61,6 +61,7 @@ def test_what_was_logged_and_who_did_what(console: Console, plant: Plant) -> Non
         Client(console, "otto").ask("GET", "audit")
 
 
+@pytest.mark.long
 def test_a_backup_is_loaded_looked_into_and_restored_from_the_browser(
     console: Console, plant: Plant, open_page: Callable[..., Any], tmp_path: Path
 ) -> None:
@@ -149,6 +150,7 @@ def test_the_lead_of_a_cluster_is_handed_over_by_a_button(
     assert wishes == [{"do": "transfer", "member": 2}]
 
 
+@pytest.mark.long
 def test_the_way_back_to_as_delivered_needs_the_name_and_says_how_it_goes_on(
     open_page: Callable[..., Any],
 ) -> None:

@@ -143,6 +143,16 @@ def test_what_takes_long_to_gather_is_written_seldom(tmp_path: Path) -> None:
     made.tasks.pop().close()
 
 
+def test_a_disk_that_takes_nothing_is_logged_once(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+    made = Restarted(tmp_path)
+    (tmp_path / FILE).mkdir()
+    for number in range(3):
+        made.plant.clock.now_ns += SAVE_EVERY_NS
+        made.keeper.maintain(lambda number=number: [Count("hall/n", "", number)])
+        asyncio.run(made.tasks.pop())
+    assert caplog.text.count("not kept for a restart") == 1
+
+
 def test_what_is_damaged_is_said_and_begins_anew(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     (tmp_path / FILE).write_bytes(b"torn")
     made = Restarted(tmp_path)

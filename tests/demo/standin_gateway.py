@@ -122,7 +122,8 @@ async def main() -> None:
             sys.stderr.write("standin: giving up, as told\n")
             sys.exit(3)
         try:
-            await asyncio.wait_for(stop.wait(), 0.1)
+            async with asyncio.timeout(0.1):
+                await stop.wait()
         except TimeoutError:
             pass
     await server.close()

@@ -46,6 +46,7 @@ def test_writes_survive_the_kill_of_the_leader(monkeypatch: pytest.MonkeyPatch) 
     assert text.count("read back: all of") >= 1
 
 
+@pytest.mark.long
 def test_a_gateway_that_does_not_start_ends_it_with_the_reason(monkeypatch: pytest.MonkeyPatch) -> None:
     *others, last = [free_port() for _ in range(5)]
     ports = iter([*others, last, last])  # the last two are those where people ask gw2 and gw3

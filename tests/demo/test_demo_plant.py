@@ -29,6 +29,7 @@ def numbers(part: Boiler | Tank | Meter) -> list[float]:
     return [float(number) for number in found]
 
 
+@pytest.mark.long
 @settings(max_examples=10, deadline=None)
 @given(
     seed=st.integers(0, 2**32),
@@ -169,6 +170,7 @@ def test_the_meter_feels_the_pump_start() -> None:
     assert before + 1.0 < plant.meter.energy_kwh < before + 6.0
 
 
+@pytest.mark.long
 def test_three_hours_untouched_stay_plausible() -> None:
     plant = Plant()
     plant.step(3 * 3600.0, noise_of(11))

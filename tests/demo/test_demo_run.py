@@ -62,17 +62,19 @@ def test_a_run_that_works_ends_with_0_and_a_summary(tmp_path: Path) -> None:
     assert list(tmp_path.iterdir()) == [], "a good run leaves nothing behind"
 
 
+@pytest.mark.long
 def test_the_embedded_broker_does_too() -> None:
     pytest.importorskip("iotcore")
     code, text = run_demo("", for_s=3.0, broker=BrokerKind.EMBEDDED)
     assert code == 0, text
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("mode", "words"),
     [
-        pytest.param("die", r"gateway \| standin: giving up, as told", marks=pytest.mark.long),
-        pytest.param("mute", "no value arrived at the broker", marks=pytest.mark.long),
+        ("die", r"gateway \| standin: giving up, as told"),
+        ("mute", "no value arrived at the broker"),
         ("late", "the set-point was not verified|the write-back failed"),  # by how long it had time
     ],
 )

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import ExitStack
 from typing import Any
 
 import msgspec
@@ -14,6 +15,13 @@ from tests.disk.faulty import FaultyFileSystem
 from tests.documents.support import SMALL, Bench, deliver
 
 KEPT = msgspec.structs.replace(SMALL, keep_ns=3600 * 10**9)
+OPEN = ExitStack()
+
+
+@pytest.fixture(autouse=True)
+def closed_afterwards():
+    with OPEN:
+        yield
 
 
 class Reading:
@@ -23,6 +31,7 @@ class Reading:
         self.bench = bench
         self.files = 0
         self.catalogue = DocumentCatalogue(self.read_from)
+        OPEN.callback(self.catalogue.close)
 
     def read_from(self, after: Any) -> Any:
         self.files += 1

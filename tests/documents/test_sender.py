@@ -215,6 +215,7 @@ def test_a_failed_disk_is_told_to_the_sender_and_ends_delivery() -> None:
     run(main())
 
 
+@pytest.mark.long
 def test_a_confirmation_that_follows_holds_up_nobody(caplog: pytest.LogCaptureFixture) -> None:
     async def main() -> None:
         bench, answers = Bench(FaultyFileSystem()), [asyncio.Future() for _ in range(5)]

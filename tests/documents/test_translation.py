@@ -14,13 +14,8 @@ from gateway.documents.routes import Route, Routes
 from gateway.documents.translation import AS_IT_IS, Translation, unfit, written
 from gateway.plan.document_kinds import DocumentKinds
 from gateway.runtime.document_translations import DocumentTranslations, PartialDelivery
-from gateway.translate.document import (
-    DocumentSpec,
-    DocumentTranslator,
-    FieldSpec,
-    OutputSpec,
-    compile_document_map,
-)
+from gateway.translate.document import DocumentTranslator, compile_document_map
+from gateway.translate.document_spec import DocumentSpec, FieldSpec, OutputSpec
 from tests.disk.faulty import FaultyFileSystem
 from tests.documents.support import Bench
 

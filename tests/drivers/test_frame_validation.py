@@ -7,10 +7,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from drivers.dnp3.validation import validate as validate_dnp3
-from drivers.dnp3.wire import link
 from drivers.dnp3.wire.transport import segments
 from drivers.iec104.validation import validate as validate_iec104
 from gateway.core.validation import Verdict
+from tests.drivers.dnp3.link_frames import data_frame
 
 CLASS_0 = bytes.fromhex("c0 01 3c 01 06")  # a read request
 START_DT, MEASURED = "68 04 07 00 00 00", "68 12 00 00 00 00 0d 01 03 00 01 00 15 05 00 00 00 45 44 00"
@@ -56,8 +56,7 @@ def test_faults_of_iec_104_are_named(frame: str, expected: str) -> None:
 
 def lines(fragment: bytes) -> list[bytes]:
     return [
-        link.data_frame(from_master=True, destination=1, source=10, segment=one)
-        for one in segments(fragment, 0)
+        data_frame(from_master=True, destination=1, source=10, segment=one) for one in segments(fragment, 0)
     ]
 
 

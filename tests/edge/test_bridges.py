@@ -99,7 +99,7 @@ class Rig:
         )  # fmt: skip
 
     def state(self) -> list[str]:
-        return [passage.state for passage in self.bridges.passages.values()]
+        return [active.state for active in self.bridges.active_routes.values()]
 
 
 SOURCE = Point(device="a", tag="x", type=ValueType.INT)
@@ -310,8 +310,8 @@ def test_what_a_newer_command_overtook_is_neither_a_fault_nor_written_again(
         rig.report(1)
         await asyncio.sleep(20)
         assert rig.commands.written == [("b/t", 1)]
-        (passage,) = rig.bridges.passages.values()
-        assert (passage.state, passage.trouble, passage.replaced) == ("idle", "", 1)
+        (active,) = rig.bridges.active_routes.values()
+        assert (active.state, active.trouble, active.replaced) == ("idle", "", 1)
         assert not caplog.records
 
     played(script, to("b/t"))
@@ -386,10 +386,10 @@ def test_a_busy_tag_holds_up_no_other_of_its_device() -> None:
         rig.report(2, tag="y")
         await asyncio.sleep(0.5)
         assert rig.commands.written == [("b/t", 1), ("b/u", 2)]
-        assert [one.trouble for one in rig.bridges.passages.values()] == ["busy", ""]
+        assert [one.trouble for one in rig.bridges.active_routes.values()] == ["busy", ""]
         await asyncio.sleep(1)
         assert rig.commands.written[2:] == [("b/t", 1)]
-        assert [one.trouble for one in rig.bridges.passages.values()] == ["", ""]
+        assert [one.trouble for one in rig.bridges.active_routes.values()] == ["", ""]
 
     played(script, to("b/t"), to("b/u", source=OTHER))
 
@@ -505,10 +505,10 @@ def test_whatever_happens_the_target_is_told_the_newest_value_and_nothing_twice(
         await asyncio.sleep(100)
         written = [value for _target, value in rig.commands.written]
         assert written[-1:] == reported[-1:]
-        (passage,) = rig.bridges.passages.values()
-        final = sum(passage.outcomes.values())
+        (active,) = rig.bridges.active_routes.values()
+        final = sum(active.outcomes.values())
         assert final <= len(reported), "no more commands than reports, but for those that were never sent"
-        assert passage.state not in {"waiting", "held"}
+        assert active.state not in {"waiting", "held"}
         assert all(task.done() for task in rig.tasks)
 
     played(script, to("b/t"))

@@ -25,7 +25,7 @@ devices: {pump: {link: bus, tags: {speed: {at: "0x181:0|16@1+"}}}}
 
 
 class Running:
-    """A gateway whose last scan had this value. As `Live`."""
+    """A gateway whose last scan had this value. As `LivePorts`."""
 
     def __init__(self, reading: Reading) -> None:
         self._reading = reading

@@ -25,6 +25,7 @@ def test_what_the_agent_promises(checks, check):
     assert not done.returncode, done.stderr
 
 
+@pytest.mark.long
 def test_damaged_messages_get_an_error_or_silence():
     """`script/torture --boards 1000000` gives it more of them."""
     told = damaged_messages(20_000, seed=7, within_s=patience(20))

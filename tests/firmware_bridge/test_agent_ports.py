@@ -16,10 +16,8 @@ DECLARATIONS = ROOT / "tests" / "firmware_bridge" / "declarations"
 pytestmark = pytest.mark.interop
 
 
-@pytest.mark.parametrize(
-    "system",
-    ["zephyr", *(pytest.param(one, marks=pytest.mark.long) for one in ("freertos", "vxworks", "qnx"))],
-)
+@pytest.mark.long
+@pytest.mark.parametrize("system", ["zephyr", "freertos", "vxworks", "qnx"])
 def test_port(system, tmp_path):
     here = DECLARATIONS / system
     options = [

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import contextlib
 
+from gateway.fleet.agent.views import AgentView, OfferView
+from gateway.fleet.identity import Identity
 from gateway.fleet.local_socket import serve
 from gateway.fleet.locations import Locations
 from gateway.fleet.report import Installed, Report, Update
@@ -53,6 +55,35 @@ def busy_fleet(failure=FEWER_TAGS):
     fleet.awaiting = {"hospital": GroupPlan(group="hospital", rollouts=(waits,))}
     fleet.publish(group="hospital")
     return fleet
+
+
+def busy_agent():
+    """The actions of the agent of a gateway that waits for one update, fetches one and has refused one."""
+    offers = (
+        OfferView(rollout=1, kind="maps", name="meters", version="1.4"),
+        OfferView(rollout=2, kind="release", name="gateway", version="0.3.0"),
+        OfferView(rollout=3, kind="configuration", name="riverside", version="7"),
+    )
+    fault = "maps/acme.yaml:12:7: found the type 'flaot32', expected float32"
+    report = Report(
+        gateway="gw1",
+        group="hospitals",
+        installed=(
+            Installed(kind="release", name="gateway", version="0.2.0"),
+            Installed(kind="maps", name="meters", version="1.3", since_ms=START_MS - 40 * 86_400_000),
+        ),
+        updates=(
+            Update(rollout=1, phase="refused", reason=fault, since_ms=START_MS),
+            Update(rollout=2, phase="fetching", fetched_bytes=2, total_bytes=5, since_ms=START_MS),
+            Update(rollout=3, phase="waiting", reason="for its window, Sunday 02:00", since_ms=START_MS),
+        ),
+    )
+    identity = Identity(gateway="gw1", group="hospitals", url="https://fleet.example:8443", is_paired=True)
+
+    async def status(_question):
+        return AgentView(identity=identity, report=report, offers=offers, contact_ms=START_MS)
+
+    return {"status": status}
 
 
 @contextlib.contextmanager

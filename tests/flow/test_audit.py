@@ -13,7 +13,7 @@ from gateway.core.command import Command, CommandResult, Outcome
 from gateway.core.errors import StorageError, StorageFull
 from gateway.core.point import Value
 from gateway.disk.filesystem import RealFileSystem
-from gateway.flow.audit import INTERRUPTED, Audit, Known
+from gateway.flow.audit import INTERRUPTED, Audit, KnownCommand
 from tests.disk.faulty import Crash, FaultyFileSystem
 
 DIRECTORY = Path("/var/audit")
@@ -36,7 +36,7 @@ def result(identity: str, outcome: Outcome = Outcome.VERIFIED, reason: str = "")
     return CommandResult(id=identity, outcome=outcome, reason=reason, value=5)
 
 
-def outcomes(known: list[Known]) -> dict[str, Outcome]:
+def outcomes(known: list[KnownCommand]) -> dict[str, Outcome]:
     return {one.key[1]: one.result.outcome for one in known}
 
 

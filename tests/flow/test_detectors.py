@@ -55,6 +55,7 @@ def process(name):
     return rows if len(rows[0]) == 52 else list(zip(*rows, strict=True))
 
 
+@pytest.mark.long
 @needs_data
 def test_faults_of_a_chemical_process_are_found_by_its_measurements_together():
     normal = process("d00")
@@ -108,6 +109,7 @@ def picked(rows, columns):
     return [[row[column] for column in columns] for row in rows]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", [1, 2])
 def test_four_normal_weeks_bring_no_more_than_one_false_alarm_each(seed):
     alarms = alarms_of(list(plant(seed)))

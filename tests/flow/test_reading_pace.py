@@ -91,10 +91,12 @@ def test_scans_that_end_together_get_one_answer():
 
 
 def test_a_thread_that_works_is_busy_and_one_that_sleeps_is_not():
-    start_ns, before_ns = time.monotonic_ns(), busy_ns()
-    while time.monotonic_ns() < start_ns + 200 * MS:
-        sum(range(1000))
-    assert busy_ns() - before_ns > 0.8 * (time.monotonic_ns() - start_ns)  # waiting for it is work
-    start_ns, before_ns = time.monotonic_ns(), busy_ns()
-    time.sleep(0.1)
-    assert busy_ns() - before_ns < 0.5 * (time.monotonic_ns() - start_ns)
+    def busy_share(step):
+        start_ns, before_ns = time.monotonic_ns(), busy_ns()
+        while time.monotonic_ns() < start_ns + 15 * MS:
+            step()
+        return (busy_ns() - before_ns) / (time.monotonic_ns() - start_ns)
+
+    # Waiting for a processor is work. Several tries, as the whole machine may stand still.
+    assert any(busy_share(lambda: sum(range(1000))) > 0.8 for _ in range(100))
+    assert any(busy_share(lambda: time.sleep(0.1)) < 0.2 for _ in range(40))

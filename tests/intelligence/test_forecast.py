@@ -27,9 +27,8 @@ def series(kind, count=500, seed=3):
             yield value
 
 
-@pytest.mark.parametrize(
-    "kind", ["day", "walks", *(pytest.param(one, marks=pytest.mark.long) for one in ("ramp", "returns"))]
-)
+@pytest.mark.long
+@pytest.mark.parametrize("kind", ["day", "walks", "ramp", "returns"])
 def test_the_truth_is_between_low_and_high_about_as_often_as_it_says(kind):
     said, inside = [], 0
     for seed in range(40):
@@ -41,6 +40,7 @@ def test_the_truth_is_between_low_and_high_about_as_often_as_it_says(kind):
     assert inside / 40 > 0.6
 
 
+@pytest.mark.long
 def test_it_is_better_than_to_say_that_nothing_changes():
     for kind in ("ramp", "day"):
         values = list(series(kind))

@@ -9,7 +9,7 @@ from gateway.core.point import Layout, Point, Priority, Value, ValueType
 from gateway.core.quality import GOOD, Quality, is_good
 from gateway.disk.block import Compression
 from gateway.journal.buckets import STEP_NS, Bucket
-from gateway.journal.historian import Historian, Now, Page, Pages, Question
+from gateway.journal.historian import Historian, Page, Pages, Question, RunningEpoch
 from gateway.journal.lane_scan import HistoryLane
 from gateway.journal.samples import Gap, Sample
 from gateway.journal.settings import JournalSettings
@@ -67,8 +67,8 @@ class Past:
         self.runs.append((self.bench.journal.epoch, self.clock.wall_ns(), self.clock.wall_ns()))
 
     @property
-    def now(self) -> Now:
-        return Now(self.clock.wall_ns(), self.bench.journal.epoch)
+    def now(self) -> RunningEpoch:
+        return RunningEpoch(self.clock.wall_ns(), self.bench.journal.epoch)
 
     def restart(self, off_ns: int) -> None:
         """Stop cleanly, be off, start."""

@@ -7,7 +7,7 @@ from pathlib import Path
 from gateway.core.batch import Batch
 from gateway.core.point import Layout, Point, Priority, ValueType
 from gateway.disk.filesystem import FileSystem
-from gateway.journal.cursor import Cursor, Full
+from gateway.journal.cursor import Cursor, OverflowPolicy
 from gateway.journal.journal import Journal, Recovery, Writing
 from gateway.journal.reader import Reader, Record
 from gateway.journal.settings import JournalSettings
@@ -104,7 +104,7 @@ class Bench:
         streams: str = "a",
         keep_ns: int = DAY_NS,
         max_bytes: int = 1 << 30,
-        full: Full = Full.DROP_OLDEST,
+        full: OverflowPolicy = OverflowPolicy.DROP_OLDEST,
         lane: Priority = N,
         is_precise: bool = False,
     ) -> Cursor:

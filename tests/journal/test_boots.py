@@ -8,7 +8,7 @@ from gateway.core.batch import Batch
 from gateway.core.quality import CLOCK_NOT_SYNCHRONISED, DATED_LATER, UNCERTAIN
 from gateway.flow.unsynchronised import mark
 from gateway.journal.boots import BOOTS_MAX, Boot, Boots
-from gateway.journal.cursor import Full
+from gateway.journal.cursor import OverflowPolicy
 from tests.disk.faulty import FaultyFileSystem
 from tests.journal.support import DAY_NS, LAYOUT, SECOND_NS, Bench, N, ToldClock, everything
 
@@ -118,8 +118,8 @@ def test_boots_are_bounded_and_the_first_anchor_counts() -> None:
 
 
 @pytest.mark.parametrize("step_ns", [DAY_NS, -DAY_NS, -ToldClock().now_wall_ns])
-@pytest.mark.parametrize("full", list(Full))
-def test_no_step_of_the_clock_deletes_or_reorders_anything(step_ns: int, full: Full) -> None:
+@pytest.mark.parametrize("full", list(OverflowPolicy))
+def test_no_step_of_the_clock_deletes_or_reorders_anything(step_ns: int, full: OverflowPolicy) -> None:
     bench = Bench(FaultyFileSystem())
     cursor = bench.cursor(keep_ns=3600 * SECOND_NS, full=full)
     for turn in range(120):

@@ -55,6 +55,7 @@ def test_a_group_is_one_block_and_reads_back_as_it_was() -> None:
     assert numbers(bench.backlog(bench.cursor())) == [(1, seq) for seq in range(1, 51)]
 
 
+@pytest.mark.long
 def test_a_packed_log_cut_at_any_byte_keeps_every_whole_group_before_the_cut() -> None:
     disk = groups((3, 4, 5))
     whole, salt = bytes(only(disk).content), salt_of(disk)
@@ -80,6 +81,7 @@ def copy_of(disk: FaultyFileSystem) -> FaultyFileSystem:
     return other
 
 
+@pytest.mark.long
 def test_any_flipped_bit_costs_at_most_the_group_it_is_in_and_is_told() -> None:
     disk = groups((3, 4, 5))
     whole, salt = bytes(only(disk).content), salt_of(disk)
@@ -175,6 +177,7 @@ def test_a_log_of_the_first_format_stays_readable_and_goes_on_in_a_new_segment(
     assert (disk.entries[files[0]].content[8], disk.entries[files[-1]].content[8]) == (1, FORMAT)
 
 
+@pytest.mark.long
 def test_places_lead_into_packed_segments_too() -> None:
     disk = FaultyFileSystem()
     bench = Bench(disk, settings=PACKED)

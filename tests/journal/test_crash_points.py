@@ -10,7 +10,7 @@ import msgspec
 import pytest
 
 from gateway.disk.block import Compression
-from gateway.journal.cursor import Cursor, Full
+from gateway.journal.cursor import Cursor, OverflowPolicy
 from gateway.journal.settings import JournalSettings
 from tests.disk.faulty import Crash, FaultyFileSystem
 from tests.journal.support import (
@@ -54,7 +54,12 @@ class Story:
         self.epochs.append(journal.epoch)
         assert not [lane.missing for lane in bench.recovery.lanes if lane.missing or lane.unknown]
         cursor = journal.cursor(
-            "c", lane=N, streams=frozenset("a"), keep_ns=DAY_NS, max_bytes=1 << 30, full=Full.DROP_OLDEST
+            "c",
+            lane=N,
+            streams=frozenset("a"),
+            keep_ns=DAY_NS,
+            max_bytes=1 << 30,
+            full=OverflowPolicy.DROP_OLDEST,
         )
         self.check(bench)
         reader = journal.reader(cursor, cursor.low)
@@ -106,9 +111,11 @@ PACKED = msgspec.structs.replace(SMALL, compression=Compression.ZSTD, segment_by
 @pytest.mark.parametrize(
     ("seed", "settings"),
     [
-        (1, SMALL),
         (1, PACKED),
-        *(pytest.param(*other, marks=pytest.mark.long) for other in [(2, SMALL), (3, SMALL), (2, PACKED)]),
+        *(
+            pytest.param(*other, marks=pytest.mark.long)
+            for other in [(1, SMALL), (2, SMALL), (3, SMALL), (2, PACKED)]
+        ),
     ],
 )
 def test_a_crash_at_every_operation_loses_nothing_committed(
@@ -142,7 +149,7 @@ class ThinStory:
 
     def open(self) -> tuple[Bench, Cursor]:
         bench = Bench(self.disk, settings=self.settings)
-        return bench, bench.cursor(full=Full.THIN, max_bytes=8000)
+        return bench, bench.cursor(full=OverflowPolicy.THIN, max_bytes=8000)
 
     def run(self, count: int) -> None:
         """Accept so many, one a second. May end in `Crash`."""
@@ -183,7 +190,8 @@ THIN = msgspec.structs.replace(SMALL, segment_bytes=1600, cursor_save_ms=10_000)
 THIN_PACKED = msgspec.structs.replace(THIN, compression=Compression.ZSTD)
 
 
-@pytest.mark.parametrize("settings", [pytest.param(THIN, marks=pytest.mark.long), THIN_PACKED])
+@pytest.mark.long
+@pytest.mark.parametrize("settings", [THIN, THIN_PACKED])
 def test_a_crash_at_every_operation_of_thinning_loses_nothing_uncounted(
     settings: JournalSettings, salts: Callable[[int], None]
 ) -> None:

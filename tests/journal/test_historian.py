@@ -9,12 +9,12 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from gateway.core.quality import BAD, CLOCK_NOT_SYNCHRONISED, COMM_LOST, GOOD, UNCERTAIN
-from gateway.core.time_functions import Asked
+from gateway.core.time_functions import FunctionCall
 from gateway.disk.block import Compression
-from gateway.journal import historian, places
+from gateway.journal import historian, segment_index
 from gateway.journal.buckets import Bucket
 from gateway.journal.historian import HistoryError, Pages, Question
-from gateway.journal.samples import Gap, Sample, Why
+from gateway.journal.samples import Gap, GapReason, Sample
 from gateway.journal.settings import JournalSettings
 from tests.journal.historian_model import FAN, PUMP, Past, drive
 from tests.journal.support import SECOND_NS, N, everything
@@ -24,7 +24,7 @@ S = SECOND_NS
 
 @pytest.fixture(autouse=True)
 def _small_chunks(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(places, "CHUNK_BYTES", 300)
+    monkeypatch.setattr(segment_index, "CHUNK_BYTES", 300)
     monkeypatch.setattr("gateway.disk.segment._PACKED_STEP_BYTES", 1)
 
 
@@ -163,7 +163,7 @@ def test_devices_with_times_of_their_own_are_answered_together_as_one_by_one(
             from_ns=from_ns,
             to_ns=to_ns,
             every_ns=to_ns - from_ns,
-            functions=(Asked("mean"), Asked("delta"), Asked("std")),
+            functions=(FunctionCall("mean"), FunctionCall("delta"), FunctionCall("std")),
             own_ns=own,
         )
         rows = drive(past.historian().ask(question, past.now)).rows
@@ -210,7 +210,7 @@ def test_pages_of_any_size_put_together_are_the_whole(limit: int) -> None:
             past.restart(5 * S)
     rows = past.ask(from_ns=begin, to_ns=begin + 100 * S, limit=limit)
     assert [row for row in rows if isinstance(row, Sample)] == past.samples
-    assert [row.why for row in rows if isinstance(row, Gap)] == [Why.OFF]
+    assert [row.why for row in rows if isinstance(row, Gap)] == [GapReason.OFF]
 
 
 def test_a_value_that_does_not_change_holds_while_the_gateway_runs_and_not_a_second_longer() -> None:
@@ -229,7 +229,7 @@ def test_a_value_that_does_not_change_holds_while_the_gateway_runs_and_not_a_sec
     ]  # fmt: skip
     [gap] = past.ask(from_ns=begin + 300 * S, to_ns=begin + 1200 * S)
     assert isinstance(gap, Gap)
-    assert (gap.why, gap.from_ns - begin, gap.to_ns - begin) == (Why.OFF, 600 * S, 900 * S)
+    assert (gap.why, gap.from_ns - begin, gap.to_ns - begin) == (GapReason.OFF, 600 * S, 900 * S)
 
 
 def test_after_a_power_cut_values_hold_until_the_last_sign_of_life_on_the_disk() -> None:
@@ -267,7 +267,7 @@ def test_a_clock_set_forward_is_a_gap_and_one_set_back_counts_an_hour_twice() ->
     past.wait(60 * S)
     rows = past.ask(from_ns=begin, to_ns=begin + 7200 * S)
     assert [row.value if isinstance(row, Sample) else row.why for row in rows] == [
-        1.0, Why.STEPPED, 2.0, Why.STEPPED, 4.0,
+        1.0, GapReason.STEPPED, 2.0, GapReason.STEPPED, 4.0,
     ]  # fmt: skip
     gaps = [row for row in rows if isinstance(row, Gap)]
     assert [(gap.from_ns - begin, gap.to_ns - begin) for gap in gaps] == [
@@ -296,7 +296,7 @@ def test_what_is_damaged_is_a_gap_and_nothing_is_held_across_it() -> None:
     lost = [number for number in range(60) if float(number) not in values]
     assert len(lost) == 1
     [gap] = [row for row in rows if isinstance(row, Gap)]
-    assert gap.why is Why.DAMAGED
+    assert gap.why is GapReason.DAMAGED
     assert (gap.from_ns - begin, gap.to_ns - begin) == ((lost[0] - 1) * S, (lost[0] + 1) * S)
     place = rows.index(gap)
     assert rows[place - 1].value == lost[0] - 1  # type: ignore[union-attr]  # a sample stands there
@@ -433,7 +433,7 @@ def test_what_was_recorded_before_the_clock_was_set_is_found_where_it_belongs() 
 def test_before_and_after_the_clock_is_set_a_question_reads_only_what_it_needs(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr("gateway.journal.places.CHUNK_BYTES", 1000)
+    monkeypatch.setattr("gateway.journal.segment_index.CHUNK_BYTES", 1000)
     past = Past()
     true_ns = past.clock.wall_ns()
     past.clock.now_wall_ns = 1000 * S

@@ -16,7 +16,7 @@ from gateway.disk.filesystem import RealFileSystem
 from gateway.disk.record import OVERHEAD_BYTES
 from gateway.disk.segment import HEADER_BYTES, parse_name
 from gateway.journal.codec import RecordType
-from gateway.journal.cursor import Cursor, Full
+from gateway.journal.cursor import Cursor, OverflowPolicy
 from gateway.journal.journal import Journal, Writing
 from gateway.journal.settings import JournalSettings
 from tests.disk.faulty import FaultyFileSystem, Inode
@@ -249,7 +249,7 @@ def test_a_precise_cursor_is_saved_with_what_is_written_anyway(is_precise: bool,
 
 def test_a_cursor_nobody_asks_for_is_kept_until_it_is_forgotten() -> None:
     one = Bench(FaultyFileSystem())
-    one.cursor("old", full=Full.BLOCK, max_bytes=2000)
+    one.cursor("old", full=OverflowPolicy.BLOCK, max_bytes=2000)
     one.put(10)
     one.journal.close()
     two = again(one)
@@ -309,7 +309,7 @@ def test_what_was_acknowledged_is_not_counted_as_dropped() -> None:
 
 def test_block_pushes_back_until_a_tenth_below_and_drops_nothing() -> None:
     bench = Bench(FaultyFileSystem())
-    cursor = bench.cursor(max_bytes=20_000, full=Full.BLOCK)
+    cursor = bench.cursor(max_bytes=20_000, full=OverflowPolicy.BLOCK)
     count = 0
     while not bench.journal.is_blocked():
         count += len(bench.put(1))
@@ -359,6 +359,22 @@ def test_a_pause_within_a_boot_ages_but_one_over_a_boot_does_not(boot: str, ever
     clock.now_ns += 101 * SECOND_NS
     two.journal.maintain()
     assert two.backlog(cursor) == []
+
+
+def test_a_power_cut_that_is_longer_than_keep_loses_no_backlog() -> None:
+    """MicrosoftDocs/azure-docs#72820: values are kept for two hours, and the power is off for four."""
+    hour_ns = 3600 * SECOND_NS
+    bench = Bench(FaultyFileSystem())
+    bench.cursor(keep_ns=2 * hour_ns)
+    bench.put(100)
+    bench.clock.now_ns += 60 * SECOND_NS
+    bench.journal.maintain()
+    clock = ToldClock(wall_ns=bench.clock.now_wall_ns + 4 * hour_ns)
+    after = Bench(bench.disk.after_crash(0), clock=clock, boot_id="boot-2")
+    cursor = after.cursor(keep_ns=2 * hour_ns)
+    clock.now_ns += 60 * SECOND_NS
+    after.journal.maintain()
+    assert numbers(after.backlog(cursor)) == up_to(1, 100)
 
 
 def test_a_reader_does_not_deliver_what_was_dropped_meanwhile() -> None:
@@ -581,7 +597,7 @@ class Run:
 
     def cursor(self) -> Cursor:
         return self.journal.cursor(
-            "c", lane=N, streams=frozenset("a"), keep_ns=DAY_NS, max_bytes=1 << 30, full=Full.BLOCK
+            "c", lane=N, streams=frozenset("a"), keep_ns=DAY_NS, max_bytes=1 << 30, full=OverflowPolicy.BLOCK
         )
 
 

@@ -9,10 +9,10 @@ from pathlib import Path
 import pytest
 
 from gateway.core.point import Priority
-from gateway.journal.historian import Now, Question
+from gateway.journal.historian import Question, RunningEpoch
 from gateway.journal.inspection import look
 from gateway.journal.inventory import Missing
-from gateway.journal.samples import Gap, Sample, Why
+from gateway.journal.samples import Gap, GapReason, Sample
 from tests.disk.faulty import FaultyFileSystem, Inode
 from tests.journal.support import HERE, SECOND_NS, Bench, N, numbers
 
@@ -213,13 +213,13 @@ def test_history_does_not_draw_across_a_missing_file() -> None:
     remove(1)(disk)
     bench = Bench(disk)
     question = Question(wanted=lambda device, tag: tag == "t0", from_ns=0, to_ns=1 << 62)
-    pages = bench.journal.historian().ask(question, Now(before.clock.now_wall_ns, 2))
+    pages = bench.journal.historian().ask(question, RunningEpoch(before.clock.now_wall_ns, 2))
     try:
         while True:
             next(pages)
     except StopIteration as stop:
         rows = stop.value.rows
-    gaps = [row for row in rows if isinstance(row, Gap) and row.why is Why.DAMAGED]
+    gaps = [row for row in rows if isinstance(row, Gap) and row.why is GapReason.DAMAGED]
     assert len(gaps) == 1
     seen = [row.time_ns for row in rows if isinstance(row, Sample)]
     assert not [time_ns for time_ns in seen if gaps[0].from_ns < time_ns < gaps[0].to_ns]

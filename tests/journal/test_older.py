@@ -13,7 +13,7 @@ import pytest
 
 from gateway.core.point import Priority
 from gateway.disk.filesystem import RealFileSystem
-from gateway.journal.cursor import Full
+from gateway.journal.cursor import OverflowPolicy
 from tests.journal import support
 from tests.journal.support import SECOND_NS, Bench, N, numbers
 
@@ -59,7 +59,7 @@ def test_a_journal_of_the_first_format_that_was_killed_is_cut_and_goes_on(older:
 
 def test_segments_of_the_first_format_can_be_made_thinner(older: Path) -> None:
     bench = update()
-    cursor = bench.cursor("a", streams="a", full=Full.THIN, max_bytes=4000)
+    cursor = bench.cursor("a", streams="a", full=OverflowPolicy.THIN, max_bytes=4000)
     for _ in range(6):  # never so much at once that the oldest have to be dropped
         bench.put(2)
         bench.clock.now_ns += SECOND_NS

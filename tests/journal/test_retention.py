@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from gateway.journal.cursor import Full
-from gateway.journal.historian import Now, Question
+from gateway.journal.cursor import OverflowPolicy
+from gateway.journal.historian import Question, RunningEpoch
 from gateway.journal.journal import Journal
 from gateway.journal.retention import RetentionStats
 from gateway.journal.samples import Sample
@@ -164,7 +164,7 @@ def test_a_disk_that_is_full_at_once_gets_room_from_history(
 def test_thinning_a_backlog_leaves_history_that_was_delivered_and_tells_what_it_took() -> None:
     disk = FaultyFileSystem()
     bench = Keeping(disk, keep_ns=365 * DAY_NS, max_bytes=1 << 30)
-    cursor = bench.cursor(full=Full.THIN, max_bytes=20_000)
+    cursor = bench.cursor(full=OverflowPolicy.THIN, max_bytes=20_000)
     bench.live(200)
     assert cursor.low == (1, 200)
     for _ in range(600):  # the uplink is away
@@ -177,7 +177,7 @@ def test_thinning_a_backlog_leaves_history_that_was_delivered_and_tells_what_it_
     assert len(left) < 700
     pages = bench.journal.historian().ask(
         Question(wanted=lambda _, tag: tag == "t0", from_ns=0, to_ns=1 << 62, limit=10_000),
-        Now(bench.clock.wall_ns(), bench.journal.epoch),
+        RunningEpoch(bench.clock.wall_ns(), bench.journal.epoch),
     )
     rows = [row for row in drive(pages).rows if isinstance(row, Sample)]
     assert [row.value for row in rows] == [one.batch.values[0] for one in left]
@@ -196,6 +196,7 @@ def test_without_retention_segments_go_as_soon_as_they_were_delivered() -> None:
     assert bench.journal.stats().history is None
 
 
+@pytest.mark.long
 def test_a_start_with_a_long_history_reads_no_sealed_segment() -> None:
     disk = FaultyFileSystem()
     bench = Keeping(disk, keep_ns=365 * DAY_NS, max_bytes=1 << 30)
@@ -219,4 +220,4 @@ def test_months_of_history_keep_no_memory_for_each_minute() -> None:
     bench.cursor()
     bench.live(500)
     assert len(bench.journal._lanes[N]._marks) < 5
-    assert len(bench.journal._lanes[N].places._books) <= 2
+    assert len(bench.journal._lanes[N].places._builders) <= 2

@@ -14,7 +14,7 @@ from gateway.core.batch import Batch, Kind
 from gateway.core.point import Priority
 from gateway.core.quality import BAD, COMM_LOST, GOOD
 from gateway.disk.block import Compression
-from gateway.journal.cursor import Cursor, Full
+from gateway.journal.cursor import Cursor, OverflowPolicy
 from gateway.journal.reader import Record
 from tests.disk.faulty import FaultyFile, FaultyFileSystem, Inode
 from tests.journal.support import LAYOUT, SECOND_NS, SMALL, Bench, N, everything, numbers, rewritten
@@ -27,7 +27,7 @@ BOTH = pytest.mark.parametrize("settings", [PLAIN, PACKED])
 
 def open_thin(disk: FaultyFileSystem, settings: object = PLAIN) -> tuple[Bench, Cursor]:
     bench = Bench(disk, settings=settings)  # type: ignore[arg-type]  # a parameter of pytest
-    return bench, bench.cursor(full=Full.THIN, max_bytes=BOUND)
+    return bench, bench.cursor(full=OverflowPolicy.THIN, max_bytes=BOUND)
 
 
 def missing(record: Record, column: int) -> int:
@@ -163,6 +163,7 @@ def test_a_reader_in_the_middle_of_what_is_rewritten_misses_nothing(settings: ob
     assert bench.journal.stats().quarantined_ranges == 0
 
 
+@pytest.mark.long
 def test_a_disk_without_room_for_it_drops_instead_and_goes_on_once_there_is_room(
     caplog: pytest.LogCaptureFixture,
 ) -> None:

@@ -26,7 +26,7 @@ from gateway.management.configuration_setup import ConfigurationPorts, configura
 from gateway.management.request import Caller, Request
 from gateway.management.rights import RIGHTS
 from gateway.management.router import Router
-from gateway.plan.trial import Tried, try_out
+from gateway.plan.trial import TrialResult, try_out
 from gateway.users.store import Role
 
 ROOT = Path(__file__).parents[2]
@@ -59,7 +59,7 @@ class Rig:
         )
         self.router = Router(made.routes())
 
-    async def try_out(self, files: Mapping[str, bytes | None]) -> Tried:
+    async def try_out(self, files: Mapping[str, bytes | None]) -> TrialResult:
         instead = {self.home / name: data for name, data in files.items()}
         return try_out(self.home, instead, state=self.state).below(self.home)
 

@@ -21,7 +21,7 @@ from gateway.management.configuration_files import ConfigurationFiles
 from gateway.management.configuration_secrets import SecretsResource
 from gateway.management.configuration_setup import ConfigurationPorts, configuration_resource
 from gateway.management.request import Answer, Caller, Refused, Request, Route
-from gateway.plan.trial import Tried
+from gateway.plan.trial import TrialResult
 from tests.aio.memory import LoopClock
 from tests.virtual_time import run
 
@@ -72,8 +72,8 @@ class Rig:
         self.reloads += 1
         return ()
 
-    async def try_out(self, _files: Mapping[str, bytes | None]) -> Tried:
-        return Tried(errors=(), warnings=(), version="1", effect=None)
+    async def try_out(self, _files: Mapping[str, bytes | None]) -> TrialResult:
+        return TrialResult(errors=(), warnings=(), version="1", effect=None)
 
     def ask(self, method: str, name: str = "", value: str = "", **body: object) -> Answer:
         """Returns once nothing is on trial any more."""

@@ -14,7 +14,7 @@ from drivers.dnp3.quality import Flags, flags_of
 from drivers.iec104.quality import QUALITIES, descriptor
 from drivers.iec104.wire.elements import Quality as Flag
 from drivers.modbus.address import parse
-from drivers.modbus.register_map import Served, Sheet
+from drivers.modbus.register_map import RegisterMap, Served
 from drivers.modbus.server_link import ModbusExposed
 from drivers.modbus.wire.pdu import ExceptionCode, Table
 from gateway.config.load import load
@@ -86,7 +86,7 @@ def on_modbus(quality: int) -> str:
         holds=False, quality_at=None, is_writable=False,
     )  # fmt: skip
     look: Any = image.snapshot
-    read = Sheet(Table.HOLDING_REGISTERS, [served]).read(0, 1, look, 1)
+    read = RegisterMap(Table.HOLDING_REGISTERS, [served]).read(0, 1, look, 1)
     if isinstance(read, ExceptionCode):
         return f"exception {int(read)}"
     assert read == b"\0\7"
@@ -150,9 +150,8 @@ def test_the_tables_are_what_the_code_does() -> None:
 
 
 def test_the_example_is_sound(tmp_path: Path) -> None:
-    block = re.search(r"```yaml\n(.*?)```", DOCUMENT.read_text(), re.DOTALL)
-    assert block is not None
-    (tmp_path / "gateway.yaml").write_text(AROUND + block[1])
+    [block] = re.findall(r"```yaml\n(.*?)```", DOCUMENT.read_text(), re.DOTALL)
+    (tmp_path / "gateway.yaml").write_text(AROUND + block)
     made = compile_site(load(tmp_path, kinds()))
     assert (len(made.bridges.bridges), len(made.site.expose)) == (1, 1)
 

@@ -134,6 +134,7 @@ def test_what_comes_with_the_gateway_is_there() -> None:
     assert all(DocumentKinds()[name] is not None for name in DocumentKinds())
 
 
+@pytest.mark.long
 def test_a_gateway_without_the_folder_of_a_driver_runs_the_others(tmp_path: Path) -> None:
     for folder in ("gateway", "drivers"):
         shutil.copytree(

@@ -14,7 +14,7 @@ from gateway.core.point import Priority
 from gateway.delivery.deliveries import missing
 from gateway.disk.block import Compression
 from gateway.disk.record import Position
-from gateway.journal.cursor import Full
+from gateway.journal.cursor import OverflowPolicy
 from gateway.plan.compiled import compile_site
 from gateway.plan.history_rule import history_streams
 from gateway.plan.kinds import kinds
@@ -70,7 +70,7 @@ def test_lanes_divide_the_journal_and_a_rule_stays_within_its_lane(tmp_path: Pat
 def test_thin_has_segments_that_can_be_made_thinner_and_spares_alarms(tmp_path: Path) -> None:
     thin = site(tmp_path, buffer=", full: thin")
     buffer = thin.publish[0].model.buffer
-    assert [full_of(buffer, lane) for lane in LANES] == [Full.DROP_OLDEST, Full.THIN]
+    assert [full_of(buffer, lane) for lane in LANES] == [OverflowPolicy.DROP_OLDEST, OverflowPolicy.THIN]
     assert segment_bytes(thin, buffer, Priority.NORMAL) == buffer.max_bytes // 16
     assert _settings(thin).segment_bytes == buffer.max_bytes // 16
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from gateway.plan.trial import Effect, Tried
+from gateway.plan.trial import Effect, TrialResult
 from gateway.plan.trial_apart import try_out_apart
 
 SITE = """\
@@ -30,7 +30,7 @@ def home(tmp_path: Path) -> Path:
     return tmp_path
 
 
-def tried(home: Path, **files: str | None) -> Tried:
+def tried(home: Path, **files: str | None) -> TrialResult:
     instead = {
         home / name.replace("__", "/").replace("_yaml", ".yaml"): None if text is None else text.encode()
         for name, text in files.items()
@@ -54,6 +54,7 @@ def test_files_that_are_new_or_gone_count(home: Path) -> None:
     assert not (home / "devices" / "press.yaml").exists()
 
 
+@pytest.mark.long
 def test_faults_name_files_as_people_know_them(home: Path) -> None:
     (fault,) = tried(home, devices__oven_yaml=OVEN.replace("unit: 1", "unit: x")).errors
     assert fault.startswith("devices/oven.yaml:1:33: found 'x', expected")

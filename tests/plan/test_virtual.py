@@ -321,6 +321,23 @@ def test_the_time_is_the_newest_of_the_devices_where_each_gave_one(tmp_path: Pat
     assert second.received_ns == plant.clock.now_ns
 
 
+@pytest.mark.parametrize(("before_ns", "is_the_devices"), [(5_000_000, False), (60 * S, True), (-1, True)])
+def test_an_event_in_transit_is_not_dated_before_the_result_that_it_replaces(
+    tmp_path, before_ns, is_the_devices
+):
+    """Else a mean would take it for a late one, and hold the result before it until the next change."""
+    plant = Plant(tmp_path, "sum: {expr: pump-1/u + pump-2/u}")
+    plant.clock.now_ns += 100 * S
+    now_ns = plant.clock.wall_ns()
+    plant.read("pump-2", 2, 0)
+    plant.read("pump-1", 1, 1, True, source_time_ns=now_ns - 70 * S)
+    assert plant.records("hall")[-1].source_time_ns is None
+    plant.clock.now_ns += 1_000_000
+    plant.read("pump-2", 3, 0, source_time_ns=now_ns - before_ns)
+    last = plant.records("hall")[-1]
+    assert (last.values, last.source_time_ns) == ((4.0,), (now_ns - before_ns,) if is_the_devices else None)
+
+
 def test_a_counter_adds_up_and_remembers_over_a_reload(tmp_path: Path) -> None:
     tags = (
         "energy: {expr: prev + pump-1/u * dt, start: 100}",

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from gateway.aio.clock import SystemClock
-from gateway.api.documents import ContentRequest, DocumentRefusal, DocumentsView, MayNotLook
+from gateway.api.documents import ContentForbidden, ContentRequest, DocumentRefusal, DocumentsView
 from gateway.cli.documents_client import as_text
 from gateway.cli.documents_log import log_lines
 from gateway.core.document import DOCUMENT_BYTES_MAX, Document, DocumentKind
@@ -82,7 +82,7 @@ def test_who_looks_at_a_document_sees_what_was_said_when_it_was_refused(tmp_path
             assert [(one.destination, one.text) for one in shown.refusals] == [
                 ("emr", f"{id_[0]}/1: Jane Doe is not there")
             ]
-            with pytest.raises(MayNotLook):
+            with pytest.raises(ContentForbidden):
                 await requests.readable(wanted, may_look=False)
 
     asyncio.run(work())
@@ -110,7 +110,7 @@ def test_on_a_terminal_it_is_lines_of_text_or_nothing() -> None:
 def test_a_document_is_shown_to_readers_alone_and_each_look_is_written_down(tmp_path: Path) -> None:
     found, refused, large, gone = asyncio.run(looks(tmp_path))
     assert found == SECRET
-    assert isinstance(refused, MayNotLook)
+    assert isinstance(refused, ContentForbidden)
     assert "joe may not look at documents, expected a user of `documents: readers`" in str(refused)
     assert "expected 16777216 at most: send it to a folder with `replay`" in str(large)
     assert "is not there" in str(gone)
@@ -123,6 +123,7 @@ def test_a_document_is_shown_to_readers_alone_and_each_look_is_written_down(tmp_
     assert len(lines) == 3, "nobody looked at what could not be shown"
 
 
+@pytest.mark.long
 def test_a_large_original_comes_part_by_part_and_is_one_look(tmp_path: Path) -> None:
     data = random.Random(1).randbytes(DOCUMENT_BYTES_MAX + 1)
 
@@ -137,7 +138,7 @@ def test_a_large_original_comes_part_by_part_and_is_one_look(tmp_path: Path) -> 
                 found += part
             assert size == len(data)
             await requests.original(wanted, may_look=True, begin=PART_BYTES)  # which follows nothing
-            with pytest.raises(MayNotLook):
+            with pytest.raises(ContentForbidden):
                 await requests.original(wanted, may_look=False, begin=PART_BYTES)
             return found
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import errno
 import logging
 import os
@@ -120,6 +121,32 @@ def test_systemd_gets_the_datagram(kind: str, tmp_path: Path, monkeypatch: pytes
         monkeypatch.setenv("NOTIFY_SOCKET", name)
         notify_systemd("READY=1")
         assert systemd.recv(100) == b"READY=1"
+
+
+def test_a_systemd_that_reads_nothing_holds_up_nobody(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    journal, status = Journal(), ["first"]
+    room = int(Path("/proc/sys/net/unix/max_dgram_qlen").read_text())
+
+    async def main() -> None:
+        watchdog = Watchdog(ask=journal.ask, silent=journal.silent, status=lambda: status[-1], limit_s=4)
+        task = asyncio.create_task(watchdog.run())
+        await asyncio.sleep(room + 5.5)
+        status.append("second")
+        await asyncio.sleep(5)
+        with contextlib.suppress(BlockingIOError):
+            while True:
+                assert b"second" not in systemd.recv(100)
+        await asyncio.sleep(1)
+        assert systemd.recv(100) == b"WATCHDOG=1\nSTATUS=second"
+        task.cancel()
+
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd:
+        systemd.bind(str(tmp_path / "notify"))
+        systemd.setblocking(False)
+        monkeypatch.setenv("NOTIFY_SOCKET", str(tmp_path / "notify"))
+        run(main())
 
 
 # The writer's side

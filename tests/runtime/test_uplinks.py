@@ -12,7 +12,7 @@ import pytest
 from gateway.core.driver import LinkState
 from gateway.core.errors import LinkError
 from gateway.flow.uplink import UplinkReport
-from gateway.runtime.uplinks import Running, Uplinks
+from gateway.runtime.uplinks import RunningUplink, Uplinks
 
 S = 1_000_000_000
 
@@ -56,7 +56,7 @@ class Site:
         )
         self.uplinks = Uplinks(**parts, clock=clock, fleet=none)
         for name, far in self.far.items():
-            self.uplinks._running[name] = Running(none, none, far)  # type: ignore[arg-type]  # a stand-in
+            self.uplinks._running[name] = RunningUplink(none, none, far)  # type: ignore[arg-type]  # a stand-in
 
     def after(self, seconds: int) -> tuple[str, ...]:
         """What is said after so long."""

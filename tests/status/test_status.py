@@ -24,12 +24,13 @@ S = 1_000_000_000
 class Clock:
     def __init__(self) -> None:
         self.now_ns = 100 * S
+        self.boot_wall_ns = 1_700_000_000 * S
 
     def monotonic_ns(self) -> int:
         return self.now_ns
 
     def wall_ns(self) -> int:
-        return 1_700_000_000 * S + self.now_ns
+        return self.boot_wall_ns + self.now_ns
 
     def is_synchronised(self) -> bool:
         return True
@@ -47,7 +48,7 @@ class Plant:
         self.image = Image(self.layouts)
         scans = {"fast": SimpleNamespace(every_ns=S), "slow": SimpleNamespace(every_ns=3600 * S)}
         hub: Any = SimpleNamespace(image=self.image, position=(1, 0))
-        site: Any = SimpleNamespace(scans=scans, name="g", site="s")
+        site: Any = SimpleNamespace(scans=scans, name="g", site="s", version="1")
         self.status = Status(hub=hub, parts=dict, clock=self.clock, site=site)
 
     def read(self, value: int | None, quality: int = 0) -> None:
@@ -88,6 +89,14 @@ def test_bad_stays_bad_however_old(plant: Plant) -> None:
     plant.read(None, BAD | COMM_LOST)
     plant.clock.now_ns += 100_000 * S
     assert set(plant.shown().values()) == {(None, "bad/comm-lost")}
+
+
+def test_a_clock_that_is_set_a_day_ahead_adds_nothing_to_the_uptime(plant: Plant) -> None:
+    """influxdata/telegraf#7018: a Raspberry Pi learned the time after 30 s, and was up for a day and 30 s."""
+    plant.clock.now_ns += 30 * S
+    plant.clock.boot_wall_ns += 86_400 * S
+    plant.status._parts = lambda: {"journal": Wires()}  # type: ignore[assignment]  # every status has one
+    assert plant.status.status().uptime_s == 30
 
 
 class Box(Part):

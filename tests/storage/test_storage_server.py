@@ -53,7 +53,7 @@ def test_nobody_hears_healthy_while_writes_are_refused(monkeypatch: pytest.Monke
 def test_a_watch_ends_where_its_member_hears_nothing_of_the_store(monkeypatch: pytest.MonkeyPatch) -> None:
     """As etcd-io/etcd#8980: a word from a member that stands still would let the client wait for ever."""
     monkeypatch.setattr("gateway.storage.copy.WORD_S", 0.05)
-    monkeypatch.setattr(storage_service, "SILENT_S", 0.3)
+    monkeypatch.setattr(storage_service, "SILENT_S", 600)
 
     async def run() -> None:
         async with serving() as it:
@@ -61,6 +61,7 @@ def test_a_watch_ends_where_its_member_hears_nothing_of_the_store(monkeypatch: p
             answers = aiter(it.storage.Watch(m.WatchRequest()))
             await anext(answers)
             assert (await anext(answers)).changes == []  # it goes on for a while
+            monkeypatch.setattr(storage_service, "SILENT_S", 0.3)
 
             async def to_the_end() -> None:
                 async for _ in answers:

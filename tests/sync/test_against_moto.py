@@ -12,7 +12,7 @@ import pytest
 
 from gateway.core.point import Point, ValueType
 from gateway.core.quality import GOOD
-from gateway.sync.messages import Wish, decode
+from gateway.sync.messages import DesiredChange, decode
 from gateway.sync.other_side import OtherSide, SavedSide
 from gateway.sync.replica import State
 from gateway.sync.shadow import Shadow, SyncedTag
@@ -47,8 +47,8 @@ def test_shadow_is_that_of_aws_iot() -> None:
     for number, (update, expected) in enumerate(zip(history, theirs, strict=True)):
         if "desired" in update:
             wish = decode(json.dumps(update).encode())
-            assert isinstance(wish, Wish)
-            ours.wish(wish, 1_000 + number, site="cloud")
+            assert isinstance(wish, DesiredChange)
+            ours.desire(wish, 1_000 + number, site="cloud")
         for tag, value in update.get("reported", {}).items():
             ours.read(tag, value, GOOD)
         found: dict[str, Any] = {

@@ -1,4 +1,4 @@
-"""What counts where both sides changed the same, as each line of the manual says (shadow-manager#121)."""
+"""What counts where both sides changed the same, as each line of the manual says."""
 
 from __future__ import annotations
 
@@ -46,6 +46,7 @@ def both(rule: BothChanged, before: Any, by_gateway: Any, by_cloud: Any) -> tupl
     ],
 )
 def test_table_of_the_manual_is_true(rule: BothChanged, said: str, expected: object) -> None:
+    """aws-greengrass-shadow-manager#121: its manual did not say which change counts."""
     [line] = [line for line in TABLE.splitlines() if re.match(rf"\| .*`{rule}`", line)]
     assert said in line
     assert both(rule, 50, 70, 80) == expected

@@ -9,10 +9,10 @@ from typing import Any
 import pytest
 
 from gateway.api.cluster import (
+    Applied,
     ChangesView,
     ChangeView,
     ClusterRequest,
-    Done,
     Interest,
     KeysView,
     KeyView,
@@ -53,14 +53,18 @@ class Store:
         return self.files.get(value)
 
     def execute(
-        self, request: ClusterRequest, *, done: Callable[[KeyView | KeysView | Done], None], refused: object
+        self,
+        request: ClusterRequest,
+        *,
+        done: Callable[[KeyView | KeysView | Applied], None],
+        refused: object,
     ) -> None:
         if request.action == "put":
             self.changes.append(
                 ChangeView(revision=len(self.changes) + 1, key=request.key, value=request.value)
             )
             self.changed.set()
-            done(Done(done="", revision=len(self.changes)))
+            done(Applied(done="", revision=len(self.changes)))
         else:
             held = {one.key: KeyView(key=one.key, value=one.value) for one in self.changes}
             done(KeysView(revision=len(self.changes), keys=tuple(held.values()), is_all=True))

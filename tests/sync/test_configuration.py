@@ -13,7 +13,7 @@ from gateway.disk.filesystem import RealFileSystem
 from gateway.plan.trial import try_out
 from gateway.sync.both_changed import BothChanged
 from gateway.sync.configuration import SharedConfiguration
-from gateway.sync.messages import Wish
+from gateway.sync.messages import DesiredChange
 from gateway.sync.other_side import OtherSide, SavedSide
 from gateway.sync.replica import State
 from tests.virtual_time import run
@@ -57,7 +57,7 @@ class Rig:
     async def want(self, at_ms: int | None = None, **files: str) -> dict[str, str]:
         """What is said of them."""
         values = {f"desired/{name}": text for name, text in files.items()}
-        self.shared.hear(Wish(values=values, at_ms=at_ms))
+        self.shared.hear(DesiredChange(values=values, at_ms=at_ms))
         await self.shared.look()
         return self.told("delta")
 

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from tests.drivers.can.slcan_wire import slcan_wire
-from tests.patience import patience
+from tests.patience import patience, within
 from tests.peers import mosquitto, require
 from tests.simulate.simulator import gateway as say
 from tests.system.listeners import Heard, PahoListener
@@ -127,6 +127,7 @@ def test_people_far_away_acknowledge_by_message(
         people.wait_for(lambda one: "found no object" in one.json.get("error", ""), "a refusal")
 
 
+@pytest.mark.long
 def test_no_change_is_lost_while_the_broker_is_away(
     tmp_path: Path, plant: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:
@@ -156,6 +157,7 @@ def test_no_change_is_lost_while_the_broker_is_away(
         assert [states[number] for number in sorted(states)][:6] == ["active", "cleared"] * 3
 
 
+@pytest.mark.long
 def test_an_opc_ua_client_acknowledges_what_the_gateway_watches(
     plant: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:
@@ -178,7 +180,7 @@ def test_an_opc_ua_client_acknowledges_what_the_gateway_watches(
             events.put_nowait(event)
 
     async def next_of_tag() -> Any:
-        while (event := await asyncio.wait_for(events.get(), patience(20))).SourceName != "d1/sp":
+        while (event := await within(20, events.get())).SourceName != "d1/sp":
             pass
         return event
 
@@ -201,6 +203,7 @@ def test_an_opc_ua_client_acknowledges_what_the_gateway_watches(
     assert gateway.audit("alarms")[-1]["by"] == alarm["by"]
 
 
+@pytest.mark.long
 def test_faults_that_an_engine_reports_are_in_the_list(make_gateway: Callable[..., Gateway]) -> None:
     low_oil, nothing = "00FF64000101FFFF", "00FF00000000FFFF"  # DM1: SPN 100, FMI 1; no fault
     with slcan_wire() as (here, there):

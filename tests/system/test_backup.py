@@ -35,6 +35,7 @@ def command(*words: str | Path) -> str:
 
 @pytest.mark.interop
 @pytest.mark.kills
+@pytest.mark.long
 def test_all_that_was_committed_is_delivered_from_a_backup(
     tmp_path: Path, background: Background, make_gateway: Callable[..., Gateway]
 ) -> None:

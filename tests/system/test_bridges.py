@@ -153,6 +153,7 @@ def test_a_dead_source_is_said_and_a_target_that_comes_back_gets_what_is_now(
     assert shown(board) == 40.0, "and keeps what it had"
 
 
+@pytest.mark.long
 def test_a_reload_writes_only_for_what_is_new(
     plant: Plant, board: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:
@@ -183,6 +184,7 @@ def test_a_reload_writes_only_for_what_is_new(
     client.close()
 
 
+@pytest.mark.long
 def test_the_example_runs_as_it_is(make_gateway: Callable[..., Gateway]) -> None:
     """But for its ports: other tests run at the same time."""
     example = ROOT / "configs" / "bridge"
@@ -209,6 +211,7 @@ def test_the_example_runs_as_it_is(make_gateway: Callable[..., Gateway]) -> None
         client.close()
 
 
+@pytest.mark.long
 def test_what_people_substituted_goes_over_a_bridge_also_after_a_restart(
     plant: Plant, board: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:

@@ -67,11 +67,10 @@ def changes(values: list[Any]) -> list[Any]:
     return [value for value, _ in groupby(values)]
 
 
+@pytest.mark.long
 @pytest.mark.interop
 @pytest.mark.skipif(not SHARED.is_dir(), reason="the shared recordings are not here")
-@pytest.mark.parametrize(
-    "ending", ["log", *(pytest.param(other, marks=pytest.mark.long) for other in ("asc", "blf"))]
-)
+@pytest.mark.parametrize("ending", ["log", "asc", "blf"])
 def test_a_tractor_gives_the_same_values_from_each_recording(
     ending: str, tmp_path: Path, make_gateway: Callable[..., Gateway]
 ) -> None:
@@ -200,6 +199,7 @@ class BabblingNode:
         os.close(self._adapter)
 
 
+@pytest.mark.long
 def test_a_babbling_node_takes_nothing_from_a_modbus_site(
     plant: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:

@@ -391,6 +391,7 @@ def test_retained_and_waiting_commands_are_not_executed_at_a_start(own: Callable
     assert not rig.answers("sp", "away")
 
 
+@pytest.mark.long
 def test_a_payload_beyond_all_limits_is_answered_and_the_link_stays(own: Callable[..., Rig]) -> None:
     """MQTT 3.1.1 has no word for how much we take: the broker sends it all."""
     rig = own()
@@ -430,6 +431,7 @@ def test_killed_in_the_middle_of_a_command_it_answers_unknown_and_does_not_do_it
     assert rig.audited("interrupted") == ["accepted", "unknown"]
 
 
+@pytest.mark.long
 def test_a_stop_in_the_middle_of_a_command_is_answered_and_quick(own: Callable[..., Rig]) -> None:
     rig = own(timeout="30s")
     rig.gateway.start()

@@ -79,7 +79,7 @@ def disk(tmp_path: Path) -> Iterator[FailingDisk]:
 
 @pytest.mark.interop
 @pytest.mark.kills
-@pytest.mark.parametrize("on_failure", ["stop", "live_only"])
+@pytest.mark.parametrize("on_failure", ["stop", pytest.param("live_only", marks=pytest.mark.long)])
 def test_a_disk_that_fails_stops_it_or_leaves_it_live(
     on_failure: str,
     disk: FailingDisk,

@@ -146,6 +146,7 @@ def test_opendnp3_controls_and_the_device_has_it(plant: Plant, master: tuple[Gat
     assert commands("AnalogCommandEvent") == [(7, "NO_SELECT"), (-7, "SUCCESS")]
 
 
+@pytest.mark.long
 def test_opendnp3_sets_a_deadband(plant: Plant, master: tuple[Gateway, Dnp3Master]) -> None:
     gateway, found = master
     found.tell("deadband 0 2")
@@ -159,6 +160,7 @@ def test_opendnp3_sets_a_deadband(plant: Plant, master: tuple[Gateway, Dnp3Maste
     assert told == [4, 7, 10], "the first after it was written, then only moves of more than 2"
 
 
+@pytest.mark.long
 def test_opendnp3_assigns_classes(plant: Plant, master: tuple[Gateway, Dnp3Master]) -> None:
     gateway, found = master
 
@@ -181,6 +183,7 @@ def test_opendnp3_assigns_classes(plant: Plant, master: tuple[Gateway, Dnp3Maste
     assert 78 not in found.values("Counter", 0, is_event=True)
 
 
+@pytest.mark.long
 def test_opendnp3_freezes_and_is_told(master: tuple[Gateway, Dnp3Master]) -> None:
     _gateway, found = master
     found.tell("freeze ImmediateFreeze")
@@ -214,6 +217,7 @@ def test_opendnp3_clears_a_counter_and_the_device_goes_on(
     assert set(static()) == {3}, "the clear is not forgotten"
 
 
+@pytest.mark.long
 def test_opendnp3_finds_several_outstations_behind_one_port(
     plant: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:
@@ -240,9 +244,8 @@ def test_opendnp3_finds_several_outstations_behind_one_port(
             found.close()
 
 
-@pytest.mark.parametrize(
-    "way", ["tls", "serial", *(pytest.param(way, marks=pytest.mark.long) for way in ("called", "udp"))]
-)
+@pytest.mark.long
+@pytest.mark.parametrize("way", ["tls", "serial", "called", "udp"])
 def test_opendnp3_over_every_other_wire(
     plant: Plant, make_gateway: Callable[..., Gateway], tmp_path: Path, way: str
 ) -> None:

@@ -69,6 +69,7 @@ def write_map(gateway: Gateway, *, more: str = "") -> None:
     file.write_text(MAP % more)
 
 
+@pytest.mark.long
 @pytest.mark.kills
 def test_each_result_arrives_once_however_often_the_gateway_is_killed(
     tmp_path: Path, make_gateway: Callable[..., Gateway]

@@ -69,6 +69,7 @@ def command(gateway: Gateway, *words: str, code: int = 0) -> str:
     return said
 
 
+@pytest.mark.long
 @pytest.mark.kills
 def test_every_file_arrives_once_at_both_destinations_however_often_it_is_killed(
     tmp_path: Path, make_gateway: Callable[..., Gateway]

@@ -133,6 +133,7 @@ def test_what_makes_no_sense_is_refused_with_words(
         assert said in answer.json["error"]
 
 
+@pytest.mark.long
 def test_tools_find_the_gateway_of_their_folder_and_name_tags_that_are_none(
     plant: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:

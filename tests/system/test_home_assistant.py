@@ -86,6 +86,7 @@ def test_points_appear_are_switched_and_go(
         until(lambda: {*configs()} == {"temp"}, "what went while the gateway was down to go, too")
 
 
+@pytest.mark.long
 @pytest.mark.interop
 @pytest.mark.kills
 def test_values_that_nobody_retains_come_again_when_it_has_started(

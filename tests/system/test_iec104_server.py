@@ -172,6 +172,7 @@ def test_c104_commands_and_the_device_has_it(plant: Plant, centre: tuple[Gateway
     assert issuers == {"scada:127.0.0.1"}
 
 
+@pytest.mark.long
 def test_over_tls_only_who_shows_a_certificate_is_served(
     plant: Plant, make_gateway: Callable[..., Gateway], tmp_path: Path
 ) -> None:

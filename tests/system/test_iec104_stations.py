@@ -83,6 +83,7 @@ def events(state: Path) -> list[int]:
     ]
 
 
+@pytest.mark.long
 def test_what_a_station_was_acknowledged_outlives_a_kill(
     make_gateway: Callable[..., Gateway], background: Background
 ) -> None:

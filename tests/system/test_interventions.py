@@ -124,6 +124,7 @@ def await_values_of(gateway: Gateway, tag: str) -> None:
     until(lambda: gateway.points().get(tag, {}).get("quality") == "good", f"{tag} to be read")
 
 
+@pytest.mark.long
 def test_a_calculated_counter_goes_on_after_a_restart(
     plant: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:
@@ -161,6 +162,7 @@ def test_what_cannot_be_told_forbids_every_command(
         station.close()
 
 
+@pytest.mark.long
 def test_history_and_every_server_say_what_is_substituted(
     plant: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:

@@ -146,6 +146,7 @@ def test_a_site_without_certificates_does_not_load_what_makes_them(
     assert "/cryptography/" not in loaded
 
 
+@pytest.mark.long
 @pytest.mark.kills
 @pytest.mark.parametrize("case", ["refused", "held", "frozen"])
 def test_a_stop_while_the_broker_does_not_answer(
@@ -176,6 +177,7 @@ def test_a_stop_while_the_broker_does_not_answer(
         print(f"{case}: {took_s:.1f} s")
 
 
+@pytest.mark.long
 @pytest.mark.kills
 @pytest.mark.parametrize("case", ["silent", "refused"])
 def test_a_stop_while_the_device_is_dead(
@@ -197,6 +199,7 @@ def test_a_stop_while_the_device_is_dead(
         assert gateway.stop()[0] == 0
 
 
+@pytest.mark.long
 @pytest.mark.kills
 def test_a_stop_at_the_very_start(make_gateway: Callable[..., Gateway], plant: Plant) -> None:
     gateway = make_gateway(site({"d1": plant}, dead_port()))
@@ -232,6 +235,7 @@ def test_it_starts_without_plant_and_broker_and_tells(
     assert gateway.log.count("link is down") == 2
 
 
+@pytest.mark.long
 @pytest.mark.kills
 def test_unresolvable_hosts_do_not_stop_it(make_gateway: Callable[..., Gateway], plant: Plant) -> None:
     config = site({"d1": plant}, 1883)
@@ -314,6 +318,7 @@ def test_a_journal_that_cannot_be_opened_is_said_in_one_line(
     assert len(elsewhere.log.splitlines()) == 1, elsewhere.log
 
 
+@pytest.mark.long
 @pytest.mark.kills
 def test_two_gateways_do_not_share_a_journal(
     make_gateway: Callable[..., Gateway], plant: Plant, tmp_path: Path
@@ -373,6 +378,7 @@ def test_a_reload_restarts_only_what_changed(
         assert "links_restarted=1 uplinks_restarted=0" in gateway.reload()
         until(lambda: plants["d1"].accepted == 2, "the link to come back")
         assert plants["d2"].accepted == 1
+        assert [link["name"] for link in gateway.status()["links"]] == ["d1", "d2"]
 
         config["links"]["d3"] = {**config["links"]["d1"], "host": f"127.0.0.1:{third.port}"}
         config["devices"]["d3"] = {"link": "d3", "unit": 1, "tags": counting_tags("fast")}
@@ -449,6 +455,7 @@ def test_a_reload_keeps_the_backlog_also_of_what_was_on_its_way(
         assert silent > 8
 
 
+@pytest.mark.long
 @pytest.mark.interop
 @pytest.mark.kills
 def test_a_topic_that_changes_leaves_nothing_behind(
@@ -519,6 +526,7 @@ def test_a_wrong_configuration_is_refused_whole_and_the_old_one_stays(
     assert gateway.stop()[0] == 0
 
 
+@pytest.mark.long
 @pytest.mark.kills
 def test_a_rule_that_goes_leaves_its_backlog_and_says_so(
     make_gateway: Callable[..., Gateway], plant: Plant

@@ -175,6 +175,7 @@ def exchange(port: int, data: bytes, *, answers: int = 1) -> bytes:
         return found
 
 
+@pytest.mark.long
 @pytest.mark.interop
 @pytest.mark.kills
 def test_a_batch_that_a_stop_interrupts_arrives_whole_when_it_is_sent_again(

@@ -14,8 +14,9 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric import rsa
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
-from drivers.opcua.certificates import CertificateFolder, make_certificate
-from tests.patience import patience
+from drivers.opcua.certificates import CertificateFolder
+from drivers.opcua.own_certificate import make_certificate
+from tests.patience import patience, within
 from tests.peers import LOOPBACK, require
 from tests.system.plant import ANSWERS_WITHIN, Plant
 from tests.system.process import Gateway
@@ -129,6 +130,7 @@ def test_a_client_writes_and_reads_what_happened_also_after_a_restart(
     assert state_of(gateway, "link mes:certificate ends") == "cleared"
 
 
+@pytest.mark.long
 def test_an_alarm_of_the_plant_is_acknowledged_by_a_client(
     plant: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:
@@ -151,13 +153,13 @@ def test_an_alarm_of_the_plant_is_acknowledged_by_a_client(
         subscription = await client.create_subscription(50, events)
         await subscription.subscribe_alarms_and_conditions(evtypes=ua.ObjectIds.AlarmConditionType)
         await client.get_node(SETPOINT).write_value(ua.Variant(80, ua.VariantType.Int64))
-        came = await asyncio.wait_for(events.queue.get(), patience(10))
+        came = await within(10, events.queue.get())
         await client.get_node(came.NodeId).call_method(
             ua.NodeId(ua.ObjectIds.AcknowledgeableConditionType_Acknowledge),
             came.EventId,
             ua.LocalizedText("on my way"),
         )
-        seen = await asyncio.wait_for(events.queue.get(), patience(10))
+        seen = await within(10, events.queue.get())
         return [(one.SourceName, one.Severity, getattr(one, "AckedState/Id")) for one in (came, seen)]
 
     assert ask(gateway, work) == [("d1/sp", 500, False), ("d1/sp", 500, True)]

@@ -75,6 +75,7 @@ def check_rows(found: list[Any], *, unit: int, plant: Plant) -> None:
 # Broker away
 
 
+@pytest.mark.long
 @pytest.mark.interop
 @pytest.mark.kills
 @pytest.mark.parametrize("live_first", [False, True])
@@ -227,6 +228,7 @@ def test_a_full_buffer_that_is_thinned_covers_the_outage_and_says_what_is_missin
         print(f"{gone} scans thinned out, {told} values counted at the gaps")
 
 
+@pytest.mark.long
 @pytest.mark.interop
 @pytest.mark.kills
 def test_a_rule_that_spills_writes_only_what_the_broker_does_not_acknowledge(
@@ -288,6 +290,7 @@ def test_a_rule_that_spills_writes_only_what_the_broker_does_not_acknowledge(
         )  # some of the twenty may have been heard though nobody acknowledged them
 
 
+@pytest.mark.long
 @pytest.mark.interop
 @pytest.mark.kills
 def test_a_full_buffer_that_blocks_pauses_reading_and_goes_on_by_itself(
@@ -361,6 +364,7 @@ def test_a_refused_topic_is_set_aside_and_the_rest_flows(
         assert "not authorized" in gateway.log.lower()
 
 
+@pytest.mark.long
 @pytest.mark.interop
 @pytest.mark.kills
 @pytest.mark.parametrize("version", ["5", "3.1.1"])

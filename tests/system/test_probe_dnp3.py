@@ -17,6 +17,7 @@ from tests.system.process import Gateway
 pytestmark = pytest.mark.kills
 
 
+@pytest.mark.long
 def test_a_gateway_is_asked_for_files_attributes_and_told_the_time(
     tmp_path: Path, make_gateway: Callable[..., Gateway], monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -105,6 +105,7 @@ def test_corrections_at_send_reach_what_waits_and_every_value_arrives_once(rig: 
     assert {*texts} == {"auto"}, "the backlog has the old text"
 
 
+@pytest.mark.long
 @pytest.mark.interop
 @pytest.mark.kills
 def test_ten_corrections_under_load_lose_no_value_and_no_link(
@@ -145,6 +146,7 @@ def test_ten_corrections_under_load_lose_no_value_and_no_link(
             assert served - len(counts) <= 1, "the last one may have been on its way"
 
 
+@pytest.mark.long
 @pytest.mark.interop
 @pytest.mark.kills
 def test_a_topic_that_is_changed_back_while_values_wait_holds_nobody_up(rig: Any) -> None:
@@ -165,6 +167,7 @@ def test_a_topic_that_is_changed_back_while_values_wait_holds_nobody_up(rig: Any
     assert counts[-1] == max(counts), "an old value came last"
 
 
+@pytest.mark.long
 @pytest.mark.interop
 @pytest.mark.kills
 def test_what_ran_before_the_journal_stays_as_it_was_recorded(rig: Any) -> None:
@@ -197,6 +200,7 @@ def test_what_ran_before_the_journal_stays_as_it_was_recorded(rig: Any) -> None:
     assert sorted(counts) == list(range(1, len(counts) + 1)), "a value is missing"
 
 
+@pytest.mark.long
 @pytest.mark.interop
 @pytest.mark.kills
 def test_a_topic_corrected_while_the_gateway_is_down_is_that_of_what_waited(rig: Any) -> None:

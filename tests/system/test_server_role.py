@@ -176,6 +176,7 @@ def test_mbpoll_reads_and_writes_it(plant: Plant, served: tuple[Gateway, ModbusT
     assert read.returncode == 0
 
 
+@pytest.mark.long
 def test_many_clients_and_requests_glued_together(
     plant: Plant, served: tuple[Gateway, ModbusTcpClient]
 ) -> None:
@@ -205,6 +206,7 @@ def test_many_clients_and_requests_glued_together(
             plug.close()
 
 
+@pytest.mark.long
 def test_a_reload_keeps_the_server_unless_it_changed(
     plant: Plant, served: tuple[Gateway, ModbusTcpClient]
 ) -> None:
@@ -223,6 +225,7 @@ def test_a_reload_keeps_the_server_unless_it_changed(
     fresh.close()
 
 
+@pytest.mark.long
 def test_a_reload_of_something_else_keeps_clients_and_a_device_that_moves_to_another_link_is_shown_from_there(
     plant: Plant, served: tuple[Gateway, ModbusTcpClient]
 ) -> None:
@@ -247,6 +250,7 @@ def test_a_reload_of_something_else_keeps_clients_and_a_device_that_moves_to_ano
     fresh.close()
 
 
+@pytest.mark.long
 def test_a_point_whose_device_is_gone_from_the_configuration_is_a_fault_and_the_server_goes_on(
     plant: Plant, served: tuple[Gateway, ModbusTcpClient]
 ) -> None:

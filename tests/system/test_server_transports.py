@@ -175,6 +175,7 @@ def test_a_role_may_what_the_configuration_says_and_nobody_else_anything(
     viewer.close()
 
 
+@pytest.mark.long
 def test_over_udp_a_client_that_left_makes_room_for_the_next(plant: Plant, served: Served) -> None:
     for value in range(900, 905):  # two are let in at once, and none of them says good bye
         client = ModbusUdpClient(LOOPBACK, port=served.gateway.server_port("udp"), timeout=patience(5))
@@ -185,6 +186,7 @@ def test_over_udp_a_client_that_left_makes_room_for_the_next(plant: Plant, serve
     assert served.gateway.server("udp")["refused_total"] == 0
 
 
+@pytest.mark.long
 def test_rtu_over_tcp(plant: Plant, served: Served) -> None:
     client = ModbusTcpClient(
         LOOPBACK, port=served.gateway.server_port("rtu_over_tcp"), framer=FramerType.RTU, timeout=patience(5)
@@ -194,6 +196,7 @@ def test_rtu_over_tcp(plant: Plant, served: Served) -> None:
     client.close()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("mode", ["rtu", "ascii"])
 def test_a_slave_on_a_serial_line(mode: str, plant: Plant, served: Served) -> None:
     line = served.lines[mode]
@@ -210,6 +213,7 @@ def test_a_slave_on_a_serial_line(mode: str, plant: Plant, served: Served) -> No
     client.close()
 
 
+@pytest.mark.long
 def test_the_delimiter_of_an_ascii_line_changes_where_a_master_says_so(served: Served) -> None:
     change = ascii_.encode(UNIT, bytes.fromhex("08 0003 2300"))  # to "#", clause 6.8.1
     unknown = ascii_.encode(UNIT, bytes.fromhex("63"))
@@ -228,6 +232,7 @@ def _line_of(wire: Any) -> bytes:
     return heard
 
 
+@pytest.mark.long
 def test_a_slave_among_others_answers_only_for_itself(plant: Plant, served: Served) -> None:
     """mbpoll asks; another slave, which is only its bytes, answers on the same wire."""
     line = served.lines["rtu"]

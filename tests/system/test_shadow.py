@@ -69,6 +69,7 @@ def test_what_the_cloud_wants_is_written_and_reported(
         assert cloud.shadow.delta == {}
 
 
+@pytest.mark.long
 def test_what_was_wanted_during_an_outage_waits_for_a_person(
     tmp_path: Path, plant: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:
@@ -127,6 +128,7 @@ def test_what_is_set_at_the_gateway_is_what_is_wanted(
         assert plant.writes == [(1, 100, 70)]
 
 
+@pytest.mark.long
 def test_documents_are_files_on_the_gateway(
     tmp_path: Path, plant: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:

@@ -71,6 +71,7 @@ def test_by_hand_it_is_said_who_is_silent_and_what_is_refused(tmp_path: Path) ->
     assert "outstation 12, asked by master 1: no response within 5 s" in str(silent.exception)
 
 
+@pytest.mark.long
 def test_by_hand_it_ends_where_nobody_reads_what_it_prints(tmp_path: Path) -> None:
     (tmp_path / "gateway.yaml").write_text(SITE)
 
@@ -92,6 +93,7 @@ def test_by_hand_it_ends_where_nobody_reads_what_it_prints(tmp_path: Path) -> No
         asyncio.run(ask(running.port))
 
 
+@pytest.mark.long
 @pytest.mark.kills
 def test_a_gateway_finds_both_outstations_behind_one_port(
     tmp_path: Path, make_gateway: Callable[..., Gateway]

@@ -100,6 +100,7 @@ def test_a_gateway_reads_the_machine_of_its_own_configuration(
         until(lambda: len(values()) == 12, "it has the certificate that the gateway trusts")
 
 
+@pytest.mark.long
 def test_it_is_browsed_and_written_by_hand(tmp_path: Path, site: Path) -> None:
     with simulator(str(site), "--listen", "127.0.0.1:0", protocol="opcua", folder=tmp_path) as running:
 

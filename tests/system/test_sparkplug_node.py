@@ -47,9 +47,9 @@ class Host:
                 self.said.append(self._program.ask(f"{topic} {payload.hex()}"))
         return self.said
 
-    def kinds(self, since: int = 0) -> list[str]:
+    def kinds(self, since: int = 0, *, without: str = "") -> list[str]:
         """NBIRTH, DDATA …, from message number `since` on, those in a row that are the same once."""
-        found = [one["kind"] for one in self.follow()[since:]]
+        found = [one["kind"] for one in self.follow()[since:] if one["kind"] != without]
         return [kind for at, kind in enumerate(found) if not at or kind != found[at - 1]]
 
     def data(self, device: str, since: int = 0) -> list[dict[str, Any]]:
@@ -202,6 +202,7 @@ def test_cuts_and_kills_lose_nothing_that_was_committed(
                 assert not wrong_values(f"d{unit}", row, unit=unit, served=plant.counts[unit])
 
 
+@pytest.mark.long
 def test_values_wait_for_the_primary_host_and_survive_it_and_the_broker(
     tmp_path: Path, background: Background, make_gateway: Callable[..., Gateway]
 ) -> None:
@@ -246,7 +247,8 @@ def test_values_wait_for_the_primary_host_and_survive_it_and_the_broker(
         assert gateway.stop()[0] == 0
         host.await_kind("NDEATH")
         assert host.faults == []
-        assert host.kinds() == [*["NBIRTH", "DBIRTH", "DDATA"] * 3, "NDEATH"]
+        kinds = host.kinds(without="NDATA")  # the node's own figures come once a minute
+        assert kinds == [*["NBIRTH", "DBIRTH", "DDATA"] * 3, "NDEATH"]
         assert host.data("d1")[0]["values"][0]["historical"]
         counts = sorted(told(host, "d1"))
         assert counts == list(range(counts[0], counts[-1] + 1))
@@ -269,6 +271,7 @@ def test_the_broker_is_found_where_the_primary_host_is(
         assert host.said[0]["bdSeq"] == 1  # one connection came to nothing
 
 
+@pytest.mark.long
 def test_a_host_sets_what_a_rule_lets_it_and_sees_devices_go_and_come(
     tmp_path: Path, background: Background, make_gateway: Callable[..., Gateway]
 ) -> None:
@@ -313,6 +316,7 @@ def test_a_host_sets_what_a_rule_lets_it_and_sees_devices_go_and_come(
         assert host.faults == []
 
 
+@pytest.mark.long
 def test_the_example_runs_as_it_is_and_takes_a_command(
     tmp_path: Path, make_gateway: Callable[..., Gateway]
 ) -> None:

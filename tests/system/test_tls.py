@@ -83,6 +83,7 @@ def test_both_sides_show_certificates_and_faults_are_named(
         assert gateway.stop()[0] == 0
 
 
+@pytest.mark.long
 @pytest.mark.interop
 @pytest.mark.kills
 def test_a_certificate_that_has_ended_is_named(

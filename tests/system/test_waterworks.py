@@ -17,6 +17,7 @@ pytestmark = [pytest.mark.interop, pytest.mark.kills]
 EXAMPLE = ROOT / "configs" / "waterworks"
 
 
+@pytest.mark.long
 def test_a_control_room_sees_and_controls_what_is_behind_two_protocols(
     make_gateway: Callable[..., Gateway],
 ) -> None:

@@ -17,12 +17,13 @@ LOOPBACK: Final = "127.0.0.1"
 READY_S: Final = 20.0  # a start
 STOP_S: Final = 5.0  # what the gateway promises for SIGTERM
 LOOK_S: Final = 0.01  # between two looks at something outside this process
+LOOK_MAX_S: Final = 0.05  # `until` looks less often the longer it waits: a look costs both processes
 T = TypeVar("T")
 
 
 def until(true: Callable[[], T], what: str | Callable[[], str], *, within_s: float = READY_S) -> T:
     """The first truthy result of `true`, asked again until it comes; fails with `what` where it does not."""
-    limit = Limit(within_s)
+    limit, pause_s = Limit(within_s), LOOK_S
     while True:
         found = true()
         if found:
@@ -30,7 +31,8 @@ def until(true: Callable[[], T], what: str | Callable[[], str], *, within_s: flo
         if limit.passed():
             missing = what if isinstance(what, str) else what()
             raise AssertionError(f"not within {within_s:g} s of an idle machine: {missing}")
-        time.sleep(LOOK_S)
+        time.sleep(pause_s)
+        pause_s = min(pause_s * 1.1, LOOK_MAX_S)
 
 
 class Background:

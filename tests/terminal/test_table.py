@@ -242,7 +242,7 @@ def test_a_bridge_shows_which_target_does_not_have_its_value() -> None:
         name="a-*/x → c-*/x", targets=2, states={"sent": 1, "waiting": 1}, trouble="c-2/x: no answer"
     )
     text = draw(fed(status=plant_status(bridges=(fine, wrong))), width=120)
-    assert "a/x → b/x up 1 targets  5 written" in text
+    assert "a/x → b/x up 1 target  5 written" in text
     assert "a-*/x → c-*/x down 2 targets  c-2/x: no answer  0 written" in text
 
 

@@ -9,6 +9,7 @@ import subprocess
 import sys
 import tempfile
 import time
+from collections.abc import Callable
 from pathlib import Path
 
 from gateway.config.values import duration_ns
@@ -17,7 +18,8 @@ from tests.firmware_bridge.damaged_answers import damaged_answers
 from tests.peers import mosquitto
 from tests.system.waiting import ROOT, Background
 from tests.torture.kills import BROKER, Campaign
-from tests.torture.soak import soak
+from tests.torture.plant_soak import soak_plant
+from tests.torture.soak import Soaked, soak
 
 LONG_FORM_KILLS = 100  # from here on each kind of moment must have been struck
 
@@ -48,9 +50,11 @@ def kills(count: int, *, seed: int, for_s: float | None, keep: bool) -> int:
     return 0 if is_good else 1
 
 
-def soaks(months: float, *, seed: int) -> int:
-    """Months in virtual time; 1: something grew or was lost."""
-    soaked = soak(months, seed=seed, say=lambda line: print(f"torture: {line}", file=sys.stderr, flush=True))
+def soaks(campaign: Callable[..., Soaked], length: float, *, seed: int) -> int:
+    """Months or days in virtual time; 1: something grew or was lost."""
+    soaked = campaign(
+        length, seed=seed, say=lambda line: print(f"torture: {line}", file=sys.stderr, flush=True)
+    )
     for fault in soaked.faults:
         print(f"torture: {fault}", file=sys.stderr)
     print(soaked.line())
@@ -82,6 +86,7 @@ def main() -> int:
     parser = argparse.ArgumentParser(prog="script/torture", description=__doc__)
     parser.add_argument("--kills", type=int, metavar="N", help="kill the gateway under load so many times")
     parser.add_argument("--soak", type=float, metavar="MONTHS", help="run so long in virtual time")
+    parser.add_argument("--plant", type=float, metavar="DAYS", help="the same with the whole plant")
     parser.add_argument("--fuzz", type=int, metavar="N", help="every property with so many examples")
     parser.add_argument(
         "--boards", type=int, metavar="N", help="so many damaged messages between boards and client"
@@ -93,15 +98,17 @@ def main() -> int:
     options = parser.parse_args()
     seed = random.SystemRandom().randrange(10**6) if options.seed is None else options.seed
     for_s = None if options.duration is None else duration_ns(options.duration) / 1e9
-    if {options.kills, for_s, options.soak, options.fuzz, options.boards} == {None}:
-        parser.error("nothing to do: --kills N, --soak MONTHS, --fuzz N, --boards N")
+    if {options.kills, for_s, options.soak, options.plant, options.fuzz, options.boards} == {None}:
+        parser.error("nothing to do: --kills N, --soak MONTHS, --plant DAYS, --fuzz N, --boards N")
     code = 0
     if options.boards is not None:
         code |= boards(options.boards, seed=seed)
     if options.fuzz is not None:
         code |= fuzz(options.fuzz, only=options.only)
     if options.soak is not None:
-        code |= soaks(options.soak, seed=seed)
+        code |= soaks(soak, options.soak, seed=seed)
+    if options.plant is not None:
+        code |= soaks(soak_plant, options.plant, seed=seed)
     if options.kills is not None or for_s is not None:
         code |= kills(options.kills or 1 << 30, seed=seed, for_s=for_s, keep=options.keep)
     return code

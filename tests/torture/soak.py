@@ -30,6 +30,8 @@ SLACK: Final = {"objects": 300, "blocks": 1500, "journal_bytes": 200_000, "audit
 SLACK_OTHERS: Final = 2
 SHOWN: Final = ("objects", "blocks", "tasks", "timers", "open files", "journal_bytes")
 QUIET_S: Final = 300  # for everything to be delivered again
+LOOKS: Final = 3  # for one sample
+LOOKS_APART_S: Final = 1.7  # no scan period is a multiple of it
 
 
 class Sample(msgspec.Struct, frozen=True):
@@ -87,6 +89,15 @@ def growth(samples: list[Sample]) -> list[str]:
     return found
 
 
+async def least_of(count: Callable[[], dict[str, int]]) -> dict[str, int]:
+    """The smallest of each count over a few looks: one may fall into a scan, with its timers and bytes."""
+    least = count()
+    for _ in range(LOOKS - 1):
+        await asyncio.sleep(LOOKS_APART_S)
+        least = {name: min(now, least.get(name, now)) for name, now in count().items()}
+    return least
+
+
 class Soak:
     """`run`, once."""
 
@@ -107,7 +118,7 @@ class Soak:
             async with self.site.running():
                 for cycle in range(cycles):
                     await self._cycle()
-                    samples.append(self._sample((cycle + 1) * self._cycle_hours))
+                    samples.append(await self._sample((cycle + 1) * self._cycle_hours))
                     say(samples[-1].line())
 
         run(main(), limit_ns=round((cycles + 1) * self._cycle_hours * HOUR_NS))
@@ -215,9 +226,8 @@ class Soak:
 
     # What there is
 
-    def _sample(self, hour: float) -> Sample:
-        site, gateway = self.site, self.site.gateway
-        loop: Any = asyncio.get_running_loop()
+    async def _sample(self, hour: float) -> Sample:
+        gateway = self.site.gateway
         status = gateway.status.status()
         (uplink,) = status.uplinks
         if uplink.dropped_total or uplink.quarantined_total or status.journal.damaged_total:
@@ -227,6 +237,13 @@ class Soak:
         crashes = gateway._supervisor.crashes
         if any(crashes.values()):
             self._faults.append(f"hour {hour}: crashed: {crashes}")
+        del status, uplink
+        return Sample(hour, await least_of(self._count))
+
+    def _count(self) -> dict[str, int]:
+        site, gateway = self.site, self.site.gateway
+        loop: Any = asyncio.get_running_loop()
+        (uplink,) = gateway.status.status().uplinks
         counts = {
             "tasks": len(asyncio.all_tasks()),
             "timers": len([timer for timer in loop._scheduled if not timer.cancelled()]),
@@ -241,11 +258,11 @@ class Soak:
             if family.kind == "gauge":
                 for sample in family.samples:
                     counts[sys.intern(f"{family.name} {sample.labels}")] = int(sample.value)
-        del status, uplink
+        del uplink
         gc.collect()
         counts["objects"] = len(gc.get_objects())
         counts["blocks"] = sys.getallocatedblocks()
-        return Sample(hour, counts)
+        return counts
 
 
 def _reset(network: Network) -> None:

@@ -11,6 +11,15 @@ from tests.torture.soak import WARM_UP, Sample, Soak, growth
 pytestmark = pytest.mark.simulation
 
 
+def test_six_rounds_of_outages_leave_nothing_behind_and_lose_nothing(tmp_path: Path) -> None:
+    soaked = Soak(tmp_path, seed=3, cycle_hours=0.5, scan="30s").run(cycles=6)
+    assert not soaked.faults, "\n".join(soaked.faults)
+    assert len(soaked.outages) == 8
+    assert min(soaked.outages.values()) == 6
+    assert soaked.values > 375
+
+
+@pytest.mark.long
 def test_a_day_of_outages_leaves_nothing_behind_and_loses_nothing(tmp_path: Path) -> None:
     soaked = Soak(tmp_path, seed=3, cycle_hours=2, scan="30s").run(cycles=12)
     print(soaked.line())

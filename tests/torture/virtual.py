@@ -101,6 +101,10 @@ class LoopJournal(Journal):
         self._commit_soon(self._commit_s)
         return super().append(*args, **options)
 
+    def append_all(self, *args: Any, **options: Any) -> Group:
+        self._commit_soon(self._commit_s)
+        return super().append_all(*args, **options)
+
     def maintain(self) -> None:
         super().maintain()
         if any(lane.log.waiting_bytes() for lane in self._each_lane):
@@ -160,7 +164,7 @@ class Subscriber:
     def _on_data(self, wire: Wire, data: bytes) -> None:
         wire.sent.clear()
         data = self._early.pop(wire, b"") + data
-        while (size := _packet_size(data)) is not None and size <= len(data):
+        while (size := packet_size(data)) is not None and size <= len(data):
             self._packet(wire, data[:size])
             data = data[size:]
         if data:
@@ -173,7 +177,7 @@ class Subscriber:
             self.connects += 1
             wire.feed(b"\x20\x02\x00\x00")
         elif kind == 3:  # PUBLISH, §3.3
-            body = packet[1 + _varint_size(packet) :]
+            body = packet[1 + varint_size(packet) :]
             (length,) = struct.unpack_from(">H", body)
             topic, rest = body[2 : 2 + length].decode(), body[2 + length :]
             if flags >> 1 & 3:  # PUBACK, §3.4
@@ -220,13 +224,13 @@ class CountingPlc(Plc):
         return super().respond(unit, pdu)
 
 
-def _varint_size(data: bytes) -> int:
+def varint_size(data: bytes) -> int:
     return next((n for n in range(1, 5) if n < len(data) and not data[n] & 0x80), 0)
 
 
-def _packet_size(data: bytes) -> int | None:
+def packet_size(data: bytes) -> int | None:
     """MQTT 3.1.1 §2.2.3: seven bits a byte, the lowest first. None while it is not all there."""
-    size = _varint_size(data)
+    size = varint_size(data)
     if not size:
         return None
     return 1 + size + sum((data[1 + n] & 0x7F) << 7 * n for n in range(size))
@@ -332,7 +336,7 @@ class VirtualSite:
         }
         for name, stand_in in stand_ins.items():
             setattr(loop, name, stand_in)
-        with _in_the_loop(self.disk):
+        with in_the_loop(self.disk):
             self.gateway = Gateway(self.config, state=self.state, clock=self.clock)
             task = asyncio.create_task(self.gateway.run(load(self.config, kinds())))
             try:
@@ -348,7 +352,7 @@ class VirtualSite:
 
 
 @contextmanager
-def _in_the_loop(disk: SmallDisk) -> Iterator[None]:
+def in_the_loop(disk: SmallDisk) -> Iterator[None]:
     with (
         patch("gateway.runtime.store.RealFileSystem", lambda: disk),
         patch("gateway.runtime.store.Journal", LoopJournal),

@@ -8,14 +8,8 @@ from typing import Any
 import pytest
 
 from gateway.core.document import Document
-from gateway.translate.document import (
-    DocumentSpec,
-    FieldSpec,
-    Form,
-    OutputSpec,
-    SetSpec,
-    compile_document_map,
-)
+from gateway.translate.document import compile_document_map
+from gateway.translate.document_spec import DocumentSpec, FieldSpec, Form, OutputSpec, SetSpec
 from gateway.translate.faults import RuleError
 from gateway.translate.json_document import KIND
 

@@ -12,15 +12,8 @@ from hypothesis import strategies as st
 
 from gateway.core.document import ABSENT, DOCUMENT_BYTES_MAX, Document
 from gateway.translate import document
-from gateway.translate.document import (
-    DocumentSpec,
-    DocumentTranslator,
-    FieldSpec,
-    Form,
-    OutputSpec,
-    SetSpec,
-    compile_document_map,
-)
+from gateway.translate.document import DocumentTranslator, compile_document_map
+from gateway.translate.document_spec import DocumentSpec, FieldSpec, Form, OutputSpec, SetSpec
 from gateway.translate.faults import RuleError
 from gateway.translate.json_document import KIND
 

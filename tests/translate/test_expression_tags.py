@@ -127,6 +127,7 @@ def source_of(chance: random.Random) -> str:
     return "".join(parts)
 
 
+@pytest.mark.long
 @settings(max_examples=20, deadline=None)
 @given(st.integers(0, 2**32))
 def test_ten_thousand_sources_never_hang_and_never_escape(seed: int) -> None:

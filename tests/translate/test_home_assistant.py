@@ -14,12 +14,12 @@ from gateway.core.batch import Batch
 from gateway.core.point import Layout, Point, Value, ValueType
 from gateway.core.quality import BAD, COMM_LOST
 from gateway.translate.command import CommandSpec, ParsedCommand
-from gateway.translate.home_assistant import NUMBER_MAX, Entity, Home, discovery, identifier
+from gateway.translate.home_assistant import NUMBER_MAX, DiscoverySettings, Entity, discovery, identifier
 from gateway.translate.payload import Format
 from gateway.translate.rule import RuleSpec
 from gateway.translate.translator import TranslationMap, Translator, compile_map
 
-HOME = Home(prefix="homeassistant", gateway="gw1", status_topic="gateway/gw1/status")
+HOME = DiscoverySettings(prefix="homeassistant", gateway="gw1", status_topic="gateway/gw1/status")
 LABELS = ((0, "off"), (1, 'au"to'), (2, "off"))
 POINTS = {
     "temp": Point(device="p 7", tag="temp", type=ValueType.FLOAT, unit="°C"),

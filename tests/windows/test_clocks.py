@@ -86,7 +86,7 @@ def test_a_month_does_not_end_an_hour_early_in_summer_time(tmp_path: Path) -> No
 
 
 def test_each_hour_of_the_night_with_two_two_oclocks_is_told(tmp_path: Path) -> None:
-    """02:00 comes twice: each is an hour of its own."""
+    """home-assistant/core#102984: 02:00 came twice, and an hourly meter counted both hours as one."""
     site = Site(tmp_path, "energy: {expr: delta(pump-1/i), every: 1h}", start_ns=at(2026, 10, 25, 1))
     for number in range(4 * 60):
         site.read(0, number, True)

@@ -24,14 +24,14 @@ def run(site: Site, seconds: int, value: float = 10) -> None:
 
 
 def test_values_right_after_the_start_are_counted(tmp_path: Path) -> None:
-    """influxdata/telegraf#4394."""
+    """influxdata/telegraf#4394: values that came before the aggregator ran were left out."""
     site = Site(tmp_path, "count: {expr: count(pump-1/u), every: 1m}")
     run(site, 61)
     assert site.told["hall/count"][0] == (60.0, 0, START)
 
 
 def test_a_restart_in_the_middle_loses_nothing_that_was_read(tmp_path: Path) -> None:
-    """Azure/iotedge#6949."""
+    """Azure/iotedge#6949: a restart after 30 s of a minute lost the 30 values counted so far."""
     site = Site(tmp_path, "count: {expr: count(pump-1/u), every: 1m}")
     run(site, 30)
     site.restart(5)
@@ -40,6 +40,7 @@ def test_a_restart_in_the_middle_loses_nothing_that_was_read(tmp_path: Path) -> 
 
 
 def test_a_device_that_is_away_after_a_restart_takes_nothing_from_a_total(tmp_path: Path) -> None:
+    """home-assistant/core#94653: an integral began at zero if its source was unavailable after a restart."""
     site = Site(
         tmp_path, "energy: {expr: total(pump-1/u), every: 1h}", "rise: {expr: delta(pump-1/i), every: 1h}"
     )
@@ -125,3 +126,38 @@ def test_a_reload_shows_each_tag_as_the_new_configuration_has_it(tmp_path: Path)
         layout.show_as(shown)
     [hall] = [one for one in after.layouts if "a" in one.index]
     assert hall.points[0].description == "new"
+
+
+@pytest.mark.parametrize("more", ["", ", late: 1h"])
+@pytest.mark.parametrize("busy_s", [61, 125])
+def test_a_first_value_before_the_end_of_a_span_is_noticed_leaves_its_own_span_partial(
+    tmp_path: Path, busy_s: int, more: str
+) -> None:
+    """A slow start: nobody looked at the clock."""
+    site = Site(tmp_path, f"mean: {{expr: mean(pump-1/u), every: 1m{more}}}")
+    site.now_ns += busy_s * SECOND
+    run(site, 120)
+    own_ns = START + busy_s // 60 * 60 * SECOND
+    assert site.told["hall/mean"][-2:] == [(10.0, PARTLY, own_ns), (10.0, 0, own_ns + 60 * SECOND)]
+
+
+def test_so_it_does_with_the_time_just_past(tmp_path: Path) -> None:
+    site = Site(tmp_path, "total: {expr: total(pump-1/u), over: 6m}")
+    site.now_ns += 7 * SECOND
+    run(site, 380)
+    whole = [value for value, quality, _ in site.told["hall/total"] if not quality]
+    assert whole
+    assert whole == pytest.approx([1.0] * len(whole))
+
+
+@pytest.mark.parametrize("more", ["", ", late: 1h"])
+@pytest.mark.parametrize("silent_s", [4, 9])
+def test_a_span_that_ends_between_a_restart_and_the_first_value_is_partial(
+    tmp_path: Path, silent_s: int, more: str
+) -> None:
+    site = Site(tmp_path, f"count: {{expr: count(pump-1/u), every: 1m{more}}}")
+    run(site, 50)
+    site.restart(5)
+    site.wait(silent_s)
+    run(site, 10)
+    assert site.told["hall/count"] == [(50.0 + (silent_s < 5), PARTLY, START)]

@@ -118,7 +118,7 @@ def test_hours_starts_and_counters_that_begin_anew(tmp_path: Path) -> None:
 
 
 def test_nan_is_counted_and_never_summed(tmp_path: Path) -> None:
-    """One of them would make every sum behind it none."""
+    """vespa-engine/vespa#37850: one NaN made sum, average and deviation of its whole group NaN."""
     names = ("mean", "min", "max", "std", "count", "last", "delta", "total")
     site = Site(
         tmp_path,
@@ -267,6 +267,7 @@ def test_days_and_months_are_those_of_the_zone() -> None:
         ("a: {expr: mean(pump-1/u) + 1, every: 1h}", "expected one function over time"),
         ("a: {expr: mean(pump-1/u), every: 7m}", "found '7m', expected a part of a day such as 15m"),
         ("a: {expr: mean(pump-1/on), every: 1h}", "mean of pump-1/on, which is bool"),
+        ("a: {expr: \"mean('on' if pump-1/on else 'off')\", every: 1h}", "gives a text, expected a number"),
         ("a: {expr: hours(pump-1/u), every: 1h}", "expected what is true or false"),
         ("a: {expr: max(a), every: 1h}", "a cycle: hall/a is made of itself"),
         ("a: {expr: max(pump-1/u), every: 1h, over: 1h}", "every and over, expected one of them"),

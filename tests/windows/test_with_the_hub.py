@@ -87,7 +87,12 @@ class PastHistory:
 
 
 def windows_of(
-    function: str, argument: float, now_ns: int, monotonic_ns: int, sources: tuple[Layout, ...] = (PUMP,)
+    function: str,
+    argument: float,
+    now_ns: int,
+    monotonic_ns: int,
+    sources: tuple[Layout, ...] = (PUMP,),
+    counts: tuple[Count, ...] = (),
 ) -> TimeWindows:
     """A tag over each hour of the first one of each source."""
     point = Point(device="hall", tag="it", type=ValueType.FLOAT)
@@ -110,7 +115,7 @@ def windows_of(
         for source in sources
     ]
     plan = WindowPlan(groups=tuple(groups), recorded=dict.fromkeys(sources, (0, 1)), zone=UTC)
-    return TimeWindows(plan, wall_ns=now_ns, monotonic_ns=monotonic_ns)
+    return TimeWindows(plan, wall_ns=now_ns, monotonic_ns=monotonic_ns, counts=counts)
 
 
 @pytest.mark.parametrize(
@@ -155,6 +160,34 @@ def test_a_new_tag_knows_what_the_history_knows(function: str, argument: float, 
     assert told.source_time_ns == start_ns
     assert told.values == (pytest.approx(wanted),)
     assert told.quality == 0
+
+
+def test_after_a_power_cut_the_journal_fills_what_was_not_saved() -> None:
+    """The span was saved after ten minutes. Of the twenty after them only the journal knows."""
+    past = Past()
+    clock = past.clock
+    past.wait(3600 * S - clock.wall_ns() % (3600 * S))
+
+    def read(windows: TimeWindows, value: float) -> None:
+        past.put(PUMP, (value, 0.0))
+        now_ns, monotonic_ns = clock.wall_ns(), clock.monotonic_ns()
+        batch = Batch(layout=PUMP, values=(value, 0.0), received_ns=now_ns, monotonic_ns=monotonic_ns)
+        assert list(windows.after(batch)) == []
+
+    before = windows_of("mean", 0, clock.wall_ns(), clock.monotonic_ns())
+    read(before, 10.0)
+    past.wait(600 * S)
+    saved = tuple(before.counts(clock.monotonic_ns))
+    read(before, 40.0)
+    past.wait(1200 * S)
+    after = windows_of("mean", 0, clock.wall_ns(), clock.monotonic_ns(), counts=saved)
+    read(after, 20.0)
+    filling = WindowFilling(lambda: after, PastHistory(past))
+    filling.each_second()
+    filling.each_second()
+    past.wait(1800 * S)
+    [told] = after.due(clock.wall_ns(), clock.monotonic_ns())
+    assert (told.values, told.quality) == ((pytest.approx((600 * 10 + 1200 * 40 + 1800 * 20) / 3600),), 0)
 
 
 @pytest.mark.parametrize(("devices_max", "questions"), [(100, 1), (1, 3)])

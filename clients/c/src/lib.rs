@@ -10,7 +10,7 @@ use std::time::Duration;
 use edge_gateway::{Client, Error, Kind, Options, Write};
 use serde::Deserialize;
 use serde_json::json;
-use tokio::runtime::Runtime;
+use tokio::runtime::{Builder, Runtime};
 
 use crate::calls::Session;
 
@@ -29,6 +29,18 @@ impl Open {
     {
         let task = self.runtime.spawn(work(self.session.clone()));
         self.runtime.block_on(task).unwrap_or_else(|error| Err(Failure::Words(format!("the call ended: {error}"))))
+    }
+}
+
+/// For the library's threads: SIGPIPE from a write to a closed connection would end the calling program.
+fn block_sigpipe() {
+    #[cfg(unix)]
+    // SAFETY: the set is initialised before it is used, and only this thread's mask changes
+    unsafe {
+        let mut signals = std::mem::zeroed();
+        libc::sigemptyset(&mut signals);
+        libc::sigaddset(&mut signals, libc::SIGPIPE);
+        libc::pthread_sigmask(libc::SIG_BLOCK, &signals, null_mut());
     }
 }
 
@@ -142,7 +154,8 @@ pub unsafe extern "C" fn eg_open(options: *const c_char, client: *mut *mut Open,
             authority: words.authority.map(Into::into),
             timeout: timeout.map_err(|wrong| Failure::Words(format!("timeout_s: {wrong}")))?,
         };
-        let runtime = Runtime::new().map_err(Error::from)?;
+        let runtime =
+            Builder::new_multi_thread().enable_all().on_thread_start(block_sigpipe).build().map_err(Error::from)?;
         let inside = runtime.enter();
         let session = Arc::new(Session::new(Client::new(words.addresses, options)?));
         drop(inside);

@@ -83,7 +83,8 @@ impl Attempts {
         self.site.leave(self.at);
         if Instant::now() >= self.end {
             let kind = if self.is_change && self.may_have_happened { Kind::Unknown } else { Kind::Unavailable };
-            let text = format!("no gateway answered within {:?}; the last one: {error}", self.within);
+            let address = &self.site.get(self.at).address;
+            let text = format!("no gateway answered within {:?}; the last one, {address}: {error}", self.within);
             return Err(Error::new(kind, text));
         }
         self.failures += 1;

@@ -36,6 +36,7 @@ SERIAL: Final = "slcan"
 MULTICAST: Final = "udp_multicast"
 BLOCK_MAX: Final = 4096
 _CLOCKS_APART_NS: Final = 60_000_000_000  # some adapters count from when they were plugged in
+_READ_BYTES: Final = 65_536
 _LINE_MAX: Final = 200  # the longest frame of CAN FD has 138 characters
 _CLASSIC_BYTES: Final = 8
 _STAMPS: Final = (0, 2, 4)  # bytes of the time that some adapters add
@@ -115,13 +116,14 @@ class SerialReader:
         """`port`: of pyserial."""
         self.unreadable = 0
         self._port: Final = port
+        port.timeout = 0  # a read gives what is there; `in_waiting` is only 0 or 1 for socket://
         self._rest = b""
 
     def read(self, wait_s: float) -> list[Frame]:
         """As `FrameReader.read`."""
         if not select.select([self._port], [], [], wait_s)[0]:
             return []
-        *lines, rest = (self._rest + self._port.read(self._port.in_waiting or 1)).split(b"\r")
+        *lines, rest = (self._rest + self._port.read(_READ_BYTES)).split(b"\r")
         self._rest = rest[-_LINE_MAX:]
         now_ns, frames = time.time_ns(), []
         for line in lines:

@@ -5,17 +5,17 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Final
 
-from drivers.can.canopen.pdo import Place
+from drivers.can.canopen.pdo import ObjectKey
 from drivers.can.wire.canopen.data_types import DATA_TYPES
 from drivers.can.wire.canopen.emergency import EmergencyMessage
 from drivers.can.wire.canopen.sdo_client import SdoResult
 
-ERROR_REGISTER: Final[Place] = (0x1001, 0)
-LAST_ERROR: Final[Place] = (0x1003, 1)
-VENDOR: Final[Place] = (0x1018, 1)
+ERROR_REGISTER: Final[ObjectKey] = (0x1001, 0)
+LAST_ERROR: Final[ObjectKey] = (0x1003, 1)
+VENDOR: Final[ObjectKey] = (0x1018, 1)
 GENERIC_ERROR: Final = 0x1000  # of a node that keeps no list of its errors
 
-_NAMES: Final[Mapping[Place, tuple[str, Callable[[bytes], str]]]] = {
+_NAMES: Final[Mapping[ObjectKey, tuple[str, Callable[[bytes], str]]]] = {
     VENDOR: ("vendor", lambda data: f"0x{int.from_bytes(data, 'little'):08X}"),
     (0x1018, 2): ("product", lambda data: f"0x{int.from_bytes(data, 'little'):08X}"),
     (0x1018, 3): ("revision", lambda data: f"0x{int.from_bytes(data, 'little'):08X}"),
@@ -36,7 +36,7 @@ class Introduction:
         self._places: Final = [ERROR_REGISTER, *_NAMES]
 
     @property
-    def place(self) -> Place | None:
+    def place(self) -> ObjectKey | None:
         """What to read next."""
         return self._places[0] if self._places else None
 

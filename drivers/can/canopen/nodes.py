@@ -72,12 +72,12 @@ class CanopenNodes:
         return await write(self._nodes[command.device], tag, command, self._host.sender)
 
     def read_now(self, device: str, now_ns: int) -> None:
-        """As `Asking.read_now`."""
+        """As `PollableProtocol.read_now`."""
         if device in self._nodes:
             self._nodes[device].read_now(now_ns)
 
     def last_message(self, device: str, tag: str) -> bytes | None:
-        """As `Remembering.last_message`: the value of the object."""
+        """As `KeepsRawData.last_message`: the value of the object."""
         found = self._tags[device].get(tag)
         return None if found is None else self._nodes[device].last_data(found)
 

@@ -16,10 +16,10 @@ from drivers.can.database.model import Message, Signal
 from drivers.can.wire.canopen.data_types import DataType
 from drivers.can.wire.frame import EXTENDED, EXTENDED_MASK, STANDARD_MASK
 
-Place: TypeAlias = tuple[int, int]
+ObjectKey: TypeAlias = tuple[int, int]
 """Index and subindex."""
 
-Search: TypeAlias = Generator[Place, int | None, "list[Pdo]"]
+Search: TypeAlias = Generator[ObjectKey, int | None, "list[Pdo]"]
 """Yields the objects to read, and takes their values: None for one that does not exist."""
 
 SENT: Final = 0x1800  # indexes of the first PDO that the node sends, of its mapping, and of those it receives
@@ -39,7 +39,7 @@ _PREDEFINED: Final = {SENT: 0x180, RECEIVED: 0x200}
 class MappedObject(msgspec.Struct, frozen=True):
     """Bits of a PDO."""
 
-    place: Place
+    place: ObjectKey
     start: int
     length: int
 
@@ -100,7 +100,7 @@ def pdos_of_sheet(sheet: DataSheet, node: int, first: int, mapping: int) -> list
         ]
 
 
-def _left_out(sheet: DataSheet, place: Place, first: int, mapping: int, node: int) -> int | None:
+def _left_out(sheet: DataSheet, place: ObjectKey, first: int, mapping: int, node: int) -> int | None:
     """What a data sheet may leave out: the predefined identifier, and the number of entries."""
     index, subindex = place
     if index >= mapping:
@@ -127,7 +127,7 @@ class PdoSearch:
         self._searches: Final = [(find_pdos(SENT, SENT_MAPPING), self.sent)]
         if with_received:
             self._searches.append((find_pdos(RECEIVED, RECEIVED_MAPPING), self.received))
-        self.place: Place | None = next(self._searches[0][0])  # what to read next; None at the end
+        self.place: ObjectKey | None = next(self._searches[0][0])  # what to read next; None at the end
 
     def answer(self, value: int | None) -> None:
         """The value of the object at `place`; None if the node has none."""
@@ -140,7 +140,9 @@ class PdoSearch:
             self.place = next(self._searches[0][0]) if self._searches else None
 
 
-def message_of(pdo: Pdo, types: Callable[[Place], DataType | None]) -> tuple[Message, Mapping[Place, str]]:
+def message_of(
+    pdo: Pdo, types: Callable[[ObjectKey], DataType | None]
+) -> tuple[Message, Mapping[ObjectKey, str]]:
     """The PDO as a message of a database, and the names of its signals.
 
     Objects of unknown type are left out, and texts, which few devices have in PDOs: they are read by SDO.

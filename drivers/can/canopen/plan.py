@@ -7,7 +7,7 @@ import msgspec
 from drivers.can.canopen.address import EmergencyPart
 from drivers.can.canopen.eds import EdsObject
 from drivers.can.canopen.keys import CanopenKeys
-from drivers.can.canopen.pdo import Pdo, Place
+from drivers.can.canopen.pdo import ObjectKey, Pdo
 from drivers.can.wire.canopen.data_types import DataType
 from gateway.core.point import Value, ValueType
 
@@ -17,7 +17,7 @@ class ObjectTag(msgspec.Struct, frozen=True, kw_only=True):
 
     name: str
     column: int
-    place: Place
+    place: ObjectKey
     data_type: DataType
     type: ValueType
     scan: str

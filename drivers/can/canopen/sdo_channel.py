@@ -7,7 +7,7 @@ from typing import Final, TypeAlias
 
 import msgspec
 
-from drivers.can.canopen.pdo import Place
+from drivers.can.canopen.pdo import ObjectKey
 from drivers.can.wire.canopen.sdo_client import SdoClient, SdoResult
 
 SEND_AGAIN_NS: Final = 10_000_000  # the queue of the bus was full
@@ -23,7 +23,7 @@ def _nothing() -> None:
 class Transfer(msgspec.Struct, frozen=True):
     """One object to read or to write."""
 
-    place: Place
+    place: ObjectKey
     done: Done
     value: bytes | None = None  # None: read it
     latest_ns: int = 1 << 62  # monotonic; it does not begin later

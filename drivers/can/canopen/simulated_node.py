@@ -11,7 +11,7 @@ from typing import Final, TypeAlias
 
 import msgspec
 
-from drivers.can.canopen.pdo import RECEIVED, RECEIVED_MAPPING, SENT, SENT_MAPPING, Place
+from drivers.can.canopen.pdo import RECEIVED, RECEIVED_MAPPING, SENT, SENT_MAPPING, ObjectKey
 from drivers.can.wire.canopen import network
 from drivers.can.wire.canopen.abort_codes import AbortCode
 from drivers.can.wire.canopen.data_types import DATA_TYPES, DataType
@@ -22,9 +22,9 @@ from drivers.can.wire.frame import Frame
 SimulatedValue: TypeAlias = bool | int | float | str | bytes
 
 DISABLED: Final = 1 << 31
-DEVICE_TYPE: Final[Place] = (0x1000, 0)
-ERROR_REGISTER: Final[Place] = (0x1001, 0)
-HEARTBEAT: Final[Place] = (0x1017, 0)
+DEVICE_TYPE: Final[ObjectKey] = (0x1000, 0)
+ERROR_REGISTER: Final[ObjectKey] = (0x1001, 0)
+HEARTBEAT: Final[ObjectKey] = (0x1017, 0)
 
 
 class SimulatedObject(msgspec.Struct):
@@ -49,17 +49,17 @@ class SimulatedNode:
     def __init__(
         self,
         number: int,
-        objects: Mapping[Place, SimulatedObject],
+        objects: Mapping[ObjectKey, SimulatedObject],
         *,
-        sent: Iterable[Iterable[Place]] = (),
-        received: Iterable[Iterable[Place]] = (),
+        sent: Iterable[Iterable[ObjectKey]] = (),
+        received: Iterable[Iterable[ObjectKey]] = (),
         heartbeat_ms: int = 1000,
         move: Callable[[SimulatedNode, int], None] | None = None,
     ) -> None:
         """`sent` and `received`: the objects of each PDO. `move(node, now_ns)` changes values."""
         self.number: Final = number
         self.state = State.PRE_OPERATIONAL
-        self.objects: Final[dict[Place, SimulatedObject]] = {
+        self.objects: Final[dict[ObjectKey, SimulatedObject]] = {
             DEVICE_TYPE: simulated_object("uint32", 0, "Device type"),
             ERROR_REGISTER: simulated_object("uint8", 0, "Error register"),
             HEARTBEAT: simulated_object("uint16", heartbeat_ms, "Producer heartbeat time", is_writable=True),
@@ -76,11 +76,11 @@ class SimulatedNode:
         self._move: Final = move
         self._next_ns = 0
 
-    def __getitem__(self, place: Place) -> SimulatedValue:
+    def __getitem__(self, place: ObjectKey) -> SimulatedValue:
         """The value of an object."""
         return self.objects[place].value
 
-    def __setitem__(self, place: Place, value: SimulatedValue) -> None:
+    def __setitem__(self, place: ObjectKey, value: SimulatedValue) -> None:
         """It is told at the next event."""
         self.objects[place].value = value
 
@@ -163,7 +163,9 @@ class SimulatedNode:
             raise SdoAbort(AbortCode.NO_SUBINDEX if is_known else AbortCode.NO_OBJECT)
         return found
 
-    def _describe(self, communication: int, mapping: int, identifier: int, places: tuple[Place, ...]) -> None:
+    def _describe(
+        self, communication: int, mapping: int, identifier: int, places: tuple[ObjectKey, ...]
+    ) -> None:
         """The parameters of a PDO are objects too."""
         self.objects[communication, 1] = simulated_object("uint32", identifier, "COB-ID")
         self.objects[communication, 2] = simulated_object("uint8", 255, "Transmission type")
@@ -184,7 +186,7 @@ class SimulatedNode:
                 frames.append((0x180 + 0x100 * pdo + self.number, data, 0))
         return frames
 
-    def _take(self, places: tuple[Place, ...], data: bytes) -> None:
+    def _take(self, places: tuple[ObjectKey, ...], data: bytes) -> None:
         start = 0
         for place in places:
             size = self.objects[place].data_type.size
@@ -193,12 +195,12 @@ class SimulatedNode:
             start += size
 
 
-CONTROL_WORD: Final[Place] = (0x6040, 0)
-STATUS_WORD: Final[Place] = (0x6041, 0)
-TARGET_VELOCITY: Final[Place] = (0x60FF, 0)
-VELOCITY: Final[Place] = (0x606C, 0)
-POSITION: Final[Place] = (0x6064, 0)
-TEMPERATURE: Final[Place] = (0x2000, 1)
+CONTROL_WORD: Final[ObjectKey] = (0x6040, 0)
+STATUS_WORD: Final[ObjectKey] = (0x6041, 0)
+TARGET_VELOCITY: Final[ObjectKey] = (0x60FF, 0)
+VELOCITY: Final[ObjectKey] = (0x606C, 0)
+POSITION: Final[ObjectKey] = (0x6064, 0)
+TEMPERATURE: Final[ObjectKey] = (0x2000, 1)
 
 
 def simulated_drive(number: int, *, heartbeat_ms: int = 500) -> SimulatedNode:

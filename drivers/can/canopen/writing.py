@@ -7,7 +7,7 @@ from functools import partial
 from typing import Final
 
 from drivers.can.canopen.node import Node
-from drivers.can.canopen.pdo import Pdo, Place
+from drivers.can.canopen.pdo import ObjectKey, Pdo
 from drivers.can.canopen.plan import ObjectTag
 from drivers.can.canopen.sdo_channel import Transfer
 from drivers.can.protocol import Sender
@@ -87,11 +87,11 @@ async def write(node: Node, tag: ObjectTag | None, command: Command, sender: Sen
     return None
 
 
-def _pdo_with(pdos: tuple[Pdo, ...], place: Place) -> Pdo | None:
+def _pdo_with(pdos: tuple[Pdo, ...], place: ObjectKey) -> Pdo | None:
     return next((pdo for pdo in pdos if place in [one.place for one in pdo.objects]), None)
 
 
-async def _filled(node: Node, pdo: Pdo, place: Place, data: bytes, command: Command) -> bytes:
+async def _filled(node: Node, pdo: Pdo, place: ObjectKey, data: bytes, command: Command) -> bytes:
     """A frame with a new value for one object. All others get the value that they have in the node now."""
     if node.state not in {None, State.OPERATIONAL}:
         why = f"node {node.plan.number} takes PDOs only while it is operational"
@@ -109,7 +109,7 @@ async def _filled(node: Node, pdo: Pdo, place: Place, data: bytes, command: Comm
     return whole.to_bytes(pdo.length, "little")
 
 
-async def _transfer(node: Node, place: Place, value: bytes | None, command: Command) -> SdoResult:
+async def _transfer(node: Node, place: ObjectKey, value: bytes | None, command: Command) -> SdoResult:
     answer: asyncio.Future[SdoResult | None] = asyncio.get_running_loop().create_future()
 
     def answered(result: SdoResult | None, _time_ns: int = 0) -> None:

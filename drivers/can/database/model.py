@@ -8,7 +8,7 @@ from typing import Final
 
 import msgspec
 
-from drivers.can.wire.frame import EXTENDED, EXTENDED_MASK, named
+from drivers.can.wire.frame import EXTENDED_MASK, named
 from gateway.core.point import ValueType
 
 PDU2_FIRST: Final = 240  # J1939-21, 5.1.2: from this PDU format on the message has no destination
@@ -153,8 +153,3 @@ def pgn_of(identifier: int) -> int:
     """J1939-21, 5.1.2: priority and source address do not belong to it, nor a destination."""
     number = (identifier & EXTENDED_MASK) >> 8 & 0x3FFFF
     return number if number >> 8 & 0xFF >= PDU2_FIRST else number & 0x3FF00
-
-
-def identifier_of(number: int, *, is_extended: bool) -> int:
-    """The identifier as frames have it."""
-    return number | EXTENDED if is_extended else number

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 from drivers.can.j1939.commands import Commands
 from drivers.can.j1939.plans import DevicePlan
 from drivers.can.j1939.requests import Requests, parse_acknowledgement
-from drivers.can.j1939.station import Station
+from drivers.can.j1939.station import J1939Device
 from drivers.can.missing import MissingMessages
 from drivers.can.protocol import NEVER_NS, ProtocolHost, Receive, one_receiver
 from drivers.can.signals.reading import RENEWED_NS, MessageReader
@@ -83,7 +83,7 @@ class J1939Bus:
         self._told_ns: int | None = None  # the deadline that the driver knows
         self._is_twin_told = False
         self._stations: Final = {
-            name: Station(
+            name: J1939Device(
                 plan,
                 host.readings[name],
                 missing=self._missing,
@@ -201,7 +201,7 @@ class J1939Bus:
         self._host.forget_receivers()
         self._put(())
 
-    def _moved(self, name: str, station: Station, before: int | None) -> None:
+    def _moved(self, name: str, station: J1939Device, before: int | None) -> None:
         if station.address is None:
             self._host.log.warning("device is not found", extra={"device": name, "reason": station.reason})
             self._host.readings[name].mark(station.plan.columns, q.BAD | q.COMM_LOST)
@@ -223,13 +223,13 @@ class J1939Bus:
             self._ask_who_it_is(station)
         self._host.state(name, reason and (station.reason or reason))
 
-    def _ask_who_it_is(self, station: Station) -> None:
+    def _ask_who_it_is(self, station: J1939Device) -> None:
         """It is back, and nothing is known of it."""
         station.show_node(self._nodes, self._host.clock.wall_ns())
         self._requests.ask_anew(station.polls, self._host.clock.monotonic_ns())
 
     def read_now(self, device: str, now_ns: int) -> None:
-        """As `Asking.read_now`: what has to be asked for. The rest comes by itself."""
+        """As `PollableProtocol.read_now`: what has to be asked for. The rest comes by itself."""
         if device in self._stations:
             self._requests.ask_anew(self._stations[device].polls, now_ns)
 
@@ -374,7 +374,7 @@ class J1939Bus:
         return result
 
     def last_message(self, device: str, tag: str) -> bytes | None:
-        """As `Remembering.last_message`."""
+        """As `KeepsRawData.last_message`."""
         return self._stations[device].last_message(tag)
 
     def levels(self) -> tuple[Level, ...]:

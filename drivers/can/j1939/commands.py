@@ -8,7 +8,7 @@ from typing import Final
 
 from drivers.can.j1939.address import ClearAddress
 from drivers.can.j1939.requests import ANSWER_NS, Requests
-from drivers.can.j1939.station import Station
+from drivers.can.j1939.station import J1939Device
 from drivers.can.protocol import NEVER_NS, Sender
 from drivers.can.signals.encoding import raw_of
 from drivers.can.signals.plan import WritableSignal
@@ -33,7 +33,7 @@ class Commands:
 
     def __init__(
         self,
-        stations: Collection[Station],
+        stations: Collection[J1939Device],
         *,
         transport: Transport,
         requests: Requests,
@@ -47,13 +47,13 @@ class Commands:
         self._clock: Final = clock
         self._put: Final = put
         self._outcomes: Final[dict[int, asyncio.Future[Outcome]]] = {}
-        self._senders: Final[list[tuple[Station, MessageSender]]] = []
+        self._senders: Final[list[tuple[J1939Device, MessageSender]]] = []
         self._writable: Final[dict[tuple[str, str], tuple[MessageSender, WritableSignal]]] = {}
         self._clears: Final[dict[tuple[str, str], ClearAddress]] = {}
         for station in stations:
             self._add(station)
 
-    def _add(self, station: Station) -> None:
+    def _add(self, station: J1939Device) -> None:
         name = station.plan.name
         for tag, place in station.plan.clears.items():
             self._clears[name, tag] = place

@@ -7,7 +7,7 @@ from typing import Final
 
 from drivers.can.j1939.address import FaultAddress
 from drivers.can.j1939.parameters import common_parameters
-from drivers.can.missing import Watched
+from drivers.can.missing import WatchedMessage
 from drivers.can.protocol import Readings
 from drivers.can.wire.frame import Frame
 from drivers.can.wire.j1939.trouble_codes import (
@@ -36,7 +36,7 @@ class FaultTags:
         tags: Sequence[tuple[int, FaultAddress]],
         readings: Readings,
         *,
-        watched: Watched,
+        watched: WatchedMessage,
         old_version: SpnVersion,
         report: Report | None,
     ) -> None:

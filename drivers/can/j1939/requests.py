@@ -129,7 +129,8 @@ class Requests:
         self._waiting[pgn, address] = future
         try:
             self._ask(pgn, address)
-            return await asyncio.wait_for(future, timeout_ns / 1e9)
+            async with asyncio.timeout(timeout_ns / 1e9):
+                return await future
         except TimeoutError:
             return None
         finally:

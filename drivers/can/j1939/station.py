@@ -26,7 +26,7 @@ _FAULT_CYCLE_NS: Final = 1_000_000_000
 """Of DM1 while there are faults (J1939-73 §5.7.1)."""
 
 
-class Station:
+class J1939Device:
     """Follows one device. `receivers` has, by PGN, what takes its messages."""
 
     def __init__(
@@ -87,7 +87,7 @@ class Station:
         return any(reader.needs_each for reader in self.readers.values() if reader.message.pgn == pgn)
 
     def last_message(self, tag: str) -> bytes | None:
-        """As `Remembering.last_message`."""
+        """As `KeepsRawData.last_message`."""
         column = self.plan.tags.index(tag)
         for plan in self.plan.messages:
             signal = next((one.signal for one in plan.tags if one.column == column), None)

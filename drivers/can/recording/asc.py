@@ -11,7 +11,7 @@ from drivers.can.recording.dates import parse_date
 from drivers.can.recording.recorded import (
     LENGTH_CODES,
     FrameReader,
-    Notes,
+    ReaderNotes,
     Recorded,
     channel_number,
     identifier_of,
@@ -45,7 +45,7 @@ _CLOSE_S: Final = 2
 class _Start:
     """When the measurement began: in ns since 1970; 0 if the file does not say it."""
 
-    def __init__(self, notes: Notes, zone: datetime.tzinfo) -> None:
+    def __init__(self, notes: ReaderNotes, zone: datetime.tzinfo) -> None:
         self._notes: Final = notes
         self._zone: Final = zone
         self._head_ns: int = 0
@@ -77,7 +77,7 @@ class _Start:
         return start_ns
 
 
-def read(lines: Iterable[str], notes: Notes, zone: datetime.tzinfo) -> FrameReader:
+def read(lines: Iterable[str], notes: ReaderNotes, zone: datetime.tzinfo) -> FrameReader:
     """Frames in the order of the file. Other events are left out."""
     start, start_ns, previous_ns = _Start(notes, zone), None, 0
     base, is_relative = 16, False

@@ -14,7 +14,7 @@ from typing import BinaryIO, Final
 from drivers.can.recording.recorded import (
     LENGTH_CODES,
     FrameReader,
-    Notes,
+    ReaderNotes,
     Recorded,
     channel_number,
     wall_ns,
@@ -61,7 +61,7 @@ _FLUSH_BYTES: Final = 128 << 10
 _PIECE_BYTES: Final = 64 << 10
 
 
-def read(file: BinaryIO, notes: Notes, zone: datetime.tzinfo) -> FrameReader:
+def read(file: BinaryIO, notes: ReaderNotes, zone: datetime.tzinfo) -> FrameReader:
     """Frames in the order of the file; other objects are left out. A cut file is read up to its end."""
     head = file.read(_HEAD.size)
     if len(head) < _HEAD.size:
@@ -93,7 +93,7 @@ def read(file: BinaryIO, notes: Notes, zone: datetime.tzinfo) -> FrameReader:
         rest = data[position:] if position >= 0 else data[-3:]
 
 
-def _containers(file: BinaryIO, notes: Notes) -> Iterator[bytes]:
+def _containers(file: BinaryIO, notes: ReaderNotes) -> Iterator[bytes]:
     """What is in each container; objects that stand outside of one come as they are."""
     while head := file.read(_OBJECT_HEAD.size):
         if len(head) < _OBJECT_HEAD.size or not head.startswith(_OBJECT):
@@ -117,7 +117,7 @@ def _containers(file: BinaryIO, notes: Notes) -> Iterator[bytes]:
         file.read(size % 4)
 
 
-def _inflate(packed: bytes, notes: Notes) -> bytes:
+def _inflate(packed: bytes, notes: ReaderNotes) -> bytes:
     """As much as can be read."""
     inflater = zlib.decompressobj()
     content = b""

@@ -7,7 +7,7 @@ import re
 from collections.abc import Iterable
 from typing import Final, TextIO
 
-from drivers.can.recording.recorded import FrameReader, Notes, Recorded, wall_ns
+from drivers.can.recording.recorded import FrameReader, ReaderNotes, Recorded, wall_ns
 from drivers.can.wire.frame import (
     BIT_RATE_SWITCH,
     ERROR,
@@ -40,7 +40,7 @@ _KEPT_OF_IDENTIFIER: Final = EXTENDED_MASK | ERROR
 _BUS_ERROR: Final = 0x80  # CAN_ERR_BUSERROR of linux/can/error.h
 
 
-def read(lines: Iterable[str], notes: Notes, zone: datetime.tzinfo) -> FrameReader:
+def read(lines: Iterable[str], notes: ReaderNotes, zone: datetime.tzinfo) -> FrameReader:
     """Frames in the order of the file. Its times have no zone only where they are printed as dates."""
     match = _LINE.match
     from_hex = bytes.fromhex
@@ -75,7 +75,7 @@ def read(lines: Iterable[str], notes: Notes, zone: datetime.tzinfo) -> FrameRead
         yield Recorded((identifier, content, time_ns), channel, direction in {"T", "t"})
 
 
-def _seldom(line: str, notes: Notes, zone: datetime.tzinfo) -> Recorded | None:
+def _seldom(line: str, notes: ReaderNotes, zone: datetime.tzinfo) -> Recorded | None:
     """Remote frames, and frames as they are printed for people."""
     if (remote := _REMOTE.match(line)) is not None:
         seconds, fraction, channel, digits, direction = remote.groups()
@@ -106,7 +106,7 @@ def _identifier(digits: str) -> int:
     return identifier & EXTENDED_MASK | EXTENDED if len(digits) > 3 else identifier & STANDARD_MASK
 
 
-def _time(text: str | None, notes: Notes, zone: datetime.tzinfo) -> int:
+def _time(text: str | None, notes: ReaderNotes, zone: datetime.tzinfo) -> int:
     if text is None:
         notes.has_date = False
         return 0

@@ -12,12 +12,12 @@ from pathlib import Path
 from typing import BinaryIO, Final, cast
 
 from drivers.can.recording import asc, blf, candump, trc
-from drivers.can.recording.recorded import FrameReader, Notes, Writer
+from drivers.can.recording.recorded import FrameReader, ReaderNotes, Writer
 from gateway.core.errors import GatewayError
 
 FORMATS: Final = ("log", "asc", "blf", "trc")
 
-_ReadText = Callable[[Iterable[str], Notes, datetime.tzinfo], FrameReader]
+_ReadText = Callable[[Iterable[str], ReaderNotes, datetime.tzinfo], FrameReader]
 _TEXTS: Final[tuple[tuple[str, Callable[[str], object], _ReadText], ...]] = (
     ("trc", trc.LOOKS_LIKE.match, trc.read),
     ("asc", asc.LOOKS_LIKE.match, asc.read),
@@ -68,7 +68,7 @@ class Recording:
 
     def __init__(self, path: Path, zone: datetime.tzinfo) -> None:
         """Raises `GatewayError` if the file cannot be read, or is no recording."""
-        self.notes: Final = Notes(str(path))
+        self.notes: Final = ReaderNotes(str(path))
         file, head = _open(path)
         self._file: io.IOBase | BinaryIO = file
         if head.startswith(blf.SIGNATURE):

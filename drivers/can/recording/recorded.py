@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from typing import Final, NamedTuple, Protocol
 
 from drivers.can.wire.frame import EXTENDED, EXTENDED_MASK, FD_LENGTHS, STANDARD_MASK, Frame
+from gateway.core.figures import shortened
 
 NAMED_MAX: Final = 5
 _TEXT_MAX: Final = 60
@@ -20,7 +21,7 @@ class Recorded(NamedTuple):
     is_sent: bool = False  # by the one who recorded
 
 
-class Notes:
+class ReaderNotes:
     """What a reader found in a file besides frames."""
 
     def __init__(self, file: str) -> None:
@@ -34,7 +35,7 @@ class Notes:
         """Something is no frame and should be one: count it, and name the first ones."""
         self.unreadable += 1
         if len(self.examples) < NAMED_MAX:
-            text = found if len(found) <= _TEXT_MAX else f"{found[:_TEXT_MAX]}…"
+            text = shortened(found, _TEXT_MAX)
             self.examples.append(f"{self.file}:{line}: found {text!r}, expected {expected}")
 
 

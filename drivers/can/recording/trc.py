@@ -17,7 +17,7 @@ from drivers.can.recording.dates import parse_date
 from drivers.can.recording.recorded import (
     LENGTH_CODES,
     FrameReader,
-    Notes,
+    ReaderNotes,
     Recorded,
     channel_number,
     identifier_of,
@@ -93,7 +93,7 @@ class _Columns(msgspec.Struct, frozen=True):
         )
 
 
-def read(lines: Iterable[str], notes: Notes, zone: datetime.tzinfo) -> FrameReader:
+def read(lines: Iterable[str], notes: ReaderNotes, zone: datetime.tzinfo) -> FrameReader:
     """Frames in the order of the file. Status lines and error counters are left out."""
     start_ns, columns = 0, _Columns.of(_FIXED_COLUMNS["1.0"])
     for number, line in enumerate(lines, 1):

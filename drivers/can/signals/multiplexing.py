@@ -12,7 +12,7 @@ from drivers.can.database.model import Message, Signal
 _KEYS_MAX: Final = 4096  # frames with other multiplexer values are worked out again
 
 
-class Present(msgspec.Struct, frozen=True):
+class PresentSignals(msgspec.Struct, frozen=True):
     """Columns of the signals in the frame. `is_unknown`: the database lacks a value of a multiplexer."""
 
     columns: tuple[int, ...]
@@ -45,9 +45,9 @@ class Multiplexing:
         names = dict.fromkeys(one.name for signal in signals for one in multiplexers_above(message, signal))
         self._multiplexers: Final = tuple(message.by_name[name] for name in names)
         self._size: Final = max([one.end for one in self._multiplexers], default=0)
-        self._found: dict[object, Present] = {}
+        self._found: dict[object, PresentSignals] = {}
 
-    def present(self, data: bytes) -> Present:
+    def present(self, data: bytes) -> PresentSignals:
         """What is in this frame. Signals whose multiplexer it is too short for count as there."""
         key = self.key(data)
         found = self._found.get(key)
@@ -65,9 +65,9 @@ class Multiplexing:
             return raw_number(self._multiplexers[0], data)
         return tuple([raw_number(one, data) for one in self._multiplexers])
 
-    def _work_out(self, data: bytes) -> Present:
+    def _work_out(self, data: bytes) -> PresentSignals:
         columns = [column for column, signal in enumerate(self._signals) if self._is_present(signal, data)]
-        return Present(tuple(columns), any(self._is_unknown(one, data) for one in self._multiplexers))
+        return PresentSignals(tuple(columns), any(self._is_unknown(one, data) for one in self._multiplexers))
 
     def _is_present(self, signal: Signal, data: bytes) -> bool:
         below = signal

@@ -179,7 +179,7 @@ class SignalsProtocol:
         return None
 
     def last_message(self, device: str, tag: str) -> bytes | None:
-        """As `Remembering.last_message`."""
+        """As `KeepsRawData.last_message`."""
         reader, signal = self._shown[device, tag]
         frames = [frame for frame in reader.last_frames() if is_present(reader.message, signal, frame[1])]
         return max(frames, key=lambda frame: frame[2])[1] if frames else None

@@ -13,7 +13,7 @@ import msgspec
 
 from drivers.can.database.checks import bits_of
 from drivers.can.database.model import Message, Selection, Signal
-from drivers.can.missing import STEP_NS, MissingMessages, Watched
+from drivers.can.missing import STEP_NS, MissingMessages, WatchedMessage
 from drivers.can.protocol import Readings, Receive
 from drivers.can.signals.decoding import Decoder, compile_present
 from drivers.can.signals.multiplexing import Multiplexing, multiplexers_above
@@ -41,7 +41,12 @@ class _Part:
     __slots__ = ("columns", "decode", "frame", "is_unknown", "last", "watched")
 
     def __init__(
-        self, columns: Sequence[int], decode: Decoder, watched: Sequence[Watched], *, is_unknown: bool = False
+        self,
+        columns: Sequence[int],
+        decode: Decoder,
+        watched: Sequence[WatchedMessage],
+        *,
+        is_unknown: bool = False,
     ) -> None:
         self.columns: Final = columns
         self.decode: Final = decode
@@ -72,7 +77,7 @@ class MessageReader:
         self._tags: Final = tuple(tags)
         self._readings: Final = readings
         self._protection: Final = protection
-        self._watched: Final[dict[Selection | None, Watched]] = {}
+        self._watched: Final[dict[Selection | None, WatchedMessage]] = {}
         for selection in dict.fromkeys(tag.signal.selection for tag in tags):
             columns = [tag.column for tag in tags if tag.signal.selection == selection]
             self._watched[selection] = missing.watch(

@@ -5,9 +5,9 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import signal
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable
 from contextlib import asynccontextmanager
-from typing import Any, Final, TypeVar
+from typing import Final
 
 import click
 
@@ -19,8 +19,7 @@ from drivers.can.models import CanLink
 from drivers.can.wire.frame import Frame
 from gateway.core.errors import GatewayError
 from gateway.probe.links import link_of_options
-
-Command = TypeVar("Command", bound=Callable[..., Any])
+from gateway.terminal.control_options import Command
 
 FULL_WAIT_S: Final = 0.002
 _VIRTUAL: Final = frozenset({"virtual", "udp_multicast"})

@@ -20,7 +20,7 @@ from drivers.can.signals.multiplexing import multiplexers_above
 from drivers.can.signals.reserved import reserved_of
 from drivers.can.wire.frame import named
 from gateway.config.draft import Draft, DraftDevice, DraftTag, Remark
-from gateway.config.tree import Place
+from gateway.config.tree import FilePosition
 from gateway.config.values import duration_text
 from gateway.core.errors import ConfigError
 from gateway.core.pattern import glob
@@ -41,7 +41,7 @@ def read_messages(data: bytes, file: str, *, kind: str, messages: str = "*") -> 
     for problem in database.problems:
         line = problem.place.rpartition(":")[2]
         text = f"found {problem.found}, expected {problem.expected}"
-        draft.remarks.append(Remark(Place(file, int(line) if line.isdigit() else 1, 1), text))
+        draft.remarks.append(Remark(FilePosition(file, int(line) if line.isdigit() else 1, 1), text))
     chosen = [one for one in database.messages if any(each.fullmatch(one.name) for each in patterns)]
     if not chosen and database.messages:
         raise ConfigError(

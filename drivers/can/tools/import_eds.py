@@ -12,7 +12,7 @@ import click
 
 from drivers.can.canopen.eds import EdsError, EdsObject, read_data_sheet
 from gateway.config.draft import Draft, DraftDevice, DraftTag, Remark
-from gateway.config.tree import Place
+from gateway.config.tree import FilePosition
 from gateway.core.errors import ConfigError
 from gateway.core.plugin import ImportFormat
 
@@ -42,7 +42,7 @@ def read_eds(data: bytes, file: str, *, objects: str = "process") -> Draft:
     elif len(chosen) < len(found):
         left_out = f"{len(found) - len(chosen)} of {len(found)} objects"
         text = f"left out {left_out}, which no PDO can have: --objects all takes them"
-        draft.remarks.append(Remark(Place(file, 1, 1), text))
+        draft.remarks.append(Remark(FilePosition(file, 1, 1), text))
     names = Counter(_name(one.name, "") for one in chosen)
     for one in chosen:
         wanted = one.name if names[_name(one.name, "")] == 1 else one.full_name
@@ -69,7 +69,7 @@ FORMATS: Final = (
 def _add(tags: dict[str, DraftTag], one: EdsObject, called: str, draft: Draft, file: str) -> None:
     if one.data_type is None:
         text = f"{one} ({one.full_name}) is left out: DataType={one.type_text} is none of CiA 301"
-        draft.remarks.append(Remark(Place(file, one.line, 1), text))
+        draft.remarks.append(Remark(FilePosition(file, one.line, 1), text))
         return
     if one.subindex == 0 and one.group:
         return  # the number of entries

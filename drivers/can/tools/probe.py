@@ -22,7 +22,7 @@ from drivers.can.wire.j1939 import identifier as pgns
 from drivers.can.wire.j1939 import name as node_name
 from drivers.can.wire.j1939.identifier import ADDRESS_MAX, NULL, address_text, join, pgn_bytes, split
 from drivers.can.wire.j1939.transport import PGNS as TRANSPORT_PGNS
-from gateway.core.figures import rate
+from gateway.core.figures import counted, rate
 from gateway.terminal.text import echo
 
 ANSWER_S: Final = 1.0
@@ -136,7 +136,7 @@ class Listener:
                 sends.setdefault(header.source, []).append(
                     row.name or place_of(row.identifier, by_pgn=True)[0]
                 )
-        yield f"J1939: {len(sends)} control unit{'s' if len(sends) != 1 else ''}"
+        yield f"J1939: {counted(len(sends), 'control unit')}"
         for address, messages in sorted(sends.items()):
             name = self.names.get(address)
             who = "has not said its NAME" if name is None else describe_name(name)
@@ -147,7 +147,7 @@ class Listener:
     def _canopen_nodes(self) -> Iterator[str]:
         if not self.nodes:
             return
-        yield f"CANopen: {len(self.nodes)} node{'s' if len(self.nodes) != 1 else ''}"
+        yield f"CANopen: {counted(len(self.nodes), 'node')}"
         for number, node in sorted(self.nodes.items()):
             words = [node.state.word]
             if (name := node.answers.get(_DEVICE_NAME)) is not None:

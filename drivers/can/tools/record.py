@@ -12,7 +12,7 @@ from typing import Final
 
 from drivers.can.models import CanLink
 from drivers.can.recording.open import Recording, open_writer
-from drivers.can.recording.recorded import Notes, Recorded, Writer
+from drivers.can.recording.recorded import ReaderNotes, Recorded, Writer
 from drivers.can.tools.bus import listening, lost_frames, until_told
 from drivers.can.wire.frame import Frame
 from gateway.core.errors import GatewayError
@@ -120,7 +120,7 @@ def convert(source: Path, target: Path, *, zone: datetime.tzinfo, to_zone: datet
     return 0
 
 
-def say_unreadable(notes: Notes) -> None:
+def say_unreadable(notes: ReaderNotes) -> None:
     """What of a file could not be read."""
     for line in notes.examples:
         echo(line, err=True)

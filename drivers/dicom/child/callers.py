@@ -1,14 +1,11 @@
 """Associations of callers, which cost little while something comes on them, and no thread while nothing does.
 
-pynetdicom has two threads for each association, which look for work a thousand times a second. Here one
-waits at the socket, and the other one at its checkpoint. They end once nothing has come for a while, and a
-single thread waits at the sockets of all such associations.
+The two threads of an association end once nothing has come for a while. A single thread waits at the sockets
+of all such associations.
 """
 
 from __future__ import annotations
 
-import contextlib
-import select
 import selectors
 import socket
 import ssl
@@ -20,22 +17,20 @@ from typing import Any, Final, cast
 
 from pynetdicom import AE, evt
 from pynetdicom.association import Association
-from pynetdicom.dul import DULServiceProvider
 from pynetdicom.pdu_primitives import A_ASSOCIATE
 from pynetdicom.transport import AddressInformation, AssociationSocket
 
 from drivers.dicom.child.associating import send_at_once
+from drivers.dicom.child.waiting import WaitingSocket, WaitingUpperLayer
 from drivers.dicom.rights import Caller
 from drivers.dicom.wire.association import Rejection
 
 THREADS_S: Final = 1.0  # how long the threads of an association outlast its last message
-WAIT_S: Final = 0.1  # then a thread looks whether the association is over
 LOOK_S: Final = 1.0  # how late a silent association may be ended
 ESTABLISHED: Final = "Sta6"  # PS3.8, 9.2.1
-PDU_BYTES_MAX: Final = 4 << 20  # much more than we ask for
 
 
-class NothingCame(Exception):
+class IdleAssociation(Exception):
     """For the association's thread: it may end."""
 
 
@@ -51,85 +46,7 @@ def _names_in_certificate(caller: socket.socket) -> frozenset[str]:
     return frozenset(name.lower() for kind, name in names if kind == "DNS")
 
 
-class Checkpoint(threading.Event):
-    """Where the association's thread stops while another one sends, and waits for what is to be done."""
-
-    def __init__(self) -> None:
-        super().__init__()
-        self._news: Final = threading.Event()
-
-    def tell(self) -> None:
-        """Something is to be done."""
-        if not self._news.is_set():
-            self._news.set()
-
-    def set(self) -> None:
-        """It may go on."""
-        super().set()
-        self._news.set()
-
-    def wait(self, timeout: float | None = None) -> bool:
-        """As of an event."""
-        self._news.wait(WAIT_S)
-        self._news.clear()
-        return super().wait(timeout)
-
-
-class CallerSocket(AssociationSocket):
-    """Waits for data instead of looking for it, and reads more at once than the library does."""
-
-    def __init__(self, association: Association, caller: socket.socket) -> None:
-        super().__init__(association, client_socket=caller)
-        self._waker, self._woken = socket.socketpair()
-        for one in (self._waker, self._woken):
-            one.setblocking(False)
-        send_at_once(caller)
-
-    def wake(self) -> None:
-        """We want to send something."""
-        with contextlib.suppress(OSError):  # it is over, or has been told often enough
-            self._waker.send(b"w")
-
-    @property
-    def ready(self) -> bool:
-        """Whether there is something to read; waits for a while, or until `wake`."""
-        near = self.socket
-        if near is None:
-            return False
-        if isinstance(near, ssl.SSLSocket) and near.pending():
-            return True
-        wait_s = WAIT_S if self.event_queue.empty() else 0.0
-        try:
-            found, _, _ = select.select([near, self._woken], [], [], wait_s)
-            if self._woken in found:
-                self._woken.recv(64)
-        except (OSError, ValueError):
-            self.event_queue.put("Evt17")  # the connection was closed
-            return False
-        return near in found
-
-    def recv(self, nr_bytes: int) -> bytearray:
-        """As the library's: less than that if the caller has hung up. Raises `OSError`."""
-        if nr_bytes > PDU_BYTES_MAX:
-            raise ConnectionAbortedError(f"found a PDU of {nr_bytes} bytes, expected at most {PDU_BYTES_MAX}")
-        found, size, near = bytearray(nr_bytes), 0, cast("socket.socket", self.socket)
-        near.setsockopt(socket.IPPROTO_TCP, socket.TCP_QUICKACK, 1)  # some send the rest only then
-        with memoryview(found) as room:
-            while size < nr_bytes and (more := near.recv_into(room[size:])):
-                size += more
-        del found[size:]
-        return found
-
-    def end(self) -> None:
-        """Give everything back."""
-        for one in (self.socket, self._waker, self._woken):
-            if one is not None:
-                with contextlib.suppress(OSError):
-                    one.shutdown(socket.SHUT_RDWR)
-                one.close()
-
-
-class RestartableUpperLayer(DULServiceProvider):
+class RestartableUpperLayer(WaitingUpperLayer):
     """Reads and writes the PDUs of an association, on one thread after another."""
 
     def __init__(self, association: Association) -> None:
@@ -147,21 +64,15 @@ class RestartableUpperLayer(DULServiceProvider):
         return self._thread is not None and self._thread.is_alive()
 
     def idle_timer_expired(self) -> bool:
-        """The association's thread asks this once it has nothing to do. Raises `NothingCame`."""
+        """The association's thread asks this once it has nothing to do. Raises `IdleAssociation`."""
         if super().idle_timer_expired():
-            raise NothingCame
+            raise IdleAssociation
         return False
 
     def send_pdu(self, primitive: Any) -> None:
         """As the library's, also after `pause`."""
         super().send_pdu(primitive)
-        cast("CallerSocket", self.socket).wake()
         cast("CallerAssociation", self.assoc).wake()
-
-    def _is_transport_event(self) -> bool:
-        if not (self.to_user_queue.empty() and self.assoc.dimse.msg_queue.empty()):
-            cast("Checkpoint", self.assoc._reactor_checkpoint).tell()  # noqa: SLF001 - the library's
-        return super()._is_transport_event()
 
     def pause(self) -> bool:
         """End the thread; False if there was something to do after all, and it goes on."""
@@ -201,10 +112,9 @@ class CallerAssociation(Association):
         self.is_one_too_many = False  # then it is refused
         self.names: Final = _names_in_certificate(caller)
         self.dul = RestartableUpperLayer(self)
-        self._reactor_checkpoint = Checkpoint()
-        self._reactor_checkpoint.set()
-        self.acse_timeout, self.network_timeout = ae.acse_timeout, THREADS_S  # these tell the new `dul`
-        self.set_socket(CallerSocket(self, caller))
+        self.network_timeout = THREADS_S
+        send_at_once(caller)
+        self.set_socket(WaitingSocket(self, client_socket=caller))
         acceptor = self.acceptor
         acceptor.ae_title = ae.ae_title
         acceptor.maximum_length = ae.maximum_pdu_size
@@ -220,7 +130,7 @@ class CallerAssociation(Association):
         """Its first thread: agree on what is to be done, and do it."""
         try:
             self.dul.start()
-            request = self.dul.receive_pdu(wait=True, timeout=self.acse_timeout)
+            request: object = self.dul.receive_pdu(wait=True, timeout=self.acse_timeout)
             if isinstance(request, A_ASSOCIATE):
                 self.requestor.primitive = request
                 if self.is_one_too_many:
@@ -263,7 +173,7 @@ class CallerAssociation(Association):
             while self.is_established and not is_idle:
                 try:
                     self._run_reactor()
-                except NothingCame:
+                except IdleAssociation:
                     is_idle = self._pause()
         finally:
             if not is_idle:
@@ -279,7 +189,7 @@ class CallerAssociation(Association):
             return True
 
     def _end(self) -> None:
-        cast("CallerSocket", self.dul.socket).end()
+        cast("WaitingSocket", self.dul.socket).end()
         self._ended()
 
 

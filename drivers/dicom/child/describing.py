@@ -13,6 +13,7 @@ from pydicom import dcmread
 from pydicom.dataset import Dataset
 
 from gateway.core.document import ShownField, ShownPart
+from gateway.core.figures import shortened
 
 NICE: Final = 10
 TEXT_MAX: Final = 2000  # characters of one value
@@ -48,7 +49,7 @@ def _fields(found: Dataset, inside: str, depth: int = 0) -> Iterator[ShownField]
 def _text(value: Any) -> str:
     several = value if isinstance(value, list | tuple) or hasattr(value, "append") else [value]
     text = "\\".join("" if one is None else str(one) for one in several)
-    return text if len(text) <= TEXT_MAX else f"{text[:TEXT_MAX]}…"
+    return shortened(text, TEXT_MAX)
 
 
 if __name__ == "__main__":

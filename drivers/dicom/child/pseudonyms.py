@@ -11,6 +11,8 @@ import tempfile
 from pathlib import Path
 from typing import Final
 
+from gateway.disk.filesystem import RealFileSystem
+
 KEY_FILE: Final = "pseudonyms.key"
 KEY_BYTES: Final = 32
 WELL_KNOWN: Final = "1.2.840.10008."  # the standard's own UIDs, which identify nobody
@@ -55,11 +57,7 @@ def _key_in(folder: Path) -> bytes:
                 os.link(new, path)
         finally:
             Path(new).unlink()
-        directory = os.open(folder, os.O_RDONLY)
-        try:
-            os.fsync(directory)
-        finally:
-            os.close(directory)
+        RealFileSystem().sync_directory(folder)
     text = path.read_text(errors="replace").strip()
     try:
         key = bytes.fromhex(text)

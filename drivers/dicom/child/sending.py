@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from pydicom.filereader import read_file_meta_info
-from pynetdicom import AE, _config, evt
+from pynetdicom import _config, evt
 from pynetdicom.association import Association
 from pynetdicom.dsutils import split_dataset
 from pynetdicom.presentation import build_context
@@ -20,6 +20,7 @@ from drivers.dicom.child.clean_copy import DEFLATED, CannotDeidentifyError, writ
 from drivers.dicom.child.commitments import ask_to_commit, read_report
 from drivers.dicom.child.pseudonyms import Pseudonyms
 from drivers.dicom.child.steps import send_step
+from drivers.dicom.child.waiting import WaitingAE
 from drivers.dicom.wire.terms import COMMITMENT, PROCEDURE_STEP
 
 WARNING: Final = 0xB  # B000 to BFFF: the archive has the object
@@ -34,7 +35,7 @@ class Sending:
         self._tell: Final = tell
         _config.STORE_SEND_CHUNKED_DATASET = True
         self._settings: Final = settings
-        self._ae: Final = AE(ae_title=settings["calling"])
+        self._ae: Final = WaitingAE(ae_title=settings["calling"])
         self._ae.network_timeout = self._ae.dimse_timeout = self._ae.acse_timeout = settings["timeout_s"]
         self._ae.connection_timeout = settings["timeout_s"]
         self._wanted: Final[dict[tuple[str, str], None]] = {}  # (class, transfer syntax) of what was sent

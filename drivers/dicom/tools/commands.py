@@ -18,9 +18,12 @@ def tls_options(command: Any) -> Any:
     """`--ca`, `--cert` and `--key`, as `ca`, `cert` and `key_file`."""
     for option in (
         click.option("--key", "key_file", type=FILE, metavar="FILE", help="With TLS: its private key."),
-        click.option("--cert", type=FILE, metavar="FILE", help="With TLS: certificate of this side."),
+        click.option("--cert", type=FILE, metavar="FILE", help="With TLS: client certificate (PEM)."),
         click.option(
-            "--ca", type=FILE, metavar="FILE", help="Use TLS: certificates from which its own must come."
+            "--ca",
+            type=FILE,
+            metavar="FILE",
+            help="Use TLS: CA certificates that verify the other end (PEM).",
         ),
     ):
         command = option(command)

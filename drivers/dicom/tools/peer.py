@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import ssl
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import NamedTuple
 
 from pynetdicom import AE
@@ -24,6 +24,7 @@ class Peer(NamedTuple):
     calling: str
     timeout_s: float = 60.0
     tls: TlsFiles | None = None
+    say: Callable[[str], None] = echo
 
     def context(self) -> tuple[ssl.SSLContext, str] | None:
         """For `AE.associate`. Raises `TlsFault`."""
@@ -47,5 +48,5 @@ class Peer(NamedTuple):
         if association.is_established:
             return association
         why = refusal(association, self.calling, self.title, with_tls=self.tls is not None)
-        echo(f"{self.place}: {why}")
+        self.say(f"{self.place}: {why}")
         return None

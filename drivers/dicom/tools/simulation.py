@@ -16,7 +16,6 @@ from pynetdicom.presentation import build_context
 from drivers.dicom.documents import KIND
 from drivers.dicom.tools.peer import Peer
 from gateway.core.errors import GatewayError
-from gateway.terminal.text import echo
 
 CT: Final = "1.2.840.10008.5.1.4.1.1.2"
 SIZE: Final = 512
@@ -27,7 +26,7 @@ def send_images(peer: Peer, *, every_s: float, patient: str, images: int | None,
     study, series = generate_uid(), generate_uid()
     for number in count(1):
         image = scan(patient, study, series, number) if file is None else dcmread(file)
-        while not _send(peer, image):
+        while not send_image(peer, image):
             time.sleep(max(every_s, 1.0))
         if number == images:
             return
@@ -72,7 +71,8 @@ def scan(patient: str, study: str, series: str, number: int) -> Dataset:
     return image
 
 
-def _send(peer: Peer, image: Dataset) -> bool:
+def send_image(peer: Peer, image: Dataset) -> bool:
+    """Whether it was taken."""
     begun = time.monotonic()
     association = peer.associate([build_context(image.SOPClassUID, image.file_meta.TransferSyntaxUID)])
     if association is None:
@@ -81,5 +81,5 @@ def _send(peer: Peer, image: Dataset) -> bool:
     association.release()
     took = f"{(time.monotonic() - begun) * 1000:.0f} ms"
     words = "is taken" if status == 0 else "is not taken" if status is None else f"got {status:04X}"
-    echo(f"image {image.get('InstanceNumber', '')} {words}: {took}")
+    peer.say(f"image {image.get('InstanceNumber', '')} {words}: {took}")
     return status is not None and (status == 0 or status >> 12 == 0xB)

@@ -31,7 +31,7 @@ class WorklistDestination:
         self._thread: Final = PatientThread("documents-worklist")
 
     def store_in(self, state: Path) -> None:
-        """As `Storing.store_in`."""
+        """As `KeepsFiles.store_in`."""
         self._state = state
 
     def read_with(self, types: Mapping[str, DocumentKind]) -> None:

@@ -21,8 +21,10 @@ _ADDRESS: Final = click.IntRange(0, 65_519)
 @click.option("--port", metavar="PATH", help="Serial port, instead of --host.")
 @click.option("--line", "serial", metavar="LINE", help="With --port: 9600-8N1.")
 @click.option("--transport", type=click.Choice(("tcp", "tls", "udp", "serial")), help="Default: tcp.")
-@click.option("--ca", type=FILE, metavar="FILE", help="With tls: certificates from which its own must come.")
-@click.option("--cert", type=FILE, metavar="FILE", help="With tls: certificate of this side.")
+@click.option(
+    "--ca", type=FILE, metavar="FILE", help="With tls: CA certificates that verify the outstation (PEM)."
+)
+@click.option("--cert", type=FILE, metavar="FILE", help="With tls: client certificate (PEM).")
 @click.option("--key", "key_file", type=FILE, metavar="FILE", help="With tls: its private key.")
 @click.option("--local", type=_ADDRESS, help="Address of the master. Default: that of the link, or 1.")
 @click.option("--remote", type=_ADDRESS, default=10, show_default=True, help="The outstation's address.")
@@ -95,8 +97,8 @@ def probe(
         link, tls = link_of_options("dnp3", wire, Dnp3Link, open_tls)
     else:
         link, tls = link_of_config(directory, name, Dnp3Link, open_tls, what="DNP3 master")
-    wish = ProbeOptions(action=action, arguments=tuple(behind), **options)
-    raise SystemExit(ask(link, tls, wish, remote=remote, is_sure=is_sure))
+    asked = ProbeOptions(action=action, arguments=tuple(behind), **options)
+    raise SystemExit(ask(link, tls, asked, remote=remote, is_sure=is_sure))
 
 
 def _simulator() -> Simulator:

@@ -63,8 +63,8 @@ class ProbeOptions(msgspec.Struct, frozen=True, kw_only=True):
 class ProbeSession:
     """An open connection with what prints."""
 
-    def __init__(self, asker: OneShotClient, echo: Echo) -> None:
-        self.asker: Final = asker
+    def __init__(self, client: OneShotClient, echo: Echo) -> None:
+        self.client: Final = client
         self.echo: Final = echo
 
     async def ask(self, request: Request) -> Answered | None:
@@ -73,7 +73,7 @@ class ProbeSession:
         objects = request.objects if request.late is None else request.late(now_ns)
         sent = fragments.encode(Fragment(request.function, 0, codec.encode(objects)))
         self.echo(f"> {describe_fragment(sent).replace(' 0', '', 1)}")
-        answered = await self.asker.ask(request)
+        answered = await self.client.ask(request)
         if answered is None:
             self.echo("  sent; it has no answer")
             return None
@@ -88,29 +88,29 @@ class ProbeSession:
 def probe(
     link: Dnp3Link,
     tls: ssl.SSLContext | None,
-    wish: ProbeOptions,
+    asked: ProbeOptions,
     *,
     remote: int,
     is_sure: bool,
     echo: Echo = click.echo,
 ) -> int:
     """Ask and print; 0: done, 1: refused. Raises `LinkError`, `click.UsageError`."""
-    action = ACTIONS[wish.action]
-    work = action.plan(wish)
-    typed = " ".join((wish.action, *wish.arguments))
+    action = ACTIONS[asked.action]
+    work = action.plan(asked)
+    typed = " ".join((asked.action, *asked.arguments))
     if action.changes and not is_meant(f"outstation {remote} at {link.peer()}: {typed}", is_sure=is_sure):
         return 1
 
     async def run() -> int:
         clock = SystemClock()
-        asker = OneShotClient(
+        client = OneShotClient(
             link, remote, clock=clock, tls=tls, tell=lambda received: _print(received, echo)
         )
-        async with asker:
-            echo(f"{asker.address}  a connection of its own, beside that of any gateway")
+        async with client:
+            echo(f"{client.address}  a connection of its own, beside that of any gateway")
             if action.takes_events:
                 echo(f"  events shown here are taken: no other master {link.local} is told of them")
-            return 0 if await work(ProbeSession(asker, echo)) else 1
+            return 0 if await work(ProbeSession(client, echo)) else 1
 
     return run_loop(run())
 
@@ -156,8 +156,8 @@ class Action(msgspec.Struct, frozen=True):
 
 
 def _one(make: Callable[[ProbeOptions], Request]) -> Callable[[ProbeOptions], Work]:
-    def plan(wish: ProbeOptions) -> Work:
-        request = make(wish)
+    def plan(asked: ProbeOptions) -> Work:
+        request = make(asked)
 
         async def work(session: ProbeSession) -> bool:
             answered = await session.ask(request)
@@ -168,69 +168,69 @@ def _one(make: Callable[[ProbeOptions], Request]) -> Callable[[ProbeOptions], Wo
     return plan
 
 
-def _integrity(wish: ProbeOptions) -> Request:
-    _count(wish, 0, "no more")
+def _integrity(asked: ProbeOptions) -> Request:
+    _count(asked, 0, "no more")
     return requests.integrity()
 
 
-def _events(wish: ProbeOptions) -> Request:
-    if any(one not in {"1", "2", "3"} for one in wish.arguments):
-        raise click.UsageError(f"events: found {' '.join(wish.arguments)}, expected classes from 1 to 3")
-    return requests.events(*map(int, wish.arguments))
+def _events(asked: ProbeOptions) -> Request:
+    if any(one not in {"1", "2", "3"} for one in asked.arguments):
+        raise click.UsageError(f"events: found {' '.join(asked.arguments)}, expected classes from 1 to 3")
+    return requests.events(*map(int, asked.arguments))
 
 
-def _read(wish: ProbeOptions) -> Request:
-    _count(wish, 1, "POINTS, such as ai:0-15")
+def _read(asked: ProbeOptions) -> Request:
+    _count(asked, 1, "POINTS, such as ai:0-15")
     try:
-        span = parse_span(wish.arguments[0])
+        span = parse_span(asked.arguments[0])
     except PydanticCustomError as error:
         raise click.UsageError(f"POINTS: {error.message()}") from None
     return requests.read(codec.span(span.family.static, span.start, span.stop))
 
 
-def _attributes(wish: ProbeOptions) -> Request:
-    _count(wish, 0, "no more")
+def _attributes(asked: ProbeOptions) -> Request:
+    _count(asked, 0, "no more")
     return requests.read(codec.span(0, 0, 0, ALL))
 
 
-def _data_sets(wish: ProbeOptions) -> Request:
-    _count(wish, 0, "no more")
+def _data_sets(asked: ProbeOptions) -> Request:
+    _count(asked, 0, "no more")
     return requests.read(*(codec.everything(group) for group in (85, 86, 87)))
 
 
-def _freeze(wish: ProbeOptions) -> Request:
-    _count(wish, 0, "no more")
-    return requests.freeze(clear=wish.clears)
+def _freeze(asked: ProbeOptions) -> Request:
+    _count(asked, 0, "no more")
+    return requests.freeze(clear=asked.clears)
 
 
-def _restart(wish: ProbeOptions) -> Request:
-    if wish.arguments not in {("cold",), ("warm",)}:
+def _restart(asked: ProbeOptions) -> Request:
+    if asked.arguments not in {("cold",), ("warm",)}:
         raise click.UsageError("restart: expected cold (the device) or warm (its DNP3 alone) behind it")
-    return requests.cold_restart() if wish.arguments == ("cold",) else requests.warm_restart()
+    return requests.cold_restart() if asked.arguments == ("cold",) else requests.warm_restart()
 
 
-def _control(wish: ProbeOptions) -> Work:
-    _count(wish, 2, "POINT and VALUE, such as bo:2 on")
+def _control(asked: ProbeOptions) -> Work:
+    _count(asked, 2, "POINT and VALUE, such as bo:2 on")
     try:
-        place = parse_place(wish.arguments[0])
+        place = parse_place(asked.arguments[0])
     except PydanticCustomError as error:
         raise click.UsageError(f"POINT: {error.message()}") from None
     if not place.family.command:
         raise click.UsageError(f"POINT: found {place}, expected bo or ao")
-    value = _number(wish.arguments[1])
+    value = _number(asked.arguments[1])
     is_relay = place.family.key == "bo"
-    operation = wish.operation or ("latch_on" if value else "latch_off")
+    operation = asked.operation or ("latch_on" if value else "latch_off")
     relay = Relay(
         operation=OPERATIONS[operation],
-        trip_close=TRIP_CLOSE[wish.trip_close],
-        count=wish.count,
-        on_ms=wish.on_ms,
-        off_ms=wish.off_ms,
+        trip_close=TRIP_CLOSE[asked.trip_close],
+        count=asked.count,
+        on_ms=asked.on_ms,
+        off_ms=asked.off_ms,
     )
     output = (
         Output(index=place.index, on=relay, off=relay)
         if is_relay
-        else Output(index=place.index, variation=SIZES[wish.size])
+        else Output(index=place.index, variation=SIZES[asked.size])
     )
     try:
         control = control_of(output, value)
@@ -238,7 +238,7 @@ def _control(wish: ProbeOptions) -> Work:
         raise click.UsageError(f"VALUE: {error}") from None
 
     async def work(session: ProbeSession) -> bool:
-        if not wish.selects:
+        if not asked.selects:
             return _judge(session, control, await session.ask(requests.direct_operate(control)))
         selected = await session.ask(requests.select(control))
         if selected is None or not _judge(session, control, selected):
@@ -261,8 +261,8 @@ def _judge(session: ProbeSession, control: Objects, answered: Answered | None) -
     return said[0] is Status.SUCCESS
 
 
-def _time(wish: ProbeOptions) -> Work:
-    _count(wish, 0, "no more")
+def _time(asked: ProbeOptions) -> Work:
+    _count(asked, 0, "no more")
     clock = SystemClock()
     if not clock.is_synchronised():
         raise click.UsageError("time: this machine's clock is not synchronised, expected one worth telling")
@@ -285,7 +285,7 @@ async def _transfer(session: ProbeSession, transfer: Download | Upload) -> bool:
     request: Request | None = transfer.begin()
     refusal = ""
     while request is not None:
-        answered = await session.asker.ask(request)
+        answered = await session.client.ask(request)
         request = None if answered is None else transfer.take(answered)
         if answered is not None and answered.refusal:
             refusal = refusal or f"refused: {indications_meaning(answered.refusal)}"
@@ -294,10 +294,10 @@ async def _transfer(session: ProbeSession, transfer: Download | Upload) -> bool:
     return transfer.status is FileStatus.SUCCESS
 
 
-def _file(wish: ProbeOptions) -> Work:
-    _count(wish, 1, "NAME")
-    name = wish.arguments[0]
-    out = wish.file or Path(Path(name.replace("\\", "/")).name or "file")
+def _file(asked: ProbeOptions) -> Work:
+    _count(asked, 1, "NAME")
+    name = asked.arguments[0]
+    out = asked.file or Path(Path(name.replace("\\", "/")).name or "file")
 
     async def work(session: ProbeSession) -> bool:
         download = Download(name)
@@ -310,12 +310,12 @@ def _file(wish: ProbeOptions) -> Work:
     return work
 
 
-def _directory(wish: ProbeOptions) -> Work:
-    if len(wish.arguments) > 1:
+def _directory(asked: ProbeOptions) -> Work:
+    if len(asked.arguments) > 1:
         raise click.UsageError("directory: expected one NAME behind it, or none for the root")
 
     async def work(session: ProbeSession) -> bool:
-        download = Download("".join(wish.arguments) or "/")
+        download = Download("".join(asked.arguments) or "/")
         if not await _transfer(session, download):
             return False
         for one in entries(download.data):
@@ -326,22 +326,22 @@ def _directory(wish: ProbeOptions) -> Work:
     return work
 
 
-def _send_file(wish: ProbeOptions) -> Work:
-    _count(wish, 1, "NAME, and --file for what it is to hold")
-    if wish.file is None:
+def _send_file(asked: ProbeOptions) -> Work:
+    _count(asked, 1, "NAME, and --file for what it is to hold")
+    if asked.file is None:
         raise click.UsageError("send-file: found no --file, expected what is sent")
     try:
-        upload = Upload(wish.arguments[0], read_whole(wish.file, FILE_SIZE_MAX))
+        upload = Upload(asked.arguments[0], read_whole(asked.file, FILE_SIZE_MAX))
     except OSError as error:
-        raise click.UsageError(f"--file: {wish.file} cannot be read: {error.strerror}") from None
+        raise click.UsageError(f"--file: {asked.file} cannot be read: {error.strerror}") from None
     return lambda session: _transfer(session, upload)
 
 
-def _delete_file(wish: ProbeOptions) -> Work:
-    _count(wish, 1, "NAME")
+def _delete_file(asked: ProbeOptions) -> Work:
+    _count(asked, 1, "NAME")
 
     async def work(session: ProbeSession) -> bool:
-        answered = await session.ask(delete(wish.arguments[0]))
+        answered = await session.ask(delete(asked.arguments[0]))
         return answered is not None and status_of(answer(answered)) is FileStatus.SUCCESS
 
     return work
@@ -366,10 +366,10 @@ ACTIONS: Final[Mapping[str, Action]] = MappingProxyType(
 )
 
 
-def _count(wish: ProbeOptions, expected: int, words: str) -> None:
-    if len(wish.arguments) != expected:
-        found = " ".join(wish.arguments) or "nothing"
-        raise click.UsageError(f"{wish.action}: found {found} behind it, expected {words}")
+def _count(asked: ProbeOptions, expected: int, words: str) -> None:
+    if len(asked.arguments) != expected:
+        found = " ".join(asked.arguments) or "nothing"
+        raise click.UsageError(f"{asked.action}: found {found} behind it, expected {words}")
 
 
 def _number(text: str) -> Value:

@@ -13,31 +13,33 @@ from drivers.dnp3.database import StaticData
 from drivers.dnp3.exposed import default_class, favourite
 from drivers.dnp3.freezing import Freezer
 from drivers.dnp3.link import Dnp3Link
-from drivers.dnp3.notes import Notes
-from drivers.dnp3.peer import Master, Station
+from drivers.dnp3.notes import OutstationEvents
+from drivers.dnp3.peer import Master, OutstationState
 from drivers.dnp3.server import Dnp3Server
-from drivers.dnp3.shown import Shown
+from drivers.dnp3.shown import ServedPoint
 from drivers.dnp3.tag import Dnp3Tag
 from drivers.dnp3.transport import link_settings
 from drivers.dnp3.wire.channel import ChannelSettings
 from drivers.dnp3.wire.fragment import FRAGMENT_SIZE_MAX
 from drivers.dnp3.wire.outstation import OutstationSession
 from drivers.dnp3.wire.outstation_settings import OutstationSettings
-from gateway.aio.listener import Full, Limits, Listener
-from gateway.client.simulated_values import Motion, Room, Shape, motion_of, whole
+from gateway.aio.listener import EvictionPolicy, Limits, Listener
+from gateway.client.simulated_values import Motion, ValueLimits, ValueShape, motion_of, whole
 from gateway.config.site import DeviceSpec, LinkSpec, Site
 from gateway.config.values import HostPort
 from gateway.core.clock import Clock
 from gateway.core.point import Layout, Point
 from gateway.simulate.moving import MovingValues
+from gateway.simulate.site import SimulatedSite
+from gateway.simulate.stations import serve_stations
 
 _ROOMS: Final = {  # by kind of point; a float for others
-    "bi": Room(shape=Shape.SWITCH),
-    "bo": Room(shape=Shape.SWITCH),
+    "bi": ValueLimits(shape=ValueShape.SWITCH),
+    "bo": ValueLimits(shape=ValueShape.SWITCH),
     "dbi": whole(16),
     "ctr": whole(32),
     "fctr": whole(32),
-    "os": Room(shape=Shape.TEXT, characters=8),
+    "os": ValueLimits(shape=ValueShape.TEXT, characters=8),
 }
 _STATES: Final = ((1, "off"), (2, "on"))
 
@@ -77,13 +79,18 @@ def make(
             listen.port,
             accept=accept,
             clock=clock,
-            limits=Limits(full=Full.DROP_IDLE),
+            limits=Limits(full=EvictionPolicy.DROP_IDLE),
         ),
     )
     server.admit(
         _master(one, data[one.name], layouts[one.name], server, values, model.local) for one in devices
     )
     return server, values, ", ".join(str(_device(one).remote) for one in devices)
+
+
+async def simulate_site(plant: SimulatedSite) -> None:
+    """A `SiteSimulator`."""
+    await serve_stations(plant, "dnp3", make, has_events=True)
 
 
 def _master(
@@ -97,8 +104,8 @@ def _master(
     """The gateway's link, as one outstation sees it."""
     shown = _shown(device, layout)
     policy = Policy(takes_clock=True, takes_restart=True)
-    notes = Notes((), server=device.name, offline_reason=values.offline_reason, clock=server.clock)
-    station = Station(
+    notes = OutstationEvents((), server=device.name, offline_reason=values.offline_reason, clock=server.clock)
+    station = OutstationState(
         name=device.name,
         outstation=device.name,
         local=_device(device).remote,
@@ -125,13 +132,13 @@ def _layout(device: DeviceSpec) -> Layout:
     return Layout(device=device.name, scan="", points=points, attributes=device.attributes)
 
 
-def _shown(device: DeviceSpec, layout: Layout) -> tuple[Shown, ...]:
+def _shown(device: DeviceSpec, layout: Layout) -> tuple[ServedPoint, ...]:
     """Each tag where a gateway looks for it."""
-    found: dict[tuple[str, int], Shown] = {}
+    found: dict[tuple[str, int], ServedPoint] = {}
     for column, point in enumerate(layout.points):
         tag = _tag(device, point)
         family, index = tag.at.family, tag.at.index
-        one = Shown(
+        one = ServedPoint(
             point=point,
             layout=layout,
             column=column,
@@ -152,7 +159,7 @@ def _motion(device: DeviceSpec, point: Point, seed: int, clock: Clock) -> Motion
     family = _tag(device, point).at.family
     if family.key == "dbi":
         point = msgspec.structs.replace(point, labels=_STATES)
-    return motion_of(point, _ROOMS.get(family.key, Room()), seed=seed, start_ns=clock.wall_ns())
+    return motion_of(point, _ROOMS.get(family.key, ValueLimits()), seed=seed, start_ns=clock.wall_ns())
 
 
 def _device(spec: DeviceSpec) -> Dnp3Device:

@@ -25,7 +25,7 @@ _PROOF_HEADER: Final = (security.GROUP, 9, Qualifier.SIZED, 1)
 _CHALLENGE_HEADER: Final = bytes((security.GROUP, 1, Qualifier.SIZED, 1))
 
 
-class Proven(NamedTuple):
+class ProvenFragment(NamedTuple):
     """What `open_fragment` found. `covered`: what the proof is for, behind the challenge."""
 
     sequence: int
@@ -35,7 +35,7 @@ class Proven(NamedTuple):
     proof: bytes
 
 
-class Speaker(NamedTuple):
+class Prover(NamedTuple):
     """Who proves something, and with what. `challenge`: the last one from the other station, as it came."""
 
     user: int
@@ -49,7 +49,7 @@ def is_aggressive(octets: bytes) -> bool:
     return octets[_header_size(octets) :][:2] == bytes(_SPEAKER_HEADER[:2])
 
 
-def close_fragment(octets: bytes, sequence: int, speaker: Speaker) -> bytes:
+def close_fragment(octets: bytes, sequence: int, speaker: Prover) -> bytes:
     """The fragment with its proof. Raises RemoteProtocolError for a MAC that is not known."""
     start = _header_size(octets)
     size = security.proof_size(speaker.mac)
@@ -62,7 +62,7 @@ def close_fragment(octets: bytes, sequence: int, speaker: Speaker) -> bytes:
     return covered + security.prove(speaker.mac, speaker.key, speaker.challenge, covered)
 
 
-def open_fragment(octets: bytes, mac: int) -> Proven | None:
+def open_fragment(octets: bytes, mac: int) -> ProvenFragment | None:
     """Take it apart; nothing is proven by that. None where it is not made so, with a proof of this MAC."""
     start, size = _header_size(octets), security.proof_size(mac)
     stop = len(octets) - size  # of what is covered
@@ -74,7 +74,7 @@ def open_fragment(octets: bytes, mac: int) -> Proven | None:
     if octets[stop - _PROOF.size : stop] != _PROOF.pack(*_PROOF_HEADER, size):
         return None
     plain = octets[:start] + octets[start + _SPEAKER.size : stop - _PROOF.size]
-    return Proven(sequence, user, plain, octets[:stop], octets[stop:])
+    return ProvenFragment(sequence, user, plain, octets[:stop], octets[stop:])
 
 
 class Request(NamedTuple):
@@ -101,18 +101,18 @@ def split_request(octets: bytes) -> Request | None:
     return Request(challenge, octets, octets[:-size])
 
 
-class Sealing:
+class AggressiveMode:
     """How requests bring their own proof (aggressive mode), once the outstation has believed one."""
 
     def __init__(self, *, is_wanted: bool) -> None:
         self.is_wanted = is_wanted  # False, too, for one that does not take it
-        self.speaker: Speaker | None = None  # from the last challenge that was answered
+        self.speaker: Prover | None = None  # from the last challenge that was answered
         self.number = 0  # of the last proof
         self.asked = -1  # sequence of the request whose challenge was answered
         self.is_believed = False
         self.plain = b""  # the last request without its proof, where it has one
 
-    def begin(self, sequence: int, number: int, speaker: Speaker) -> None:
+    def begin(self, sequence: int, number: int, speaker: Prover) -> None:
         """A challenge was answered."""
         self.speaker, self.number, self.asked, self.is_believed = speaker, number, sequence, False
 

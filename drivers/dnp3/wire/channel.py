@@ -15,12 +15,12 @@ from drivers.dnp3.wire.master import MasterSession
 from drivers.dnp3.wire.outstation import OutstationSession
 from drivers.dnp3.wire.terms import ADDRESS_MAX, BROADCASTS, SELF_ADDRESS, Broadcast, Primary
 from drivers.dnp3.wire.transport import Reassembler
+from gateway.core.clock import NS_PER_S
 from gateway.core.errors import LocalProtocolError, RemoteProtocolError
 from gateway.core.frames import FrameLog
 from gateway.core.session import Address
 
 STATIONS_MAX: Final = 1000  # on one channel
-_S_NS: Final = 1_000_000_000
 
 Session: TypeAlias = MasterSession | OutstationSession
 Stranger: TypeAlias = Callable[[int, int], Session | None]
@@ -46,7 +46,7 @@ class ChannelSettings(msgspec.Struct, frozen=True, kw_only=True):
                 raise LocalProtocolError(f"channel {name}: found {value}, expected {low} to {high}")
 
 
-class Told(NamedTuple):
+class StationEvent(NamedTuple):
     """An event, and whose it is."""
 
     session: Session
@@ -120,14 +120,14 @@ class Channel:
             layer.connected(now_ns)
         self._stations[key] = _Station(session, layer, self.settings.fragment_size_max)
 
-    def leave(self, session: Session, now_ns: int) -> list[Told]:
+    def leave(self, session: Session, now_ns: int) -> list[StationEvent]:
         """This session does not talk here any more: as `lost`, for it alone."""
         for key, station in list(self._stations.items()):
             if station.session is session:
                 del self._stations[key]
                 if self._turn is station:
                     self._turn = None
-                return [Told(session, event) for event in session.lost(now_ns)] if self._is_up else []
+                return [StationEvent(session, event) for event in session.lost(now_ns)] if self._is_up else []
         return []
 
     def call(self, *, local: int, remote: int) -> None:
@@ -148,7 +148,7 @@ class Channel:
             station.session.connected(now_ns)
             station.layer.connected(now_ns)
 
-    def receive(self, data: bytes, now_ns: int, source: Address | None = None) -> list[Told]:  # noqa: ARG002
+    def receive(self, data: bytes, now_ns: int, source: Address | None = None) -> list[StationEvent]:  # noqa: ARG002
         """Take octets. Noise is skipped; raises RemoteProtocolError where nothing else comes for too long."""
         frames: list[Frame] = []
         self._heard_ns = now_ns
@@ -188,52 +188,56 @@ class Channel:
             out += frames
         return out
 
-    def sent(self, now_ns: int) -> list[Told]:  # noqa: ARG002
+    def sent(self, now_ns: int) -> list[StationEvent]:  # noqa: ARG002
         """Nothing depends on it."""
         return []
 
-    def lost(self, now_ns: int) -> list[Told]:
+    def lost(self, now_ns: int) -> list[StationEvent]:
         """The wire is gone."""
         if not self._is_up:
             return []
         self._is_up = False
         self._turn = None
         return [
-            Told(one.session, event) for one in self._stations.values() for event in one.session.lost(now_ns)
+            StationEvent(one.session, event)
+            for one in self._stations.values()
+            for event in one.session.lost(now_ns)
         ]
 
     def deadline_ns(self) -> int | None:
         """The first of all."""
         if not self._is_up:
             return None
-        deadlines = [self._heard_ns + int(self.settings.gap_s * _S_NS)] if self._deframer.is_inside else []
+        deadlines = [self._heard_ns + int(self.settings.gap_s * NS_PER_S)] if self._deframer.is_inside else []
         layers = [one for station in self._stations.values() for one in (station.session, station.layer)]
         due = [one.deadline_ns() for one in layers]
         return min([*deadlines, *(one for one in due if one is not None)], default=None)
 
-    def on_deadline(self, now_ns: int) -> list[Told]:
+    def on_deadline(self, now_ns: int) -> list[StationEvent]:
         """Whoever it was for; call `to_send` after it."""
         if not self._is_up:
             return []
-        told: list[Told] = []
-        if self._deframer.is_inside and now_ns >= self._heard_ns + int(self.settings.gap_s * _S_NS):
+        told: list[StationEvent] = []
+        if self._deframer.is_inside and now_ns >= self._heard_ns + int(self.settings.gap_s * NS_PER_S):
             frames: list[Frame] = []
             self._deframer.give_up(frames)
             told += self._take(frames, now_ns)
         for station in list(self._stations.values()):
             due_ns = station.session.deadline_ns()
             if due_ns is not None and now_ns >= due_ns:
-                told += [Told(station.session, event) for event in station.session.on_deadline(now_ns)]
+                told += [
+                    StationEvent(station.session, event) for event in station.session.on_deadline(now_ns)
+                ]
             station.layer.on_deadline(now_ns)
             if station.layer.failure:
-                told.append(Told(station.session, Unreachable(station.layer.failure)))
+                told.append(StationEvent(station.session, Unreachable(station.layer.failure)))
                 station.layer.failure = ""
         return told
 
     # --- parts -------------------------------------------------------------------------------------------
 
-    def _take(self, frames: list[Frame], now_ns: int) -> list[Told]:
-        told: list[Told] = []
+    def _take(self, frames: list[Frame], now_ns: int) -> list[StationEvent]:
+        told: list[StationEvent] = []
         for frame in frames:
             if self.frames.until_ns:
                 self.frames.add(now_ns, "received", frame, b"")
@@ -254,7 +258,7 @@ class Channel:
             if segment:
                 self._carry(found, found.reassembler.feed(segment), None, now_ns, told)
             if found.layer.failure:
-                told.append(Told(found.session, Unreachable(found.layer.failure)))
+                told.append(StationEvent(found.session, Unreachable(found.layer.failure)))
                 found.layer.failure = ""
         return told
 
@@ -278,14 +282,14 @@ class Channel:
         fragment: bytes | None,
         broadcast: Broadcast | None,
         now_ns: int,
-        told: list[Told],
+        told: list[StationEvent],
     ) -> None:
         if fragment is None:
             return
         if self.frames.until_ns:
             self.frames.add(now_ns, "received", None, fragment)
         session = station.session
-        told += [Told(session, event) for event in session.receive(fragment, now_ns, broadcast)]
+        told += [StationEvent(session, event) for event in session.receive(fragment, now_ns, broadcast)]
 
 
 def _is_busy(session: Session) -> bool:

@@ -19,7 +19,7 @@ CHALLENGE_SIZE: Final = 16  # octets
 _CRITICAL: Final = 1  # the only reason for a challenge
 
 
-class Said(enum.Enum):
+class ResponseKind(enum.Enum):
     """Responses with objects, by what they answer."""
 
     POLLS = "polls"  # a READ
@@ -27,7 +27,7 @@ class Said(enum.Enum):
     UNSOLICITED = "unsolicited"
 
 
-class Held(NamedTuple):
+class UnprovenResponse(NamedTuple):
     """A response that waits for its proof."""
 
     octets: bytes
@@ -43,9 +43,9 @@ class Examiner:
     `wanted`: what has to be proven. `random`: octets fit for challenges.
     """
 
-    def __init__(self, wanted: frozenset[Said], random: Callable[[int], bytes]) -> None:
+    def __init__(self, wanted: frozenset[ResponseKind], random: Callable[[int], bytes]) -> None:
         self.wanted: Final = wanted
-        self.held: Final[dict[bool, Held]] = {}  # by unsolicited
+        self.held: Final[dict[bool, UnprovenResponse]] = {}  # by unsolicited
         self._random: Final = random
         self._number = 0
         self._last_challenge = b""
@@ -58,11 +58,11 @@ class Examiner:
         octets = codec.encode_one(security.objects_of(asked))
         sequence = response[0] % SEQUENCE_MODULUS
         challenge = fragments.encode(Fragment(Function.AUTHENTICATION_REQUEST, sequence, octets))
-        self.held[unsolicited] = Held(response, challenge, self._number, key, due_ns)
+        self.held[unsolicited] = UnprovenResponse(response, challenge, self._number, key, due_ns)
         self._last_challenge = challenge
         return challenge
 
-    def end(self, said: Reply | Fault, sequence: int) -> tuple[bool, Held] | None:
+    def end(self, said: Reply | Fault, sequence: int) -> tuple[bool, UnprovenResponse] | None:
         """The response that this speaks of is held no longer; None where it speaks of none.
 
         `sequence`: of the fragment. A fault with that of a held answer speaks of it, whatever number it has:
@@ -88,6 +88,6 @@ class Examiner:
         return found.plain
 
 
-def is_good(held: Held, reply: Reply) -> bool:
+def is_good(held: UnprovenResponse, reply: Reply) -> bool:
     """Whether this proves the response."""
     return security.is_proven(MAC, held.key, reply.proof, held.challenge, held.octets)

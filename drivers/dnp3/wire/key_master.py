@@ -12,18 +12,18 @@ from drivers.dnp3.wire.authentication import Cipher, Fault, KeyChange, KeyState,
 from drivers.dnp3.wire.describe import indication_words
 from drivers.dnp3.wire.events import Event, KeysChanged, Unauthenticated
 from drivers.dnp3.wire.fragment import Fragment
-from drivers.dnp3.wire.key_errand import Errand
 from drivers.dnp3.wire.master import MasterSession, MasterSettings
 from drivers.dnp3.wire.objects import Objects
 from drivers.dnp3.wire.terms import REFUSED, Broadcast, Function, Indications
+from drivers.dnp3.wire.update_key_change import UpdateKeyChange
 from drivers.dnp3.wire.update_keys import Authority, Confirmation, Credential, KeyReply
+from gateway.core.clock import NS_PER_S
 from gateway.core.errors import LocalProtocolError, RemoteProtocolError
 
 KEYS_S: Final = 600.0  # then new ones; below what an outstation allows them
 KEYS_USES: Final = 500  # or after so many proofs
 RETRY_S: Final = 30.0  # after keys could not be agreed
 TRIES: Final = 3  # where nobody answers
-_S_NS: Final = 1_000_000_000
 _KEY_SIZE: Final = 16
 
 
@@ -71,7 +71,9 @@ class KeyedMasterSession(MasterSession):
         self._cipher: Final = cipher
         self._keys: SessionKeys | None = None
         self._exchange: _Exchange | None = None
-        self._errand: Errand | None = None  # a new update key that is to be brought, or on its way
+        self._key_change: UpdateKeyChange | None = (
+            None  # a new update key that is to be brought, or on its way
+        )
         self._change_ns = 0  # when new keys are wanted
         self._wants_keys = False
         self._next_key = 0  # which update key is tried next
@@ -89,21 +91,21 @@ class KeyedMasterSession(MasterSession):
         """
         if not self.credential.name:
             raise LocalProtocolError(f"user {self.user}: found no name, expected one for the authority")
-        if self._errand is None:
-            self._errand = Errand(self.credential.name, authority, sequence, self._cipher)
+        if self._key_change is None:
+            self._key_change = UpdateKeyChange(self.credential.name, authority, sequence, self._cipher)
 
     def keys_kept(self, changed: KeysChanged, now_ns: int, *, is_kept: bool = True) -> list[Event]:
         """What was told and is awaited is on disk, or could not be brought there."""
-        exchange, errand = self._exchange, self._errand
-        if exchange is None or errand is None or exchange.awaited is not _Awaited.KEPT:
+        exchange, key_change = self._exchange, self._key_change
+        if exchange is None or key_change is None or exchange.awaited is not _Awaited.KEPT:
             return []
-        if changed.credential.keys[0] != errand.key:
+        if changed.credential.keys[0] != key_change.key:
             return []  # too late
         if not is_kept:
             return [self._give_up("it could not be kept on our side", now_ns)]
         self.credential = changed.credential
         self._step(self._sequence)
-        self._out.append(self._say(_Awaited.CONFIRMATION, now_ns, *errand.change()))
+        self._out.append(self._say(_Awaited.CONFIRMATION, now_ns, *key_change.change()))
         return []
 
     @property
@@ -133,9 +135,9 @@ class KeyedMasterSession(MasterSession):
         if isinstance(found, Fault):  # has no proof: which update key it has will show
             return [*self._take_events(), self._give_up(security.refusal_words(found), now_ns)]
         is_empty = not fragment.objects and not fragment.indications & REFUSED
-        if exchange.awaited is _Awaited.CERTIFIED and is_empty and self._errand is not None:
+        if exchange.awaited is _Awaited.CERTIFIED and is_empty and self._key_change is not None:
             self._step(self._sequence)
-            self._out.append(self._say(_Awaited.REPLY, now_ns, self._errand.request()))
+            self._out.append(self._say(_Awaited.REPLY, now_ns, self._key_change.request()))
             return self._take_events()
         if fragment.function == Function.RESPONSE:
             words = indication_words(fragment.indications) or "nothing"
@@ -153,14 +155,14 @@ class KeyedMasterSession(MasterSession):
             self._wants_keys = False
             self._pending.pop(False, None)
             out.append(self._say(_Awaited.STATUS, now_ns, codec.single(security.GROUP, 4, self.user)))
-        elif is_free and self._errand is not None and self.has_keys and len(self.credential.keys) == 1:
+        elif is_free and self._key_change is not None and self.has_keys and len(self.credential.keys) == 1:
             self._pending.pop(False, None)
-            out.append(self._say(_Awaited.CERTIFIED, now_ns, self._errand.certify()))
+            out.append(self._say(_Awaited.CERTIFIED, now_ns, self._key_change.certify()))
         return out
 
     def lost(self, now_ns: int) -> list[Event]:
         """The link is gone, and its session keys."""
-        self._exchange = self._keys = self._errand = None
+        self._exchange = self._keys = self._key_change = None
         self.has_keys = self._wants_keys = False
         self._change_ns = self._next_key = self._failures = 0
         return super().lost(now_ns)
@@ -232,7 +234,7 @@ class KeyedMasterSession(MasterSession):
         self._end_exchange()
         self._silences = 0
         if exchange is not None and exchange.awaited in _OF_UPDATE_KEYS:
-            self._errand = None
+            self._key_change = None
             self._want_keys()  # with the key that the outstation has
             return Unauthenticated(f"new update key of user {self.user}: {reason}")
         self._failures += 1
@@ -240,27 +242,27 @@ class KeyedMasterSession(MasterSession):
             self._want_keys()
         else:
             self._failures = 0
-            self._change_ns = now_ns + int(RETRY_S * _S_NS)
+            self._change_ns = now_ns + int(RETRY_S * NS_PER_S)
         return Unauthenticated(f"session keys of user {self.user}: {reason}")
 
     def _go_on(self, exchange: _Exchange, found: security.Object | int | None, now_ns: int) -> list[Event]:
         """The next step."""
-        errand = self._errand
-        if exchange.awaited is _Awaited.REPLY and errand is not None and isinstance(found, KeyReply):
+        key_change = self._key_change
+        if exchange.awaited is _Awaited.REPLY and key_change is not None and isinstance(found, KeyReply):
             if found.user != self.user:
                 return [self._give_up(f"the outstation calls him {found.user}", now_ns)]
-            errand.meet(found)
+            key_change.meet(found)
             self._exchange = exchange._replace(awaited=_Awaited.KEPT, due_ns=now_ns + self._response_ns)
-            credential = self.credential._replace(keys=(errand.key, *self.credential.keys))
+            credential = self.credential._replace(keys=(key_change.key, *self.credential.keys))
             return [KeysChanged(self.user, credential, is_awaited=True)]
         is_last = exchange.awaited is _Awaited.CONFIRMATION
-        if is_last and errand is not None and isinstance(found, Confirmation):
-            if not errand.is_confirmed(found):
+        if is_last and key_change is not None and isinstance(found, Confirmation):
+            if not key_change.is_confirmed(found):
                 return [self._give_up("the outstation did not prove that it has it", now_ns)]
             self._end_exchange()
-            self._errand = None
+            self._key_change = None
             self._want_keys()
-            return self._settle(errand.key)
+            return self._settle(key_change.key)
         if isinstance(found, KeyStatus) and found.user == self.user and exchange.awaited is _Awaited.STATUS:
             return self._change_keys(found, now_ns)
         if isinstance(found, KeyStatus) and found.user == self.user and exchange.keys is not None:
@@ -297,7 +299,7 @@ class KeyedMasterSession(MasterSession):
         self._end_exchange()
         self._silences = 0
         self._use_keys(keys)
-        self._change_ns = now_ns + int(KEYS_S * _S_NS)
+        self._change_ns = now_ns + int(KEYS_S * NS_PER_S)
         return self._settle(exchange.update_key)
 
     def _settle(self, key: bytes) -> list[Event]:

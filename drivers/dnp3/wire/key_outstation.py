@@ -39,9 +39,9 @@ from drivers.dnp3.wire.update_keys import (
     NewKey,
     UserStatus,
 )
+from gateway.core.clock import NS_PER_S
 from gateway.core.errors import LocalProtocolError
 
-_S_NS: Final = 1_000_000_000
 _DAY_MS: Final = 86_400_000
 STATISTICS: Final = 121  # the group that tells them
 _COUNTER: Final = 1 << 32
@@ -122,7 +122,7 @@ class KeyedOutstationSession(OutstationSession):
         self._utc_ms: Final = utc_ms
         self._users: Final = {number: _User(one) for number, one in users.items()}
         names = {one.name: number for number, one in users.items() if one.name}
-        self._desk: Final = None if authority is None else UpdateKeyReceiver(authority, names, cipher)
+        self._key_receiver: Final = None if authority is None else UpdateKeyReceiver(authority, names, cipher)
         self._offered: _Offered | None = None  # a new update key that is not kept yet
         self._messages: list[bytes] = []  # at most one for each fragment that came in
         self._status: tuple[KeyStatus, bytes] | None = None  # the last one, for one key change
@@ -155,8 +155,8 @@ class KeyedOutstationSession(OutstationSession):
         """The link is gone."""
         self._messages.clear()
         self._status = None
-        if self._desk is not None:
-            self._desk.forget()
+        if self._key_receiver is not None:
+            self._key_receiver.forget()
         if self._offered is not None:
             self._offered = self._offered._replace(is_awaited=False)
         for user in self._users.values():
@@ -220,7 +220,7 @@ class KeyedOutstationSession(OutstationSession):
             self._refuse(sequence, change.sequence, change.user, Refusal.AUTHENTICATION_FAILED, now_ns)
             return
         self._count(Statistic.SESSION_KEY_CHANGES)
-        user.agreed = _Agreed(keys, now_ns + int(self.demands.keys_s * _S_NS))
+        user.agreed = _Agreed(keys, now_ns + int(self.demands.keys_s * NS_PER_S))
         user.uses = user.asked = 0
         user.has_answered = False
         if self._offered is not None and self._offered.offer.user == change.user:
@@ -248,7 +248,7 @@ class KeyedOutstationSession(OutstationSession):
         self, said: list[security.Object | int], sequence: int, now_ns: int, events: list[Event]
     ) -> None:
         """What a master brings of an authority."""
-        desk, first = self._desk, said[0]
+        desk, first = self._key_receiver, said[0]
         number, reason = 0, None
         if desk is None:
             reason = Refusal.KEY_CHANGE_NOT_PERMITTED

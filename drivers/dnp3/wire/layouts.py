@@ -12,8 +12,6 @@ from typing import Final
 
 import msgspec
 
-from gateway.core.errors import LocalProtocolError
-
 # Name of a field, or name:format of `struct`. `time` has 48 bits: milliseconds since 1970, UTC.
 _FORMATS: Final = MappingProxyType(
     {"flags": "B", "status": "B", "time": "HI", "delay": "H", "interval": "I", "units": "B", "user": "H"}
@@ -110,11 +108,3 @@ LAYOUTS: Final = MappingProxyType(
         if line
     }
 )
-
-
-def layout_of(group: int, variation: int) -> Layout:
-    """Raises LocalProtocolError where objects of this variation have no fixed fields."""
-    layout = LAYOUTS.get((group, variation))
-    if layout is None:
-        raise LocalProtocolError(f"g{group}v{variation}: expected a variation with fields of fixed size")
-    return layout

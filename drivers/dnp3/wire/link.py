@@ -12,7 +12,6 @@ from functools import lru_cache
 from typing import Final, NamedTuple
 
 from drivers.dnp3.wire.crc import BLOCK_SIZE, STRIDE, are_blocks_good, header_crc, with_crcs
-from drivers.dnp3.wire.terms import Primary
 from gateway.core.errors import LocalProtocolError
 
 DIR: Final = 0x80  # from the master
@@ -66,12 +65,6 @@ def _header(length: int, control: int, destination: int, source: int) -> bytes:
     except struct.error as error:
         raise LocalProtocolError(f"link frame: {error}") from error
     return header + header_crc(header, 0).to_bytes(2, "little")
-
-
-def data_frame(*, from_master: bool, destination: int, source: int, segment: bytes) -> bytes:
-    """Unconfirmed user data: what nearly every frame is."""
-    control = PRM | Primary.UNCONFIRMED_DATA | (DIR if from_master else 0)
-    return encode(Frame(control, destination, source, segment))
 
 
 class Deframer:

@@ -13,10 +13,10 @@ from drivers.dnp3.wire import link
 from drivers.dnp3.wire.link import DIR, FCB, FCV, PRM, Frame
 from drivers.dnp3.wire.terms import Primary, Secondary
 from drivers.dnp3.wire.transport import segments
+from gateway.core.clock import NS_PER_S
 from gateway.core.errors import LocalProtocolError
 
 SEGMENTS_MAX: Final = 256  # that wait for the link; more than any exchange of the application layer has
-_S_NS: Final = 1_000_000_000
 
 
 class LinkSettings(msgspec.Struct, frozen=True, kw_only=True):
@@ -135,7 +135,7 @@ class LinkLayer:
         if self._awaited is not None:
             return self._due_ns
         if self.settings.keep_alive_s and not self._ask_status:
-            return self._heard_ns + int(self.settings.keep_alive_s * _S_NS)
+            return self._heard_ns + int(self.settings.keep_alive_s * NS_PER_S)
         return None
 
     def on_deadline(self, now_ns: int) -> None:
@@ -147,7 +147,7 @@ class LinkLayer:
             self._ask_status = True
         elif self._tries <= self.settings.retries:
             self._repeat = True
-            self._due_ns = now_ns + int(self.settings.timeout_s * _S_NS)
+            self._due_ns = now_ns + int(self.settings.timeout_s * NS_PER_S)
         else:
             self._fail(
                 f"no answer to {self._awaited.name.lower().replace('_', ' ')}, sent {self._tries} times"
@@ -171,7 +171,7 @@ class LinkLayer:
                 self._awaited = Primary.CONFIRMED_DATA if self._is_reset else Primary.RESET_LINK
         self._repeat = False
         self._tries += 1
-        self._due_ns = now_ns + int(self.settings.timeout_s * _S_NS)
+        self._due_ns = now_ns + int(self.settings.timeout_s * NS_PER_S)
         if self._awaited is Primary.CONFIRMED_DATA:
             return self._frame(PRM | self._awaited | FCV | self._count, self._waiting[0])
         return self._frame(PRM | (self._awaited or 0))  # of which RESET_LINK is 0

@@ -27,9 +27,9 @@ from drivers.dnp3.wire.fragment import FRAGMENT_SIZE_MAX, SEQUENCE_MODULUS, Frag
 from drivers.dnp3.wire.layouts import SIZED
 from drivers.dnp3.wire.objects import Objects, ObjectsError
 from drivers.dnp3.wire.terms import NO_ANSWER, REFUSED, Broadcast, Function, Indications
+from gateway.core.clock import NS_PER_S
 from gateway.core.errors import LocalProtocolError, RemoteProtocolError
 
-_S_NS: Final = 1_000_000_000
 _OF_A_REQUEST: Final = REFUSED | Indications.BROADCAST  # say nothing of the outstation's state
 _ANSWERED_BY_OBJECTS: Final = frozenset(
     {
@@ -141,8 +141,8 @@ class MasterSession:
         self.indications = Indications(0)  # what the outstation said last of itself
         self.cleared = ~Indications(0)  # what it did not say at least once since `settle`
         self.is_connected = False
-        self._response_ns: Final = int(self.settings.response_s * _S_NS)
-        self._acknowledge_ns: Final = int(self.settings.acknowledge_s * _S_NS)
+        self._response_ns: Final = int(self.settings.response_s * NS_PER_S)
+        self._acknowledge_ns: Final = int(self.settings.acknowledge_s * NS_PER_S)
         self._on_receipt: Final = self.settings.acknowledgement is Acknowledgement.ON_RECEIPT
         self._queue: deque[Waiting] = deque()  # at most requests_max
         self._out: list[bytes] = []  # CONFIRMs: at most one for each response that came in
@@ -403,7 +403,7 @@ class MasterSession:
             events.append(Failed(asked.token, sent=True, reason=f"malformed response: {fault}"))
             return
         if asked.request.function == Function.SELECT and are_all_accepted(asked.request.objects, found):
-            self._selected = (asked.token, now_ns + int(self.settings.select_s * _S_NS))
+            self._selected = (asked.token, now_ns + int(self.settings.select_s * NS_PER_S))
         events.append(Answered(asked.token, fragment.indications, found, asked.sent_ns, now_ns))
 
     def _take_refusal(self, fragment: Fragment, events: list[Event]) -> None:

@@ -19,9 +19,9 @@ from drivers.dnp3.wire.outstation_settings import OutstationCounters, Outstation
 from drivers.dnp3.wire.reading import Database, Reading
 from drivers.dnp3.wire.selection import Selection
 from drivers.dnp3.wire.terms import NO_ANSWER, Broadcast, Function, Indications, Status
+from gateway.core.clock import NS_PER_S
 from gateway.core.errors import LocalProtocolError, RemoteProtocolError
 
-_S_NS: Final = 1_000_000_000
 _NOTHING: Final = Indications(0)
 _CONTROLS: Final = frozenset(
     {Function.SELECT, Function.OPERATE, Function.DIRECT_OPERATE, Function.DIRECT_OPERATE_NO_ACK}
@@ -73,7 +73,7 @@ class OutstationSession:
         self.is_connected = False
         self.enabled: set[int] = set()  # classes that the master wants to hear of unsolicited
         self._database: Final = database
-        self._confirm_ns: Final = int(self.settings.confirm_s * _S_NS)
+        self._confirm_ns: Final = int(self.settings.confirm_s * NS_PER_S)
         self._room: Final = self.settings.fragment_size - RESPONSE_HEADER_SIZE  # for objects
         self._state = _NOTHING
         self._restarted = True
@@ -134,7 +134,7 @@ class OutstationSession:
         self._open = None
         request = answered.request
         if request.function == Function.SELECT and are_all_accepted(answered.objects, objects):
-            until_ns = now_ns + int(self.settings.select_s * _S_NS)
+            until_ns = now_ns + int(self.settings.select_s * NS_PER_S)
             self._selection.select(
                 number, sequence=request.sequence, octets=request.objects, until_ns=until_ns
             )
@@ -229,7 +229,7 @@ class OutstationSession:
                 self._out.append(waiting.octets)
             else:
                 self._drop_unsolicited(events)
-                self._quiet_ns = now_ns + int(self.settings.retry_s * _S_NS)
+                self._quiet_ns = now_ns + int(self.settings.retry_s * NS_PER_S)
                 self._resume(now_ns, events)
         return events
 
@@ -448,7 +448,7 @@ class OutstationSession:
         if count >= self.settings.hold_count:
             return self._quiet_ns
         oldest_ns = self.buffer.oldest_ns(self.enabled) or 0
-        return max(self._quiet_ns, oldest_ns + int(self.settings.hold_s * _S_NS))
+        return max(self._quiet_ns, oldest_ns + int(self.settings.hold_s * NS_PER_S))
 
     def _report(self, now_ns: int) -> None:
         due_ns = self._report_ns()

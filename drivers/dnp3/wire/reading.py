@@ -35,7 +35,7 @@ class Database(Protocol):
         ...
 
 
-class Filled(NamedTuple):
+class FragmentContents(NamedTuple):
     """Objects of one fragment. `has_events`: it needs a CONFIRM."""
 
     octets: bytes
@@ -71,7 +71,7 @@ class Reading:
                 self._blocks += found
                 count += sum(len(block.indexes) for block in found)
 
-    def fill(self, buffer: EventBuffer, room: int) -> Filled:
+    def fill(self, buffer: EventBuffer, room: int) -> FragmentContents:
         """The next fragment's objects, events first; `room` in octets."""
         out, all_found_room = buffer.report(self._choices, room)
         events = bool(out)
@@ -84,7 +84,7 @@ class Reading:
         octets = b"".join(out)
         if not octets and (self._blocks or self._choices):
             raise LocalProtocolError(f"a response with {room} octets has no room for a single object")
-        return Filled(octets, not self._blocks and not self._choices, events)
+        return FragmentContents(octets, not self._blocks and not self._choices, events)
 
     def _choose_class(self, one: Objects) -> None:
         if one.variation - 1 not in CLASSES:

@@ -124,12 +124,6 @@ def freeze(*points: Objects, clear: bool = False, acknowledged: bool = True) -> 
     return Request(function=functions[clear, acknowledged], objects=points or (codec.everything(20),))
 
 
-def freeze_at(utc_ms: int, interval_ms: int, *points: Objects) -> Request:
-    """Freeze at a time, and again after each interval where it is not 0."""
-    when = codec.single(50, 2, utc_ms, interval_ms)
-    return Request(function=Function.FREEZE_AT_TIME, objects=(when, *(points or (codec.everything(20),))))
-
-
 def cold_restart() -> Request:
     """Restart the device; the answer says after how long it is back (g52)."""
     return Request(function=Function.COLD_RESTART)

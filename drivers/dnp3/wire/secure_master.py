@@ -8,7 +8,7 @@ from drivers.dnp3.wire import aggressive
 from drivers.dnp3.wire import authentication as security
 from drivers.dnp3.wire import fragment as fragments
 from drivers.dnp3.wire import objects as codec
-from drivers.dnp3.wire.aggressive import Sealing, Speaker, is_aggressive
+from drivers.dnp3.wire.aggressive import AggressiveMode, Prover, is_aggressive
 from drivers.dnp3.wire.authentication import (
     Challenge,
     Cipher,
@@ -18,16 +18,16 @@ from drivers.dnp3.wire.authentication import (
     SessionKeys,
 )
 from drivers.dnp3.wire.events import Event, Unauthenticated
-from drivers.dnp3.wire.examination import Examiner, Said, is_good
+from drivers.dnp3.wire.examination import Examiner, ResponseKind, is_good
 from drivers.dnp3.wire.fragment import SEQUENCE_MODULUS, Fragment
 from drivers.dnp3.wire.key_master import KeyedMasterSession
 from drivers.dnp3.wire.master import MasterSettings, Waiting
 from drivers.dnp3.wire.terms import NO_ANSWER, Broadcast, Function
 from drivers.dnp3.wire.update_keys import Credential
+from gateway.core.clock import NS_PER_S
 from gateway.core.errors import RemoteProtocolError
 
 CHALLENGE_S: Final = 2.0  # how long a request that has no answer may still be challenged
-_S_NS: Final = 1_000_000_000
 _HARMLESS_TWICE: Final = frozenset(
     {
         Function.SELECT, Function.OPERATE, Function.WRITE, Function.ASSIGN_CLASS,
@@ -53,14 +53,14 @@ class SecureMasterSession(KeyedMasterSession):
         settings: MasterSettings | None = None,
         *,
         aggressive_mode: bool = False,
-        proven: frozenset[Said] = frozenset(),
+        proven: frozenset[ResponseKind] = frozenset(),
     ) -> None:
         super().__init__(user, credential, cipher, settings)
         self._last_request = b""
         self._tries_left = -1  # of the request, when it was proven
         self._quiet_ns = 0  # a request without an answer may still be challenged until then
         self._aggressive_mode: Final = aggressive_mode
-        self._sealing = Sealing(is_wanted=aggressive_mode)
+        self._sealing = AggressiveMode(is_wanted=aggressive_mode)
         self._examiner: Final = Examiner(proven, cipher.random)
         self._confirms: dict[bool, aggressive.Request] = {}  # by unsolicited: whose CONFIRM has to be proven
 
@@ -102,7 +102,7 @@ class SecureMasterSession(KeyedMasterSession):
         """The link is gone."""
         self._quiet_ns = 0
         self._last_request = b""
-        self._sealing = Sealing(is_wanted=self._aggressive_mode)
+        self._sealing = AggressiveMode(is_wanted=self._aggressive_mode)
         self._examiner.held.clear()
         self._confirms.clear()
         return super().lost(now_ns)
@@ -169,7 +169,7 @@ class SecureMasterSession(KeyedMasterSession):
             super()._confirm(sequence, unsolicited=unsolicited)
             return
         number = wanted.challenge.sequence
-        speaker = Speaker(self.user, self._keys.control, wanted.challenge.mac, wanted.octets)
+        speaker = Prover(self.user, self._keys.control, wanted.challenge.mac, wanted.octets)
         plain = fragments.confirmation(sequence, unsolicited=unsolicited)
         try:
             self._out.append(aggressive.close_fragment(plain, number, speaker))
@@ -184,10 +184,12 @@ class SecureMasterSession(KeyedMasterSession):
         if not fragment.objects or self._is_repeated(fragment, octets):  # it is known, and was proven
             return False
         if unsolicited:
-            return Said.UNSOLICITED in wanted
+            return ResponseKind.UNSOLICITED in wanted
         if asked is None or not self._is_expected(fragment):
             return False  # is not taken anyway
-        return (Said.POLLS if asked.request.function == Function.READ else Said.COMMANDS) in wanted
+        return (
+            ResponseKind.POLLS if asked.request.function == Function.READ else ResponseKind.COMMANDS
+        ) in wanted
 
     def _is_expected(self, fragment: Fragment) -> bool:
         return self._asked is not None and fragment.sequence == self._asked.expected
@@ -217,7 +219,7 @@ class SecureMasterSession(KeyedMasterSession):
             self._last_request = octets
             self._tries_left = -1
             if waiting.request.function in NO_ANSWER and self._keys is not None and not self._sealing.plain:
-                self._quiet_ns = now_ns + int(CHALLENGE_S * _S_NS)
+                self._quiet_ns = now_ns + int(CHALLENGE_S * NS_PER_S)
         return octets
 
     def _seal(self, octets: bytes) -> bytes:
@@ -263,7 +265,7 @@ class SecureMasterSession(KeyedMasterSession):
         )
         self._quiet_ns = 0
         self._tries_left = -1 if asked is None else asked.repeats
-        speaker = Speaker(self.user, self._keys.control, challenge.mac, octets)
+        speaker = Prover(self.user, self._keys.control, challenge.mac, octets)
         self._sealing.begin(fragment.sequence, challenge.sequence, speaker)
         self._count_use()
         if asked is not None:

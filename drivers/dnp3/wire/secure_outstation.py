@@ -28,9 +28,9 @@ from drivers.dnp3.wire.reading import Database
 from drivers.dnp3.wire.security_settings import SecuritySettings
 from drivers.dnp3.wire.terms import FUNCTIONS, Broadcast, Function
 from drivers.dnp3.wire.update_keys import Authority, Credential, KeyRequest, NewKey, UserStatus
+from gateway.core.clock import NS_PER_S
 from gateway.core.errors import RemoteProtocolError
 
-_S_NS: Final = 1_000_000_000
 _CRITICAL: Final = 1  # the only reason for a challenge
 
 
@@ -146,7 +146,7 @@ class SecureOutstationSession(KeyedOutstationSession):
         self._challenges = (self._challenges + 1) % SEQUENCES
         data = self._cipher.random(self.demands.challenge_size)
         challenge = self._say(sequence, Challenge(self._challenges, 0, self.demands.mac, _CRITICAL, data))
-        due_ns = now_ns + int(self.demands.reply_s * _S_NS)
+        due_ns = now_ns + int(self.demands.reply_s * NS_PER_S)
         self._challenged = _Challenged(request, challenge, self._challenges, due_ns)
         self._last_challenge = challenge
 

@@ -1,9 +1,9 @@
-"""Expressions for those who ask them: invariants of definitions, and paths to values."""
+"""The invariants of definitions, compiled from their expressions."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
-from typing import Any, Final, TypeAlias
+from collections.abc import Mapping
+from typing import Any, Final
 
 from drivers.fhir.definitions.definitions import Definitions
 from drivers.fhir.fhirpath.closures import Truth, truth_of
@@ -13,9 +13,6 @@ from drivers.fhir.fhirpath.errors import Undecidable
 from drivers.fhir.fhirpath.model import TypedValue, ValueType, types_of
 from drivers.fhir.fhirpath.parser import parse
 from drivers.fhir.fhirpath.syntax import contains_variable
-
-Select: TypeAlias = Callable[[Mapping[str, Any], Context], list[Any]]
-"""What an expression finds in a resource, as JSON has it."""
 
 
 class Invariant:
@@ -60,18 +57,3 @@ def compile_invariant(definitions: Definitions, type_name: str, expression: str)
         has_context=contains_variable(node, "%context"),
         flaw=unknown[0] if unknown else "",
     )
-
-
-def compile_path(definitions: Definitions, type_name: str, expression: str) -> Select:
-    """Values of a resource of this type; `Resource` is any. Raises `ExpressionError`."""
-    types = types_of(definitions)
-    type_ = types.at(type_name)
-    run = Compiler(types).compile(parse(expression), frozenset({type_})).run
-
-    def select(resource: Mapping[str, Any], context: Context) -> list[Any]:
-        this = (TypedValue(types.actual(type_, resource), resource),)
-        context.start = this
-        found = [item.value if type(item) is TypedValue else item for item in run(this, context)]
-        return [one for one in found if one is not None]
-
-    return select

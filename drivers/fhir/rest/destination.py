@@ -20,7 +20,7 @@ from drivers.fhir.rest.tokens import Credentials, TokenSource
 from drivers.fhir.study_batcher import StudyBatcher, study_bundle
 from gateway.aio.clock import SystemClock
 from gateway.aio.patient_thread import PatientThread
-from gateway.aio.tls import TlsFiles
+from gateway.client.link_keys import named_files
 from gateway.config.document_models import DestinationModel
 from gateway.core.clock import Clock
 from gateway.core.document_transport import OutgoingDocument
@@ -34,7 +34,7 @@ PAUSE_S: Final = 5.0  # so long one attempt waits; a longer pause is shown as a 
 
 
 class FhirDestination:
-    """Implements `DocumentDestination`, `CountingTransport`, `KeepsRefusals` and `Storing`.
+    """Implements `DocumentDestination`, `CountingTransport`, `KeepsRefusals` and `KeepsFiles`.
 
     As many resources are under way as are configured.
     """
@@ -48,7 +48,7 @@ class FhirDestination:
         self._not_before_ns = 0
         self._refusals: RefusalFiles | None = None
         self._judge: Final = judge_of(model, self._thread)
-        tls = tls_of(model)
+        tls = named_files(model)
         tokens = None
         if model.client is not None:
             tokens = TokenSource(model.url, credentials_of(model), tls=tls, clock=self._clock)
@@ -70,14 +70,16 @@ class FhirDestination:
         self._studies: Final = StudyBatcher(self._deliver, self._thread.run)
 
     def store_in(self, state: Path) -> None:
-        """As `Storing.store_in`: an identity that outlives restarts, also on another machine."""
+        """As `KeepsFiles.store_in`: an identity that outlives restarts, also on another machine."""
         self._refusals = RefusalFiles(state)
         file = state / "fhir" / "identity"
         try:
             self._gateway = uuid.UUID(file.read_text().strip())
         except (FileNotFoundError, ValueError):
             file.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
-            replace_file(RealFileSystem(), file, file.with_suffix(".new"), f"{self._gateway}\n".encode())
+            replace_file(
+                RealFileSystem(), file, f"{self._gateway}\n".encode(), by_way_of=file.with_suffix(".new")
+            )
 
     def refusals(self, document: str) -> Sequence[str]:
         """As `KeepsRefusals.refusals`."""
@@ -157,12 +159,6 @@ def judge_of(model: FhirDestinationModel, thread: PatientThread) -> ResourceJudg
         return None
     packages, refuses = [Path(one) for one in model.packages], model.validation == "refuse"
     return ResourceJudge(packages, model.profiles, refuses=refuses, thread=thread)
-
-
-def tls_of(model: FhirDestinationModel) -> TlsFiles:
-    """Files for https."""
-    named = {"ca": model.ca, "cert": model.cert, "key_file": model.key_file}
-    return TlsFiles(**{key: None if name is None else Path(name) for key, name in named.items()})
 
 
 def credentials_of(model: FhirDestinationModel) -> Credentials:

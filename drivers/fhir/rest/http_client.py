@@ -8,14 +8,13 @@ from typing import Any, Final
 
 from drivers.fhir.rest.address import WebAddress
 from drivers.fhir.rest.http_session import Answer, HttpSession
-from gateway.aio.pump import Pump, Traffic, explain
-from gateway.aio.tcp import TcpOpener
-from gateway.aio.tls import TlsFault, TlsFiles, client_context
+from gateway.aio.pump import Pump
+from gateway.aio.tls import TlsFiles
+from gateway.client.one_shot import connect
 from gateway.config.values import HostPort
 from gateway.core.clock import Clock
 from gateway.core.errors import LinkError
 
-OPEN_S: Final = 10.0
 ONCE_S: Final = 15.0
 ONCE_BYTES_MAX: Final = 1 << 20
 
@@ -72,20 +71,7 @@ class HttpClient:
 
     async def _connect(self) -> _Connection:
         connection = _Connection(HttpSession(body_bytes_max=self._answer_bytes_max))
-        loop = asyncio.get_running_loop()
-        try:
-            tls = None if self._tls is None else client_context(self._tls)  # the files of this moment
-            opener = TcpOpener(self._host.host, self._host.port, tls=tls)
-            async with asyncio.timeout(OPEN_S):
-                connection.pump = await opener.open(
-                    lambda: Pump(connection, clock=self._clock, loop=loop, traffic=Traffic())
-                )
-        except TlsFault as fault:
-            raise LinkError(f"{fault.key}: {fault}") from None
-        except TimeoutError:
-            raise LinkError(f"{self._host}: no connection within {OPEN_S:g} s") from None
-        except OSError as error:
-            raise LinkError(f"{self._host}: {explain(error)}") from error
+        connection.pump = await connect(self._host, self._tls, connection, clock=self._clock)
         self._connection = connection
         return connection
 

@@ -14,7 +14,7 @@ from drivers.fhir.rest.outcomes import outcome
 from drivers.fhir.server.formats import JSON, XML, in_xml
 from drivers.fhir.server.http_session import Request, Response
 from drivers.fhir.server.queries import Query
-from drivers.fhir.server.store import Held, Page
+from drivers.fhir.server.store import Page, StoredResource
 
 BASE: Final = "fhir"
 TYPE: Final = "Content-Type"
@@ -78,12 +78,12 @@ def base_of(request: Request, bound: tuple[str, int]) -> str:
     return f"https://{host}/{BASE}"
 
 
-def resource(held: Held, *, status: int = 200, headers: Sequence[tuple[str, str]] = ()) -> Response:
+def resource(held: StoredResource, *, status: int = 200, headers: Sequence[tuple[str, str]] = ()) -> Response:
     """One, with its version."""
     return content(held.content, status=status, headers=[*version_fields(held), *headers])
 
 
-def version_fields(held: Held) -> list[tuple[str, str]]:
+def version_fields(held: StoredResource) -> list[tuple[str, str]]:
     """ETag and Last-Modified."""
     modified = formatdate(held.updated_ns // 1_000_000_000, usegmt=True)
     return [("ETag", f'W/"{held.version}"'), ("Last-Modified", modified)]

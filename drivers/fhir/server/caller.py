@@ -13,7 +13,7 @@ from gateway.aio.listener import Connection
 _log = logging.getLogger("gateway.documents")
 
 
-class AnswersRequests(Protocol):
+class RequestHandler(Protocol):
     """What is behind the connections."""
 
     async def answer(self, request: Request, host: str, bound: tuple[str, int]) -> Response:
@@ -27,7 +27,7 @@ class Caller:
     def __init__(
         self,
         connection: Connection,
-        requests: AnswersRequests,
+        requests: RequestHandler,
         tasks: asyncio.TaskGroup,
         bound: Callable[[], tuple[str, int]],
     ) -> None:

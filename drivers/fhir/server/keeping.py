@@ -31,7 +31,7 @@ _ORIGIN: Final = uuid.UUID("6b0f7c56-0d8c-4d4e-8c8e-0f3f1b1f7d55")  # of ids tha
 
 
 class KeepingDestination:
-    """Implements `DocumentDestination` and `Storing`."""
+    """Implements `DocumentDestination` and `KeepsFiles`."""
 
     def __init__(self, clock: Clock | None = None) -> None:
         self._clock: Final = clock or SystemClock()
@@ -41,7 +41,7 @@ class KeepingDestination:
         self._studies: Final = StudyBatcher(self._keep_bytes, self._thread.run)
 
     def store_in(self, state: Path) -> None:
-        """As `Storing.store_in`."""
+        """As `KeepsFiles.store_in`."""
         self._folder = state / "fhir"
 
     async def send(self, document: OutgoingDocument) -> str | None:

@@ -22,7 +22,7 @@ from drivers.fhir.server.formats import XML, read_body, wanted_format
 from drivers.fhir.server.http_session import Request, Response
 from drivers.fhir.server.queries import WrongQuery, read_query
 from drivers.fhir.server.search_parameters import PARAMETERS
-from drivers.fhir.server.store import Held, ResourceStore, content_of
+from drivers.fhir.server.store import ResourceStore, StoredResource, content_of
 from drivers.fhir.server.writes import ResourceWrites
 from gateway.aio.patient_thread import PatientThread
 from gateway.core.clock import Clock
@@ -38,7 +38,7 @@ _VERSION: Final = re.compile(r'(?:W/)?"(\d{1,18})"')
 _AUDITED_MAX: Final = 1000  # resources that one line of the audit names
 
 
-class Asked(NamedTuple):
+class KnownRequest(NamedTuple):
     """A request whose caller is known."""
 
     request: Request
@@ -113,7 +113,7 @@ class FhirRequests:
                 return answers.content(write_json(statement))
             client = await self._client(request)
             by = f"{client.name} at {host}"
-            response = await self._answer(Asked(request, base, client, by, parts.query), path[1:])
+            response = await self._answer(KnownRequest(request, base, client, by, parts.query), path[1:])
             self.trouble = ""
             return response
         except Refused as refused:
@@ -136,7 +136,7 @@ class FhirRequests:
         except LinkError:
             raise Refused(503, "tokens cannot be checked now", headers=[RETRY]) from None
 
-    async def _answer(self, asked: Asked, path: list[str]) -> Response:
+    async def _answer(self, asked: KnownRequest, path: list[str]) -> Response:
         method, type_ = asked.request.method, unquote(path[0]) if path else ""
         if type_ == AUDIT and len(path) == 1 and method == "GET":
             return await self._audit_events(asked)
@@ -164,7 +164,7 @@ class FhirRequests:
 
     # Reading
 
-    async def _read(self, asked: Asked, type_: str, id_: str, version: str) -> Response:
+    async def _read(self, asked: KnownRequest, type_: str, id_: str, version: str) -> Response:
         self._check_scope(asked, READ, type_)
         held = await self._thread.run(lambda: self._store.get(type_, id_))
         await self._write_down(asked, READ, [f"{type_}/{id_}" if ID.fullmatch(id_) else type_])
@@ -175,7 +175,7 @@ class FhirRequests:
             return Response(status=304, headers=answers.version_fields(held))
         return answers.resource(held)
 
-    async def _search(self, asked: Asked, type_: str, text: str) -> Response:
+    async def _search(self, asked: KnownRequest, type_: str, text: str) -> Response:
         self._check_scope(asked, SEARCH, type_)
         is_lenient = "handling=lenient" in asked.request.headers.get("prefer", "")
         try:
@@ -188,7 +188,7 @@ class FhirRequests:
         await self._write_down(asked, SEARCH, [one.name for one in page.resources], query.names or ("_type",))
         return answers.content(answers.search_set(page, query, asked.base))
 
-    async def _audit_events(self, asked: Asked) -> Response:
+    async def _audit_events(self, asked: KnownRequest) -> Response:
         self._check_scope(asked, SEARCH, AUDIT)
         try:
             found = await self._thread.run(lambda: self._read_audit(asked.query))
@@ -201,7 +201,7 @@ class FhirRequests:
 
     # Writing
 
-    async def _create(self, asked: Asked, type_: str) -> Response:
+    async def _create(self, asked: KnownRequest, type_: str) -> Response:
         resource = await self._taken(asked, CREATE, type_)
         condition = asked.request.headers.get("if-none-exist", "")
         async with self._writes.turn():
@@ -223,7 +223,7 @@ class FhirRequests:
             await self._write_down(asked, READ, [held.name])
         return msgspec.structs.replace(self._written(asked, held, 201), told=told)
 
-    async def _matching(self, asked: Asked, type_: str, condition: str) -> tuple[Held, ...]:
+    async def _matching(self, asked: KnownRequest, type_: str, condition: str) -> tuple[StoredResource, ...]:
         try:
             query = read_query(type_, condition.removeprefix(f"{type_}?"), is_lenient=False)
         except WrongQuery as error:
@@ -234,7 +234,7 @@ class FhirRequests:
             self._check_scope(asked, SEARCH, one)
         return (await self._thread.run(lambda: self._store.search(query))).resources
 
-    async def _update(self, asked: Asked, type_: str, id_: str) -> Response:
+    async def _update(self, asked: KnownRequest, type_: str, id_: str) -> Response:
         resource = await self._taken(asked, UPDATE, type_)
         if not ID.fullmatch(id_) or resource.get("id") != id_:
             raise Refused(
@@ -257,7 +257,7 @@ class FhirRequests:
                 raise Refused(422, str(error)) from None
         return self._written(asked, held, 201 if there is None else 200)
 
-    async def _taken(self, asked: Asked, did: str, type_: str) -> Resource:
+    async def _taken(self, asked: KnownRequest, did: str, type_: str) -> Resource:
         """What came, if it may be written and is right."""
         if type_ not in self._model.write:
             raise Refused(405, f"{type_} can only be read here")
@@ -278,7 +278,7 @@ class FhirRequests:
         resource = read_body(request)
         return resource, self._judge(resource, request.body)
 
-    def _written(self, asked: Asked, held: Held, status: int) -> Response:
+    def _written(self, asked: KnownRequest, held: StoredResource, status: int) -> Response:
         headers = [_location(asked, held)]
         preferred = asked.request.headers.get("prefer", "")
         if "return=minimal" in preferred:
@@ -290,7 +290,7 @@ class FhirRequests:
 
     # What each of them needs
 
-    def _check_scope(self, asked: Asked, did: str, type_: str) -> None:
+    def _check_scope(self, asked: KnownRequest, did: str, type_: str) -> None:
         if not asked.client.may(did, type_):
             scope = f"system/{type_}.{'read' if did in {READ, SEARCH} else 'write'}"
             challenge = (
@@ -300,12 +300,12 @@ class FhirRequests:
             raise Refused(403, f"expected a token with the scope {scope}", headers=[challenge])
 
     async def _write_down(
-        self, asked: Asked, did: str, resources: list[str], places: tuple[str, ...] = ()
+        self, asked: KnownRequest, did: str, resources: list[str], places: tuple[str, ...] = ()
     ) -> None:
         """Before anything of it leaves."""
         if isinstance(self._intake, AccessAudit):
             await self._intake.accessed(did, by=asked.by, resources=resources[:_AUDITED_MAX], places=places)
 
 
-def _location(asked: Asked, held: Held) -> tuple[str, str]:
+def _location(asked: KnownRequest, held: StoredResource) -> tuple[str, str]:
     return "Location", f"{asked.base}/{held.name}/_history/{held.version}"

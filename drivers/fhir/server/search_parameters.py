@@ -15,6 +15,8 @@ from datetime import UTC, datetime
 from decimal import Decimal
 from typing import Any, Final, NamedTuple
 
+from gateway.core.clock import NS_PER_S
+
 
 class Kind(enum.StrEnum):
     """Of a parameter, as the standard calls it."""
@@ -303,8 +305,7 @@ _TIME: Final = re.compile(
     r"(\d{4})(?:-(\d\d)(?:-(\d\d)(?:T(\d\d):(\d\d)(?::(\d\d)(?:\.(\d{1,9})\d*)?)?(Z|[+-]\d\d:\d\d)?)?)?)?",
     re.ASCII,
 )
-_SECOND_NS: Final = 1_000_000_000
-_DAY_NS: Final = 86_400 * _SECOND_NS
+_DAY_NS: Final = 86_400 * NS_PER_S
 
 
 def time_range(text: str) -> tuple[int, int] | None:
@@ -320,13 +321,13 @@ def time_range(text: str) -> tuple[int, int] | None:
         )  # fmt: skip
     except ValueError:
         return None
-    low = calendar.timegm(begin.timetuple()) * _SECOND_NS + int((fraction or "").ljust(9, "0"))
+    low = calendar.timegm(begin.timetuple()) * NS_PER_S + int((fraction or "").ljust(9, "0"))
     if zone and zone != "Z":
         hours, minutes = int(zone[1:3]), int(zone[4:6])
-        shift_ns = (hours * 60 + minutes) * 60 * _SECOND_NS
+        shift_ns = (hours * 60 + minutes) * 60 * NS_PER_S
         low += shift_ns if zone[0] == "-" else -shift_ns
     if hour is not None:
-        width = 60 * _SECOND_NS if second is None else 10 ** (9 - len(fraction or ""))
+        width = 60 * NS_PER_S if second is None else 10 ** (9 - len(fraction or ""))
     elif day is not None:
         width = _DAY_NS
     elif month is not None:

@@ -17,7 +17,7 @@ from drivers.fhir.server.requests import FhirRequests, Judge
 from drivers.fhir.server.store import ResourceStore
 from drivers.fhir.server.writes import ResourceWrites
 from gateway.aio.clock import SystemClock
-from gateway.aio.listener import Limits, Listener, Over
+from gateway.aio.listener import Limits, Listener, Medium
 from gateway.aio.patient_thread import PatientThread
 from gateway.aio.tls import TlsFault, TlsFiles, server_context
 from gateway.config.document_models import SourceModel
@@ -36,7 +36,7 @@ FOLDER: Final = "fhir"  # in the state directory
 
 
 class FhirServer:
-    """Implements `DocumentSource` and `Storing`."""
+    """Implements `DocumentSource` and `KeepsFiles`."""
 
     def __init__(self, model: SourceModel, clock: Clock | None = None) -> None:
         assert isinstance(model, FhirSource)
@@ -48,7 +48,7 @@ class FhirServer:
         self._state = Path("state")
 
     def store_in(self, state: Path) -> None:
-        """As `Storing.store_in`."""
+        """As `KeepsFiles.store_in`."""
         self._state = state
 
     async def run(self, intake: DocumentIntake) -> None:
@@ -88,7 +88,7 @@ class FhirServer:
                     model.listen.port,
                     accept=lambda connection: Caller(connection, requests, tasks, self._bound),
                     clock=self._clock,
-                    over=Over.TLS,
+                    over=Medium.TLS,
                     tls=tls,
                     limits=Limits(
                         connections_max=model.connections, idle_ns=IDLE_NS, allow=tuple(model.allow)

@@ -47,7 +47,7 @@ UPDATE resources SET version = ?, updated_ns = ?, size = ?, content = ? WHERE ty
 """
 
 
-class Held(NamedTuple):
+class StoredResource(NamedTuple):
     """A resource as it is shown."""
 
     type: str
@@ -65,7 +65,7 @@ class Held(NamedTuple):
 class Page(NamedTuple):
     """Part of what a search finds. `total`: of all pages, as of the first."""
 
-    resources: tuple[Held, ...]
+    resources: tuple[StoredResource, ...]
     total: int
     following: Cursor | None
 
@@ -92,14 +92,14 @@ class ResourceStore:
 
     # Reading
 
-    def get(self, type_: str, id_: str) -> Held | None:
+    def get(self, type_: str, id_: str) -> StoredResource | None:
         """One resource."""
         with storage_faults(self._path):
             found = self._database.execute(
                 "SELECT type, id, version, updated_ns, content FROM resources WHERE type = ? AND id = ?",
                 (type_, id_),
             ).fetchone()
-        return None if found is None else Held(*found)
+        return None if found is None else StoredResource(*found)
 
     def search(self, query: Query) -> Page:
         """One page. It stays valid while resources come: they are behind the last page."""
@@ -135,7 +135,7 @@ class ResourceStore:
             *_, number, last = shown[-1]
             following = Cursor(until, number, last if order.key else None)
             break
-        return Page(tuple(Held(*row[:5]) for row in shown), total, following)
+        return Page(tuple(StoredResource(*row[:5]) for row in shown), total, following)
 
     def _select(self, what: str, conditions: Sequence[Condition], end: str) -> Iterator[tuple[Any, ...]]:
         where = " AND ".join(f"({one.sql})" for one in conditions)
@@ -151,21 +151,21 @@ class ResourceStore:
 
     # Writing
 
-    def put(self, resources: Sequence[Resource], now_ns: int) -> list[Held]:
+    def put(self, resources: Sequence[Resource], now_ns: int) -> list[StoredResource]:
         """Keep these, all or none. Each has its id. One that says nothing new stays as it is."""
         with self._change():
             found = [self._put(one, now_ns) for one in resources]
             self._make_room(len(found), now_ns)
         return found
 
-    def _put(self, resource: Resource, now_ns: int) -> Held:
+    def _put(self, resource: Resource, now_ns: int) -> StoredResource:
         type_, id_ = resource["resourceType"], resource["id"]
         before = self.get(type_, id_)
         if before is not None and content_of(read_json(before.content)) == content_of(resource):
             return before
         version = 1 if before is None else before.version + 1
         whole = _with_meta(resource, version, now_ns)
-        held = Held(type_, id_, version, now_ns, write_json(whole))
+        held = StoredResource(type_, id_, version, now_ns, write_json(whole))
         row = (version, now_ns, len(held.content), held.content, type_, id_)
         self._database.execute(_INSERT if before is None else _UPDATE, row)
         (number,) = self._database.execute(
@@ -232,7 +232,7 @@ class ResourceStore:
                 "SELECT number, sender, content FROM writes ORDER BY number"
             ).fetchall()
 
-    def settle(self, number: int, resource: Resource | None, now_ns: int) -> Held | None:
+    def settle(self, number: int, resource: Resource | None, now_ns: int) -> StoredResource | None:
         """Show what was noted; None: it was refused, and is forgotten."""
         with self._change():
             held = None if resource is None else self._put(resource, now_ns)

@@ -17,7 +17,7 @@ from typing import Final, NamedTuple, TypeAlias
 from drivers.fhir.definitions.resource import Resource, read_json, write_json
 from drivers.fhir.server.keeping import own_query
 from drivers.fhir.server.queries import read_query
-from drivers.fhir.server.store import Held, ResourceStore, content_of, instant, new_id
+from drivers.fhir.server.store import ResourceStore, StoredResource, content_of, instant, new_id
 from gateway.aio.patient_thread import PatientThread
 from gateway.core.clock import Clock
 from gateway.core.document_transport import DocumentIntake
@@ -26,13 +26,13 @@ from gateway.core.errors import StorageFull
 _log = logging.getLogger("gateway.documents")
 
 UNTOLD_MAX: Final = 1000
-_Wish: TypeAlias = tuple[str, bytes]  # who wants it, and a digest of what
+_CreationKey: TypeAlias = tuple[str, bytes]  # who wants it, and a digest of what
 
 
 class Creation(NamedTuple):
     """What became of a request for a new resource."""
 
-    held: Held
+    held: StoredResource
     is_new: bool  # else an earlier request made it
     told: Callable[[], None]  # to be called once the caller has the answer
 
@@ -50,7 +50,9 @@ class ResourceWrites:
         self._clock: Final = clock
         self._lock: Final = asyncio.Lock()
         self._is_behind = True  # something may be noted that is not shown yet
-        self._untold: Final[dict[_Wish, tuple[str, str]]] = {}  # → (type, id) that its creator does not know
+        self._untold: Final[
+            dict[_CreationKey, tuple[str, str]]
+        ] = {}  # → (type, id) that its creator does not know
 
     @asynccontextmanager
     async def turn(self) -> AsyncIterator[None]:
@@ -71,13 +73,13 @@ class ResourceWrites:
         That is so where its answer did not get through, and where the content has an identifier of its own.
         Raises also `ValueError`, as `DocumentIntake.accept`.
         """
-        wish = _wish(resource, by)
-        there = await self._thread.run(partial(self._there, resource, self._untold.get(wish)))
+        key = _creation_key(resource, by)
+        there = await self._thread.run(partial(self._there, resource, self._untold.get(key)))
         held = there or await self.write({**resource, "id": new_id()}, by=by)
-        self._remember(wish, held)
-        return Creation(held, there is None, lambda: self._forget(wish))
+        self._remember(key, held)
+        return Creation(held, there is None, lambda: self._forget(key))
 
-    async def write(self, resource: Resource, *, by: str) -> Held:
+    async def write(self, resource: Resource, *, by: str) -> StoredResource:
         """A resource with its id. Raises also `ValueError`, as above."""
         now_ns = self._clock.wall_ns()
         meta = resource.get("meta")
@@ -109,10 +111,10 @@ class ResourceWrites:
             settle = partial(self._store.settle, number, resource, self._clock.wall_ns())
             held = await self._thread.run(settle)
             if resource is not None and held is not None:
-                self._remember(_wish(resource, sender), held)
+                self._remember(_creation_key(resource, sender), held)
         self._is_behind = False
 
-    def _there(self, resource: Resource, untold: tuple[str, str] | None) -> Held | None:
+    def _there(self, resource: Resource, untold: tuple[str, str] | None) -> StoredResource | None:
         """On the thread. Whatever was changed since is another resource."""
         found = [] if untold is None else [self._store.get(*untold)]
         query = own_query(resource)
@@ -122,14 +124,14 @@ class ResourceWrites:
         wanted = content_of(resource)
         return next((one for one in found if one and content_of(read_json(one.content)) == wanted), None)
 
-    def _remember(self, wish: _Wish, held: Held) -> None:
-        self._untold[wish] = held.type, held.id
+    def _remember(self, key: _CreationKey, held: StoredResource) -> None:
+        self._untold[key] = held.type, held.id
         if len(self._untold) > UNTOLD_MAX:
             del self._untold[next(iter(self._untold))]
 
-    def _forget(self, wish: _Wish) -> None:
-        self._untold.pop(wish, None)
+    def _forget(self, key: _CreationKey) -> None:
+        self._untold.pop(key, None)
 
 
-def _wish(resource: Resource, by: str) -> _Wish:
+def _creation_key(resource: Resource, by: str) -> _CreationKey:
     return by.rpartition(" at ")[0], hashlib.sha256(content_of(resource)).digest()

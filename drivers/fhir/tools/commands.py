@@ -43,8 +43,8 @@ STATE = click.option(
     show_default=True,
     help="What is asked for.",
 )
-@click.option("--ca", type=FILE, metavar="FILE", help="Certificates from which that of the server must come.")
-@click.option("--cert", type=FILE, metavar="FILE", help="Certificate of this side.")
+@click.option("--ca", type=FILE, metavar="FILE", help="CA certificates that verify the server (PEM).")
+@click.option("--cert", type=FILE, metavar="FILE", help="Client certificate (PEM).")
 @click.option("--key", "key_file", type=FILE, metavar="FILE", help="Its private key.")
 @click.option("--timeout", "timeout_ns", type=DURATION, default="10s", help="Longest wait for an answer.")
 @STATE
@@ -85,7 +85,7 @@ def probe(
 
 
 @click.command()
-@click.option("--listen", type=address(8080), default="127.0.0.1:8080", show_default=True, help="Where.")
+@click.option("--listen", type=address(8090), default="127.0.0.1:8090", show_default=True, help="Where.")
 @click.option(
     "--answer", type=click.IntRange(400, 599), metavar="STATUS", help="Refuse everything: 422, 503 …"
 )

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from http import HTTPStatus
 from itertools import count
 from typing import Any, Final
@@ -25,17 +25,28 @@ KEPT_MAX: Final = 10_000  # resources; above, the oldest goes
 
 
 class SimulatedServer:
-    """Implements `AnswersRequests`, without a login."""
+    """Implements `RequestHandler`, without a login."""
 
-    def __init__(self, *, status: int | None, delay_s: float) -> None:
-        """`status`: of every answer to a write; None: what is right."""
+    def __init__(
+        self,
+        *,
+        status: int | None,
+        delay_s: float,
+        say: Callable[[str], None] = echo,
+        stored: Callable[[Resource], None] = lambda _resource: None,
+        kept_max: int = KEPT_MAX,
+    ) -> None:
+        """`status`: of every answer to a write; None: what is right. `stored` is told each resource."""
+        self._say: Final = say
+        self._stored: Final = stored
+        self._kept_max: Final = kept_max
         self.kept: Final[dict[str, Resource]] = {}  # by Type/id
         self._status: Final = status
         self._delay_s: Final = delay_s
         self._ids: Final = count(1)
 
     async def answer(self, request: Request, host: str, bound: tuple[str, int]) -> Response:  # noqa: ARG002 - as the interface has it
-        """As `AnswersRequests.answer`."""
+        """As `RequestHandler.answer`."""
         await asyncio.sleep(self._delay_s)
         parts = urlsplit(request.target)
         path = "/".join(parts.path.strip("/").split("/")[-2:])
@@ -47,7 +58,7 @@ class SimulatedServer:
         except (UnreadableResource, KeyError, TypeError, ValueError):
             is_bundle, statuses = False, [400]
         status = 200 if is_bundle else statuses[0]
-        echo(f"{request.method} {parts.path}, {len(request.body)} bytes: {status}")
+        self._say(f"{request.method} {parts.path}, {len(request.body)} bytes: {status}")
         if status >= 400:
             return _answer(outcome("processing", "the simulator refuses it"), status)
         if is_bundle:
@@ -100,7 +111,8 @@ class SimulatedServer:
         place = f"{resource['resourceType']}/{id_}"
         status = 200 if place in self.kept else 201
         self.kept[place] = {**resource, "id": id_}
-        if len(self.kept) > KEPT_MAX:
+        self._stored(resource)
+        if len(self.kept) > self._kept_max:
             del self.kept[next(iter(self.kept))]
         return status
 

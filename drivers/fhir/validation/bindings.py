@@ -11,7 +11,7 @@ from drivers.fhir.definitions.structure import Binding
 from drivers.fhir.definitions.value_sets import ValueSet, ValueSets, plain_name
 from drivers.fhir.validation.examination import Examination, shown
 from drivers.fhir.validation.objects import Check
-from drivers.fhir.validation.places import Place
+from drivers.fhir.validation.places import ElementPath
 
 _UNITS_MAX: Final = 1000  # remembered
 _UNIT_SIGNS: Final = str.maketrans({"\N{MICRO SIGN}": "u", "\N{GREEK SMALL LETTER MU}": "u", " ": None})
@@ -37,7 +37,7 @@ def binding_check(value_sets: ValueSets, binding: Binding, type_name: str) -> li
     return checks
 
 
-def _check_has_code(rule: str, value: Any, place: Place, examination: Examination) -> None:
+def _check_has_code(rule: str, value: Any, place: ElementPath, examination: Examination) -> None:
     """Where a binding is required, a text alone is not enough; an extension can say why there is no code."""
     codings = value.get("coding", (value,))
     if "extension" in value or any("code" in one or "_code" in one for one in codings):
@@ -50,7 +50,7 @@ def _check_of(value_sets: ValueSets, canonical: str, type_name: str, rule: str, 
     found = value_sets.find(canonical)
     if found is None:
 
-        def check_nothing(_value: Any, place: Place, examination: Examination) -> None:
+        def check_nothing(_value: Any, place: ElementPath, examination: Examination) -> None:
             examination.cannot_check(
                 place, f"codes of {canonical}", "this value set is not here, or cannot be read"
             )
@@ -60,7 +60,7 @@ def _check_of(value_sets: ValueSets, canonical: str, type_name: str, rule: str, 
         return _coded_check(value_sets, found, name, type_name, rule, is_warning=is_warning)
     codes = found.every_code
 
-    def check(value: Any, place: Place, examination: Examination) -> None:
+    def check(value: Any, place: ElementPath, examination: Examination) -> None:
         if value in codes:
             return
         is_member = found.contains(None, value)
@@ -80,7 +80,7 @@ def _coded_check(
 
     known = value_set.codes
 
-    def check(value: Any, place: Place, examination: Examination) -> None:
+    def check(value: Any, place: ElementPath, examination: Examination) -> None:
         codings = codings_of(value, type_name)
         for one in codings:
             if one.get("code") in known.get(one.get("system", ""), ()):
@@ -105,7 +105,7 @@ def _coded_check(
 def code_check(value_sets: ValueSets, *, is_warning: bool = False) -> Check:
     """The code system of a Coding has its code, and calls it so."""
 
-    def check(value: Any, place: Place, examination: Examination) -> None:
+    def check(value: Any, place: ElementPath, examination: Examination) -> None:
         system, code = value.get("system"), value.get("code")
         if system is None or code is None:
             return
@@ -135,7 +135,7 @@ def _code_meant(value_sets: ValueSets, system: str, code: str, examination: Exam
 
 
 def _check_name(
-    value_sets: ValueSets, coding: Mapping[str, Any], place: Place, examination: Examination
+    value_sets: ValueSets, coding: Mapping[str, Any], place: ElementPath, examination: Examination
 ) -> None:
     """Who reads `display` must not take a code for another one. FHIR R4, "Data Types", "Coding"."""
     system, code, name = coding["system"], coding["code"], coding["display"]
@@ -154,7 +154,9 @@ def _check_name(
     examination.report((place, "display"), shown(name), expected, rule=rule, is_warning=True)
 
 
-def check_system(value: Any, place: Place, examination: Examination, *, is_warning: bool = False) -> None:
+def check_system(
+    value: Any, place: ElementPath, examination: Examination, *, is_warning: bool = False
+) -> None:
     """A code or number means nothing without the whole address of what it is from."""
     system = value.get("system")
     if system is not None and ":" not in system:
@@ -168,7 +170,7 @@ def unit_check(value_sets: ValueSets) -> Check:
     known: set[str] = set()
     check_code = code_check(value_sets, is_warning=True)  # official examples have units such as Tab for TAB
 
-    def check(value: Any, place: Place, examination: Examination) -> None:
+    def check(value: Any, place: ElementPath, examination: Examination) -> None:
         system, code = value.get("system"), value.get("code")
         if code is None or code in known or system is None:
             return
@@ -193,7 +195,9 @@ def _coding_shown(coding: Mapping[str, Any]) -> str:
     return f"{shown(coding['code'])} of {system}" if system else f"{shown(coding['code'])} without a system"
 
 
-def _not_known(value_sets: ValueSets, systems: Iterable[str], place: Place, examination: Examination) -> None:
+def _not_known(
+    value_sets: ValueSets, systems: Iterable[str], place: ElementPath, examination: Examination
+) -> None:
     for system in sorted(systems):
         is_partly_here = system in BY_FORM or value_sets.some_codes_of(system)
         why = "only some of them are here" if is_partly_here else "this code system is not here"

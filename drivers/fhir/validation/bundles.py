@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from drivers.fhir.resource_types import RESOURCE_TYPES
 from drivers.fhir.validation.examination import Examination, shown
-from drivers.fhir.validation.places import Place
+from drivers.fhir.validation.places import ElementPath
 from drivers.fhir.validation.rules import CONTAINED, FULL_URL, IN_BUNDLES
 from drivers.fhir.validation.scope import LITERAL
 
@@ -29,7 +29,7 @@ LOCAL: Final = ("urn:uuid:", "urn:oid:")
 """Addresses that only mean something within a Bundle."""
 
 
-def check_entries(bundle: Mapping[str, Any], place: Place, examination: Examination) -> None:
+def check_entries(bundle: Mapping[str, Any], place: ElementPath, examination: Examination) -> None:
     """An address of an entry agrees with type and id of its resource."""
     needs_url = bundle.get("type") not in WITHOUT_URLS
     for index, entry in _objects(bundle.get("entry")):
@@ -55,7 +55,7 @@ def check_entries(bundle: Mapping[str, Any], place: Place, examination: Examinat
             examination.report(at, shown(id_there), expected, rule=FULL_URL, is_warning=True)
 
 
-def check_included(bundle: Mapping[str, Any], place: Place, examination: Examination) -> None:
+def check_included(bundle: Mapping[str, Any], place: ElementPath, examination: Examination) -> None:
     """A document has what its Composition refers to, a message what its header is about.
 
     FHIR R4, "Documents", "Content and Assembly"; "Messaging".
@@ -76,7 +76,7 @@ def check_included(bundle: Mapping[str, Any], place: Place, examination: Examina
                 )
 
 
-def _references(value: Any, place: Place) -> Iterator[tuple[str, Place]]:
+def _references(value: Any, place: ElementPath) -> Iterator[tuple[str, ElementPath]]:
     """The addresses in an element, with their places."""
     waiting = [(value, place)]
     while waiting:
@@ -90,7 +90,7 @@ def _references(value: Any, place: Place) -> Iterator[tuple[str, Place]]:
             waiting += [(below, (at, name)) for name, below in one.items() if name != "extension"]
 
 
-def check_contained(resource: Mapping[str, Any], place: Place, examination: Examination) -> None:
+def check_contained(resource: Mapping[str, Any], place: ElementPath, examination: Examination) -> None:
     """Each has an id of its own, and is referred to by it or refers to its container: dom-3."""
     seen = set()
     references = _local_references(resource)
@@ -117,7 +117,7 @@ def _local_references(resource: Mapping[str, Any]) -> set[str]:
     return set(_LOCAL_REFERENCE.findall(json.dumps(resource, default=str)))
 
 
-def check_local_reference(reference: Mapping[str, Any], place: Place, examination: Examination) -> None:
+def check_local_reference(reference: Mapping[str, Any], place: ElementPath, examination: Examination) -> None:
     """A reference with an address that only this Bundle knows leads to one of its entries."""
     address = reference.get("reference")
     if not isinstance(address, str) or not address.startswith(LOCAL):

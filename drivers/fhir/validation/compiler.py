@@ -28,7 +28,7 @@ from drivers.fhir.validation.objects import (
     each,
     needs_beside,
 )
-from drivers.fhir.validation.places import Place
+from drivers.fhir.validation.places import ElementPath
 from drivers.fhir.validation.primitives import PRIMITIVES
 from drivers.fhir.validation.references import target_check
 from drivers.fhir.validation.rules import rule_of
@@ -220,7 +220,7 @@ class Compiler:
             return _unknown_type(code)
         return rules.check if only or not type_.profiles else all_of([rules.check, _profile_check(type_)])
 
-    def _check_extension(self, value: Any, place: Place, examination: Examination) -> None:
+    def _check_extension(self, value: Any, place: ElementPath, examination: Examination) -> None:
         if self._extension_check is None:
             self._extension_check = extension_check(self)
         self._extension_check(value, place, examination)
@@ -236,7 +236,7 @@ def _first_needed(element: Element) -> Element | None:
 def _unknown_type(code: str) -> Check:
     """Of a profile whose maker has types of his own."""
 
-    def check(_value: Any, place: Place, examination: Examination) -> None:
+    def check(_value: Any, place: ElementPath, examination: Examination) -> None:
         examination.cannot_check(place, f"type {code}", "its definition is not here")
 
     return check
@@ -246,7 +246,7 @@ def _profile_check(type_: ElementType) -> Check:
     """A value follows one of the profiles of its element. FHIR R4, "ElementDefinition", type.profile."""
     found, rule = f"a {type_.code}", f"type {type_.code}"
 
-    def check(value: Any, place: Place, examination: Examination) -> None:
+    def check(value: Any, place: ElementPath, examination: Examination) -> None:
         check_follows(value, type_.profiles, place, examination, found=found, rule=rule)
 
     return check
@@ -256,7 +256,7 @@ def _resource_check(type_: ElementType) -> Check:
     wanted = None if type_.code in RESOURCES else type_.code
     only = type_.profiles if len(type_.profiles) == 1 else ()
 
-    def check(value: Any, place: Place, examination: Examination) -> None:
+    def check(value: Any, place: ElementPath, examination: Examination) -> None:
         if isinstance(value, dict) and wanted is not None and value.get("resourceType") != wanted:
             found, rule = shown(value.get("resourceType")), f"type {wanted}"
             examination.report((place, "resourceType"), found, wanted, rule=rule)
@@ -269,14 +269,14 @@ def _resource_check(type_: ElementType) -> Check:
 def _primitive_check(name: str) -> Check:
     is_valid = PRIMITIVES[name].is_valid
 
-    def check(value: Any, place: Place, examination: Examination) -> None:
+    def check(value: Any, place: ElementPath, examination: Examination) -> None:
         if not is_valid(value):
             _report_primitive(value, place, name, examination)
 
     return check
 
 
-def _report_primitive(value: Any, place: Place, name: str, examination: Examination) -> None:
+def _report_primitive(value: Any, place: ElementPath, name: str, examination: Examination) -> None:
     expected, rule = PRIMITIVES[name].expected, f"type {name}"
     is_nothing = value is None or value == [] or (isinstance(value, str) and not value.strip())
     if is_nothing:
@@ -294,5 +294,5 @@ def _is_accepted(_value: Any) -> bool:
     return True
 
 
-def _accept(_value: Any, _place: Place, _examination: Examination) -> None:
+def _accept(_value: Any, _place: ElementPath, _examination: Examination) -> None:
     """It was looked at before."""

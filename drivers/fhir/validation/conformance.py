@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
-from drivers.fhir.validation.places import Place, Steps
+from drivers.fhir.validation.places import ElementPath, Steps
 
 if TYPE_CHECKING:
     from drivers.fhir.validation.examination import Examination
@@ -74,7 +74,13 @@ class Conformance:
 
 
 def check_follows(
-    value: Any, profiles: Sequence[str], place: Place, examination: Examination, *, found: str, rule: str
+    value: Any,
+    profiles: Sequence[str],
+    place: ElementPath,
+    examination: Examination,
+    *,
+    found: str,
+    rule: str,
 ) -> None:
     """It follows one of these profiles, given as URLs. `found`: what it is called in a message."""
     validator = examination.validator
@@ -91,10 +97,10 @@ def check_follows(
     examination.report(place, f"{found} that does not follow the profile", expected, rule=rule)
 
 
-def _places_of(wanted: Collection[int], root: Mapping[str, Any]) -> Mapping[int, Place]:
+def _places_of(wanted: Collection[int], root: Mapping[str, Any]) -> Mapping[int, ElementPath]:
     """Where the values with these `id()` stand."""
-    found: dict[int, Place] = {}
-    waiting: list[tuple[Any, Place]] = [(root, (None, str(root.get("resourceType", ""))))]
+    found: dict[int, ElementPath] = {}
+    waiting: list[tuple[Any, ElementPath]] = [(root, (None, str(root.get("resourceType", ""))))]
     while waiting and len(found) < len(wanted):
         value, place = waiting.pop()
         if id(value) in wanted:

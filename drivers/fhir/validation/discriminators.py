@@ -51,7 +51,7 @@ class Step(NamedTuple):
     argument: str  # of a function
 
 
-class Spot(NamedTuple):
+class DiscriminatedElement(NamedTuple):
     """An element that the path of a discriminator leads to, and what the elements above say of its value."""
 
     element: Element | None  # None: a resource or type whose definition is all there is
@@ -86,8 +86,8 @@ def match_of(compiler: Compiler, slice_: Element, kind: str, path: str) -> Match
     return _value(compiler, steps, spots)
 
 
-def _spots(compiler: Compiler, slice_: Element, steps: Sequence[Step]) -> Iterator[Spot]:
-    spots = [Spot(slice_, slice_.types, _own_patterns(slice_))]
+def _spots(compiler: Compiler, slice_: Element, steps: Sequence[Step]) -> Iterator[DiscriminatedElement]:
+    spots = [DiscriminatedElement(slice_, slice_.types, _own_patterns(slice_))]
     for step in steps:
         if step.name != "$this":
             spots = [below for one in spots for below in _below(compiler, one, step)]
@@ -98,13 +98,15 @@ def _own_patterns(element: Element) -> tuple[Any, ...]:
     return tuple(one for one in (element.fixed, element.pattern) if one is not None)
 
 
-def _below(compiler: Compiler, spot: Spot, step: Step) -> Iterator[Spot]:
+def _below(compiler: Compiler, spot: DiscriminatedElement, step: Step) -> Iterator[DiscriminatedElement]:
     if step.name == "resolve":
         profiles = tuple(one for type_ in spot.types for one in type_.target_profiles)
         for profile in profiles:
             found = compiler.definitions.type(profile)
             if found is not None:
-                yield Spot(found.root, (ElementType(code=found.type, profiles=(profile,)),), ())
+                yield DiscriminatedElement(
+                    found.root, (ElementType(code=found.type, profiles=(profile,)),), ()
+                )
         return
     if step.name in {"ofType", "as"}:
         kept = tuple(one for one in spot.types if one.code == step.argument)
@@ -120,12 +122,12 @@ def _below(compiler: Compiler, spot: Spot, step: Step) -> Iterator[Spot]:
                 if step.argument and step.argument not in _extension_urls(one):
                     continue
                 found_one = True
-                yield Spot(one, one.types, (*patterns, *_own_patterns(one)))
+                yield DiscriminatedElement(one, one.types, (*patterns, *_own_patterns(one)))
     if patterns and not found_one:
-        yield Spot(None, (), patterns)
+        yield DiscriminatedElement(None, (), patterns)
 
 
-def _elements(compiler: Compiler, spot: Spot) -> Iterator[Element]:
+def _elements(compiler: Compiler, spot: DiscriminatedElement) -> Iterator[Element]:
     if spot.element is not None and spot.element.children:
         yield from spot.element.children.values()
         return
@@ -210,7 +212,7 @@ def _exists(steps: Sequence[Step], *, is_wanted: bool) -> Match:
     return lambda value, examination: bool(find(value, examination)) is is_wanted
 
 
-def _type(steps: Sequence[Step], spots: Sequence[Spot]) -> Match:
+def _type(steps: Sequence[Step], spots: Sequence[DiscriminatedElement]) -> Match:
     codes = {type_.code for one in spots for type_ in one.types}
     steps = [step for step in steps if step.name not in _SAME_VALUE]
     find, last = _finder(steps[:-1]), steps[-1].name if steps else ""
@@ -250,7 +252,7 @@ def _is_type(name: Any, codes: Collection[str]) -> bool:
     return name in codes or is_general
 
 
-def _profile(steps: Sequence[Step], spots: Sequence[Spot]) -> Match:
+def _profile(steps: Sequence[Step], spots: Sequence[DiscriminatedElement]) -> Match:
     profiles = [profile for one in spots for type_ in one.types for profile in type_.profiles]
     find = _finder(steps)
 
@@ -265,7 +267,7 @@ def _profile(steps: Sequence[Step], spots: Sequence[Spot]) -> Match:
     return match
 
 
-def _value(compiler: Compiler, steps: Sequence[Step], spots: Sequence[Spot]) -> Match:
+def _value(compiler: Compiler, steps: Sequence[Step], spots: Sequence[DiscriminatedElement]) -> Match:
     """By fixed values and patterns; where there are none, by codes of a value set."""
     patterns = [pattern for one in spots for pattern in one.patterns]
     bindings = [one.element.binding for one in spots if one.element is not None]

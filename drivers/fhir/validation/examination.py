@@ -10,7 +10,8 @@ from decimal import Decimal
 from itertools import islice
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from drivers.fhir.validation.places import Place, Steps, steps_of, value_at
+from drivers.fhir.validation.places import ElementPath, Steps, steps_of, value_at
+from gateway.core.figures import shortened
 
 if TYPE_CHECKING:
     from drivers.fhir.validation.conformance import Conformance
@@ -86,7 +87,7 @@ class Examination:
         self._hints = 0
 
     def report(
-        self, place: Place, found: str, expected: str, *, rule: str = "", is_warning: bool = False
+        self, place: ElementPath, found: str, expected: str, *, rule: str = "", is_warning: bool = False
     ) -> None:
         """Something breaks a rule. Raises `TooManyFaults` after `FAULTS_MAX` of them."""
         fault = Fault(steps_of(place), found, expected, rule, is_warning)
@@ -101,14 +102,14 @@ class Examination:
         self._said.add(fault[:3])
         self.faults.append(fault)
 
-    def report_shape(self, place: Place, value: Any, expected: str, *, rule: str) -> None:
+    def report_shape(self, place: ElementPath, value: Any, expected: str, *, rule: str) -> None:
         """A value has the wrong type in JSON."""
         self.shape_faults += 1
         if isinstance(value, list) and value and isinstance(place[1], str):
             rule = f"max 1 of {place[1]}"
         self.report(place, shown(value), expected, rule=rule)
 
-    def cannot_check(self, place: Place, what: str, why: str) -> None:
+    def cannot_check(self, place: ElementPath, what: str, why: str) -> None:
         """Nobody here can say whether it is right."""
         reason = listed_reason((what, why), self.unchecked)
         known = self.unchecked.get(reason)
@@ -129,7 +130,7 @@ class Examination:
         near = [found] if found else difflib.get_close_matches(word[:_HINT_CHARACTERS_MAX], known, n=1)
         return f" (did you mean {near[0]}?)" if near else ""
 
-    def value_at(self, place: Place | None) -> Any:
+    def value_at(self, place: ElementPath | None) -> Any:
         """What stands there."""
         return self.root if place is None else value_at(self.root, steps_of(place)[1:])
 
@@ -141,7 +142,7 @@ class Probe(Examination):
 
     def report(
         self,
-        place: Place,  # noqa: ARG002 - as in `Examination`
+        place: ElementPath,  # noqa: ARG002 - as in `Examination`
         found: str,  # noqa: ARG002
         expected: str,  # noqa: ARG002
         *,
@@ -172,4 +173,4 @@ def shown(value: Any) -> str:
         text = repr(value[: _CHARACTERS_SHOWN + 1])
     else:
         text = str(value) if isinstance(value, Decimal) else json.dumps(value)
-    return text if len(text) <= _CHARACTERS_SHOWN else f"{text[:_CHARACTERS_SHOWN]}…"
+    return shortened(text, _CHARACTERS_SHOWN)

@@ -12,7 +12,7 @@ from drivers.fhir.fhirpath.expressions import Invariant, compile_invariant
 from drivers.fhir.fhirpath.model import TypedValue, types_of
 from drivers.fhir.validation.examination import Examination
 from drivers.fhir.validation.invariants import context_of
-from drivers.fhir.validation.places import Place, steps_of
+from drivers.fhir.validation.places import ElementPath, steps_of
 from drivers.fhir.validation.scope import Scope
 
 if TYPE_CHECKING:
@@ -30,7 +30,7 @@ class Contexts:
         self._names: Final[dict[tuple[str, ...], frozenset[str]]] = {}
         self._invariants: Final[dict[tuple[str, str], Invariant]] = {}  # by place and expression
 
-    def allow(self, structure: Structure, holder: Place, examination: Examination) -> bool | None:
+    def allow(self, structure: Structure, holder: ElementPath, examination: Examination) -> bool | None:
         """Whether an extension can stand in the element at this place. None: nobody here can say."""
         path = _path_of(holder, examination.scope)
         if not structure.contexts or not path:
@@ -47,7 +47,7 @@ class Contexts:
         return None if "fhirpath" in kinds else False
 
     def broken_invariants(
-        self, structure: Structure, extension: Any, holder: Place, examination: Examination
+        self, structure: Structure, extension: Any, holder: ElementPath, examination: Examination
     ) -> Iterator[tuple[str, str]]:
         """Rules for the element around it that are not met; with a reason, those that cannot be decided."""
         for expression in structure.context_invariants:
@@ -114,7 +114,7 @@ class Contexts:
         return names | {"Element"}  # that is said where anything is meant
 
 
-def _path_of(place: Place, scope: Scope) -> tuple[str, ...]:
+def _path_of(place: ElementPath, scope: Scope) -> tuple[str, ...]:
     """From the resource on, without indexes. Empty: an element is looked at alone."""
     steps = steps_of(place)
     if steps[0] == "":

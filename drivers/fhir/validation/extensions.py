@@ -9,7 +9,7 @@ from drivers.fhir.definitions.structure import Structure
 from drivers.fhir.validation.examination import Examination, shown
 from drivers.fhir.validation.extension_contexts import Contexts
 from drivers.fhir.validation.objects import Check
-from drivers.fhir.validation.places import Place, steps_of
+from drivers.fhir.validation.places import ElementPath, steps_of
 
 if TYPE_CHECKING:
     from drivers.fhir.validation.compiler import Compiler
@@ -23,7 +23,7 @@ def extension_check(compiler: Compiler) -> Check:
     assert general is not None
     contexts = Contexts(compiler)
 
-    def check(value: Any, place: Place, examination: Examination) -> None:
+    def check(value: Any, place: ElementPath, examination: Examination) -> None:
         url = value.get("url") if type(value) is dict else None
         if not isinstance(url, str) or ":" not in url:  # nested ones are defined by the one around them
             general.check(value, place, examination)
@@ -53,7 +53,7 @@ def extension_check(compiler: Compiler) -> Check:
 
 
 def _check_context(
-    contexts: Contexts, structure: Structure, extension: Any, place: Place, examination: Examination
+    contexts: Contexts, structure: Structure, extension: Any, place: ElementPath, examination: Examination
 ) -> None:
     """It stands in an element where its definition allows it."""
     around = place[0]
@@ -75,7 +75,7 @@ def _check_context(
         examination.report(place, f"{url} here", f"it where {expression}", rule=rule)
 
 
-def _check_nested(value: Any, structure: Structure, place: Place, examination: Examination) -> None:
+def _check_nested(value: Any, structure: Structure, place: ElementPath, examination: Examination) -> None:
     """Extensions within one whose names only mean something there are those of its definition."""
     nested = value.get("extension")
     if not isinstance(nested, list):

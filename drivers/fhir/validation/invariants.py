@@ -12,7 +12,7 @@ from drivers.fhir.fhirpath.expressions import compile_invariant
 from drivers.fhir.validation.common_rules import COMMON_RULES, SURELY_MET
 from drivers.fhir.validation.examination import Examination
 from drivers.fhir.validation.objects import Check
-from drivers.fhir.validation.places import Place
+from drivers.fhir.validation.places import ElementPath
 
 if TYPE_CHECKING:
     from drivers.fhir.validation.compiler import Compiler
@@ -26,7 +26,7 @@ def invariant_check(compiler: Compiler, type_name: str, constraint: Constraint) 
     common = COMMON_RULES.get(constraint.expression)
     if common is not None:
 
-        def check_common(value: Any, place: Place, examination: Examination) -> None:
+        def check_common(value: Any, place: ElementPath, examination: Examination) -> None:
             if not common(value, examination.scope):
                 examination.report(place, f"a violation of {key}", human, rule=key, is_warning=is_warning)
 
@@ -38,7 +38,7 @@ def invariant_check(compiler: Compiler, type_name: str, constraint: Constraint) 
 
     is_surely_met = SURELY_MET.get(constraint.expression)
 
-    def check(value: Any, place: Place, examination: Examination) -> None:
+    def check(value: Any, place: ElementPath, examination: Examination) -> None:
         if is_surely_met is not None and is_surely_met(value):
             return
         context = context_of(compiler, examination)
@@ -58,7 +58,7 @@ def invariant_check(compiler: Compiler, type_name: str, constraint: Constraint) 
 
 
 def _unchecked(key: str, reason: str) -> Check:
-    def check_nothing(_value: Any, place: Place, examination: Examination) -> None:
+    def check_nothing(_value: Any, place: ElementPath, examination: Examination) -> None:
         examination.cannot_check(place, f"rule {key}", reason)
 
     return check_nothing

@@ -6,13 +6,13 @@ from typing import Any, Final
 
 from drivers.fhir.fhirpath.narrative import narrative_fault
 from drivers.fhir.validation.examination import Examination
-from drivers.fhir.validation.places import Place
+from drivers.fhir.validation.places import ElementPath
 
 RULES: Final = frozenset({"txt-1", "txt-2"})
 """Both have the expression `htmlChecks()`, which does not say what is wrong."""
 
 
-def check_narrative(value: Any, place: Place, examination: Examination) -> None:
+def check_narrative(value: Any, place: ElementPath, examination: Examination) -> None:
     """A `div` with text, and without what a reader's browser would run."""
     fault = narrative_fault(value)
     if fault == "found no text":  # official examples have none

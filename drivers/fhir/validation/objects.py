@@ -8,10 +8,10 @@ from typing import Any, Final, NamedTuple, TypeAlias
 from drivers.fhir.definitions.resource import LEVELS_MAX
 from drivers.fhir.definitions.structure import Element
 from drivers.fhir.validation.examination import Examination, shown
-from drivers.fhir.validation.places import Place
+from drivers.fhir.validation.places import ElementPath
 from drivers.fhir.validation.rules import rule_of
 
-Check: TypeAlias = Callable[[Any, Place, Examination], None]
+Check: TypeAlias = Callable[[Any, ElementPath, Examination], None]
 """Reports what is wrong with a value."""
 
 NO_VALUE: Final = "no element where there is no value"
@@ -48,7 +48,7 @@ class ObjectRules:
         self._compile: Final = compile_
         self._members: Members | None = None
 
-    def check(self, value: Any, place: Place, examination: Examination) -> None:
+    def check(self, value: Any, place: ElementPath, examination: Examination) -> None:
         """As `Check`."""
         if type(value) is not dict:
             examination.report_shape(
@@ -95,7 +95,7 @@ class ObjectRules:
         return self._members.checks
 
     def _report_unknown(
-        self, key: str, value: Mapping[str, Any], place: Place, examination: Examination
+        self, key: str, value: Mapping[str, Any], place: ElementPath, examination: Examination
     ) -> None:
         others = (one for one in self.keys() if not one.startswith("_") and one not in value)
         type_name = self._type_name()
@@ -114,7 +114,7 @@ def _has_extension(value: Mapping[str, Any], name: str) -> bool:
 
 
 def _check_choice(
-    choice: Choice, found: set[str], value: Mapping[str, Any], place: Place, examination: Examination
+    choice: Choice, found: set[str], value: Mapping[str, Any], place: ElementPath, examination: Examination
 ) -> None:
     element = choice.element
     if len(found) > 1:
@@ -130,7 +130,7 @@ def _some(names: Sequence[str]) -> str:
     return ", ".join(names) if len(names) <= 12 else f"{', '.join(names[:12])}, …"
 
 
-def _check_empty(value: Mapping[str, Any], place: Place, examination: Examination) -> None:
+def _check_empty(value: Mapping[str, Any], place: ElementPath, examination: Examination) -> None:
     """Each element has a value or children beside its id: ele-1."""
     if not value:
         examination.report(place, "an empty object", NO_VALUE, rule="ele-1")
@@ -147,7 +147,7 @@ def all_of(checks: Sequence[Check]) -> Check:
         return checks[0]
     first, *others = checks
 
-    def check(value: Any, place: Place, examination: Examination) -> None:
+    def check(value: Any, place: ElementPath, examination: Examination) -> None:
         faults = examination.shape_faults
         first(value, place, examination)
         if faults == examination.shape_faults:
@@ -160,7 +160,7 @@ def all_of(checks: Sequence[Check]) -> Check:
 def each(check_one: Check, title: str, element: Element, *, is_primitive: bool = False) -> Check:
     """For a list. Of a primitive type it has null where only the list beside it has something."""
 
-    def check(values: Any, place: Place, examination: Examination) -> None:
+    def check(values: Any, place: ElementPath, examination: Examination) -> None:
         if type(values) is not list:
             report_no_list(values, place, examination, title, element)
             return
@@ -172,14 +172,16 @@ def each(check_one: Check, title: str, element: Element, *, is_primitive: bool =
     return check
 
 
-def report_no_list(value: Any, place: Place, examination: Examination, title: str, element: Element) -> None:
+def report_no_list(
+    value: Any, place: ElementPath, examination: Examination, title: str, element: Element
+) -> None:
     """What can be there more than once is always a list in JSON, also where a profile wants one."""
     examination.report_shape(
         place, value, f"a list: {title}", rule=rule_of(element, f"max {element.max or '*'}")
     )
 
 
-def check_count(count: int, place: Place, examination: Examination, element: Element) -> None:
+def check_count(count: int, place: ElementPath, examination: Examination, element: Element) -> None:
     """Of a list."""
     least, most = element.min, element.max
     if not count:
@@ -193,7 +195,7 @@ def check_count(count: int, place: Place, examination: Examination, element: Ele
 def needs_beside(needed: Element) -> Check:
     """For a primitive value whose profile wants extensions. Those that are there are checked elsewhere."""
 
-    def check(_value: Any, place: Place, examination: Examination) -> None:
+    def check(_value: Any, place: ElementPath, examination: Examination) -> None:
         if not _has_beside(place, examination):
             rule = rule_of(needed, f"min {needed.min}")
             examination.report(
@@ -203,7 +205,7 @@ def needs_beside(needed: Element) -> Check:
     return check
 
 
-def _has_beside(place: Place, examination: Examination) -> bool:
+def _has_beside(place: ElementPath, examination: Examination) -> bool:
     """Whether a value has an id or extensions in the object or list beside it."""
     parent, step = place
     if isinstance(step, int):
@@ -212,7 +214,7 @@ def _has_beside(place: Place, examination: Examination) -> bool:
     return isinstance(holder, dict) and holder.get(f"_{step}") is not None
 
 
-def _is_beside(place: Place, index: int, examination: Examination) -> bool:
+def _is_beside(place: ElementPath, index: int, examination: Examination) -> bool:
     """Of `given` and `_given`, one has something at each index."""
     parent, name = place
     assert isinstance(name, str)

@@ -7,7 +7,7 @@ import re
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any, Final, TypeAlias
 
-Place: TypeAlias = "tuple[Place | None, str | int]"
+ElementPath: TypeAlias = "tuple[ElementPath | None, str | int]"
 """An element by its parent and its name or index. The first one is the type of the resource."""
 
 Steps: TypeAlias = tuple[str | int, ...]
@@ -15,20 +15,20 @@ _BLANKS: Final = re.compile(r"[ \t\r\n]*")
 _skip_value: Final = json.JSONDecoder().raw_decode
 
 
-def steps_of(place: Place) -> Steps:
+def steps_of(place: ElementPath) -> Steps:
     """From the root on."""
     found: list[str | int] = []
-    here: Place | None = place
+    here: ElementPath | None = place
     while here is not None:
         here, step = here
         found.append(step)
     return tuple(reversed(found))
 
 
-def levels_of(place: Place) -> int:
+def levels_of(place: ElementPath) -> int:
     """How deep it stands."""
     count = 0
-    here: Place | None = place
+    here: ElementPath | None = place
     while here is not None:
         here = here[0]
         count += 1

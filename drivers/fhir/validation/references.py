@@ -11,7 +11,7 @@ from drivers.fhir.validation.bundles import check_local_reference
 from drivers.fhir.validation.conformance import check_follows
 from drivers.fhir.validation.examination import Examination, shown
 from drivers.fhir.validation.objects import Check
-from drivers.fhir.validation.places import Place
+from drivers.fhir.validation.places import ElementPath
 from drivers.fhir.validation.rules import rule_of
 from drivers.fhir.validation.scope import LITERAL, Scope
 
@@ -42,7 +42,7 @@ def resource_type_of(reference: Any, scope: Scope) -> str | None:
     return named.rpartition("/")[2] if isinstance(named, str) else None
 
 
-def _check_type(reference: Any, found: str, place: Place, examination: Examination) -> None:
+def _check_type(reference: Any, found: str, place: ElementPath, examination: Examination) -> None:
     """What a reference says of its type is so."""
     named = reference.get("type")
     if isinstance(named, str) and named.rpartition("/")[2] != found:
@@ -50,7 +50,7 @@ def _check_type(reference: Any, found: str, place: Place, examination: Examinati
         examination.report((place, "type"), shown(named), f"{found}, as the address says", rule=rule)
 
 
-def _check_address(reference: Any, place: Place, examination: Examination) -> None:
+def _check_address(reference: Any, place: ElementPath, examination: Examination) -> None:
     """One that goes on from the address of the server names a type that there is."""
     address = reference.get("reference")
     match = LITERAL.fullmatch(address) if isinstance(address, str) else None
@@ -71,7 +71,7 @@ def target_check(definitions: Definitions, element: Element, profiles: Sequence[
     missing = [url for url, one in structures.items() if one is None]
     expected = f"a reference to {' or '.join(sorted(types))}"
 
-    def check(value: Any, place: Place, examination: Examination) -> None:
+    def check(value: Any, place: ElementPath, examination: Examination) -> None:
         found = resource_type_of(value, examination.scope)
         if found is None:
             _check_address(value, place, examination)

@@ -9,7 +9,7 @@ from drivers.fhir.definitions.structure import Element, Slicing
 from drivers.fhir.validation.discriminators import Match, TextMatch, has_text, match_of
 from drivers.fhir.validation.examination import Examination
 from drivers.fhir.validation.objects import Check, all_of, check_count, report_no_list
-from drivers.fhir.validation.places import Place
+from drivers.fhir.validation.places import ElementPath
 from drivers.fhir.validation.rules import rule_of
 
 if TYPE_CHECKING:
@@ -90,7 +90,9 @@ class SliceGroup:
         self._finders: Final = [one.find for one in texts[0]] if texts and are_texts else []
         self._texts: Final = [[one.texts for one in own] for own in texts]
 
-    def check(self, items: Items, place: Place, examination: Examination, check_rest: Check | None) -> None:
+    def check(
+        self, items: Items, place: ElementPath, examination: Examination, check_rest: Check | None
+    ) -> None:
         """Each item by its slice, then the number of each. `check_rest`: for what belongs to none."""
         slices = self._slices
         sorted_items: list[list[tuple[int, Any]]] = [[] for _ in slices]
@@ -142,7 +144,7 @@ class SliceGroup:
         return self._slicing.rules == "openAtEnd" and last == len(self._slices)
 
 
-def _check_number(slice_: Element, count: int, place: Place, examination: Examination) -> None:
+def _check_number(slice_: Element, count: int, place: ElementPath, examination: Examination) -> None:
     found = f"{count or 'nothing'} of slice {slice_.slice_name}"
     if count < slice_.min:
         rule = rule_of(slice_, f"min {slice_.min}")
@@ -156,7 +158,7 @@ def sliced(compiler: Compiler, element: Element, check_one: Check) -> Check:
     """For a list. `check_one`: what each item has to meet."""
     group: SliceGroup | None = None
 
-    def check(values: Any, place: Place, examination: Examination) -> None:
+    def check(values: Any, place: ElementPath, examination: Examination) -> None:
         nonlocal group
         if type(values) is not list:
             report_no_list(values, place, examination, element.types[0].code, element)

@@ -12,7 +12,7 @@ from drivers.fhir.validation.bundles import check_contained, check_entries, chec
 from drivers.fhir.validation.compiler import RESOURCES, Compiler
 from drivers.fhir.validation.conformance import Conformance
 from drivers.fhir.validation.examination import Examination, Probe, TooManyFaults, shown
-from drivers.fhir.validation.places import Place, levels_of
+from drivers.fhir.validation.places import ElementPath, levels_of
 from drivers.fhir.validation.scope import Scope, entries_of
 
 
@@ -34,7 +34,7 @@ class Validator:
         """All that is wrong with it."""
         examination = Examination(resource, self, Scope(resource), Conformance())
         name = resource.get("resourceType")
-        root: Place = (None, name if isinstance(name, str) else "")
+        root: ElementPath = (None, name if isinstance(name, str) else "")
         try:
             self.check_resource(resource, root, examination)
         except RecursionError:  # the caller stands deep in calls itself
@@ -66,7 +66,7 @@ class Validator:
         return conformance.answer((id(value), profile), examine)
 
     def check_resource(
-        self, value: Any, place: Place, examination: Examination, profiles: Sequence[str] = ()
+        self, value: Any, place: ElementPath, examination: Examination, profiles: Sequence[str] = ()
     ) -> None:
         """A resource, alone or within another one."""
         if type(value) is not dict:
@@ -94,7 +94,7 @@ class Validator:
         self,
         resource: Mapping[str, Any],
         name: str,
-        place: Place,
+        place: ElementPath,
         examination: Examination,
         profiles: Sequence[str],
     ) -> list[str]:
@@ -117,7 +117,7 @@ class Validator:
         return found
 
 
-def _scope_of(value: Mapping[str, Any], place: Place, levels: int, examination: Examination) -> Scope:
+def _scope_of(value: Mapping[str, Any], place: ElementPath, levels: int, examination: Examination) -> Scope:
     """A contained resource belongs to its container; an entry sees the other ones."""
     outer = examination.scope
     parent, step = place
@@ -131,7 +131,7 @@ def _scope_of(value: Mapping[str, Any], place: Place, levels: int, examination: 
     return Scope(value, entries=entries, url=url if isinstance(url, str) else "", levels=levels)
 
 
-def _report_type(name: Any, place: Place, examination: Examination) -> None:
+def _report_type(name: Any, place: ElementPath, examination: Examination) -> None:
     if not isinstance(name, str):
         found = "nothing" if name is None else shown(name)
         expected = "the type, such as Patient"

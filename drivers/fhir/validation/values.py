@@ -12,9 +12,10 @@ from drivers.fhir.fhirpath.quantity import from_element
 from drivers.fhir.fhirpath.temporal import Temporal
 from drivers.fhir.validation.examination import Examination, shown
 from drivers.fhir.validation.objects import Check
-from drivers.fhir.validation.places import Place
+from drivers.fhir.validation.places import ElementPath
 from drivers.fhir.validation.primitives import PRIMITIVES
 from drivers.fhir.validation.rules import rule_of
+from gateway.core.figures import shortened
 
 _URNS: Final = {"urn:uuid:": "uuid", "urn:oid:": "oid"}
 
@@ -37,7 +38,7 @@ def fixed_check(element: Element) -> Check:
     fixed = element.fixed
     expected = _written(fixed)
 
-    def check(value: Any, place: Place, examination: Examination) -> None:
+    def check(value: Any, place: ElementPath, examination: Examination) -> None:
         if value != fixed:
             examination.report(place, _written(value), expected, rule=rule_of(element, "fixed value"))
 
@@ -49,7 +50,7 @@ def pattern_check(element: Element) -> Check:
     pattern = element.pattern
     expected = _written(pattern)
 
-    def check(value: Any, place: Place, examination: Examination) -> None:
+    def check(value: Any, place: ElementPath, examination: Examination) -> None:
         if not is_pattern(pattern, value):
             rule = rule_of(element, "pattern")
             examination.report(place, _written(value), f"at least {expected}", rule=rule)
@@ -60,7 +61,7 @@ def pattern_check(element: Element) -> Check:
 def length_check(element: Element, most: int) -> Check:
     """Of a text, in characters."""
 
-    def check(value: Any, place: Place, examination: Examination) -> None:
+    def check(value: Any, place: ElementPath, examination: Examination) -> None:
         if len(value) > most:
             rule = rule_of(element, f"maxLength {most}")
             examination.report(place, f"{len(value)} characters", f"{most} at most", rule=rule)
@@ -76,7 +77,7 @@ def range_check(element: Element) -> Check:
         if limit is not None
     ]
 
-    def check(value: Any, place: Place, examination: Examination) -> None:
+    def check(value: Any, place: ElementPath, examination: Examination) -> None:
         for rule, limit, sign, bound in bounds:
             try:
                 order = compare(_comparable(value), bound)
@@ -103,10 +104,10 @@ def _written(value: Any) -> str:
     if not isinstance(value, dict | list):
         return shown(value)
     text = json.dumps(value, ensure_ascii=False, default=str)
-    return text if len(text) <= 200 else f"{text[:200]}…"
+    return shortened(text, 200)
 
 
-def check_uri(value: Any, place: Place, examination: Examination) -> None:
+def check_uri(value: Any, place: ElementPath, examination: Examination) -> None:
     """UUIDs are in small letters, OIDs have numbers. Official examples break it."""
     if value.startswith("urn:"):
         for start, name in _URNS.items():
@@ -115,7 +116,7 @@ def check_uri(value: Any, place: Place, examination: Examination) -> None:
                 examination.report(place, shown(value), expected, rule=rule, is_warning=True)
 
 
-def check_canonical(value: Any, place: Place, examination: Examination) -> None:
+def check_canonical(value: Any, place: ElementPath, examination: Examination) -> None:
     """Always a whole address, or one within the resource. FHIR R4, "References", "Canonical URLs"."""
     if ":" not in value and not value.startswith("#"):
         expected = "a whole address: http://…"

@@ -13,6 +13,7 @@ from drivers.fhir.definitions.definitions import Definitions
 from drivers.fhir.definitions.resource import BYTES_MAX, LEVELS_MAX, Resource, UnreadableResource
 from drivers.fhir.fhirpath.model import Child, Types, ValueType, types_of
 from drivers.fhir.validation.rules import XML_FORM
+from gateway.core.figures import shortened
 from gateway.core.validation import Finding
 
 NAMESPACE: Final = "http://hl7.org/fhir"
@@ -260,4 +261,4 @@ def _typed(text: str, type_: ValueType) -> Any:
 
 
 def _shown(text: str) -> str:
-    return repr(text if len(text) <= _SHOWN_MAX else f"{text[:_SHOWN_MAX]}…")
+    return repr(shortened(text, _SHOWN_MAX))

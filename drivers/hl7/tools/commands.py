@@ -15,8 +15,10 @@ from gateway.terminal.options import DURATION, FILE, address
 @click.command()
 @click.argument("host", type=address(PORT), metavar="HOST[:PORT]")
 @click.argument("file", type=FILE, required=False)
-@click.option("--ca", type=FILE, metavar="FILE", help="Use TLS: certificates from which its own must come.")
-@click.option("--cert", type=FILE, metavar="FILE", help="With TLS: certificate of this side.")
+@click.option(
+    "--ca", type=FILE, metavar="FILE", help="Use TLS: CA certificates that verify the other end (PEM)."
+)
+@click.option("--cert", type=FILE, metavar="FILE", help="With TLS: client certificate (PEM).")
 @click.option("--key", "key_file", type=FILE, metavar="FILE", help="With TLS: its private key.")
 @click.option("--timeout", "timeout_ns", type=DURATION, default="10s", help="Longest wait for an answer.")
 @click.option(

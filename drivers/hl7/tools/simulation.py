@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import math
+from collections.abc import Callable
 from datetime import UTC, datetime
 from itertools import count
 from typing import Final
@@ -18,6 +19,7 @@ from drivers.hl7.wire.mllp import MllpSession
 from gateway.aio.clock import SystemClock
 from gateway.aio.listener import Connection, Listener
 from gateway.config.values import HostPort
+from gateway.core.clock import Clock
 from gateway.core.document import Document
 from gateway.core.document_transport import OutgoingDocument
 from gateway.core.errors import LinkError
@@ -34,6 +36,15 @@ VITAL_SIGNS: Final = (  # LOINC code, name, UCUM unit, usual value, how far it m
 )
 
 
+def measured(seconds: float) -> dict[str, str]:
+    """The vital signs by their codes, as a monitor writes them."""
+    values = {}
+    for row, (code, _, _, usual, range_, digits) in enumerate(VITAL_SIGNS, 1):
+        swing = 0.7 * math.sin(seconds / (20 + 7 * row)) + 0.3 * math.sin(seconds * row)
+        values[code] = f"{usual + range_ * swing:.{digits}f}"
+    return values
+
+
 def vital_signs(number: int, *, patient: str, at: datetime, seconds: float) -> bytes:
     """ORU^R01 of a patient who does not exist. The same `seconds` give the same values."""
     time = at.strftime("%Y%m%d%H%M%S+0000")
@@ -42,17 +53,15 @@ def vital_signs(number: int, *, patient: str, at: datetime, seconds: float) -> b
         f"PID|||{escape(patient)}^^^SIMULATOR||SIMULATED^PATIENT",
         f"OBR|1|||VITALS^Vital signs^L|||{time}",
     ]
-    for row, (code, name, unit, usual, range_, digits) in enumerate(VITAL_SIGNS, 1):
-        swing = 0.7 * math.sin(seconds / (20 + 7 * row)) + 0.3 * math.sin(seconds * row)
-        value = f"{usual + range_ * swing:.{digits}f}"
-        lines.append(f"OBX|{row}|NM|{code}^{name}^LN||{value}|{unit}^^UCUM|||||F|||{time}")
+    values = measured(seconds)
+    for row, (code, name, unit, *_) in enumerate(VITAL_SIGNS, 1):
+        lines.append(f"OBX|{row}|NM|{code}^{name}^LN||{values[code]}|{unit}^^UCUM|||||F|||{time}")
     return "".join(line + END for line in lines).encode()
 
 
 async def send_vital_signs(receiver: HostPort, *, patient: str, every_s: float, for_s: float | None) -> None:
     """Send until cancelled or until the time is over. What is not answered is sent again."""
-    keys = {"driver": "hl7", "host": str(receiver), "timeout": "10s", "copies": 0}
-    destination = Hl7Destination(DestinationModel.model_validate(keys))
+    destination = destination_at(receiver, SystemClock())
     loop = asyncio.get_running_loop()
     begun = loop.time()
     with contextlib.suppress(TimeoutError):
@@ -60,12 +69,21 @@ async def send_vital_signs(receiver: HostPort, *, patient: str, every_s: float, 
             for number in count(1):
                 seconds = loop.time() - begun
                 message = vital_signs(number, patient=patient, at=datetime.now(UTC), seconds=seconds)
-                await _deliver(destination, number, message)
+                await deliver(destination, number, message, say=echo)
                 await asyncio.sleep(every_s)
     destination.close()
 
 
-async def _deliver(destination: Hl7Destination, number: int, message: bytes) -> None:
+def destination_at(receiver: HostPort, clock: Clock) -> Hl7Destination:
+    """A monitor's connection to its receiver."""
+    keys = {"driver": "hl7", "host": str(receiver), "timeout": "10s", "copies": 0}
+    return Hl7Destination(DestinationModel.model_validate(keys), clock)
+
+
+async def deliver(
+    destination: Hl7Destination, number: int, message: bytes, *, say: Callable[[str], None]
+) -> None:
+    """Send a message until it is answered."""
     document = OutgoingDocument(
         id=str(number), document=Document.of("hl7v2", message), label="", file_name="", may_be_repeated=False,
         chunks=lambda: iter([message]),
@@ -74,10 +92,10 @@ async def _deliver(destination: Hl7Destination, number: int, message: bytes) -> 
         try:
             refusal = await destination.send(document)
         except (LinkError, TimeoutError) as error:
-            echo(f"SIM{number}: {error}; it is sent again")
+            say(f"SIM{number}: {error}; it is sent again")
             await asyncio.sleep(1)
         else:
-            echo(f"SIM{number}: {'accepted' if refusal is None else refusal}")
+            say(f"SIM{number}: {'accepted' if refusal is None else refusal}")
             return
 
 

@@ -12,7 +12,7 @@ _PATH: Final = re.compile(
 )
 
 
-class Place(NamedTuple):
+class FieldPath(NamedTuple):
     """All count from 1. What is not written is the first: `PID-5` is `PID-5[1].1.1`."""
 
     segment: str
@@ -23,10 +23,10 @@ class Place(NamedTuple):
     occurrence: int | None = None  # which segment of this name in the message; None: the one that counts here
 
 
-def parse_path(text: str) -> Place:
+def parse_path(text: str) -> FieldPath:
     """Raises ValueError, for people."""
     found = _PATH.fullmatch(text)
     if found is None:
         raise ValueError(f"found {text!r}, expected a place such as PID-5.1, PID-3[2].4.1 or OBX[2]-5")
     numbers = {name: int(value) for name, value in found.groupdict().items() if value and name != "segment"}
-    return Place(found["segment"], **numbers)
+    return FieldPath(found["segment"], **numbers)

@@ -20,8 +20,10 @@ if TYPE_CHECKING:
 @click.argument("arguments", metavar="[DIR LINK] ACTION [ADDRESS [VALUE]]", nargs=-1, required=True)
 @click.option("--host", metavar="HOST[:PORT]", help="Address of the station, instead of DIR LINK.")
 @click.option("--transport", type=click.Choice(("tcp", "tls")), help="Default: tcp.")
-@click.option("--ca", type=FILE, metavar="FILE", help="With tls: certificates from which its own must come.")
-@click.option("--cert", type=FILE, metavar="FILE", help="With tls: certificate of this side.")
+@click.option(
+    "--ca", type=FILE, metavar="FILE", help="With tls: CA certificates that verify the station (PEM)."
+)
+@click.option("--cert", type=FILE, metavar="FILE", help="With tls: client certificate (PEM).")
 @click.option("--key", "key_file", type=FILE, metavar="FILE", help="With tls: its private key.")
 @click.option("--time-zone", metavar="ZONE", help="Zone of the time tags. Default: UTC.")
 @click.option(
@@ -101,7 +103,8 @@ def probe(
 
     from drivers.iec104.link import Iec104Link
     from drivers.iec104.timestamps import Zone
-    from drivers.iec104.tools.probe import ACTIONS, decode, deliver, fetch, question_of
+    from drivers.iec104.tools.file_transfer import deliver, fetch
+    from drivers.iec104.tools.probe import ACTIONS, decode, question_of
     from drivers.iec104.tools.probe import probe as ask
     from gateway.client.link_keys import open_tls
     from gateway.config.values import duration_ns

@@ -6,7 +6,6 @@ import contextlib
 import ssl
 import time
 from collections.abc import Callable, Iterator
-from pathlib import Path
 from typing import Final
 
 import click
@@ -25,8 +24,7 @@ from drivers.iec104.wire.apci import Framer
 from drivers.iec104.wire.asdu import Asdu, Codec
 from drivers.iec104.wire.describe import cause_words, describe_asdu, describe_frame, time_words
 from drivers.iec104.wire.elements import LAYOUTS
-from drivers.iec104.wire.files import LAST_ENTRY, Call, Fetch, Taken
-from drivers.iec104.wire.filing import Offer
+from drivers.iec104.wire.files import LAST_ENTRY, Call
 from drivers.iec104.wire.terms import TYPE_NAMES, Cause, TypeId
 from gateway.aio.clock import SystemClock
 from gateway.aio.loop import run as run_loop
@@ -170,7 +168,7 @@ def probe(
 
 
 async def _ask(
-    asker: OneShotClient,
+    client: OneShotClient,
     question: Question,
     within_s: float,
     link: Iec104Link,
@@ -179,18 +177,18 @@ async def _ask(
     is_sure: bool,
 ) -> int:
     zone = Zone(link.time_zone)
-    async with asker:
-        echo(f"{asker.address}  a connection of its own, beside that of any gateway")
+    async with client:
+        echo(f"{client.address}  a connection of its own, beside that of any gateway")
         if is_sure and question.changes:
             echo(f"! {question.changes}")
         if not question.asdus:
-            async for asdu in asker.heard(within_s):
+            async for asdu in client.heard(within_s):
                 _print(asdu, zone, echo)
             return 0
         for number, sent in enumerate(question.asdus, 1):
             echo(f"> {describe_asdu(sent)}")
-            asker.send(sent)
-            end = await _answer(asker, question, number < len(question.asdus), within_s, zone, echo)
+            client.send(sent)
+            end = await _answer(client, question, number < len(question.asdus), within_s, zone, echo)
             if end is None:
                 echo(f"no answer within {within_s:g} s")
                 return 1
@@ -200,14 +198,14 @@ async def _ask(
 
 
 async def _answer(
-    asker: OneShotClient,
+    client: OneShotClient,
     question: Question,
     has_more: bool,  # noqa: FBT001 - a selection, behind which the execution goes
     within_s: float,
     zone: Zone,
     echo: Callable[[str], None],
 ) -> Asdu | None:
-    async for asdu in asker.heard(within_s):
+    async for asdu in client.heard(within_s):
         _print(asdu, zone, echo)
         is_selected = has_more and asdu.type_id == question.asdus[0].type_id
         if is_selected or question.is_end(asdu):
@@ -299,90 +297,6 @@ def _parameter(arguments: tuple[str, ...], *, station: int, type_name: str | Non
         last_cause=Cause.ACTIVATION_CONFIRMATION,
         changes=f"load {type_name} {arguments[1]} for {arguments[0]}",
     )
-
-
-def fetch(
-    link: Iec104Link,
-    tls: ssl.SSLContext | None,
-    *,
-    station: int,
-    name: int,
-    out: Path,
-    within_s: float,
-    span: tuple[int, int] | None = None,
-    echo: Callable[[str], None] = click.echo,
-) -> int:
-    """Fetch a file of the station, or with `span` (ns since 1970) what its archive has of that time.
-
-    Raises `LinkError`, `RemoteProtocolError` where the station errs, `ValueError` for times without a tag.
-    """
-    zone = Zone(link.time_zone)
-    tags = None if span is None else (zone.write(span[0]), zone.write(span[1]))
-    transfer = Fetch(common_address=station, address=0, name=name)
-
-    async def run() -> None:
-        async with OneShotClient(link, clock=SystemClock(), tls=tls, tell=echo) as asker:
-            asker.send(transfer.begin(tags))
-            async for asdu in asker.heard(within_s):
-                for answer in transfer.take(asdu):
-                    asker.send(answer)
-                if transfer.is_done:
-                    return
-
-    run_loop(run())
-    if not transfer.is_done:
-        echo(f"file {name}: nothing more within {within_s:g} s, {len(transfer.data)} octets so far")
-        return 1
-    try:
-        out.write_bytes(transfer.data)
-    except OSError as error:
-        echo(f"{out}: cannot be written: {error.strerror}")
-        return 1
-    echo(f"{out}: {len(transfer.data)} octets, file {name} of station {station}")
-    return 0
-
-
-def deliver(
-    link: Iec104Link,
-    tls: ssl.SSLContext | None,
-    *,
-    station: int,
-    name: int,
-    data: bytes,
-    within_s: float,
-    is_sure: bool,
-    echo: Callable[[str], None] = click.echo,
-) -> int:
-    """Send a file to the station; 0 once it confirmed it. Raises `LinkError`, `click.UsageError`."""
-    what = f"station at {link.host}: file {name} of station {station}, {len(data)} octets"
-    if not is_meant(what, is_sure=is_sure):
-        return 1
-    offer = Offer(data, segment_size=link.codec().segment_room())
-    size = len(data).to_bytes(3, "little")
-    ready = Asdu(TypeId.F_FR_NA_1, Cause.FILE_TRANSFER, station, (0,), ((name,), (size,), (0,)))
-
-    async def run() -> str:
-        async with OneShotClient(link, clock=SystemClock(), tls=tls, tell=echo) as asker:
-            asker.send(ready)
-            async for asdu in asker.heard(within_s):
-                if asdu.type_id not in _OF_FILES or asdu.common_address != station:
-                    continue
-                if asdu.type_id not in _CALLS or asdu.negative:
-                    return f"refused: {describe_asdu(asdu)}"
-                for answer in offer.take(asdu) or ():
-                    asker.send(answer)
-                if offer.is_done:
-                    is_taken = asdu.type_id == TypeId.F_AF_NA_1 and asdu.column("afq")[0] == Taken.FILE
-                    return "" if is_taken else f"refused: {describe_asdu(asdu)}"
-        return f"no answer within {within_s:g} s"
-
-    fault = run_loop(run())
-    echo(f"file {name} of station {station}: {fault or f'{len(data)} octets, confirmed'}")
-    return 1 if fault else 0
-
-
-_CALLS: Final = frozenset({TypeId.F_SC_NA_1, TypeId.F_AF_NA_1})
-_OF_FILES: Final = _CALLS | {TypeId.F_FR_NA_1}
 
 
 def decode(digits: str, *, echo: Callable[[str], None] = click.echo) -> int:

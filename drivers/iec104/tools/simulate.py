@@ -11,31 +11,33 @@ import msgspec
 from drivers.iec104.config import Iec104Device
 from drivers.iec104.event_encoder import Objects
 from drivers.iec104.link import Iec104Link
-from drivers.iec104.requests import Plant, Policy
-from drivers.iec104.served import Served, Station, event_type_of, plain_type_of
+from drivers.iec104.requests import Policy, ServerState
+from drivers.iec104.served import ServedObject, ServedStation, event_type_of, plain_type_of
 from drivers.iec104.server import Iec104Server
 from drivers.iec104.tag import Iec104Tag
 from drivers.iec104.timestamps import Zone
 from drivers.iec104.wire.settings import Acknowledgement
 from gateway.aio.listener import Limits, Listener
-from gateway.client.simulated_values import Motion, Room, Shape, motion_of, whole
+from gateway.client.simulated_values import Motion, ValueLimits, ValueShape, motion_of, whole
 from gateway.config.site import DeviceSpec, LinkSpec, Site
 from gateway.config.values import HostPort
 from gateway.core.clock import Clock
 from gateway.core.point import Layout, Point
 from gateway.simulate.moving import MovingValues
+from gateway.simulate.site import SimulatedSite
+from gateway.simulate.stations import serve_stations
 
 ANYBODY: Final = (ip_network("0.0.0.0/0"), ip_network("::/0"))  # the newest client is told what moves
 SELECT_NS: Final = 30_000_000_000
 BACKGROUND_NS: Final = 600_000_000_000
 _ROOMS: Final = {  # by family
-    "single": Room(shape=Shape.SWITCH),
+    "single": ValueLimits(shape=ValueShape.SWITCH),
     "double": whole(16),
     "step": whole(16),
     "bitstring": whole(32, is_signed=False),
-    "normalized": Room(),
+    "normalized": ValueLimits(),
     "scaled": whole(16),
-    "float": Room(),
+    "float": ValueLimits(),
     "counter": whole(32),
 }
 _OTHER: Final = whole(8, is_signed=False)
@@ -62,9 +64,10 @@ def make(
     values = MovingValues({one.layout: one.motions for one in stations}, clock=clock, every_ns=every_ns)
     codec, zone = model.codec(), Zone(model.time_zone)
     served = {one.layout: _served(one) for one in stations}
-    plant = Plant(
+    plant = ServerState(
         stations={
-            one.common_address: Station(one.common_address, served[one.layout], codec) for one in stations
+            one.common_address: ServedStation(one.common_address, served[one.layout], codec)
+            for one in stations
         },
         broadcast=(1 << 8 * codec.sizes.common_address) - 1,
         stale_ns={},
@@ -99,6 +102,11 @@ def make(
     return server, values, ", ".join(map(str, plant.stations))
 
 
+async def simulate_site(plant: SimulatedSite) -> None:
+    """A `SiteSimulator`."""
+    await serve_stations(plant, "iec104", make, has_events=True)
+
+
 def _simulated(device: DeviceSpec, *, seed: int, clock: Clock) -> Simulated:
     """Tags that only command come first: where a value is at the same address, that one shows."""
     assert isinstance(device.model, Iec104Device)
@@ -126,13 +134,13 @@ def _motion(point: Point, tag: Iec104Tag, *, seed: int, start_ns: int) -> Motion
     return motion_of(point, _ROOMS.get(family, _OTHER), seed=seed, start_ns=start_ns)
 
 
-def _served(station: Simulated) -> tuple[Served, ...]:
+def _served(station: Simulated) -> tuple[ServedObject, ...]:
     """Each tag where a gateway looks for it, and its command where that sends it."""
     found = []
     for column, (point, tag) in enumerate(zip(station.layout.points, station.tags, strict=True)):
         write, type_id = tag.write, None if tag.type.is_command else tag.type.type_id
         found.append(
-            Served(
+            ServedObject(
                 point=point,
                 layout=station.layout,
                 column=column,

@@ -12,7 +12,7 @@ from typing import Any, Final
 from drivers.iec104.wire import apci, elements
 from drivers.iec104.wire.asdu import Asdu, Codec
 from drivers.iec104.wire.elements import CounterFlag, DoublePoint, Freeze, Pulse, Quality, Step
-from drivers.iec104.wire.files import ACTION_MASK, Call, Fault, Last, Taken
+from drivers.iec104.wire.files import ACTION_MASK, AcknowledgeQualifier, Call, Fault, LastQualifier
 from drivers.iec104.wire.terms import CAUSE_NAMES, TYPE_NAMES, Function, TypeId
 from drivers.iec104.wire.timetag import Cp56Time2a, decode_cp24, decode_cp56
 from gateway.core.errors import RemoteProtocolError
@@ -236,9 +236,9 @@ _WORDS: Final[Mapping[str, Callable[[Any], str]]] = MappingProxyType(
         "frq": _label("FRQ"),
         "srq": _label("SRQ"),
         "scq": _action("call:", Call),
-        "lsq": _action("end of", Last),
+        "lsq": _action("end of", LastQualifier),
         "chs": _label("checksum"),
-        "afq": _action("taken:", Taken),
+        "afq": _action("taken:", AcknowledgeQualifier),
         "sof": lambda octet: f"SOF 0x{octet:02x}",
         "segment": lambda data: f"{len(data)} octets {_octets(data)}".rstrip(),
     }

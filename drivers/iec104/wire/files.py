@@ -33,7 +33,7 @@ class Call(enum.IntEnum):
     DEACTIVATE_SECTION = 7
 
 
-class Last(enum.IntEnum):
+class LastQualifier(enum.IntEnum):
     """LSQ (§7.2.6.31): what ended, without or with a deactivation."""
 
     FILE = 1
@@ -42,7 +42,7 @@ class Last(enum.IntEnum):
     SECTION_DEACTIVATED = 4
 
 
-class Taken(enum.IntEnum):
+class AcknowledgeQualifier(enum.IntEnum):
     """AFQ (§7.2.6.32)."""
 
     FILE = 1
@@ -91,7 +91,7 @@ class Fetch:
 
     def refusal(self) -> Asdu:
         """The file is not taken."""
-        return self._taken(Taken.FILE_REFUSED, 0)
+        return self._taken(AcknowledgeQualifier.FILE_REFUSED, 0)
 
     def take(self, asdu: Asdu) -> list[Asdu]:
         """What to answer. Raises RemoteProtocolError, for people, where the station refuses or errs."""
@@ -121,13 +121,18 @@ class Fetch:
         return self._end(asdu.column("lsq")[0], section, asdu.column("chs")[0])
 
     def _end(self, what: int, section: int, expected: int) -> list[Asdu]:
-        if what in {Last.SECTION, Last.SECTION_DEACTIVATED}:
+        if what in {LastQualifier.SECTION, LastQualifier.SECTION_DEACTIVATED}:
             is_whole = checksum(self._section) == expected
             if is_whole:
                 self.data += self._section
             self._section.clear()
-            return [self._taken(Taken.SECTION if is_whole else Taken.SECTION_REFUSED, section)]
-        if what not in {Last.FILE, Last.FILE_DEACTIVATED}:
+            return [
+                self._taken(
+                    AcknowledgeQualifier.SECTION if is_whole else AcknowledgeQualifier.SECTION_REFUSED,
+                    section,
+                )
+            ]
+        if what not in {LastQualifier.FILE, LastQualifier.FILE_DEACTIVATED}:
             raise RemoteProtocolError(f"file {self._name}: found LSQ {what}, expected 1 to 4")
         if checksum(self.data) != expected or len(self.data) != self._length:
             raise RemoteProtocolError(
@@ -135,12 +140,12 @@ class Fetch:
                 f"expected {self._length} with {expected}"
             )
         self.is_done = True
-        return [self._taken(Taken.FILE, section)]
+        return [self._taken(AcknowledgeQualifier.FILE, section)]
 
     def _call(self, what: Call, section: int) -> Asdu:
         return self._asdu(TypeId.F_SC_NA_1, section, what)
 
-    def _taken(self, what: Taken, section: int) -> Asdu:
+    def _taken(self, what: AcknowledgeQualifier, section: int) -> Asdu:
         return self._asdu(TypeId.F_AF_NA_1, section, what)
 
     def _asdu(self, type_id: TypeId, section: int, qualifier: int) -> Asdu:

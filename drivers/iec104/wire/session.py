@@ -27,11 +27,10 @@ from drivers.iec104.wire.events import (
 from drivers.iec104.wire.settings import Acknowledgement, Settings
 from drivers.iec104.wire.terms import Function
 from drivers.iec104.wire.window import ReceiveWindow, SendWindow
+from gateway.core.clock import NS_PER_S
 from gateway.core.errors import LocalProtocolError, RemoteProtocolError
 from gateway.core.frames import FrameLog
 from gateway.core.session import Address
-
-_S_NS: Final = 1_000_000_000
 
 
 class Role(enum.Enum):
@@ -108,9 +107,9 @@ class Session:
         self._gathers: Final = gathers
         self._head_of: Final = itemgetter(slice(apci.APCI_SIZE, apci.APCI_SIZE + self.codec.head_size))
         self.state = State.DISCONNECTED
-        self._t1_ns: Final = int(self.settings.t1_s * _S_NS)
-        self._t2_ns: Final = int(self.settings.t2_s * _S_NS)
-        self._t3_ns: Final = int(self.settings.t3_s * _S_NS)
+        self._t1_ns: Final = int(self.settings.t1_s * NS_PER_S)
+        self._t2_ns: Final = int(self.settings.t2_s * NS_PER_S)
+        self._t3_ns: Final = int(self.settings.t3_s * NS_PER_S)
         self._on_receipt: Final = self.settings.acknowledgement is Acknowledgement.ON_RECEIPT
         self._framer = apci.Framer()
         self._outgoing: Final = SendWindow(k=self.settings.k, queue_max=self.settings.queue_max)

@@ -119,12 +119,3 @@ def decode_cp24(octets: bytes) -> Cp24Time2a:
     """Any three octets; never raises for them."""
     millisecond, minute = _CP24.unpack(octets)
     return Cp24Time2a(millisecond, minute & 0x3F, bool(minute & 0x80), bool(minute & 0x40))
-
-
-def encode_cp24(tag: Cp24Time2a) -> bytes:
-    """Three octets. Raises ValueError where a field does not fit its bits."""
-    if not 0 <= tag.millisecond <= 0xFFFF or not 0 <= tag.minute <= 0x3F:
-        raise ValueError(
-            f"CP24Time2a: found minute {tag.minute} and {tag.millisecond} ms, expected 0..63 and 0..65535"
-        )
-    return _CP24.pack(tag.millisecond, tag.minute | tag.invalid << 7 | tag.substituted << 6)

@@ -33,6 +33,7 @@ def _list_faults(context: click.Context, _parameter: click.Parameter, is_asked: 
 
 
 @click.command(short_help="Simulate the devices of a map or a configuration.")
+@click.argument("directory", metavar="[DIR]", type=click.Path(path_type=Path), required=False)
 @click.option(
     "--map",
     "map_file",
@@ -41,7 +42,7 @@ def _list_faults(context: click.Context, _parameter: click.Parameter, is_asked: 
     help="A device map (its file or its name), a file of templates, or a configuration.",
 )
 @click.option(
-    "--config", type=click.Path(path_type=Path), metavar="DIR", help="A configuration: the same as --map DIR."
+    "--config", type=click.Path(path_type=Path), metavar="DIR", help="A configuration: the same as DIR."
 )
 @click.option("--link", metavar="NAME", help="Only the devices of this link.")
 @click.option(
@@ -58,7 +59,7 @@ def _list_faults(context: click.Context, _parameter: click.Parameter, is_asked: 
     "--cert", type=FILE, metavar="FILE", help="Certificate of the simulator (PEM), with --transport tls."
 )
 @click.option("--key", type=FILE, metavar="FILE", help="Its private key.")
-@click.option("--ca", type=FILE, metavar="FILE", help="Certificates from which those of clients must come.")
+@click.option("--ca", type=FILE, metavar="FILE", help="CA certificates that verify clients (PEM).")
 @click.option(
     "--fault",
     "faults",
@@ -85,8 +86,8 @@ def _list_faults(context: click.Context, _parameter: click.Parameter, is_asked: 
     help="Answer 0 for addresses between values, instead of refusing them.",
 )
 @click.option("--for", "for_ns", type=DURATION, help="End after this time, such as 20s.")
-def simulate(map_file: Path | None, config: Path | None, **options: Any) -> None:
-    """Simulate the devices of a map or a configuration, with changing values. Writes take effect.
+def simulate(directory: Path | None, map_file: Path | None, config: Path | None, **options: Any) -> None:
+    """Simulate the devices of the configuration in DIR or of a map, with changing values. Writes take effect.
 
     \b
     Prints `listening on …` for each link when clients can connect.
@@ -98,10 +99,10 @@ def simulate(map_file: Path | None, config: Path | None, **options: Any) -> None
     """
     from drivers.modbus.tools.simulate import run_modbus
 
-    source = map_file or config
-    if source is None or (map_file and config):
-        raise click.UsageError("expected --map FILE or --config DIR: what to simulate")
-    raise SystemExit(run_modbus(source, **options))
+    sources = [source for source in (directory, map_file, config) if source is not None]
+    if len(sources) != 1:
+        raise click.UsageError("expected one of DIR, --map FILE or --config DIR: what to simulate")
+    raise SystemExit(run_modbus(sources[0], **options))
 
 
 F = TypeVar("F", bound=Callable[..., Any])
@@ -133,9 +134,12 @@ def _on_wire(command: F) -> F:
                 help="Default: tcp, rtu on a port.",
             ),
             click.option(
-                "--ca", type=FILE, metavar="FILE", help="With tls: certificates from which its own must come."
+                "--ca",
+                type=FILE,
+                metavar="FILE",
+                help="With tls: CA certificates that verify the device (PEM).",
             ),
-            click.option("--cert", type=FILE, metavar="FILE", help="With tls: certificate of this side."),
+            click.option("--cert", type=FILE, metavar="FILE", help="With tls: client certificate (PEM)."),
             click.option("--key", type=FILE, metavar="FILE", help="With tls: its private key."),
         )
     ):

@@ -22,7 +22,7 @@ class Wire(msgspec.Struct, frozen=True):
     model: ModbusLink
     tls: ssl.SSLContext | None = None
 
-    def asker(self) -> OneShotClient:
+    def client(self) -> OneShotClient:
         """A connection of its own."""
         return OneShotClient(self.model, clock=SystemClock(), tls=self.tls)
 

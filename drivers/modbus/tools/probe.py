@@ -12,7 +12,7 @@ from drivers.modbus.address import parse
 from drivers.modbus.one_shot_client import Exchange, OneShotClient
 from drivers.modbus.tools import report
 from drivers.modbus.tools.links import Wire, explained
-from drivers.modbus.tools.question import Span, Wrong, changes_something, raw_pdu, span_of
+from drivers.modbus.tools.question import BadQuestion, Span, changes_something, raw_pdu, span_of
 from drivers.modbus.wire.client import Answer, Broadcast
 from drivers.modbus.wire.describe import request_words
 from gateway.aio.loop import run as run_loop
@@ -52,18 +52,18 @@ def question_of(
     try:
         if pdu is not None:
             if address is not None or write is not None:
-                raise Wrong("--pdu: found an address or --write beside it, expected the PDU alone")
+                raise BadQuestion("--pdu: found an address or --write beside it, expected the PDU alone")
             return Question(unit=int(unit), request=raw_pdu(pdu))
         if address is None:
-            raise Wrong("found no ADDRESS, expected one such as hr:100 or 40101, or --pdu")
+            raise BadQuestion("found no ADDRESS, expected one such as hr:100 or 40101, or --pdu")
         span = span_of(parse(address), kind=kind, order=order, count=count, length=length)
         if write is None:
             return Question(unit=int(unit), request=span.request(), span=span)
         if span.values != 1 or (span.field is None and span.count != 1):
-            raise Wrong(f"--count: found {count} with --write, expected one value")
+            raise BadQuestion(f"--count: found {count} with --write, expected one value")
         request = span.write(write, is_multiple=is_multiple)
         return Question(unit=int(unit), request=request, span=span, is_write=True, written=write)
-    except ValueError as error:  # `Wrong`, and what `parse` raises
+    except ValueError as error:  # `BadQuestion`, and what `parse` raises
         raise click.UsageError(str(error)) from None
 
 
@@ -91,12 +91,12 @@ class _Probe:
 
     async def run(self) -> int:
         question, span = self._question, self._question.span
-        asker = self._wire.asker()
-        head = f"{asker.address}, unit {question.unit}"
+        client = self._wire.client()
+        head = f"{client.address}, unit {question.unit}"
         note = "" if self._wire.is_serial else "  a connection of its own, beside that of any gateway"
         self._print(Text.assemble((head, "bold"), (note, "dim")))
-        async with asker:
-            exchange = await self._ask(asker, question.request)
+        async with client:
+            exchange = await self._ask(client, question.request)
             event = exchange.event
             if not isinstance(event, Answer):
                 return 0 if isinstance(event, Broadcast) else 1
@@ -105,10 +105,10 @@ class _Probe:
             if not question.is_write:
                 self._show(span, event.data)
                 return 0
-            return await self._read_back(asker, span)
+            return await self._read_back(client, span)
 
-    async def _read_back(self, asker: OneShotClient, span: Span) -> int:
-        event = (await self._ask(asker, span.request())).event
+    async def _read_back(self, client: OneShotClient, span: Span) -> int:
+        event = (await self._ask(client, span.request())).event
         if not isinstance(event, Answer):
             self._print(Text("  written; it cannot be read back", style="yellow"))
             return 0
@@ -126,8 +126,8 @@ class _Probe:
             return request[3] == 0xFF if request[0] == 5 else bool(request[6] & 1)
         return request[3:5].hex() if request[0] == 6 else request[6:].hex()
 
-    async def _ask(self, asker: OneShotClient, request: bytes) -> Exchange:
-        exchange = await asker.ask(self._question.unit, request, timeout_ns=self._timeout_ns)
+    async def _ask(self, client: OneShotClient, request: bytes) -> Exchange:
+        exchange = await client.ask(self._question.unit, request, timeout_ns=self._timeout_ns)
         for line in report.asked(request, exchange) + report.answered(
             request, exchange, timeout_ns=self._timeout_ns
         ):

@@ -33,7 +33,7 @@ _HARMLESS_DIAGNOSTICS: Final = frozenset({0, 2, *range(11, 19)})
 _WORDS: Final = {"true": True, "on": True, "1": True, "false": False, "off": False, "0": False}
 
 
-class Wrong(ValueError):
+class BadQuestion(ValueError):
     """What was asked for makes no sense; for people."""
 
 
@@ -47,11 +47,11 @@ class Span(msgspec.Struct, frozen=True, kw_only=True):
     order: str = "ABCD"
 
     def request(self) -> bytes:
-        """To read them. Raises `Wrong`."""
+        """To read them. Raises `BadQuestion`."""
         try:
             return p.read(self.at.table, start=self.at.offset, count=self.count)
         except LocalProtocolError as error:
-            raise Wrong(str(error)) from None
+            raise BadQuestion(str(error)) from None
 
     def decoded(self, data: bytes) -> list[Value]:
         """The values in an answer; None for what is none."""
@@ -65,15 +65,15 @@ class Span(msgspec.Struct, frozen=True, kw_only=True):
         return list(decode(data)[0])
 
     def write(self, text: str, *, is_multiple: bool) -> bytes:
-        """The request that writes a value. Raises `Wrong`."""
+        """The request that writes a value. Raises `BadQuestion`."""
         if not self.at.table.is_writable:
-            raise Wrong(f"{self.at}: found a table that nothing writes, expected hr: or co:")
+            raise BadQuestion(f"{self.at}: found a table that nothing writes, expected hr: or co:")
         field = self.field
         if field is None:
             kind = DataType.BOOL if self.at.table.has_bits else DataType.UINT16
             field = Field(type=kind, start=self.at.offset)
         if field.mask:
-            raise Wrong("--write: found a part of a register, expected a whole one")
+            raise BadQuestion("--write: found a part of a register, expected a whole one")
         try:
             data = encode(field, _value(text, field))
             if self.at.table.has_bits:
@@ -84,40 +84,40 @@ class Span(msgspec.Struct, frozen=True, kw_only=True):
                 return p.write_multiple_registers(self.at.offset, data)
             return p.write_single_register(self.at.offset, int.from_bytes(data, "big"))
         except (ValueError, LocalProtocolError) as error:
-            raise Wrong(f"--write: {error}") from None
+            raise BadQuestion(f"--write: {error}") from None
 
 
 def span_of(at: Address, *, kind: str | None, order: str, count: int | None, length: int | None) -> Span:
-    """`count`: values where there is a type, else registers or bits. Raises `Wrong`."""
+    """`count`: values where there is a type, else registers or bits. Raises `BadQuestion`."""
     values = 1 if count is None else count
     if kind is None:
         return Span(at=at, count=values, order=order)
     if kind not in TYPES:
-        raise Wrong(f"--type: found {kind!r}, expected {choice(kind, TYPES)}")
+        raise BadQuestion(f"--type: found {kind!r}, expected {choice(kind, TYPES)}")
     coded: dict[str, object] = {"at": at, "type": kind, "order": order}
     if length is not None:
         coded["length"] = length
     try:
         coding = Coding.model_validate(coded)
     except ValidationError as error:
-        raise Wrong(error.errors(include_url=False)[0]["msg"]) from None
+        raise BadQuestion(error.errors(include_url=False)[0]["msg"]) from None
     for problem in coding.problems():
-        raise Wrong(f"--{problem.path[0]}: found {problem.found}, expected {problem.expected}")
+        raise BadQuestion(f"--{problem.path[0]}: found {problem.found}, expected {problem.expected}")
     field = coding.field()
     return Span(at=at, count=field.count * values, field=field, values=values, order=order)
 
 
 def raw_pdu(text: str) -> bytes:
-    """`2b0e0100`, `2b 0e 01 00`. Raises `Wrong`."""
+    """`2b0e0100`, `2b 0e 01 00`. Raises `BadQuestion`."""
     try:
         data = bytes.fromhex(text.replace(":", " "))
     except ValueError:
-        raise Wrong(f"--pdu: found {text!r}, expected hexadecimal digits such as 2b0e0100") from None
+        raise BadQuestion(f"--pdu: found {text!r}, expected hexadecimal digits such as 2b0e0100") from None
     try:
         request = p.raw(data[0] if data else 0, data[1:])
         p.response_head(request)
     except LocalProtocolError as error:
-        raise Wrong(f"--pdu: {error}") from None
+        raise BadQuestion(f"--pdu: {error}") from None
     return request
 
 

@@ -18,12 +18,13 @@ from drivers.modbus.link import LINES
 from drivers.modbus.one_shot_client import OneShotClient
 from drivers.modbus.tools.links import Wire, explained
 from drivers.modbus.tools.survey.draft import draft
-from drivers.modbus.tools.survey.survey import Limits, Survey, UnitFound, Wanted
+from drivers.modbus.tools.survey.survey import Limits, SearchRange, Survey, UnitFound
 from drivers.modbus.wire.line import ADDRESS_MAX
 from drivers.modbus.wire.pdu import Table
 from gateway.aio.clock import SystemClock
 from gateway.aio.loop import run as run_loop
 from gateway.core.errors import GatewayError, LinkError
+from gateway.core.figures import counted
 from gateway.terminal.console import Console
 
 TIMEOUT_NS: Final = 300_000_000
@@ -104,28 +105,28 @@ class _Scan:
         self._said = time.monotonic()
 
     async def run(
-        self, asked: Sequence[int], spans: Sequence[Wanted], *, is_line: bool
+        self, asked: Sequence[int], spans: Sequence[SearchRange], *, is_line: bool
     ) -> tuple[list[UnitFound], list[str]]:
-        asker = self._wire.asker()
+        client = self._wire.client()
         patience = f"{self._limits.timeout_ns / 1e6:g} ms for each that is silent"
-        self._say(f"{asker.address}: asking {_counted(len(asked), 'units')}, {patience}")
-        async with asker:
+        self._say(f"{client.address}: asking {counted(len(asked), 'unit')}, {patience}")
+        async with client:
             if not self._console.is_terminal:
-                return await self._look(asker, asked, spans, None, is_line=is_line)
+                return await self._look(client, asked, spans, None, is_line=is_line)
             with self._console.status("…") as status:
-                return await self._look(asker, asked, spans, status, is_line=is_line)
+                return await self._look(client, asked, spans, status, is_line=is_line)
 
     async def _look(
         self,
-        asker: OneShotClient,
+        client: OneShotClient,
         asked: Sequence[int],
-        spans: Sequence[Wanted],
+        spans: Sequence[SearchRange],
         status: Status | None,
         *,
         is_line: bool,
     ) -> tuple[list[UnitFound], list[str]]:
         tell = self._say_now_and_then if status is None else status.update
-        survey = Survey(asker, self._limits, clock=SystemClock(), tell=tell)
+        survey = Survey(client, self._limits, clock=SystemClock(), tell=tell)
         found = await survey.units(asked, has_any=not is_line)
         self._say(
             f"{len(found)} of them answer{': ' if found else ''}{', '.join(str(one.unit) for one in found)}"
@@ -136,7 +137,7 @@ class _Scan:
             self._say(_summary(unit))
         if len(found) == 1 and not is_line:
             await survey.parallel(found[0])
-            self._say(f"it takes {_counted(found[0].at_once, 'requests')} at once")
+            self._say(f"it takes {counted(found[0].at_once, 'request')} at once")
         for note in survey.notes:
             self._say(note)
         return found, survey.notes
@@ -152,19 +153,20 @@ class _Scan:
         self._console.print(text, markup=False, soft_wrap=True)
 
 
+def _item_of(table: Table) -> str:
+    """`coil`, `holding register`."""
+    return table.name.lower().replace("_", " ").removesuffix("s")
+
+
 def _summary(unit: UnitFound) -> str:
     parts = [
-        _counted(sum(one.size for one in table.ranges), table.table.name.lower().replace("_", " "))
+        counted(sum(one.size for one in table.ranges), _item_of(table.table))
         for table in unit.tables
         if table.ranges
     ]
     name = " ".join(value for _key, value in unit.identity[:2])
     what = ", ".join(parts) or "nothing that can be read where it was looked for"
-    return f"unit {unit.unit}{f' ({name})' if name else ''}: {what}; {_counted(unit.requests, 'requests')}"
-
-
-def _counted(number: int, things: str) -> str:
-    return f"{number} {things if number != 1 else things.removesuffix('s')}"
+    return f"unit {unit.unit}{f' ({name})' if name else ''}: {what}; {counted(unit.requests, 'request')}"
 
 
 def _units(text: str) -> list[int]:
@@ -178,8 +180,8 @@ def _units(text: str) -> list[int]:
     return list(found)
 
 
-def _wanted(span: Span, step: int) -> Wanted:
-    return Wanted(
+def _wanted(span: Span, step: int) -> SearchRange:
+    return SearchRange(
         span.table, span.first, span.last, step * _BITS if span.table.has_bits and step > 1 else step
     )
 

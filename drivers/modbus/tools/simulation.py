@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import signal
 import time
 from collections.abc import Sequence
@@ -17,6 +16,7 @@ from drivers.modbus.tools.simulator.serve import Place, Server
 from drivers.modbus.tools.simulator.units import Units, make_units
 from drivers.modbus.tools.words import Quit, Words
 from gateway.aio.clock import SystemClock
+from gateway.aio.waiting import wait_at_most
 from gateway.config.site import DeviceSpec
 from gateway.core.errors import GatewayError, LinkError
 from gateway.simulate.screen import say, show
@@ -104,9 +104,7 @@ class _Run:
             async with asyncio.TaskGroup() as group:
                 tasks = [await self._started(group, server) for server in self._servers]
                 tasks.append(group.create_task(show(self._draw, self._take, console=self._console)))
-                with contextlib.suppress(TimeoutError):
-                    async with asyncio.timeout(for_s):
-                        await self._stop.wait()
+                await wait_at_most(for_s, self._stop)
                 for task in tasks:
                     task.cancel()
         except* GatewayError as errors:

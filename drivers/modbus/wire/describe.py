@@ -36,6 +36,7 @@ from drivers.modbus.wire.pdu_files import (
 from drivers.modbus.wire.pdu_identity import OBJECT_NAMES, device_identification, server_id
 from drivers.modbus.wire.pdu_line import STATUS_BUSY, Diagnostic, event_counter, event_log, event_words
 from gateway.core.errors import LocalProtocolError, RemoteProtocolError
+from gateway.core.figures import counted
 
 WORDS_SHOWN_MAX: Final = 32  # registers of one frame; more are counted
 BITS_SHOWN_MAX: Final = 64
@@ -139,10 +140,6 @@ def _text(data: bytes) -> str:
     return (
         f'"{data.decode("ascii")}"' if data.isascii() and data.decode("ascii").isprintable() else _bytes(data)
     )
-
-
-def _counted(number: int, what: str) -> str:
-    return f"{number} {what}" if number == 1 else f"{number} {what}s"
 
 
 def _exactly(pdu: bytes, size: int) -> None:
@@ -254,7 +251,7 @@ _REQUESTS: Final[dict[int, Callable[[bytes], str]]] = {
 
 
 def _registers(data: bytes) -> str:
-    return f"{_counted(len(data) // 2, 'register')} {_words(data)}"
+    return f"{counted(len(data) // 2, 'register')} {_words(data)}"
 
 
 def _read_answer(pdu: bytes, request: bytes) -> str:
@@ -265,7 +262,7 @@ def _read_answer(pdu: bytes, request: bytes) -> str:
     if pdu[0] > Table.DISCRETE_INPUTS:
         return _registers(data)
     count = request[3] << 8 | request[4] if request else 8 * len(data)
-    return f"{_counted(count, 'bit')} {_bits(data, count)}"
+    return f"{counted(count, 'bit')} {_bits(data, count)}"
 
 
 def _echo(pdu: bytes, request: bytes) -> str:
@@ -297,14 +294,14 @@ def _busy(status: int) -> str:
 
 def _counter(pdu: bytes, _request: bytes) -> str:
     status, events = event_counter(pdu[1:])
-    return f"{_busy(status)}, {_counted(events, 'event')}"
+    return f"{_busy(status)}, {counted(events, 'event')}"
 
 
 def _log(pdu: bytes, _request: bytes) -> str:
     status, events, messages, log = event_log(pdu[1:])
     shown = "; ".join(event_words(event) for event in log[:EVENTS_SHOWN_MAX])
     more = f"; … {len(log) - EVENTS_SHOWN_MAX} more" if len(log) > EVENTS_SHOWN_MAX else ""
-    counts = f"{_busy(status)}, {_counted(events, 'event')}, {_counted(messages, 'message')}"
+    counts = f"{_busy(status)}, {counted(events, 'event')}, {counted(messages, 'message')}"
     return f"{counts}, newest first: {shown}{more}" if log else counts
 
 

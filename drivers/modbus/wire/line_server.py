@@ -114,7 +114,7 @@ class LineServer:
         reply = self._serve(unit, state, pdu)
         self._count(state, pdu[0], reply)
         if pdu[0] == FunctionCode.DIAGNOSTICS:
-            self._carry_out(state, pdu, reply)
+            self._execute(state, pdu, reply)
         return reply
 
     # Inside
@@ -135,7 +135,7 @@ class LineServer:
                     state.events = state.events + 1 & _WORD
             state.note(SENT | _listening(state))
             if pdu[0] == FunctionCode.DIAGNOSTICS:
-                self._carry_out(state, pdu, reply)
+                self._execute(state, pdu, reply)
 
     def _serve(self, unit: int, state: UnitState, pdu: bytes) -> Reply | None:
         function = pdu[0]
@@ -189,7 +189,7 @@ class LineServer:
             return pdu[:3] + (value & _WORD).to_bytes(2, "big")
         return None if state.is_listening_only or what == Diagnostic.FORCE_LISTEN_ONLY_MODE else pdu
 
-    def _carry_out(self, state: UnitState, pdu: bytes, reply: Reply | None) -> None:
+    def _execute(self, state: UnitState, pdu: bytes, reply: Reply | None) -> None:
         """What a diagnostic changes, once it was answered and counted."""
         is_refused = isinstance(reply, bytes) and reply[0] & EXCEPTION_FLAG
         if is_refused or len(pdu) != ADDRESS_AND_WORD.size:

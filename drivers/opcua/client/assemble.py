@@ -17,6 +17,7 @@ from gateway.config.site import DeviceSpec, LinkSpec, ScanClass
 from gateway.core.alarms import link_source
 from gateway.core.clock import Clock
 from gateway.core.errors import Problem
+from gateway.core.figures import counted
 from gateway.core.point import Layout
 from gateway.core.ports import Sink
 from gateway.flow.report import deadband_of
@@ -48,13 +49,13 @@ class LinkParts(msgspec.Struct, frozen=True):
     def reports(self) -> str:
         """What comes over the link, for people who plan."""
         points, count = sum(map(len, self.layouts)), len(self.devices)
-        devices = f"{count} device{'' if count == 1 else 's'}"
+        devices = counted(count, "device")
         return f"{points} points of {devices}, which the server reports by itself"
 
     def make_driver(self, *, sink: Sink, clock: Clock) -> OpcUaClient:
         """As `CompiledLink.make_driver`."""
         from drivers.opcua.client.driver import OpcUaClient
-        from drivers.opcua.client.items import Item, Station
+        from drivers.opcua.client.items import Device, Item
         from drivers.opcua.client.tag_finder import TagFinder
 
         model = self.link.model
@@ -72,7 +73,7 @@ class LinkParts(msgspec.Struct, frozen=True):
             batcher = EventBatcher(
                 layout, limits=limits_of(device, layout), deadbands=deadbands, lasting=lasting
             )
-            station = Station(DeviceHealth(device.name), batcher)
+            station = Device(DeviceHealth(device.name), batcher)
             stations.append(station)
             at_once[device.name] = device.model.commands_at_once
             for column, point in enumerate(layout.points):

@@ -22,6 +22,7 @@ from drivers.opcua.wire.standard_ids import HAS_COMPONENT, HAS_PROPERTY
 from drivers.opcua.wire.status_codes import BAD, name_of
 from drivers.opcua.wire.values import DataValue, ExtensionObject, NodeId
 from gateway.core import quality as q
+from gateway.core.figures import counted
 from gateway.core.point import Value
 
 
@@ -53,7 +54,7 @@ class Caller:
         given = item.call.given
         if given is not None and len(given) != len(takes):
             expected = ", ".join(map(str, takes)) or "none"
-            raise WrongCall(f"call has {_counted(len(given))}, the method takes {expected}")
+            raise WrongCall(f"call has {counted(len(given), 'argument')}, the method takes {expected}")
         return Method(owner, item.node, takes)
 
     async def _arguments(self, method: NodeId) -> tuple[StructureField, ...]:
@@ -125,9 +126,5 @@ def _all_of(method: Method, value: Value) -> Sequence[Value]:
         return [value[name] for name in names]
     if not isinstance(value, list) or len(value) != len(names):
         count = len(value) if isinstance(value, list) else 1
-        raise ValueError(f"found {_counted(count)}, expected {expected}")
+        raise ValueError(f"found {counted(count, 'argument')}, expected {expected}")
     return value
-
-
-def _counted(count: int) -> str:
-    return f"{count} argument{'' if count == 1 else 's'}"

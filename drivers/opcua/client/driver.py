@@ -18,7 +18,7 @@ from drivers.opcua.certificates import FOLDER
 from drivers.opcua.client.calling import Caller
 from drivers.opcua.client.findings import Findings
 from drivers.opcua.client.gap import GapReader
-from drivers.opcua.client.items import Intake, Item, Station
+from drivers.opcua.client.items import Device, Intake, Item
 from drivers.opcua.client.left_session import LeftSession
 from drivers.opcua.client.link import OpcUaLink
 from drivers.opcua.client.monitoring import Monitoring
@@ -56,7 +56,7 @@ class OpcUaClient(DeviceCommands[Item, None]):
         self,
         name: str,
         model: OpcUaLink,
-        stations: Sequence[Station],
+        stations: Sequence[Device],
         items: Sequence[Item],
         *,
         read_back_ns: Mapping[Item, int],
@@ -117,13 +117,13 @@ class OpcUaClient(DeviceCommands[Item, None]):
         self.levels: Final[Callable[[], tuple[Level, ...]]] = commands.levels
 
     def store_in(self, state: Path) -> None:
-        """As `Storing.store_in`."""
+        """As `KeepsFiles.store_in`."""
         folder = state / FOLDER / self._name
         self._trust = ServerTrust(folder, self._clock)
         self._unread.store_in(folder)
 
     def recall_from(self, history: PastValues) -> None:
-        """As `Recalling.recall_from`."""
+        """As `ReadsHistory.recall_from`."""
         self._unread.recall_from(history)
 
     def report_tags_to(self, take_tags: TakeTags) -> None:
@@ -221,6 +221,7 @@ class OpcUaClient(DeviceCommands[Item, None]):
         try:
             async with asyncio.TaskGroup() as tasks:
                 tasks.create_task(session.renew())
+                tasks.create_task(session.keep_open())
                 for station in self._stations:
                     station.health.answered()
                     station.show_faults()

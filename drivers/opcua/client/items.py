@@ -15,13 +15,14 @@ from drivers.opcua.client.address import NodeAddress
 from drivers.opcua.client.own_types import StructureField
 from drivers.opcua.client.span import Mark, Span, after, mark_at, mark_of
 from drivers.opcua.client.tag_keys import EventField, MethodArguments
-from drivers.opcua.client.values import OVERFLOW_BITS, Shown, Types, field_shown, shown
+from drivers.opcua.client.values import OVERFLOW_BITS, TagValue, Types, field_shown, shown
 from drivers.opcua.wire.values import BuiltInType, DataValue, NodeId, Variant
 from gateway.client.device_health import DeviceHealth
 from gateway.client.event_batcher import EventBatcher
 from gateway.core import quality as q
 from gateway.core.batch import Cause
 from gateway.core.clock import Clock
+from gateway.core.figures import counted
 from gateway.core.point import Point, Value, ValueType
 from gateway.core.ports import Receipt, Sink
 from gateway.core.quality import Quality
@@ -36,7 +37,7 @@ WARN_NS: Final = 600_000_000_000  # so long people are told of lost values
 _log = logging.getLogger("gateway.link")
 
 
-class Station:
+class Device:
     """One device."""
 
     def __init__(self, health: DeviceHealth, batcher: EventBatcher) -> None:
@@ -94,7 +95,7 @@ class Item:
 
     def __init__(
         self,
-        station: Station,
+        station: Device,
         point: Point,
         column: int,
         *,
@@ -189,19 +190,19 @@ class Item:
             del self.seen[next(iter(self.seen))]
         return True
 
-    def shown(self, data: DataValue, types: Types) -> Shown:
+    def shown(self, data: DataValue, types: Types) -> TagValue:
         """As the tag has it."""
         if self.events:
             return event_shown(self.events, data, types)
         return shown(self.kind, data, types)
 
 
-def event_shown(fields: Sequence[EventField], data: DataValue, types: Types) -> Shown:
+def event_shown(fields: Sequence[EventField], data: DataValue, types: Types) -> TagValue:
     """An event, of which `event_items` made a value, with its fields by their names."""
     assert data.value is not None
     _, *values = data.value.value
     named = zip(fields, values, strict=False)
-    return Shown({one.name: field_shown(value, types) for one, value in named}, q.GOOD)
+    return TagValue({one.name: field_shown(value, types) for one, value in named}, q.GOOD)
 
 
 class Intake:
@@ -229,8 +230,8 @@ class Intake:
             found = self._catch_up([*found])
         if self._held and is_live:
             found = self._join([*found])
-        rows: dict[Station, tuple[list[int], list[Value], list[Quality], list[int], list[int | None]]] = {}
-        overflows, faulty = 0, set[Station]()
+        rows: dict[Device, tuple[list[int], list[Value], list[Quality], list[int], list[int | None]]] = {}
+        overflows, faulty = 0, set[Device]()
         for item, data in found:
             time_ns, station = data.source_time_ns, item.station
             if item.events and not item.is_first(data):
@@ -347,12 +348,12 @@ class Intake:
             self._put(station)
             station.say_faults()
 
-    def _begin(self, station: Station, cause: Cause) -> None:
+    def _begin(self, station: Device, cause: Cause) -> None:
         station.batcher.begin(
             cause, received_ns=self._clock.wall_ns(), monotonic_ns=self._clock.monotonic_ns()
         )
 
-    def _put(self, station: Station) -> None:
+    def _put(self, station: Device) -> None:
         times = {"received_ns": self._clock.wall_ns(), "monotonic_ns": self._clock.monotonic_ns()}
         for batch in station.batcher.batches(**times):
             self._receipts.append(self._sink.put(batch))
@@ -381,5 +382,5 @@ class Intake:
         """For people who look while values are lost, or soon after."""
         if not self.overflows or now_ns - self._overflow_ns > WARN_NS:
             return ""
-        times = f"{self.overflows} time{'' if self.overflows == 1 else 's'}"
+        times = counted(self.overflows, "time")
         return f"the server's queues were too short {times}: values are lost"

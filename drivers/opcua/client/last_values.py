@@ -12,7 +12,7 @@ from drivers.opcua.client.unread_file import SavedMark, SavedTag, Unread
 from drivers.opcua.history.past_values import page_of
 from gateway.core.driver import PastValues
 from gateway.journal.historian import LIMIT_MAX, Question
-from gateway.journal.samples import Gap, Sample, Why
+from gateway.journal.samples import Gap, GapReason, Sample
 
 JUST_STARTED_NS: Final = 600_000_000_000  # the end of the time off lies at most so far back
 LOOK_BACK_NS: Final = 60_000_000_000  # before the end of the last run
@@ -24,7 +24,7 @@ Marks: TypeAlias = Mapping[str, Sequence[Mark]]
 async def last_stop(history: PastValues, started_ns: int) -> int | None:
     """When the last run of the gateway ended; None: it did not just start. Raises as `recall`."""
     rows = await _rows(history, from_ns=started_ns - JUST_STARTED_NS, to_ns=started_ns, devices=frozenset())
-    offs = [row for row in rows if isinstance(row, Gap) and row.why is Why.OFF]
+    offs = [row for row in rows if isinstance(row, Gap) and row.why is GapReason.OFF]
     return min(offs[-1].from_ns, offs[-1].to_ns) if offs else None
 
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from importlib.util import find_spec
 from typing import Annotated, Final, Literal
 from urllib.parse import urlsplit
 
@@ -13,7 +12,8 @@ from drivers.opcua.client.address import AddressField, has_wildcard
 from drivers.opcua.client.path_glob import PathGlob
 from drivers.opcua.client.tag_keys import ArgumentsField, EventFieldName, MethodArguments
 from drivers.opcua.server_link import PORT, PolicyName, SecurityName
-from gateway.config.installing import how_to_install
+from gateway.config.certificate_keys import pair_problems
+from gateway.config.installing import lacking
 from gateway.config.model import defaults
 from gateway.config.models import Device, Link
 from gateway.config.publish import Patterns
@@ -31,7 +31,6 @@ _NOT_OF_EVENTS: Final = {
     "sampling_ns": "all of them are told",
     "write": "they cannot be written",
 }
-PACKAGE: Final = "asyncua>=2.1,<3"  # as in pyproject.toml
 _EXPECTED: Final = "opc.tcp://10.0.0.30:4840"
 
 
@@ -118,10 +117,7 @@ class OpcUaLink(Link):
         return "url"
 
     def lacks(self) -> tuple[str, str] | None:
-        if find_spec("asyncua") is not None:
-            return None
-        found = "a link that reads an OPC UA server, without the package asyncua"
-        return found, f"that it is installed: {how_to_install(repr(PACKAGE))}"
+        return lacking("asyncua", package="asyncua", extra="opcua")
 
     def peer(self) -> str:
         return ", ".join((self.url, *self.standby))
@@ -132,9 +128,7 @@ class OpcUaLink(Link):
     def problems(self) -> Iterable[Problem]:
         if self.password_file is not None and self.username is None:
             yield Problem(("password_file",), "password_file without username", "both or none of them")
-        if (self.cert is None) != (self.key_file is None):
-            key, other = ("key_file", "cert") if self.cert is None else ("cert", "key_file")
-            yield Problem((key,), f"{key} without {other}", "both or none of them")
+        yield from pair_problems(self)
         if self.cert is not None and self.username is not None:
             yield Problem(("cert",), "cert and username", "one of them: the certificate says who it is")
         if self.cert is not None and self.security == "none":

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any, Final, TypeAlias, TypeVar
 
 from asyncua import Client, ua
+from asyncua.client import ua_client
 from asyncua.crypto import security_policies
 from asyncua.ua.ua_binary import struct_to_binary
 from cryptography import x509
@@ -24,9 +25,13 @@ from drivers.opcua.wire.binary import BROKEN
 from drivers.opcua.wire.standard_ids import HIERARCHICAL
 from drivers.opcua.wire.status_codes import BAD, StatusCode, name_of
 from drivers.opcua.wire.values import DataValue, NodeId
+from gateway.aio.backports import wait_for
 from gateway.aio.pump import explain
 from gateway.core.errors import LinkError, RemoteProtocolError
 from gateway.core.frames import Way
+
+# asyncua's own raises a subclass of CancelledError, which 3.11's `timeout` and `TaskGroup` do not know.
+vars(ua_client)["wait_for"] = wait_for
 
 Note: TypeAlias = Callable[[Way, Callable[[], bytes], str], None]
 """Told of each message: `(way, its octets, why it failed)`. The octets are made only where somebody looks."""
@@ -40,6 +45,8 @@ BATCH: Final = 1000  # nodes of one request where the server names no limit
 RENEW_SHARE: Final = 0.75  # of a token's lifetime (Part 4, 5.5.2.1)
 TOKEN_LIFETIME_MS: Final = 3_600_000
 SESSION_TIMEOUT_MS: Final = 60_000
+SESSION_TIMEOUT_MS_MIN: Final = 1000  # whatever a server answers
+IDLE_SHARE: Final = 0.3  # of the time-out that the server gave; a session is idle for twice this at most
 FAREWELL_S: Final = 1.0
 LOSSES: Final = (ua.UaError,)
 _MODES: Final = {
@@ -89,8 +96,6 @@ class ServerSession:
         asyncio.get_running_loop().call_soon(self.note, "sent", partial(struct_to_binary, request), "")
         try:
             data = await protocol.send_request(request, self.timeout_s if timeout_s is None else timeout_s)
-        except asyncio.CancelledError:  # the library has one of its own, which a TaskGroup takes for a fault
-            raise asyncio.CancelledError from None
         except BROKEN as error:
             raise LinkError(f"the server's answer cannot be read: {error}") from error
         except (OSError, ua.UaError) as error:
@@ -183,6 +188,17 @@ class ServerSession:
             return results
 
         return await self.ask_all("browse", nodes, ask, 0)
+
+    async def keep_open(self) -> None:
+        """Ask something before the server closes an idle session, until cancelled.
+
+        Reports can be further apart than that, and none is asked for while storage is full.
+        """
+        while True:
+            before = self.requests
+            await asyncio.sleep(max(self._client.session_timeout, SESSION_TIMEOUT_MS_MIN) * IDLE_SHARE / 1000)
+            if self.requests == before:
+                await self.read_time()
 
     async def renew(self) -> None:
         """Renew the channel's token in time, until cancelled."""

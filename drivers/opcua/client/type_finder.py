@@ -8,7 +8,7 @@ from typing import Any, Final, NamedTuple
 from drivers.opcua import structures
 from drivers.opcua.client.node_source import NodeSource, UnknownNode
 from drivers.opcua.client.own_types import Shape, StructureField, StructureType, standard_type
-from drivers.opcua.client.values import Types, Unfit, UnknownType, node_text, plain
+from drivers.opcua.client.values import Types, UnfitValue, UnknownType, node_text, plain
 from drivers.opcua.wire.standard_ids import HAS_ENCODING, HAS_SUBTYPE
 from drivers.opcua.wire.status_codes import name_of
 from drivers.opcua.wire.structure_source import names_by_encoding
@@ -67,7 +67,7 @@ class TypeFinder:
                 if unknown.encoding in self._types:
                     return
                 self._types[unknown.encoding] = await self._described(unknown.encoding)
-            except (Unfit, RemoteProtocolError):
+            except (UnfitValue, RemoteProtocolError):
                 return  # it is shown with the reason
             else:
                 return

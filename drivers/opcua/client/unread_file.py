@@ -10,7 +10,7 @@ import msgspec
 
 from gateway.core.errors import StorageError
 from gateway.disk.filesystem import RealFileSystem
-from gateway.disk.whole import UNFINISHED, replace_file
+from gateway.disk.whole import replace_file
 
 SavedMark: TypeAlias = tuple[int | None, bool | int | float | str | None]
 """As `span.Mark`; a time that the server did not give is null."""
@@ -67,10 +67,9 @@ class UnreadFile:
 
     def write(self, state: Unread) -> None:
         """In the place of everything; durable once it returns."""
-        new = self._path.with_name(self._path.name + UNFINISHED)
         try:
             self._files.make_directory(self._path.parent)
-            replace_file(self._files, self._path, new, msgspec.json.encode(state) + b"\n")
+            replace_file(self._files, self._path, msgspec.json.encode(state) + b"\n")
         except OSError as error:
             raise StorageError(f"{self._path}: cannot be written: {error.strerror or error}") from error
 

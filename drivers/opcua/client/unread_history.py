@@ -61,7 +61,7 @@ class UnreadHistory:
         self._file = UnreadFile(folder / FILE)
 
     def recall_from(self, history: PastValues) -> None:
-        """As `Recalling.recall_from`."""
+        """As `ReadsHistory.recall_from`."""
         self._history = history
 
     # Before the first session
@@ -209,10 +209,10 @@ class UnreadHistory:
                 at_ns=self._clock.wall_ns(),
                 ends={item.point.name: _saved(end) for item, end in ends.items()},
             )
-            await self._done(lambda: self._file.add(more))
-            self._ends.update(ends)
-            if self._written is not None:
+            if self._written is not None:  # else there is no file, as nothing is missing any more
+                await self._done(lambda: self._file.add(more))
                 self._written = msgspec.structs.replace(self._written, lost_ns=None)
+            self._ends.update(ends)
 
     async def _done(self, work: Callable[[], T], fault: str = FAULT) -> T | None:
         """On a thread; also where nobody waits any more, so that a new driver finds it done."""

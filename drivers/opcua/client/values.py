@@ -58,7 +58,7 @@ _KINDS: Final = {
 _NUMBERS: Final = frozenset({*WHOLE, BuiltInType.FLOAT, BuiltInType.DOUBLE})
 
 
-class Shown(NamedTuple):
+class TagValue(NamedTuple):
     """A value as the tag has it. `reason`: why it cannot be shown although the server has one."""
 
     value: Value
@@ -66,40 +66,40 @@ class Shown(NamedTuple):
     reason: str = ""
 
 
-def shown(kind: ValueType, data: DataValue, types: Types = NO_TYPES) -> Shown:
+def shown(kind: ValueType, data: DataValue, types: Types = NO_TYPES) -> TagValue:
     """The two highest bits of the status decide; what is bad has no value, whatever stands beside it."""
     quality = quality_of(data.status) if data.status else q.GOOD
     if quality & q.BAD:
-        return Shown(None, quality)
+        return TagValue(None, quality)
     variant = data.value
     if variant is None or variant.value is None:
-        return Shown(None, _NO_NUMBER)
+        return TagValue(None, _NO_NUMBER)
     if kind is ValueType.FLOAT and variant.type in _NUMBERS and not variant.is_array:
         value = variant.value
         if not math.isfinite(value):
-            return Shown(None, _NO_NUMBER)
+            return TagValue(None, _NO_NUMBER)
         if variant.type is BuiltInType.FLOAT:
             (value,) = shortest_singles((value,))
-        return Shown(float(value), quality)
+        return TagValue(float(value), quality)
     try:
-        return Shown(_READ[kind](variant, types), quality)
-    except (Unfit, RemoteProtocolError) as error:
-        return Shown(None, _WRONG_TYPE, str(error))
+        return TagValue(_READ[kind](variant, types), quality)
+    except (UnfitValue, RemoteProtocolError) as error:
+        return TagValue(None, _WRONG_TYPE, str(error))
 
 
 def field_shown(value: Variant, types: Types) -> Value:
     """A part of something that is shown in any case, with the reason where it cannot be read."""
     try:
         return plain(BuiltInType.VARIANT, value, types)
-    except (Unfit, RemoteProtocolError) as error:
+    except (UnfitValue, RemoteProtocolError) as error:
         return str(error)
 
 
-class Unfit(Exception):
+class UnfitValue(Exception):
     """The server has something else, or something that cannot be read."""
 
 
-class UnknownType(Unfit):
+class UnknownType(UnfitValue):
     """A structure of a type that nobody looked up yet."""
 
     def __init__(self, encoding: NodeId) -> None:
@@ -109,40 +109,40 @@ class UnknownType(Unfit):
 
 def _single(variant: Variant) -> Any:
     if variant.is_array:
-        raise Unfit(f"it is an array of {variant.type.name}: type: structure")
+        raise UnfitValue(f"it is an array of {variant.type.name}: type: structure")
     return variant.value
 
 
 def _number(variant: Variant, _types: Types) -> Value:
     _single(variant)
-    raise Unfit(f"it is a {variant.type.name}: {_advice(variant.type)}")
+    raise UnfitValue(f"it is a {variant.type.name}: {_advice(variant.type)}")
 
 
 def _whole(variant: Variant, _types: Types) -> Value:
     value = _single(variant)
     if variant.type not in WHOLE:
-        raise Unfit(f"it is a {variant.type.name}: {_advice(variant.type)}")
+        raise UnfitValue(f"it is a {variant.type.name}: {_advice(variant.type)}")
     return int(value)
 
 
 def _switch(variant: Variant, _types: Types) -> Value:
     value = _single(variant)
     if variant.type is not BuiltInType.BOOLEAN:
-        raise Unfit(f"it is a {variant.type.name}: {_advice(variant.type)}")
+        raise UnfitValue(f"it is a {variant.type.name}: {_advice(variant.type)}")
     return bool(value)
 
 
 def _text(variant: Variant, types: Types) -> Value:
     value = plain(variant.type, _single(variant), types)
     if not isinstance(value, str):
-        raise Unfit(f"it is a {variant.type.name}: {_advice(variant.type)}")
+        raise UnfitValue(f"it is a {variant.type.name}: {_advice(variant.type)}")
     return value
 
 
 def _octets(variant: Variant, _types: Types) -> Value:
     value = _single(variant)
     if not isinstance(value, bytes):
-        raise Unfit(f"it is a {variant.type.name}: {_advice(variant.type)}")
+        raise UnfitValue(f"it is a {variant.type.name}: {_advice(variant.type)}")
     return value
 
 
@@ -151,7 +151,7 @@ def _structure(variant: Variant, types: Types) -> Value:
         return [plain(variant.type, one, types) for one in variant.value]
     found = plain(variant.type, variant.value, types)
     if not isinstance(found, dict):
-        raise Unfit(f"it is a {variant.type.name}: {_advice(variant.type)}")
+        raise UnfitValue(f"it is a {variant.type.name}: {_advice(variant.type)}")
     return found
 
 
@@ -183,7 +183,7 @@ def _advice(kind: BuiltInType) -> str:
 
 
 def plain(kind: BuiltInType, value: Any, types: Types = NO_TYPES) -> Value:
-    """A value of any type in plain words; of a structure a dict. Raises `Unfit`."""
+    """A value of any type in plain words; of a structure a dict. Raises `UnfitValue`."""
     if isinstance(value, float):
         if not math.isfinite(value):
             return None
@@ -230,11 +230,11 @@ def _fields_of(value: ExtensionObject | Structure, types: Types) -> Value:
     if kind is None:
         raise UnknownType(found.type_id)
     if isinstance(kind, str):
-        raise Unfit(f"a structure of the type {kind}, which the server does not describe")
+        raise UnfitValue(f"a structure of the type {kind}, which the server does not describe")
     try:
         return read_structure(kind, found.body or b"", lambda each, one: plain(each, one, types))
     except BROKEN as error:
-        raise Unfit(f"a structure of the type {kind.name} that cannot be read: {error}") from error
+        raise UnfitValue(f"a structure of the type {kind.name} that cannot be read: {error}") from error
 
 
 def _standard_fields(found: Structure, types: Types) -> Value:

@@ -22,7 +22,7 @@ class Chunk(NamedTuple):
     then: str = ""  # forwards: the historian's mark for what follows it; empty at the end
 
 
-class Rest(NamedTuple):
+class RemainingHistory(NamedTuple):
     """What is left of a question. New values do not move it."""
 
     node: object
@@ -38,10 +38,10 @@ class ContinuationPoints:
 
     def __init__(self, random: Callable[[int], bytes]) -> None:
         self._random: Final = random
-        self._of: Final[dict[object, dict[bytes, Rest]]] = {}
+        self._of: Final[dict[object, dict[bytes, RemainingHistory]]] = {}
         self._ready = 0  # values
 
-    def keep(self, session: object, rest: Rest) -> bytes:
+    def keep(self, session: object, rest: RemainingHistory) -> bytes:
         """Raises `Refused` where the session has too many."""
         own = self._of.setdefault(session, {})
         if len(own) >= POINTS_MAX:
@@ -54,7 +54,7 @@ class ContinuationPoints:
         own[name] = rest
         return name
 
-    def take(self, session: object, name: bytes, node: object) -> Rest:
+    def take(self, session: object, name: bytes, node: object) -> RemainingHistory:
         """Each is good for one answer. Raises `Refused`."""
         own = self._of.get(session, {})
         found = own.get(name)
@@ -69,5 +69,5 @@ class ContinuationPoints:
         self._ready -= sum(map(_size, self._of.pop(session, {}).values()))
 
 
-def _size(rest: Rest) -> int:
+def _size(rest: RemainingHistory) -> int:
     return 0 if rest.ready is None else len(rest.ready.values)

@@ -12,9 +12,9 @@ from drivers.opcua.browsing import check_count
 from drivers.opcua.events.event_items import EventFilter
 from drivers.opcua.events.event_monitoring import notifier_of
 from drivers.opcua.history.aggregates import OF_ANY_TYPE, aggregate_of, held_at, intervals, no_data
-from drivers.opcua.history.continuation import ContinuationPoints, Rest
+from drivers.opcua.history.continuation import ContinuationPoints, RemainingHistory
 from drivers.opcua.history.past_events import PastEvent, read_events
-from drivers.opcua.history.past_values import Past, Tag, time_of
+from drivers.opcua.history.past_values import HistoryReader, Tag, time_of
 from drivers.opcua.history.raw_values import VALUES_MAX, Answer, read_raw
 from drivers.opcua.nodes.address_space import AddressSpace
 from drivers.opcua.services import Service, ServiceError, ServiceSet, Session
@@ -23,8 +23,9 @@ from drivers.opcua.subscriptions.refusing import Refused
 from drivers.opcua.wire.status_codes import StatusCode
 from drivers.opcua.wire.values import BuiltInType, DataValue, NodeId
 from gateway.core.bounded import Bound, Level
-from gateway.core.driver import Launch, PastValues
+from gateway.core.driver import PastValues
 from gateway.core.role import Role
+from gateway.core.tasks import Launch
 
 NODES_MAX: Final = 100
 """In one request."""
@@ -60,7 +61,7 @@ class HistoryReading(ServiceSet):
         self._refused = 0
 
     def recall_from(self, history: PastValues) -> None:
-        """As `Recalling.recall_from`."""
+        """As `ReadsHistory.recall_from`."""
         self._history = history
 
     @property
@@ -129,16 +130,18 @@ class HistoryReading(ServiceSet):
         session: Session,
         request: structures.HistoryReadRequest,
         one: structures.HistoryReadValueId,
-        read: Callable[[Past, Tag, NodeId, Rest | None], Coroutine[Any, Any, Answer]],
-    ) -> tuple[structures.HistoryData, Rest | None]:
+        read: Callable[[HistoryReader, Tag, NodeId, RemainingHistory | None], Coroutine[Any, Any, Answer]],
+    ) -> tuple[structures.HistoryData, RemainingHistory | None]:
         tag = self._tag(one.node_id)
         assert self._history is not None  # else no tag has a history
-        values, rest = await read(Past(self._history, tag), tag, one.node_id, self._rest(session, one))
+        values, rest = await read(
+            HistoryReader(self._history, tag), tag, one.node_id, self._rest(session, one)
+        )
         return structures.HistoryData(data_values=[_timed(value, request) for value in values]), rest
 
     async def _events(
         self, session: Session, details: Any, one: structures.HistoryReadValueId, now_ns: int
-    ) -> tuple[structures.HistoryEvent, Rest | None]:
+    ) -> tuple[structures.HistoryEvent, RemainingHistory | None]:
         """Of a device, or of everything."""
         node, log = self._space.find(one.node_id), self._space.points.event_log
         if node is None:
@@ -157,12 +160,12 @@ class HistoryReading(ServiceSet):
                 and events.wants(past.event)
             )
 
-        past = Past(self._history, Tag(log.device, log.points[0].tag, BuiltInType.BYTE_STRING))
+        past = HistoryReader(self._history, Tag(log.device, log.points[0].tag, BuiltInType.BYTE_STRING))
         found, rest = await read_events(past, one.node_id, details, self._rest(session, one), wants, now_ns)
         fields = [structures.HistoryEventFieldList(event_fields=events.fields(event)) for event in found]
         return structures.HistoryEvent(events=fields), rest
 
-    def _rest(self, session: Session, one: structures.HistoryReadValueId) -> Rest | None:
+    def _rest(self, session: Session, one: structures.HistoryReadValueId) -> RemainingHistory | None:
         point = one.continuation_point
         return self._points.take(session, point, one.node_id) if point else None
 
@@ -176,7 +179,7 @@ class HistoryReading(ServiceSet):
 
     def _how(
         self, details: object, now_ns: int
-    ) -> Callable[[int, Past, Tag, NodeId, Rest | None], Coroutine[Any, Any, Answer]]:
+    ) -> Callable[[int, HistoryReader, Tag, NodeId, RemainingHistory | None], Coroutine[Any, Any, Answer]]:
         if isinstance(details, structures.ReadRawModifiedDetails) and not details.is_read_modified:
             return lambda _place, past, _tag, node, rest: read_raw(past, node, details, rest, now_ns)
         if isinstance(details, structures.ReadAtTimeDetails):
@@ -186,7 +189,7 @@ class HistoryReading(ServiceSet):
         raise Refused(StatusCode.BadHistoryOperationUnsupported)
 
 
-async def _at_times(past: Past, details: structures.ReadAtTimeDetails, now_ns: int) -> Answer:
+async def _at_times(past: HistoryReader, details: structures.ReadAtTimeDetails, now_ns: int) -> Answer:
     """The value that held at each time; between two values it is the one before."""
     times = [at_ns or 0 for at_ns in details.req_times]
     if not times or len(times) > VALUES_MAX:
@@ -207,7 +210,7 @@ async def _at_times(past: Past, details: structures.ReadAtTimeDetails, now_ns: i
 
 
 async def _processed(
-    past: Past, tag: Tag, details: structures.ReadProcessedDetails, place: int, now_ns: int
+    past: HistoryReader, tag: Tag, details: structures.ReadProcessedDetails, place: int, now_ns: int
 ) -> Answer:
     if place >= len(details.aggregate_type):
         raise Refused(StatusCode.BadAggregateListMismatch)

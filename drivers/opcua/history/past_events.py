@@ -8,8 +8,8 @@ from typing import Final, NamedTuple
 
 from drivers.opcua import structures
 from drivers.opcua.events.event import Event
-from drivers.opcua.history.continuation import Rest
-from drivers.opcua.history.past_values import Past
+from drivers.opcua.history.continuation import RemainingHistory
+from drivers.opcua.history.past_values import HistoryReader
 from drivers.opcua.history.raw_values import VALUES_MAX, read_raw
 from drivers.opcua.services import Service, Session
 from drivers.opcua.wire.binary import read_array, write_array
@@ -140,13 +140,13 @@ def decoded_event(octets: bytes) -> PastEvent:
 
 
 async def read_events(
-    past: Past,
+    past: HistoryReader,
     node: NodeId,
     details: structures.ReadEventDetails,
-    rest: Rest | None,
+    rest: RemainingHistory | None,
     wants: Callable[[PastEvent], bool],
     now_ns: int,
-) -> tuple[list[Event], Rest | None]:
+) -> tuple[list[Event], RemainingHistory | None]:
     """Those that a client wants, in the order in which it asks for them. With few of them a page is short."""
     limit = min(details.num_values_per_node or VALUES_MAX, VALUES_MAX)
     found: list[Event] = []

@@ -48,7 +48,7 @@ class Tag(NamedTuple):
     type: BuiltInType
 
 
-class Past:
+class HistoryReader:
     """Reads rows of one tag. Times are ns by wall clock; `to_ns` is not included."""
 
     def __init__(self, history: PastValues, tag: Tag) -> None:

@@ -6,8 +6,8 @@ from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 from drivers.opcua import structures
-from drivers.opcua.history.continuation import Chunk, Rest
-from drivers.opcua.history.past_values import Past, time_of
+from drivers.opcua.history.continuation import Chunk, RemainingHistory
+from drivers.opcua.history.past_values import HistoryReader, time_of
 from drivers.opcua.subscriptions.refusing import Refused
 from drivers.opcua.wire.status_codes import StatusCode
 from drivers.opcua.wire.values import DataValue, NodeId
@@ -20,11 +20,15 @@ class Answer(NamedTuple):
     """Some values, and what is left."""
 
     values: Sequence[DataValue]
-    rest: Rest | None = None
+    rest: RemainingHistory | None = None
 
 
 async def read_raw(
-    past: Past, node: NodeId, details: structures.ReadRawModifiedDetails, rest: Rest | None, now_ns: int
+    past: HistoryReader,
+    node: NodeId,
+    details: structures.ReadRawModifiedDetails,
+    rest: RemainingHistory | None,
+    now_ns: int,
 ) -> Answer:
     start_ns, end_ns, count = details.start_time, details.end_time, details.num_values_per_node
     if (start_ns is None) + (end_ns is None) + (count == 0) > 1:
@@ -35,16 +39,18 @@ async def read_raw(
         # From the start itself down to the end, which is not included.
         low_ns = 0 if start_ns is None or end_ns is None else end_ns + 1
         high_ns = (end_ns if start_ns is None else start_ns) or now_ns
-        return Answer(*await _backwards(past, rest or Rest(node, low_ns, high_ns + 1), limit))
+        return Answer(*await _backwards(past, rest or RemainingHistory(node, low_ns, high_ns + 1), limit))
     assert start_ns is not None  # else it goes backwards
     to_ns = now_ns if end_ns is None else max(end_ns, start_ns + 1)
-    values, rest = await _forwards(past, rest or Rest(node, start_ns, to_ns), limit)
+    values, rest = await _forwards(past, rest or RemainingHistory(node, start_ns, to_ns), limit)
     if details.return_bounds and rest is None:
         values = await _with_bounds(past, values, start_ns, to_ns, now_ns)
     return Answer(values, rest)
 
 
-async def _backwards(past: Past, rest: Rest, limit: int) -> tuple[list[DataValue], Rest | None]:
+async def _backwards(
+    past: HistoryReader, rest: RemainingHistory, limit: int
+) -> tuple[list[DataValue], RemainingHistory | None]:
     values = [] if rest.ready is None else list(rest.ready.values)
     if len(values) <= limit:  # there may be more than was read already
         found = await past.latest(rest.from_ns, rest.to_ns, max(limit, READ_AHEAD) + rest.skip + 1)
@@ -58,7 +64,9 @@ async def _backwards(past: Past, rest: Rest, limit: int) -> tuple[list[DataValue
     return given, rest._replace(to_ns=last_ns + 1, skip=skip, ready=Chunk(left))
 
 
-async def _forwards(past: Past, rest: Rest, limit: int) -> tuple[list[DataValue], Rest | None]:
+async def _forwards(
+    past: HistoryReader, rest: RemainingHistory, limit: int
+) -> tuple[list[DataValue], RemainingHistory | None]:
     values: list[DataValue] = []
     while True:
         chunk = rest.ready
@@ -78,7 +86,7 @@ async def _forwards(past: Past, rest: Rest, limit: int) -> tuple[list[DataValue]
 
 
 async def _with_bounds(
-    past: Past, values: list[DataValue], start_ns: int, end_ns: int, now_ns: int
+    past: HistoryReader, values: list[DataValue], start_ns: int, end_ns: int, now_ns: int
 ) -> list[DataValue]:
     """What held at the start, and what came at the end (Part 11, 6.5.3.2)."""
     if not values or time_of(values[0]) != start_ns:

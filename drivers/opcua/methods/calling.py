@@ -17,7 +17,7 @@ from drivers.opcua.structures import Structure
 from drivers.opcua.wire.status_codes import StatusCode
 from drivers.opcua.wire.values import NodeId
 from gateway.core.bounded import Bound, Level
-from gateway.core.driver import Launch
+from gateway.core.tasks import Launch
 
 METHODS_MAX: Final = 100
 """Calls in one request."""
@@ -36,7 +36,7 @@ CALLS: Final = Bound(
 _log = logging.getLogger("gateway.opcua")
 
 
-class Calling(ServiceSet):
+class CallService(ServiceSet):
     """The service of one server. What runs goes on when its client's session ends."""
 
     def __init__(

@@ -30,7 +30,7 @@ from drivers.opcua.wire.standard_ids import (
     ORGANIZES,
 )
 from drivers.opcua.wire.values import BuiltInType, LocalizedText, NodeId, QualifiedName, Variant
-from gateway.core.point import ValueType
+from gateway.core.point import NUMBER_TYPES, ValueType
 
 if TYPE_CHECKING:  # it makes nodes itself
     from drivers.opcua.methods.declared import DeclaredMethod
@@ -59,7 +59,6 @@ READ_HISTORY: Final = 4
 RANGE: Final = 884
 EU_INFORMATION: Final = 887
 ENUM_VALUE: Final = 7594
-_NUMBERS: Final = frozenset({ValueType.INT, ValueType.FLOAT})
 
 
 def point_type(point: ServedPoint) -> int:
@@ -69,9 +68,9 @@ def point_type(point: ServedPoint) -> int:
         return TWO_STATE
     if point.point.labels and kind is ValueType.INT:
         return MULTI_STATE_VALUE
-    if kind in _NUMBERS and point.eu_range is not None:
+    if kind in NUMBER_TYPES and point.eu_range is not None:
         return ANALOG_ITEM
-    return ANALOG_UNIT if kind in _NUMBERS and point.point.unit else BASE_DATA_VARIABLE
+    return ANALOG_UNIT if kind in NUMBER_TYPES and point.point.unit else BASE_DATA_VARIABLE
 
 
 def _eu_range(point: ServedPoint) -> Variant:

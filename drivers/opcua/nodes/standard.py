@@ -26,7 +26,7 @@ Live: TypeAlias = Mapping[int, Callable[[], Variant | None]]
 """Variables whose value is of this server: by number, what gives it. None: it cannot be read."""
 
 
-class More(msgspec.Struct, frozen=True, gc=False):
+class OptionalAttributes(msgspec.Struct, frozen=True, gc=False):
     """What only some nodes have."""
 
     display: str = ""  # where it is not the name
@@ -48,7 +48,14 @@ class StandardNode(msgspec.Struct, frozen=True, array_like=True, gc=False):
     node_class: int
     name: str
     references: tuple[int, ...]
-    more: More
+    more: OptionalAttributes
+
+
+@functools.cache
+def _mapped_table() -> mmap.mmap:
+    """One for the process: each mapping holds a file descriptor, and a reload makes new servers."""
+    with TABLE.open("rb") as file:
+        return mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ)
 
 
 class StandardNodes:
@@ -58,8 +65,7 @@ class StandardNodes:
         """`aggregates`: the aggregate functions that this server has for its history."""
         self._live: Final = live
         self._aggregates: Final = aggregates
-        with TABLE.open("rb") as file:
-            self._table: Final = mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ)
+        self._table: Final = _mapped_table()
         self._decode: Final = msgspec.json.Decoder(StandardNode).decode
         self._record: Final = functools.lru_cache(maxsize=256)(self._find_record)
 

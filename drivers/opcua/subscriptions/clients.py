@@ -11,7 +11,7 @@ from drivers.opcua.subscriptions.subscription import Due, Message, Subscription
 from drivers.opcua.wire.status_codes import StatusCode
 
 
-class Now(NamedTuple):
+class BothClocks(NamedTuple):
     """One moment, by both clocks."""
 
     monotonic_ns: int
@@ -62,7 +62,13 @@ class Client:
         return bool(self._requests)
 
     def ask(
-        self, answer: Answer, results: Sequence[StatusCode], *, expires_ns: int, size_max: int, now: Now
+        self,
+        answer: Answer,
+        results: Sequence[StatusCode],
+        *,
+        expires_ns: int,
+        size_max: int,
+        now: BothClocks,
     ) -> None:
         """A Publish request came. Where there are too many, the oldest is refused."""
         if not self.subscriptions and not self.notices:
@@ -75,7 +81,7 @@ class Client:
             self._requests.popleft().answer(StatusCode.BadTooManyPublishRequests)
         self.serve(now)
 
-    def serve(self, now: Now) -> None:
+    def serve(self, now: BothClocks) -> None:
         """Answer requests as long as there is something to say: first of the highest priority, in turns."""
         self._expire(now.monotonic_ns)
         requests = self._requests
@@ -96,7 +102,7 @@ class Client:
         while self._requests:
             self._requests.popleft().answer(status)
 
-    def _publish(self, subscription: Subscription, now: Now) -> None:
+    def _publish(self, subscription: Subscription, now: BothClocks) -> None:
         self._turns += 1
         subscription.turn = self._turns
         request = self._requests.popleft()

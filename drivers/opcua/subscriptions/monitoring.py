@@ -13,19 +13,19 @@ from drivers.opcua.nodes.node import AttributeId
 from drivers.opcua.services import ServiceError, Session
 from drivers.opcua.structures import Structure
 from drivers.opcua.subscriptions.aggregating import plan
-from drivers.opcua.subscriptions.clients import Now
+from drivers.opcua.subscriptions.clients import BothClocks
 from drivers.opcua.subscriptions.encoding import TIMES
 from drivers.opcua.subscriptions.filters import EVERY_CHANGE, DataFilter, data_filter
 from drivers.opcua.subscriptions.items import MonitoredItem, MonitoringMode
 from drivers.opcua.subscriptions.refusing import Refused, each
 from drivers.opcua.subscriptions.sampling import Source
-from drivers.opcua.subscriptions.sources import Found, Sources
+from drivers.opcua.subscriptions.sources import MonitoredSource, Sources
 from drivers.opcua.subscriptions.subscription import Subscription
 from drivers.opcua.subscriptions.subscriptions import Subscriptions
 from drivers.opcua.turns import answer_in_turns
 from drivers.opcua.wire.status_codes import StatusCode
-from gateway.core.driver import Launch
 from gateway.core.role import Role
+from gateway.core.tasks import Launch
 
 ITEMS_MAX: Final = 10_000
 """In one request."""
@@ -57,7 +57,7 @@ class Monitoring:
         self._launch: Final = launch
 
     @property
-    def services(self) -> Mapping[type[Structure], Callable[[Any, Any, Now], Structure | None]]:
+    def services(self) -> Mapping[type[Structure], Callable[[Any, Any, BothClocks], Structure | None]]:
         """By type of request."""
         return {
             structures.CreateMonitoredItemsRequest: self._create,
@@ -68,7 +68,7 @@ class Monitoring:
         }
 
     def _create(
-        self, session: Session, request: structures.CreateMonitoredItemsRequest, now: Now
+        self, session: Session, request: structures.CreateMonitoredItemsRequest, now: BothClocks
     ) -> Structure | None:
         response = structures.CreateMonitoredItemsResponse()
         turns = self._create_each(session, request, response, now)
@@ -79,7 +79,7 @@ class Monitoring:
         session: Session,
         request: structures.CreateMonitoredItemsRequest,
         response: structures.CreateMonitoredItemsResponse,
-        now: Now,
+        now: BothClocks,
     ) -> Iterator[None]:
         """Fills the response. Items report once all are there: clients do not know them before it."""
         times = _times(request.timestamps_to_return)
@@ -119,7 +119,7 @@ class Monitoring:
         subscription: Subscription,
         asked: structures.MonitoredItemCreateRequest,
         times: int,
-        now: Now,
+        now: BothClocks,
     ) -> structures.MonitoredItemCreateResult:
         parameters = asked.requested_parameters
         try:
@@ -157,8 +157,8 @@ class Monitoring:
         self,
         subscription: Subscription,
         parameters: structures.MonitoringParameters,
-        found: Found,
-        now: Now,
+        found: MonitoredSource,
+        now: BothClocks,
     ) -> _Way:
         """How often a node is sampled, and what is reported of it. Raises `Refused`."""
         interval_ns = self._interval_ns(subscription, parameters.sampling_interval, found.interval_ns)
@@ -198,7 +198,7 @@ class Monitoring:
         )
 
     def _modify(
-        self, session: Session, request: structures.ModifyMonitoredItemsRequest, now: Now
+        self, session: Session, request: structures.ModifyMonitoredItemsRequest, now: BothClocks
     ) -> Structure | None:
         response = structures.ModifyMonitoredItemsResponse()
         turns = self._modify_each(session, request, response, now)
@@ -209,7 +209,7 @@ class Monitoring:
         session: Session,
         request: structures.ModifyMonitoredItemsRequest,
         response: structures.ModifyMonitoredItemsResponse,
-        now: Now,
+        now: BothClocks,
     ) -> Iterator[None]:
         """Fills the response."""
         times = _times(request.timestamps_to_return)
@@ -223,7 +223,11 @@ class Monitoring:
         response.results = results
 
     def _modified(
-        self, subscription: Subscription, asked: structures.MonitoredItemModifyRequest, times: int, now: Now
+        self,
+        subscription: Subscription,
+        asked: structures.MonitoredItemModifyRequest,
+        times: int,
+        now: BothClocks,
     ) -> structures.MonitoredItemModifyResult:
         parameters = asked.requested_parameters
         try:
@@ -271,7 +275,7 @@ class Monitoring:
         return structures.MonitoredItemModifyResult(revised_queue_size=size, filter_result=events.result)
 
     def _set_mode(
-        self, session: Session, request: structures.SetMonitoringModeRequest, now: Now
+        self, session: Session, request: structures.SetMonitoringModeRequest, now: BothClocks
     ) -> Structure | None:
         response = structures.SetMonitoringModeResponse()
         turns = self._set_each_mode(session, request, response, now)
@@ -282,7 +286,7 @@ class Monitoring:
         session: Session,
         request: structures.SetMonitoringModeRequest,
         response: structures.SetMonitoringModeResponse,
-        now: Now,
+        now: BothClocks,
     ) -> Iterator[None]:
         """Fills the response."""
         mode, results = _mode(request.monitoring_mode), []
@@ -295,7 +299,7 @@ class Monitoring:
         response.results = results
 
     def _set_triggering(
-        self, session: Session, request: structures.SetTriggeringRequest, _now: Now
+        self, session: Session, request: structures.SetTriggeringRequest, _now: BothClocks
     ) -> Structure:
         """Links to remove come first (5.13.5.2)."""
         subscription = self._subscriptions.find(session, request.subscription_id)
@@ -306,7 +310,7 @@ class Monitoring:
         return structures.SetTriggeringResponse(add_results=added, remove_results=removed)
 
     def _delete(
-        self, session: Session, request: structures.DeleteMonitoredItemsRequest, _now: Now
+        self, session: Session, request: structures.DeleteMonitoredItemsRequest, _now: BothClocks
     ) -> Structure | None:
         response = structures.DeleteMonitoredItemsResponse()
         turns = self._delete_each(session, request, response)
@@ -364,7 +368,7 @@ def _check_count(items: Sequence[object]) -> None:
         raise ServiceError(StatusCode.BadTooManyOperations)
 
 
-def _filter(asked: object, found: Found) -> DataFilter:
+def _filter(asked: object, found: MonitoredSource) -> DataFilter:
     if asked is None:
         return EVERY_CHANGE
     if not isinstance(asked, structures.DataChangeFilter):

@@ -38,7 +38,7 @@ _NO_SUCH: Final = frozenset(
 _GONE: Final = DataValue(None, StatusCode.BadNodeIdUnknown)
 
 
-class Found(NamedTuple):
+class MonitoredSource(NamedTuple):
     """What an item monitors."""
 
     source: Source
@@ -107,7 +107,7 @@ class Sources:
         """All items were moved."""
         self._before = {}
 
-    def find(self, session: Session, asked: structures.ReadValueId) -> Found:
+    def find(self, session: Session, asked: structures.ReadValueId) -> MonitoredSource:
         """Raises `Refused` where there is no such thing."""
         if asked.attribute_id == AttributeId.VALUE and not asked.index_range and not asked.data_encoding.name:
             point = self._space.point(asked.node_id)
@@ -121,16 +121,18 @@ class Sources:
         status = read().status
         if status in _NO_SUCH:
             raise Refused(StatusCode(status))
-        return Found(NodeSource(read), "", 0, BuiltInType.NULL, None, NODE_INTERVAL_NS)
+        return MonitoredSource(NodeSource(read), "", 0, BuiltInType.NULL, None, NODE_INTERVAL_NS)
 
-    def again(self, item: MonitoredItem) -> Found:
+    def again(self, item: MonitoredItem) -> MonitoredSource:
         """What an item monitors, for other settings of it."""
         point = self._space.points.points.find(item.name) if item.name else None
         if point is None:
-            return Found(item.source, item.name, item.column, BuiltInType.NULL, None, NODE_INTERVAL_NS)
+            return MonitoredSource(
+                item.source, item.name, item.column, BuiltInType.NULL, None, NODE_INTERVAL_NS
+            )
         return self._found(point)
 
-    def aggregated(self, found: Found, plan: Plan) -> AggregatedPoint:
+    def aggregated(self, found: MonitoredSource, plan: Plan) -> AggregatedPoint:
         """The same, an interval at a time."""
         return AggregatedPoint(found.source, found.column, plan, name=found.name, wall_ns=self._clock.wall_ns)
 
@@ -150,10 +152,10 @@ class Sources:
         else:
             samples.move(source, column)
 
-    def _found(self, point: ServedPoint) -> Found:
+    def _found(self, point: ServedPoint) -> MonitoredSource:
         period_ns = self._space.points.points.period_ns(point.layout)
         source = self._layout(point.layout)
-        return Found(source, point.name, point.column, point.type, point.eu_range, period_ns)
+        return MonitoredSource(source, point.name, point.column, point.type, point.eu_range, period_ns)
 
     def _layout(self, layout: Layout) -> SampledLayout:
         found = self._layouts.get(layout)

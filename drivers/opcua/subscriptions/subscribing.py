@@ -11,7 +11,7 @@ from drivers.opcua.events.event_items import EventItem
 from drivers.opcua.events.event_monitoring import EventMonitoring
 from drivers.opcua.services import Service, ServiceError, Session
 from drivers.opcua.structures import Structure
-from drivers.opcua.subscriptions.clients import Now, Published
+from drivers.opcua.subscriptions.clients import BothClocks, Published
 from drivers.opcua.subscriptions.items import MonitoringMode
 from drivers.opcua.subscriptions.limits import Limits
 from drivers.opcua.subscriptions.monitoring import Monitoring
@@ -22,7 +22,7 @@ from drivers.opcua.subscriptions.subscriptions import Subscriptions
 from drivers.opcua.wire.status_codes import StatusCode
 from gateway.core.bounded import Bound, Level
 from gateway.core.clock import Clock
-from gateway.core.driver import Launch
+from gateway.core.tasks import Launch
 from gateway.flow.point_in_time import Look
 from gateway.flow.schedule import GRID_NS
 
@@ -90,7 +90,7 @@ class Subscribing:
     @property
     def services(self) -> Mapping[type[Structure], Service]:
         """As `ServiceSet.services`."""
-        own: dict[type[Structure], Callable[[Any, Any, Now], Structure | None]] = {
+        own: dict[type[Structure], Callable[[Any, Any, BothClocks], Structure | None]] = {
             structures.CreateSubscriptionRequest: self._create,
             structures.ModifySubscriptionRequest: self._modify,
             structures.SetPublishingModeRequest: self._set_publishing_mode,
@@ -127,7 +127,7 @@ class Subscribing:
 
     def resend(self, session: Session, id: int) -> None:  # noqa: A002 - as above
         """Report the current value of each item once more. Raises `Refused`."""
-        now = Now(self._clock.monotonic_ns(), self._clock.wall_ns())
+        now = BothClocks(self._clock.monotonic_ns(), self._clock.wall_ns())
         self.subscriptions.repeat_values(self.subscriptions.find(session, id), now)
 
     def levels(self) -> tuple[Level, ...]:
@@ -150,24 +150,24 @@ class Subscribing:
 
     def tick(self, monotonic_ns: int) -> None:
         """As `ServiceSet.tick`."""
-        self.subscriptions.tick(Now(monotonic_ns, self._clock.wall_ns()))
+        self.subscriptions.tick(BothClocks(monotonic_ns, self._clock.wall_ns()))
 
     def _serve(
         self,
-        service: Callable[[Any, Any, Now], Structure | None],
+        service: Callable[[Any, Any, BothClocks], Structure | None],
         session: Session,
         request: Structure,
         now_ns: int,
     ) -> Structure | None:
         try:
-            return service(session, request, Now(self._clock.monotonic_ns(), now_ns))
+            return service(session, request, BothClocks(self._clock.monotonic_ns(), now_ns))
         except Refused as refused:
             raise ServiceError(refused.status) from None
 
     # Services
 
     def _create(
-        self, session: Subscriber, request: structures.CreateSubscriptionRequest, now: Now
+        self, session: Subscriber, request: structures.CreateSubscriptionRequest, now: BothClocks
     ) -> Structure:
         found = self.subscriptions.create(
             session,
@@ -187,7 +187,9 @@ class Subscribing:
             revised_max_keep_alive_count=found.settings.keep_alive_count,
         )
 
-    def _modify(self, session: Session, request: structures.ModifySubscriptionRequest, now: Now) -> Structure:
+    def _modify(
+        self, session: Session, request: structures.ModifySubscriptionRequest, now: BothClocks
+    ) -> Structure:
         settings = self.subscriptions.modify(
             self.subscriptions.find(session, request.subscription_id),
             interval_ms=request.requested_publishing_interval,
@@ -207,7 +209,7 @@ class Subscribing:
         self,
         session: Session,
         request: structures.SetPublishingModeRequest,
-        now: Now,  # noqa: ARG002 - as all
+        now: BothClocks,  # noqa: ARG002 - as all
     ) -> Structure:
         def set_one(id_: int) -> None:
             self.subscriptions.find(session, id_).enable(is_enabled=request.publishing_enabled)
@@ -216,7 +218,7 @@ class Subscribing:
         return structures.SetPublishingModeResponse(results=each(request.subscription_ids, set_one))
 
     def _delete(
-        self, session: Session, request: structures.DeleteSubscriptionsRequest, now: Now
+        self, session: Session, request: structures.DeleteSubscriptionsRequest, now: BothClocks
     ) -> Structure:
         def delete(id_: int) -> None:
             self.subscriptions.delete(session, id_, now)
@@ -225,7 +227,7 @@ class Subscribing:
         return structures.DeleteSubscriptionsResponse(results=each(request.subscription_ids, delete))
 
     def _transfer(
-        self, session: Subscriber, request: structures.TransferSubscriptionsRequest, now: Now
+        self, session: Subscriber, request: structures.TransferSubscriptionsRequest, now: BothClocks
     ) -> Structure:
         self._check_count(request.subscription_ids)
         return structures.TransferSubscriptionsResponse(
@@ -233,7 +235,7 @@ class Subscribing:
         )
 
     def _transferred(
-        self, session: Subscriber, id_: int, request: structures.TransferSubscriptionsRequest, now: Now
+        self, session: Subscriber, id_: int, request: structures.TransferSubscriptionsRequest, now: BothClocks
     ) -> structures.TransferResult:
         try:
             found = self.subscriptions.known(id_)
@@ -250,7 +252,7 @@ class Subscribing:
         if len(ids) > self.limits.subscriptions_max:
             raise ServiceError(StatusCode.BadTooManyOperations)
 
-    def _publish(self, session: Session, request: structures.PublishRequest, now: Now) -> None:
+    def _publish(self, session: Session, request: structures.PublishRequest, now: BothClocks) -> None:
         if len(request.subscription_acknowledgements) > ACKNOWLEDGEMENTS_MAX:
             raise ServiceError(StatusCode.BadTooManyOperations)
         timeout_ns = request.request_header.timeout_hint * 1_000_000
@@ -270,7 +272,12 @@ class Subscribing:
             now=now,
         )
 
-    def _republish(self, session: Session, request: structures.RepublishRequest, now: Now) -> Structure:  # noqa: ARG002
+    def _republish(
+        self,
+        session: Session,
+        request: structures.RepublishRequest,
+        now: BothClocks,  # noqa: ARG002 - as every service has it
+    ) -> Structure:
         found = self.subscriptions.republish(
             session, request.subscription_id, request.retransmit_sequence_number
         )

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable, Iterator
 from itertools import islice
 from typing import Any, Final, Protocol
 
-from drivers.opcua.subscriptions.clients import Answer, Client, Now
+from drivers.opcua.subscriptions.clients import Answer, BothClocks, Client
 from drivers.opcua.subscriptions.items import MonitoredItem
 from drivers.opcua.subscriptions.limits import Limits
 from drivers.opcua.subscriptions.refusing import Refused
@@ -91,7 +91,7 @@ class Subscriptions:
         notifications_max: int,
         priority: int,
         is_enabled: bool,
-        now: Now,
+        now: BothClocks,
     ) -> Subscription:
         """Raises `Refused`. One left behind gives way where there are too many."""
         client = self._clients.setdefault(session, Client(self.limits))
@@ -120,7 +120,7 @@ class Subscriptions:
         keep_alive_count: int,
         notifications_max: int,
         priority: int,
-        now: Now,
+        now: BothClocks,
     ) -> Settings:
         """New settings, from the next cycle on."""
         subscription.counts.modified += 1
@@ -141,7 +141,7 @@ class Subscriptions:
         found.touch()
         return found
 
-    def delete(self, session: object, id: int, now: Now) -> None:  # noqa: A002
+    def delete(self, session: object, id: int, now: BothClocks) -> None:  # noqa: A002
         """At the client's wish. Raises `Refused`."""
         self.find(session, id)
         self._remove(id)
@@ -153,7 +153,7 @@ class Subscriptions:
         id: int,  # noqa: A002
         *,
         sends_values: bool,
-        now: Now,
+        now: BothClocks,
     ) -> Subscription:
         """To this session, from wherever it is. Whoever had it is told. Raises `Refused`.
 
@@ -178,7 +178,7 @@ class Subscriptions:
             self.repeat_values(found, now)
         return found
 
-    def repeat_values(self, subscription: Subscription, now: Now) -> None:
+    def repeat_values(self, subscription: Subscription, now: BothClocks) -> None:
         """Publish the current value of each item that reports once more."""
         subscription.sample(now.monotonic_ns)
         subscription.repeat_values()
@@ -212,7 +212,7 @@ class Subscriptions:
         *,
         expires_ns: int = 0,
         size_max: int = 0,
-        now: Now,
+        now: BothClocks,
     ) -> None:
         """A Publish request. `acknowledgements`: (subscription, sequence number).
 
@@ -320,7 +320,7 @@ class Subscriptions:
             return 0
         return self._heap[0][0] if self._heap else None
 
-    def tick(self, now: Now) -> None:
+    def tick(self, now: BothClocks) -> None:
         """Publishing cycles whose time has come: first they, then their clients are served by priority.
 
         With many items some are left for the next call, which is due at once: devices are read in between.
@@ -355,7 +355,7 @@ class Subscriptions:
         for client in served.values():
             client.serve(now)
 
-    def _repeat_some(self, now: Now) -> None:
+    def _repeat_some(self, now: BothClocks) -> None:
         subscription = self._repeating.popleft()
         if subscription.repeat_some():
             self._repeating.append(subscription)
@@ -371,7 +371,7 @@ class Subscriptions:
 
     # Ends
 
-    def _take_away(self, subscription: Subscription, status: StatusCode, now: Now) -> None:
+    def _take_away(self, subscription: Subscription, status: StatusCode, now: BothClocks) -> None:
         """From its session, which is told."""
         client = self._clients.get(self._owners.pop(subscription.id, None))
         if client is not None:

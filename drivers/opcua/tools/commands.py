@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 import click
 
 from gateway.core.errors import GatewayError
 from gateway.simulate.command import station_command
-from gateway.terminal.control_options import state_option
+from gateway.terminal.control_options import Command, state_option
 from gateway.terminal.options import DURATION
 from gateway.terminal.password import ask_password
 from gateway.terminal.text import echo
@@ -20,7 +20,6 @@ if TYPE_CHECKING:
 
     from gateway.simulate.stations import Simulator
 
-Command = TypeVar("Command", bound=Callable[..., Any])
 PLACES: Final = ("own", "trusted", "issuers", "rejected")
 
 _OPTIONS: Final = (

@@ -28,7 +28,7 @@ from drivers.opcua.wire.values import NodeId, QualifiedName
 from gateway.aio.clock import SystemClock
 from gateway.config.draft import Draft, DraftDevice, DraftTag, Remark
 from gateway.config.found_tags import free_name
-from gateway.config.tree import Place
+from gateway.config.tree import FilePosition
 from gateway.core.errors import ConfigError, GatewayError
 from gateway.core.plugin import ImportFormat
 
@@ -112,7 +112,7 @@ async def draft_of(url: str, login: Login, glob: PathGlob | None = None) -> Draf
         tags = draft.devices.setdefault(device, DraftDevice(device, {"link": LINK})).tags
         _add_tag(tags, one.names[1:] or one.names, address_text(one.node, answers.uris), one, answers)
     if login.user:
-        draft.remarks.append(Remark(Place(url, 1, 1), "put the user's password into password.txt"))
+        draft.remarks.append(Remark(FilePosition(url, 1, 1), "put the user's password into password.txt"))
     return draft
 
 

@@ -19,6 +19,7 @@ from drivers.opcua.tools.typed import parse_variant
 from drivers.opcua.wire.status_codes import StatusCode, name_of
 from drivers.opcua.wire.values import BuiltInType, DataValue, NodeId, QualifiedName, Variant
 from gateway.core.errors import GatewayError
+from gateway.core.figures import counted
 from gateway.probe.links import is_meant
 
 HAS_PROPERTY: Final = NodeId(0, 46)
@@ -71,7 +72,7 @@ async def call(
     wanted, returned = await _describe(client, method)
     if len(texts) != len(wanted):
         expected = ", ".join(map(str, wanted)) or "none"
-        count = f"{len(texts)} argument{'' if len(texts) == 1 else 's'}"
+        count = counted(len(texts), "argument")
         raise click.UsageError(f"{words(method)}: found {count}, expected {expected}")
     values = [one.parse(text) for one, text in zip(wanted, texts, strict=True)]
     given = ", ".join(f"{one.name}={text}" for one, text in zip(wanted, texts, strict=True))

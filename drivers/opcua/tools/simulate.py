@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -10,7 +11,7 @@ import msgspec
 
 from drivers.opcua.certificates import CertificateFolder
 from drivers.opcua.client.link import OpcUaDevice, OpcUaTag
-from drivers.opcua.endpoints import Offer
+from drivers.opcua.endpoints import EndpointSettings
 from drivers.opcua.nodes.point_nodes import PointNodes
 from drivers.opcua.nodes.served_points import ServedPoints, ShownColumns
 from drivers.opcua.nodes.server_object import PRODUCT_URI
@@ -22,12 +23,14 @@ from drivers.opcua.server import OpcUaServer
 from drivers.opcua.tools.simulated_nodes import SimulatedNodes
 from drivers.opcua.wire.security import SecurityMode
 from gateway.aio.listener import Limits, Listener
-from gateway.client.simulated_values import Motion, Room, Shape, motion_of, whole
+from gateway.client.simulated_values import Motion, ValueLimits, ValueShape, motion_of, whole
 from gateway.config.site import DeviceSpec, LinkSpec, Site
 from gateway.config.values import HostPort
 from gateway.core.clock import Clock
 from gateway.core.point import Layout, Point, ValueType
 from gateway.simulate.moving import MovingValues
+from gateway.simulate.site import SimulatedSite
+from gateway.simulate.stations import serve_stations
 from gateway.users.store import Role, plain_name
 
 FOLDER: Final = Path("opcua-simulator")
@@ -35,10 +38,10 @@ FOLDER: Final = Path("opcua-simulator")
 
 _TEXT_MAX: Final = 100
 _ROOMS: Final = {
-    ValueType.BOOL: Room(shape=Shape.SWITCH),
+    ValueType.BOOL: ValueLimits(shape=ValueShape.SWITCH),
     ValueType.INT: whole(32),
-    ValueType.FLOAT: Room(),
-    ValueType.STRING: Room(shape=Shape.TEXT, characters=_TEXT_MAX),
+    ValueType.FLOAT: ValueLimits(),
+    ValueType.STRING: ValueLimits(shape=ValueShape.TEXT, characters=_TEXT_MAX),
 }
 
 
@@ -62,7 +65,14 @@ class Anybody:
 
 
 def make(
-    site: Site, spec: LinkSpec, *, listen: HostPort, seed: int, every_ns: int, clock: Clock
+    site: Site,
+    spec: LinkSpec,
+    *,
+    listen: HostPort,
+    seed: int,
+    every_ns: int,
+    clock: Clock,
+    folder: Path = FOLDER,
 ) -> tuple[OpcUaServer, MovingValues, str]:
     """The server of one link, what is behind it, and which devices it has."""
     devices = site.devices_of(spec.name)
@@ -77,7 +87,7 @@ def make(
     uri = f"urn:edge-gateway:simulated:{spec.name}"
     server = OpcUaServer(
         name=spec.name,
-        offer=Offer(
+        offer=EndpointSettings(
             application_uri=uri,
             product_uri=PRODUCT_URI,
             name="Simulated machine",
@@ -110,8 +120,14 @@ def make(
             limits=Limits(connections_max=64),
         ),
     )
-    server.admit(CertificateFolder(FOLDER / spec.name, trusts_anybody=True), Anybody())
+    server.admit(CertificateFolder(folder / spec.name, trusts_anybody=True), Anybody())
     return server, values, ", ".join(layout.device for layout in layouts)
+
+
+async def simulate_site(plant: SimulatedSite) -> None:
+    """A `SiteSimulator`."""
+    make_here = partial(make, folder=plant.directory / FOLDER)
+    await serve_stations(plant, "opcua", make_here, has_events=False)
 
 
 def _place(devices: list[DeviceSpec]) -> tuple[SimulatedNodes, list[Layout]]:

@@ -291,11 +291,6 @@ class StatusCode(IntEnum):
     BadDataSetIdInvalid = 0x80E70000
 
 
-def is_bad(status: int) -> bool:
-    """Whether the operation failed, or there is no value."""
-    return bool(status & BAD)
-
-
 def name_of(status: int) -> str:
     """`BadNodeIdUnknown` for its number, whatever its flags; the number itself where it has no name."""
     code = status & CODE_MASK

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from functools import partial
 from pathlib import Path
@@ -21,6 +20,7 @@ from firmware_bridge.signature import check_signature
 from firmware_bridge.update import allow_changes, shut_changes
 from gateway.aio.clock import SystemClock
 from gateway.aio.loop import run as run_loop
+from gateway.aio.waiting import wait_at_most
 from gateway.config.load import load
 from gateway.config.whole_file import SECRET_BYTES_MAX, read_whole
 from gateway.core.errors import GatewayError
@@ -168,9 +168,7 @@ async def _ask(link: RtosLink, question: Question) -> int:
     is_open = asyncio.Event()
     keeper = asyncio.create_task(board.keep(up=is_open.set))
     try:
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(_OPEN_S):
-                await is_open.wait()
+        await wait_at_most(_OPEN_S, is_open)
         for line in await question(board):
             echo(line)
     except BoardRefusal as refusal:

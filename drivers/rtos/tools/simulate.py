@@ -16,6 +16,7 @@ from drivers.rtos.simulated_board import board_of
 from firmware_bridge.simulation.board import FAULTS, SimulatedBoard
 from gateway.aio.lines_in import on_lines
 from gateway.aio.tcp import socket_address
+from gateway.aio.waiting import wait_at_most
 from gateway.config.load import load
 from gateway.config.scalars import choice
 from gateway.config.values import HostPort
@@ -27,7 +28,7 @@ TICK_S: Final = 0.1
 HELP: Final = "fault NAME · clear · quit"
 
 
-class _Peer(asyncio.DatagramProtocol):
+class BoardPeer(asyncio.DatagramProtocol):
     """Answers whoever asks."""
 
     def __init__(self, board: SimulatedBoard, now_us: Callable[[], int]) -> None:
@@ -72,7 +73,7 @@ async def simulate(board: SimulatedBoard, listen: HostPort, *, for_s: float | No
         loop.add_signal_handler(number, stop.set)
     try:
         transport, _ = await loop.create_datagram_endpoint(
-            lambda: _Peer(board, now_us), (listen.host, listen.port)
+            lambda: BoardPeer(board, now_us), (listen.host, listen.port)
         )
     except OSError as error:
         raise LinkError(f"{listen}: {error.strerror or error}") from error
@@ -84,9 +85,7 @@ async def simulate(board: SimulatedBoard, listen: HostPort, *, for_s: float | No
             async with asyncio.timeout(for_s):
                 while not stop.is_set():
                     board.advance(now_us())
-                    with contextlib.suppress(TimeoutError):
-                        async with asyncio.timeout(TICK_S):
-                            await stop.wait()
+                    await wait_at_most(TICK_S, stop)
     finally:
         transport.close()
     say(f"{board.answered} questions answered")

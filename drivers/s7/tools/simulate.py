@@ -10,23 +10,20 @@ import time
 from pathlib import Path
 from typing import Any, Final
 
+from snap7.datatypes import S7Area, S7WordLen
+from snap7.error import S7Error
+from snap7.server import Server
+from snap7.type import SrvArea
+
 from drivers.s7.assemble import LinkParts
-from drivers.s7.models import PACKAGE, S7Link
+from drivers.s7.models import S7Link
 from drivers.s7.variable import Area, Variable
-from gateway.client.simulated_values import Room, Shape, motion_of, whole
+from gateway.client.simulated_values import ValueLimits, ValueShape, motion_of, whole
 from gateway.config.load import load
-from gateway.core.errors import ConfigError, GatewayError, LinkError
+from gateway.core.errors import ConfigError, LinkError
 from gateway.core.point import Value, ValueType
 from gateway.plan.kinds import kinds
 from gateway.simulate.screen import say
-
-try:
-    from snap7.datatypes import S7Area, S7WordLen
-    from snap7.error import S7Error
-    from snap7.server import Server
-    from snap7.type import SrvArea
-except ImportError:
-    raise GatewayError(f"this needs another package: pip install '{PACKAGE}'") from None
 
 TICK_S: Final = 0.2
 _AREAS: Final = {Area.INPUTS: SrvArea.PE, Area.OUTPUTS: SrvArea.PA, Area.FLAGS: SrvArea.MK}
@@ -48,12 +45,15 @@ class SimulatedController(Server):
                 motion = motion_of(point, _room(variable), seed=0, start_ns=0)
                 self._set(variable, motion(0))
                 if not point.writable:
-                    self._moving.append((variable, motion))
+                    self._moving.append((point.name, variable, motion))
 
-    def move(self, second: float) -> None:
-        """Give all that cannot be written its value of this moment."""
-        for variable, motion in self._moving:
-            self._set(variable, motion(second))
+    def move(self, second: float) -> dict[str, Value]:
+        """Give all that cannot be written its value of this moment; returns these by `device/tag`."""
+        values = {}
+        for name, variable, motion in self._moving:
+            values[name] = motion(second)
+            self._set(variable, values[name])
+        return values
 
     def _set(self, variable: Variable, value: Value) -> None:
         key = S7Area(variable.area), variable.db
@@ -76,12 +76,12 @@ class SimulatedController(Server):
         return area, db, byte, 0, bytearray()
 
 
-def _room(variable: Variable) -> Room:
+def _room(variable: Variable) -> ValueLimits:
     if variable.type == "string":
-        return Room(shape=Shape.TEXT, characters=variable.characters)
+        return ValueLimits(shape=ValueShape.TEXT, characters=variable.characters)
     if variable.value_type is ValueType.INT:
         return whole(8 * variable.size, is_signed=variable.code.islower())
-    return Room(shape=Shape.SWITCH if variable.type == "bool" else Shape.NUMBER)
+    return ValueLimits(shape=ValueShape.SWITCH if variable.type == "bool" else ValueShape.NUMBER)
 
 
 def run_controllers(directory: Path, *, for_s: float | None) -> None:

@@ -9,14 +9,14 @@ from typing import Final
 
 import click
 
-from gateway.terminal.control_options import state_option
+from gateway.terminal.control_options import JSON_OPTION, state_option
 from gateway.terminal.text import write_out
 
 _STATE: Final = state_option()
 
 
 @click.command(short_help="Show what this gateway runs, and which updates it waits for.")
-@click.option("--json", "as_json", is_flag=True, help="For programs.")
+@JSON_OPTION
 @_STATE
 def local(state: Path | None, *, as_json: bool) -> None:
     """Show this gateway's place in its fleet, its versions and its updates.

@@ -7,11 +7,12 @@ import time
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 import click
 
 from gateway.fleet.manifest import KINDS
+from gateway.terminal.control_options import Command
 from gateway.terminal.options import FILE, Read
 from gateway.terminal.text import echo
 
@@ -19,7 +20,6 @@ if TYPE_CHECKING:
     from gateway.fleet.repository.editor import Editor, Outcome
     from gateway.fleet.repository.keys import KeyRing
 
-Command = TypeVar("Command", bound=Callable[..., Any])
 
 FOLDER: Final = click.Path(path_type=Path, file_okay=False)
 REPOSITORY: Final = click.argument("repository", type=FOLDER, metavar="REPO")

@@ -67,7 +67,7 @@ def admit(code: tuple[str, ...], group: str, name: str, state: Path | None, *, r
 @click.option(
     "--ca",
     type=click.Path(exists=True, dir_okay=False, path_type=Path),
-    help="From which the web server's certificate must come (PEM). Default: those of the system.",
+    help="CA certificates that verify the web server (PEM). Default: those of the system.",
 )
 @_NAME
 @_AGAIN

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import codecs
 import contextlib
-import importlib.util
 import socket
 import sys
 import time
@@ -45,8 +44,6 @@ class _Status(msgspec.Struct):
 def pair_gateway(state: Path | None, typed_url: str, name: str, *, again: bool) -> None:
     """Raises `FleetError`."""
     require_tuf()
-    if importlib.util.find_spec("spake2") is None:
-        raise FleetError("pairing needs the package spake2: pip install 'edge-gateway[fleet]'")
     from gateway.fleet.pairing.pair import pair
 
     locations, url = _locations(state), fleet_server_url(typed_url)

@@ -7,19 +7,18 @@ from typing import Final
 
 import click
 
-from gateway.terminal.control_options import state_option
+from gateway.terminal.control_options import JSON_OPTION, state_option
 from gateway.terminal.text import echo, write_out
 
 _STATE: Final = state_option()
 _NUMBER: Final = click.argument("number")
 _WHY: Final = click.option("--why", default="", metavar="TEXT", help="The reason, for the audit.")
-_JSON: Final = click.option("--json", "as_json", is_flag=True, help="For programs.")
 
 
 @click.command(short_help="Show who runs what, and how far each roll-out is.")
 @click.argument("words", nargs=-1)
 @click.option("--all", "is_all", is_flag=True, help="List every gateway, and replaced roll-outs too.")
-@_JSON
+@JSON_OPTION
 @_STATE
 def status(words: tuple[str, ...], state: Path | None, *, is_all: bool, as_json: bool) -> None:
     """Show the roll-outs, the versions that run, and the gateways that need attention.
@@ -82,7 +81,7 @@ def shut_out(name: str, why: str, state: Path | None) -> None:
 
 
 @click.command(short_help="Show who did what to the fleet.")
-@_JSON
+@JSON_OPTION
 @_STATE
 def audit(state: Path | None, *, as_json: bool) -> None:
     """Show what people did to the fleet and what its server decided, oldest first."""

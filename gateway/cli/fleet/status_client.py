@@ -10,7 +10,7 @@ from typing import Final, TypeVar
 
 import msgspec
 
-from gateway.core.figures import duration
+from gateway.core.figures import counted, duration
 from gateway.fleet.agent.views import EXPIRY_WARNING_S
 from gateway.fleet.errors import FleetError
 from gateway.fleet.local_socket import NotRunning, Question, ask
@@ -81,7 +81,7 @@ def status_lines(view: FleetView, *, is_all: bool, words: Sequence[str]) -> Iter
 
 def _summary(view: FleetView, *, is_all: bool) -> Iterator[str]:
     attention = f", {view.need_attention} need{'s' * (view.need_attention == 1)} attention"
-    yield f"{view.members} gateway{'s' * (view.members != 1)}{attention if view.need_attention else ''}"
+    yield f"{counted(view.members, 'gateway')}{attention if view.need_attention else ''}"
     left_s = (view.expires_ms - view.now_ms) / 1000
     if view.expires_ms and left_s < EXPIRY_WARNING_S:
         when = f"expires in {duration(left_s)}" if left_s > 0 else "has expired"

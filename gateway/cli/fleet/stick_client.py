@@ -11,7 +11,7 @@ from gateway.cli.fleet.status_client import ask_server
 from gateway.core.figures import size
 from gateway.fleet.errors import FleetError
 from gateway.fleet.report import Report
-from gateway.fleet.stick.exporting import Cargo, export
+from gateway.fleet.stick.exporting import RolloutExport, export
 from gateway.fleet.stick.folder import update_folders
 from gateway.fleet.stick.reports import SignedReport, is_fingerprint_of, read_reports
 from gateway.fleet.trust.layout import day
@@ -41,7 +41,7 @@ def export_stick(
     echo(f"Gateways take it until {day(made.expires_ms)}.")
 
 
-def _cargo_row(cargo: Cargo) -> tuple[str, str, str]:
+def _cargo_row(cargo: RolloutExport) -> tuple[str, str, str]:
     carried = size(sum(piece.size_bytes for piece in set(cargo.pieces)))
     return cargo.recipient, cargo.title, f"nothing: {cargo.left_out}" if cargo.left_out else carried
 

@@ -1,8 +1,8 @@
 """Multi-Paxos: one member of one group. Implements `Strategy`.
 
-Each slot is an instance of classic Paxos (see `classic`): phase 1 is done once for all slots that are not
-decided, phase 2 for each of them ("Paxos Made Simple", section 3). Ballots are unique to a member, and a
-new one is durable before anybody hears of it, so that none is used again after a restart.
+Each slot is an instance of classic Paxos (Lamport, "Paxos Made Simple", section 2.2): phase 1 is done once
+for all slots that are not decided, phase 2 for each of them (section 3). Ballots are unique to a member, and
+a new one is durable before anybody hears of it, so that none is used again after a restart.
 """
 
 from __future__ import annotations

@@ -4,7 +4,7 @@ protocol: "Paxos Made Simple (Lamport, 2001)"
 stack: {status: done, how: "own core, see docs/development/cluster.md"}
 
 agreement:
-  "one value by classic Paxos (2.2, 2.3)": {status: done, proof: [tests/consensus/test_paxos_classic.py]}
+  "one value for each slot (2.2, 2.3)": {status: done, proof: [tests/consensus/test_paxos_slots.py, tests/simulation/test_simulated_paxos_and_zab.py]}
   "phase 1 once for all slots, phase 2 for each (3)": {status: done, proof: [tests/consensus/test_transcripts.py, tests/simulation/test_simulated_paxos_and_zab.py]}
   "gaps are filled with no-ops, and nothing behind a gap is applied (3)": {status: done, proof: [tests/consensus/test_transcripts.py, tests/simulation/test_mutants_of_paxos_and_zab.py]}
   "ballots and promises are durable before they are sent, and known after a restart (2.5)": {status: done, proof: [tests/consensus/test_paxos_slots.py, tests/simulation/test_mutants_of_paxos_and_zab.py]}

@@ -5,13 +5,13 @@ from __future__ import annotations
 import datetime
 from typing import Any, Final
 
-from gateway.console.page import Asked
+from gateway.console.page import PageRequest
 from gateway.core.alarms import SILENCED
 
 STANDING_MS: Final = 24 * 3_600_000
 
 
-async def show_alarms(asked: Asked) -> dict[str, Any]:
+async def show_alarms(asked: PageRequest) -> dict[str, Any]:
     """What its template needs."""
     found = await asked.read("/alarms")
     alarms = [{**one, "since_ms": _ms(one.get("since")), "until_ms": _ms(one.get("shelved_until"))}
@@ -26,7 +26,7 @@ async def show_alarms(asked: Asked) -> dict[str, Any]:
     }
 
 
-async def show_alarm_history(asked: Asked) -> dict[str, Any]:
+async def show_alarm_history(asked: PageRequest) -> dict[str, Any]:
     """Of a day, or as long as the address says."""
     hours = asked.request.query_params.get("hours", "24")
     hours = hours if hours.isdecimal() and 0 < int(hours) <= 24 * 366 else "24"
@@ -40,7 +40,7 @@ async def show_alarm_history(asked: Asked) -> dict[str, Any]:
     }
 
 
-def _standing(asked: Asked, alarms: list[dict[str, Any]]) -> list[str]:
+def _standing(asked: PageRequest, alarms: list[dict[str, Any]]) -> list[str]:
     """Names of those that are active for so long that nobody looks at them any more."""
     before_ms = asked.image.now_ms - STANDING_MS
     return [one["name"] for one in alarms if one["active"] and 0 < _ms(one.get("since")) < before_ms]

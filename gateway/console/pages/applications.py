@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import Any
 
-from gateway.console.page import Asked
+from gateway.console.page import PageRequest
 
 
-async def show_applications(asked: Asked) -> dict[str, Any]:
+async def show_applications(asked: PageRequest) -> dict[str, Any]:
     """What its template needs."""
     applications = await asked.read("/applications")
     return {"applications": [{**one, "fields": _fields_of(one)} for one in applications]}

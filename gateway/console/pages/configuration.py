@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Any
 
-from gateway.console.page import Asked
+from gateway.console.page import PageRequest
 
 
-async def show_configuration(asked: Asked) -> dict[str, Any]:
+async def show_configuration(asked: PageRequest) -> dict[str, Any]:
     """What its template needs."""
     return {"is_forwarded": asked.request.scope.get("is_forwarded", False)}

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
-from gateway.console.page import Asked
+from gateway.console.page import PageRequest
 
 OUTCOMES: Final = {
     "waiting": "waiting",
@@ -13,7 +13,7 @@ OUTCOMES: Final = {
     "refused": "set aside",
     "deleted": "given up",
 }
-DEEDS: Final = {  # of the audit, where its word alone says too little
+AUDIT_WORDS: Final = {  # of the audit, where its word alone says too little
     "show": "content read",
     "replay": "sent again",
     "retry": "tried again",
@@ -24,7 +24,7 @@ DEEDS: Final = {  # of the audit, where its word alone says too little
 SPANS: Final = {"": "any time", "-1h": "the last hour", "-24h": "the last day", "-7d": "the last week"}
 
 
-async def show_documents(asked: Asked) -> dict[str, Any]:
+async def show_documents(asked: PageRequest) -> dict[str, Any]:
     """What its template needs."""
     queues = await asked.glance("/documents/queues")
     return {
@@ -45,7 +45,7 @@ def _level(queue: Mapping[str, Any]) -> str:
     return "uncertain" if queue["state"] in {"held", "removed"} or queue["refused"] else "good"
 
 
-async def show_document(asked: Asked) -> dict[str, Any]:
+async def show_document(asked: PageRequest) -> dict[str, Any]:
     """One document, without its content."""
     parameters = asked.request.path_params
     identity = f"{parameters['epoch']}/{parameters['number']}"
@@ -56,7 +56,7 @@ async def show_document(asked: Asked) -> dict[str, Any]:
     return {
         "document": found,
         "outcomes": OUTCOMES,
-        "deeds": DEEDS,
+        "deeds": AUDIT_WORDS,
         "others": list(_others(found, queues["destinations"])),
         "events": history["events"],
         "sees_history": sees_history,

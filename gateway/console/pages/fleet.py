@@ -7,14 +7,14 @@ from urllib.parse import urlencode
 
 import msgspec
 
-from gateway.console.page import Asked
+from gateway.console.page import PageRequest
 from gateway.management.request import Refused
 
 GATEWAYS_SHOWN: Final = 100
 AUDIT_LINES_SHOWN: Final = 500
 
 
-async def show_fleet(asked: Asked) -> dict[str, Any]:
+async def show_fleet(asked: PageRequest) -> dict[str, Any]:
     """Roll-outs, versions, and the gateways that fit the filter."""
     from gateway.fleet.agent.views import EXPIRY_WARNING_S  # only a site in a fleet loads it
 
@@ -32,7 +32,7 @@ async def show_fleet(asked: Asked) -> dict[str, Any]:
     }
 
 
-async def show_fleet_audit(asked: Asked) -> dict[str, Any]:
+async def show_fleet_audit(asked: PageRequest) -> dict[str, Any]:
     """The newest lines that have the words."""
     find = asked.request.query_params.get("find", "")
     lines, trouble = await _read(asked, "/fleet/audit")
@@ -45,7 +45,7 @@ async def show_fleet_audit(asked: Asked) -> dict[str, Any]:
     return {"lines": found[:AUDIT_LINES_SHOWN], "trouble": trouble, "find": find}
 
 
-async def show_updates(asked: Asked) -> dict[str, Any]:
+async def show_updates(asked: PageRequest) -> dict[str, Any]:
     """What this gateway runs, and what is on its way."""
     from gateway.fleet.agent.views import AgentView  # only a site in a fleet loads it
 
@@ -53,7 +53,7 @@ async def show_updates(asked: Asked) -> dict[str, Any]:
     return {"agent": agent and msgspec.convert(agent, AgentView), "trouble": trouble}
 
 
-async def _read(asked: Asked, path: str, query: str = "") -> tuple[Any, str]:
+async def _read(asked: PageRequest, path: str, query: str = "") -> tuple[Any, str]:
     """What the route says, or why server or agent is not there."""
     try:
         return await asked.read(path, query=query), ""

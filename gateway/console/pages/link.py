@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from gateway.console.page import Asked
+from gateway.console.page import PageRequest
 from gateway.management.request import Refused
 
 _COUNTERS: Final = (
@@ -21,7 +21,7 @@ _COUNTERS: Final = (
 _QUIET: Final = frozenset({"requests_total", "received_bytes_total", "sent_bytes_total"})
 
 
-async def show_link(asked: Asked) -> dict[str, Any]:
+async def show_link(asked: PageRequest) -> dict[str, Any]:
     """What its template needs."""
     name = asked.request.path_params["link"]
     links = (await asked.glance("/links"))["links"]

@@ -3,16 +3,18 @@
 from __future__ import annotations
 
 import asyncio
+import re
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
-from gateway.console.page import Asked
+from gateway.console.page import PageRequest
 
 _ORDER: Final = {"down": 0, "connecting": 1, "stopped": 2, "up": 3}
 FULL: Final = 0.9  # share of memory or disk from which on it is shown in colour
+_ALARM: Final = re.compile(r"alarm=(?P<name>.+?) priority=(?P<priority>\w+) text=(?P<text>.+?)( value=\S+)?")
 
 
-async def show_overview(asked: Asked) -> dict[str, Any]:
+async def show_overview(asked: PageRequest) -> dict[str, Any]:
     """What its template needs."""
     status, machine = await asyncio.gather(asked.glance("/status"), asked.glance("/machine"))
     ends = [
@@ -63,6 +65,8 @@ def _wrong(status: Mapping[str, Any], ends: list[dict[str, Any]], alarms: Mappin
 def _readable(notice: Mapping[str, Any]) -> dict[str, str]:
     """`link is down  link=crane address=…`: the sentence, and apart from it the facts."""
     text, _, facts = notice["text"].partition("  ")
+    if alarm := _ALARM.fullmatch(facts):
+        text, facts = f"Alarm: {alarm['text']}", f"{alarm['name']}, {alarm['priority']} priority"
     return {**notice, "text": text, "facts": facts}
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from typing import Any, Final
 
-from gateway.console.page import Asked
+from gateway.console.page import PageRequest
 
 _BROWSERS: Final = (
     ("Edg", "Edge"),
@@ -32,14 +32,14 @@ ROLES: Final = {
 }
 
 
-async def show_you(asked: Asked) -> dict[str, Any]:
+async def show_you(asked: PageRequest) -> dict[str, Any]:
     """What its template needs."""
     has_sessions = asked.visitor.kind in {"session", "proxy"}
     sessions = await asked.read("/sessions") if has_sessions else []
     return {"sessions": [_shown(one) for one in sessions]}
 
 
-async def show_users(asked: Asked) -> dict[str, Any]:
+async def show_users(asked: PageRequest) -> dict[str, Any]:
     """What its template needs."""
     sessions = await asked.read("/sessions", query="all=true")
     return {

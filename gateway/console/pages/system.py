@@ -5,12 +5,12 @@ from __future__ import annotations
 from typing import Any, Final
 from urllib.parse import urlencode
 
-from gateway.console.page import Asked
+from gateway.console.page import PageRequest
 
 LEVELS: Final = ("debug", "info", "warning", "error")
 
 
-async def show_system(asked: Asked) -> dict[str, Any]:
+async def show_system(asked: PageRequest) -> dict[str, Any]:
     """Where everything is that is no daily business."""
     status = await asked.read("/status")
     is_in_fleet = "fleet" in status.get("services", {})
@@ -18,13 +18,13 @@ async def show_system(asked: Asked) -> dict[str, Any]:
     return {"status": status, "keeps_fleet": keeps_fleet}
 
 
-async def show_cluster(asked: Asked) -> dict[str, Any]:
+async def show_cluster(asked: PageRequest) -> dict[str, Any]:
     """Who takes part, and who leads."""
     status = await asked.read("/status")
     return {"cluster": status.get("cluster"), "may_act": asked.visitor.may("engineer")}
 
 
-async def show_logs(asked: Asked) -> dict[str, Any]:
+async def show_logs(asked: PageRequest) -> dict[str, Any]:
     """The newest lines, by level and words."""
     parameters = asked.request.query_params
     level = parameters.get("level", "info")
@@ -33,29 +33,29 @@ async def show_logs(asked: Asked) -> dict[str, Any]:
     return {"lines": found["lines"], "levels": LEVELS, **wanted}
 
 
-async def show_audit(asked: Asked) -> dict[str, Any]:
+async def show_audit(asked: PageRequest) -> dict[str, Any]:
     """Who did what."""
     find = asked.request.query_params.get("find", "")
     found = await asked.read("/audit", query=urlencode({"find": find}))
     return {"deeds": found["deeds"], "find": find}
 
 
-async def show_jobs(asked: Asked) -> dict[str, Any]:
+async def show_jobs(asked: PageRequest) -> dict[str, Any]:
     """What lasts longer than a request."""
     return {"jobs": (await asked.read("/jobs"))["jobs"]}
 
 
-async def show_backup(asked: Asked) -> dict[str, Any]:
+async def show_backup(asked: PageRequest) -> dict[str, Any]:
     """Those that are under way, and those that can be loaded."""
     jobs = (await asked.read("/jobs"))["jobs"]
     return {"jobs": [job for job in jobs if job["what"] == "backup"]}
 
 
-async def show_certificate(_asked: Asked) -> dict[str, Any]:
+async def show_certificate(_asked: PageRequest) -> dict[str, Any]:
     """Its script asks the console."""
     return {}
 
 
-async def show_about(asked: Asked) -> dict[str, Any]:
+async def show_about(asked: PageRequest) -> dict[str, Any]:
     """Versions and licences."""
     return {"about": await asked.read("/about")}

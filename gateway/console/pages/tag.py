@@ -8,14 +8,14 @@ from urllib.parse import quote
 
 from msgspec.structs import replace
 
-from gateway.console.page import Asked
+from gateway.console.page import PageRequest
 from gateway.management.request import Refused
 from gateway.management.tag_image import Row
 
 CHANGES: Final = 10
 
 
-async def show_tag(asked: Asked) -> dict[str, Any]:
+async def show_tag(asked: PageRequest) -> dict[str, Any]:
     """What its template needs. Parts that load themselves anew ask for nothing else."""
     device, tag = (asked.request.path_params[name] for name in ("device", "tag"))
     row = asked.image.find(f"{device}/{tag}")
@@ -34,7 +34,7 @@ async def show_tag(asked: Asked) -> dict[str, Any]:
     return found
 
 
-async def _people(asked: Asked, row: Row) -> dict[str, Any]:
+async def _people(asked: PageRequest, row: Row) -> dict[str, Any]:
     alarms, held, changes = await asyncio.gather(
         _alarms(asked),
         asked.read("/interventions"),
@@ -47,7 +47,7 @@ async def _people(asked: Asked, row: Row) -> dict[str, Any]:
     }
 
 
-async def _alarms(asked: Asked) -> list[dict[str, Any]]:
+async def _alarms(asked: PageRequest) -> list[dict[str, Any]]:
     try:
         found: list[dict[str, Any]] = (await asked.read("/alarms"))["alarms"]
     except Refused:  # a site without alarms

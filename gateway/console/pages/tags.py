@@ -8,14 +8,14 @@ from urllib.parse import urlencode
 
 import msgspec
 
-from gateway.console.page import Asked
+from gateway.console.page import PageRequest
 from gateway.console.tag_list import TagQuery, find_tags
 from gateway.management.request import Caller, Request
 
 ROWS_MAX: Final = 100  # in one page: it shows as soon as that of a small site
 
 
-async def show_tags(asked: Asked) -> dict[str, Any]:
+async def show_tags(asked: PageRequest) -> dict[str, Any]:
     """What its template needs."""
     request = Request(caller=Caller(), method="GET", path="", query=asked.request.url.query)
     query = msgspec.structs.replace(request.fields(TagQuery), limit=ROWS_MAX)

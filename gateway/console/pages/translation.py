@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from gateway.console.page import Asked
+from gateway.console.page import PageRequest
 
 NAMES_MAX: Final = 1000  # that the browser suggests
 
 
-async def show_translation(asked: Asked) -> dict[str, Any]:
+async def show_translation(asked: PageRequest) -> dict[str, Any]:
     """What its template needs."""
     catalogue = asked.image.catalogue
     groups = () if catalogue is None else catalogue.groups

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from gateway.console.page import Asked
+from gateway.console.page import PageRequest
 from gateway.management.tag_image import Row
 
 TAGS_MAX: Final = 8  # as gateway/management/history.py
 
 
-async def show_trends(asked: Asked) -> dict[str, Any]:
+async def show_trends(asked: PageRequest) -> dict[str, Any]:
     """What its template needs."""
     names = list(dict.fromkeys(asked.request.query_params.getlist("tag")))[:TAGS_MAX]
     rows: list[Row | None] = [asked.image.find(name) for name in names]

@@ -7,6 +7,7 @@ import asyncio
 import sys
 from pathlib import Path
 
+from gateway.aio.backports import correct_asyncio
 from gateway.fleet.agent.process import run_agent
 from gateway.fleet.errors import FleetError
 from gateway.fleet.locations import Locations
@@ -22,6 +23,7 @@ def main() -> None:
     parser.add_argument("--state", type=Path, metavar="DIR", help="state directory of the gateway")
     state = parser.parse_args().state or usual_state()
     set_up_logs()
+    correct_asyncio()
     try:
         asyncio.run(run_agent(Locations.of(state.absolute())))
     except FleetError as error:

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import importlib.util
 import logging
 from typing import Final
 
 from msgspec.structs import replace
 
+from gateway.aio.waiting import wait_at_most
+from gateway.config.installing import what_to_install
 from gateway.config.zones import zone_of
 from gateway.core.clock import Clock
 from gateway.fleet.agent.asking import FIRST_S_MAX, HURRIED_FIRST_S_MAX
@@ -159,8 +160,7 @@ class Agent:
 
     async def _keep_stepping(self) -> None:
         while True:
-            with contextlib.suppress(TimeoutError):
-                await asyncio.wait_for(self._wake.wait(), BUSY_STEP_S if self._is_inbox_in_use() else STEP_S)
+            await wait_at_most(BUSY_STEP_S if self._is_inbox_in_use() else STEP_S, self._wake)
             self._wake.clear()
             self._step()
 
@@ -328,8 +328,8 @@ class Agent:
                 self._save()
 
     async def _follow_news(self, server: Address) -> None:
-        if importlib.util.find_spec("grpc") is None:
-            self._troubles["stream"] = "stream: it needs gRPC: pip install 'edge-gateway[storage]'"
+        if advice := what_to_install("grpc"):
+            self._troubles["stream"] = f"stream: {advice}"
             return
         from gateway.fleet.agent.news_stream import follow_news
 

@@ -12,6 +12,7 @@ from functools import partial
 from typing import Final
 
 from gateway.aio.blocking_call import BlockingCall
+from gateway.aio.waiting import wait_at_most
 from gateway.core.clock import Clock
 from gateway.fleet.agent.asking import AskingTimes
 from gateway.fleet.agent.jobs import Gateway
@@ -85,8 +86,7 @@ class Contact:
         while True:
             while (left_s := self._times.due_s - self._now_s()) > 0:
                 self._wake.clear()
-                with contextlib.suppress(TimeoutError):
-                    await asyncio.wait_for(self._wake.wait(), left_s)
+                await wait_at_most(left_s, self._wake)
             waiters, self._waiters = self._waiters, []
             await self._ask()
             for waiter in waiters:

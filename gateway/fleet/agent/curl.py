@@ -10,7 +10,7 @@ from urllib.parse import quote
 
 import pycurl
 
-from gateway.fleet.agent.web import EXPLANATION_BYTES_MAX, Patience, Reply, Sink, first_byte, too_long
+from gateway.fleet.agent.web import EXPLANATION_BYTES_MAX, Reply, Sink, StallLimits, first_byte, too_long
 from gateway.fleet.errors import FleetError, SourceUnavailable
 from gateway.fleet.settings import ProxySettings
 
@@ -26,7 +26,7 @@ class CurlClient:
         *,
         authority: Path | None,
         proxy: ProxySettings | None,
-        patience: Patience = Patience(),  # noqa: B008 - it is frozen
+        patience: StallLimits = StallLimits(),  # noqa: B008 - it is frozen
     ) -> None:
         """`url`: with https. `authority`: None for the certificates that Python trusts."""
         self.url = url.rstrip("/")

@@ -10,7 +10,7 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from gateway.fleet.agent.memory import Notes
+from gateway.fleet.agent.memory import RolloutNotes
 from gateway.fleet.errors import UpdateRefused
 from gateway.fleet.install_request import InstallerStatus, InstallRequest
 from gateway.fleet.installer.rules import check_needs
@@ -43,7 +43,7 @@ class Situation(msgspec.Struct, frozen=True, kw_only=True):
     zone: tzinfo
     is_paired: bool
     offers: tuple[Offer, ...]
-    notes: Mapping[int, Notes]  # for each offer
+    notes: Mapping[int, RolloutNotes]  # for each offer
     installer: InstallerStatus
     release: str  # the version that runs
     expires_ms: int = 0  # of the repository's signatures
@@ -92,7 +92,7 @@ def next_request(
     return None
 
 
-def note_orders(notes: Mapping[int, Notes], reported: tuple[Update, ...], orders: Orders) -> None:
+def note_orders(notes: Mapping[int, RolloutNotes], reported: tuple[Update, ...], orders: Orders) -> None:
     """Remember what outlasts the answer to a report: higher attempts, and what the server holds back."""
     attempts = {permit.rollout: permit.attempt for permit in orders.start}
     for update in reported:
@@ -105,7 +105,7 @@ def note_orders(notes: Mapping[int, Notes], reported: tuple[Update, ...], orders
             known.needs_permit = True
 
 
-def _needs_server(situation: Situation, notes: Notes) -> bool:
+def _needs_server(situation: Situation, notes: RolloutNotes) -> bool:
     return situation.is_paired and not notes.is_imported and not notes.demanded_by
 
 

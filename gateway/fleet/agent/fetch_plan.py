@@ -9,7 +9,7 @@ from typing import Final
 from gateway.core.figures import size
 from gateway.fleet.agent.decisions import Situation, is_open_update
 from gateway.fleet.agent.jobs import Fetch
-from gateway.fleet.agent.memory import Notes
+from gateway.fleet.agent.memory import RolloutNotes
 from gateway.fleet.agent.staging import SMALL_BYTES, Line, fetch_time_ms
 from gateway.fleet.manifest import Kind
 from gateway.fleet.report import Update
@@ -35,7 +35,7 @@ class FetchPlan:
     def postponed(
         self,
         offers: Iterable[Offer],
-        notes: Mapping[int, Notes],
+        notes: Mapping[int, RolloutNotes],
         checked: Collection[int],
         line: Line,
         now_ms: int,

@@ -13,7 +13,7 @@ from gateway.disk.filesystem import RealFileSystem
 from gateway.disk.room import check_room
 from gateway.fleet.agent.inbox import Inbox, PartialPiece
 from gateway.fleet.agent.jobs import Fetch, Gateway, JobState
-from gateway.fleet.agent.memory import Stock
+from gateway.fleet.agent.memory import InboxContents
 from gateway.fleet.agent.swarm import Swarm
 from gateway.fleet.agent.upstream import Upstream
 from gateway.fleet.content.pieces import AlteredPiece
@@ -47,7 +47,7 @@ class Fetcher:
         self._source: Final = FolderSource(gateway.locations.inbox)
         self._store: Final = FileStore(gateway.locations.store)
         self._swarm: Final = swarm
-        self._stock = Stock()
+        self._stock = InboxContents()
         self._told_s = 0.0
 
     def fetch(self) -> None:
@@ -70,7 +70,7 @@ class Fetcher:
         needed = needed_pieces(self._task.manifest, name, self._store, self._source)
         missing = [piece for piece in needed if not self._inbox.has(piece)]
         total_bytes = sum(piece.size_bytes for piece in needed)
-        self._stock = self._state.stock = Stock(
+        self._stock = self._state.stock = InboxContents(
             pieces=tuple(piece.sha256 for piece in needed),
             fetched_bytes=total_bytes - sum(one.size_bytes - self._inbox.begun_bytes(one) for one in missing),
             total_bytes=total_bytes,

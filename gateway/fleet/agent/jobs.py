@@ -14,7 +14,7 @@ from typing import Final, TypeAlias
 
 import msgspec
 
-from gateway.fleet.agent.memory import Stock
+from gateway.fleet.agent.memory import InboxContents
 from gateway.fleet.identity import Identity
 from gateway.fleet.locations import Locations
 from gateway.fleet.manifest import Manifest
@@ -78,13 +78,13 @@ class JobState(msgspec.Struct, kw_only=True, omit_defaults=True):
 
     verified: Verified | None = None
     has_new_keys: bool = False
-    stock: Stock | None = None
+    stock: InboxContents | None = None
     line_bytes: int = 0
     line_s: float = 0.0  # that pieces took over the line
     neighbour_bytes: int = 0
     protocol: str = ""
     trouble: str = ""  # why it has ended early
-    is_refused: bool = False  # as `Stock.is_refused`
+    is_refused: bool = False  # as `InboxContents.is_refused`
 
 
 def decode_job(data: bytes) -> Job:

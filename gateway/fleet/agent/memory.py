@@ -9,7 +9,7 @@ from typing import TypeVar
 import msgspec
 
 from gateway.disk.filesystem import RealFileSystem
-from gateway.disk.whole import UNFINISHED, replace_file
+from gateway.disk.whole import replace_file
 from gateway.fleet.agent.staging import Traffic
 from gateway.fleet.errors import FleetError
 from gateway.fleet.locations import Locations
@@ -21,7 +21,7 @@ _log = logging.getLogger("gateway.fleet")
 T = TypeVar("T")
 
 
-class Stock(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+class InboxContents(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """What the inbox has of one roll-out."""
 
     pieces: tuple[str, ...] = ()  # hashes of all that it needs, as far as they are known
@@ -32,10 +32,10 @@ class Stock(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     is_refused: bool = False  # the trouble is with what the repository has, not with the way there
 
 
-class Notes(msgspec.Struct, kw_only=True, omit_defaults=True):
+class RolloutNotes(msgspec.Struct, kw_only=True, omit_defaults=True):
     """About one roll-out of the plan."""
 
-    stock: Stock | None = None  # None: not looked at yet
+    stock: InboxContents | None = None  # None: not looked at yet
     attempt: int = 0  # the highest that the fleet server or a person has allowed
     is_imported: bool = False  # it came on a stick, which stands for the server's permit
     demanded_by: str = ""  # a person who wants it now; empty again once the installer is asked
@@ -49,7 +49,7 @@ class Memory(msgspec.Struct, kw_only=True):
     verified: Verified | None = None
     mark: str = ""  # by which the server named that publication
     has_new_keys: bool = False  # that the installer has not taken over yet
-    notes: dict[int, Notes] = {}
+    notes: dict[int, RolloutNotes] = {}
     report: Report | None = None  # the newest
     contact_ms: int = 0
     unreached_s: float = 0.0  # running time
@@ -83,8 +83,7 @@ def read_record(path: Path, kind: type[T]) -> T | None:
 
 def write_record(path: Path, record: object) -> None:
     """After a power cut the file is the old one or the new one. Raises `FleetError`."""
-    new = path.with_name(path.name + UNFINISHED)
     try:
-        replace_file(RealFileSystem(), path, new, msgspec.json.encode(record))
+        replace_file(RealFileSystem(), path, msgspec.json.encode(record))
     except OSError as error:
         raise FleetError(f"{path} cannot be written: {error.strerror}") from error

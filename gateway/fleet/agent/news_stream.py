@@ -66,7 +66,8 @@ async def watch_news(locations: Locations, server: Address) -> AsyncIterator[str
         )
         call = watch(WatchRequest())
         try:  # a call that meets a server as it stops is neither answered nor ended
-            response = await asyncio.wait_for(call.read(), FIRST_ANSWER_S)
+            async with asyncio.timeout(FIRST_ANSWER_S):
+                response = await call.read()
         except TimeoutError:
             raise TimeoutError(f"no answer within {FIRST_ANSWER_S:g} s") from None
         while isinstance(response, WatchResponse):

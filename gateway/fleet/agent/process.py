@@ -127,7 +127,8 @@ class AgentProcess:
 
         async def ask_now(question: Question) -> AgentView:
             with contextlib.suppress(TimeoutError):
-                await asyncio.wait_for(self._joined().ask_now(), ASK_NOW_S)
+                async with asyncio.timeout(ASK_NOW_S):
+                    await self._joined().ask_now()
             return await status(question)
 
         async def import_folder(question: Question) -> AgentView:

@@ -1,7 +1,7 @@
 # What a gateway's agent does, and what proves it. done: proven by the tests named; todo: missing;
 # exempt: left out on purpose, with the reason. The documentation claims nothing beyond `done`.
 protocol: check-ins and downloads over HTTP (RFC 9110) with ranges
-stack: {status: done, how: "http.client, and libcurl for HTTP/2 and HTTP/3, see docs/development/fleet-agent.md"}
+stack: {status: done, how: "http.client, and libcurl for HTTP/2 and HTTP/3, see docs/development/fleet.md"}
 
 asking:
   times are spread out, and notifications are limited: {status: done, proof: [tests/fleet/agent/test_asking_times.py]}
@@ -16,7 +16,7 @@ fetching:
   goes on after cuts and a kill: {status: done, proof: [tests/fleet/agent/test_agent_process.py::test_a_fetch_goes_on_where_it_was_after_cuts_and_a_kill]}
   limits of size, speed and room; trickling; wrong dates; proxies: {status: done, proof: [tests/fleet/agent/test_fetching.py]}
   HTTP/1.1 and HTTP/2 from nginx, HTTP/3 from Caddy: {status: done, proof: [tests/fleet/agent/test_web_servers.py]}
-  HTTP/2 and HTTP/3 in the Debian package: {status: todo, why: "libcurl would add 17 MB to each release"}
+  HTTP/2 and HTTP/3 in the Debian package: {status: exempt, why: "only where the package is built with the extra http3, see docs/development/appliance.md"}
   proxies with NTLM or Kerberos: {status: todo, why: "only Basic; no proxy that others wrote was tried"}
   redirects: {status: exempt, why: "the message names the new address"}
   updates count in the uplink's budget: {status: todo, why: "they only wait while they are larger than what it has left"}

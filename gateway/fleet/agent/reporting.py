@@ -62,14 +62,6 @@ def following(last: Report | None, report: Report, now_ms: int) -> Report:
     return replace(report, updates=tuple(map(dated, report.updates)), written_ms=now_ms, serial=serial)
 
 
-def current_report(locations: Locations) -> Report:
-    """The agent's last report, with what the installer has done since. Raises `FleetError`."""
-    identity = read_identity(locations)
-    if identity is None:
-        raise FleetError(NOT_JOINED)
-    return _report_of(locations, identity, read_memory(locations))
-
-
 def current_view(locations: Locations) -> AgentView:
     """What the files tell of an agent that does not run. Raises `FleetError`."""
     identity = read_identity(locations)

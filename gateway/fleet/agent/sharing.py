@@ -107,8 +107,8 @@ class ShareServer:
             with contextlib.suppress(FileNotFoundError), path.open("rb") as file:
                 writer.write(_head(HTTPStatus.OK, path.stat().st_size))
                 while data := file.read(self._chunk_bytes):
-                    writer.write(data)
                     self.sent_bytes += len(data)
+                    writer.write(data)
                     async with asyncio.timeout(SILENT_S):
                         await writer.drain()
                     await asyncio.sleep(self._throttle.wait_s(len(data), asyncio.get_running_loop().time()))

@@ -14,7 +14,7 @@ from gateway.aio.blocking_call import BlockingCall
 from gateway.core.clock import Clock
 from gateway.fleet.agent.inbox import Inbox
 from gateway.fleet.agent.jobs import Fetch, Gateway, Import, Job, JobState, Verify, run_job
-from gateway.fleet.agent.memory import Memory, Notes, Stock
+from gateway.fleet.agent.memory import InboxContents, Memory, RolloutNotes
 from gateway.fleet.agent.staging import SMALL_BYTES
 from gateway.fleet.agent.swarm import usable_neighbours
 from gateway.fleet.errors import FleetError
@@ -181,7 +181,7 @@ class Supply:
         assert verified is not None  # the job has not failed
         before = set() if memory.verified is None else {one.rollout for one in memory.verified.offers}
         memory.notes = {
-            one.rollout.number: memory.notes[one.rollout.number] if one.rollout in before else Notes()
+            one.rollout.number: memory.notes[one.rollout.number] if one.rollout in before else RolloutNotes()
             for one in verified.offers
         }
         if memory.verified is None or verified.publication != memory.verified.publication:
@@ -193,7 +193,7 @@ class Supply:
 
     async def _fetch(self, number: int, task: Fetch) -> None:
         notes, line_bytes, neighbour_bytes = self._memory.notes[number], self.line_bytes, self.neighbour_bytes
-        before = notes.stock or Stock()
+        before = notes.stock or InboxContents()
 
         def progressed(state: JobState) -> None:
             self.line_bytes = line_bytes + state.line_bytes

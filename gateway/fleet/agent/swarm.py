@@ -17,7 +17,7 @@ from typing import Final
 
 import msgspec
 
-from gateway.fleet.agent.web import Patience, WebClient
+from gateway.fleet.agent.web import StallLimits, WebClient
 from gateway.fleet.errors import FleetError
 from gateway.fleet.manifest import Piece
 from gateway.fleet.report import Short
@@ -41,7 +41,7 @@ class Claim(msgspec.Struct, frozen=True, kw_only=True):
 class SwarmPatience(msgspec.Struct, frozen=True, kw_only=True):
     """When a neighbour is given up."""
 
-    transfer: Patience = Patience(silent_s=10.0, bytes_per_s_min=2000.0)
+    transfer: StallLimits = StallLimits(silent_s=10.0, bytes_per_s_min=2000.0)
     soon_s: float = 60.0  # for a piece that it is fetching, and on top the time that its line may take
     line_bytes_per_s_min: float = 1000.0
 

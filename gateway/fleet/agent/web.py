@@ -28,7 +28,7 @@ Sink: TypeAlias = Callable[[int, bytes], None]
 """(offset in the file, bytes). A server that knows no ranges begins at 0, whatever was asked for."""
 
 
-class Patience(msgspec.Struct, frozen=True, kw_only=True):
+class StallLimits(msgspec.Struct, frozen=True, kw_only=True):
     """When a sender counts as gone."""
 
     silent_s: float = 60.0
@@ -100,7 +100,7 @@ class WebClient:
         context: ssl.SSLContext | None = None,
         proxy: ProxySettings | None = None,
         bytes_per_s: int = 0,
-        patience: Patience = Patience(),  # noqa: B008 - it is frozen
+        patience: StallLimits = StallLimits(),  # noqa: B008 - it is frozen
     ) -> None:
         """`url`: paths are relative to it. `context`: for https."""
         self.url = url.rstrip("/")

@@ -1,7 +1,7 @@
 # What packing and the store can do, and what proves it. done: proven by the tests named; todo: missing;
 # exempt: left out on purpose, with the reason. The documentation claims nothing beyond `done`.
 protocol: "own recipes; Zstandard frames with dictionaries of raw content (RFC 8878)"
-stack: {status: done, how: "own, on python-zstandard; see docs/development/fleet-content.md"}
+stack: {status: done, how: "own, on python-zstandard; see docs/development/fleet.md"}
 
 packing:
   whole files by hash, and patches for changed ones: {status: done, proof: [tests/fleet/content/test_packing.py]}

@@ -1,7 +1,7 @@
 """`python -m gateway.fleet.installer.check`: what one release makes of one configuration.
 
 It runs as the gateway's user, and by the release that is to run. `Question` comes on the standard input and
-`Checked` goes to the standard output, as JSON. Releases of two versions meet here: fields are only added.
+`CheckResult` goes to the standard output, as JSON. Releases of two versions meet here: fields are only added.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ class Board(msgspec.Struct, frozen=True, kw_only=True):
     version: str  # of its image, as it will tell it
 
 
-class Checked(msgspec.Struct, frozen=True, kw_only=True):
+class CheckResult(msgspec.Struct, frozen=True, kw_only=True):
     """With `errors`, only `release` is known."""
 
     release: str  # the version of the software
@@ -56,7 +56,7 @@ class Checked(msgspec.Struct, frozen=True, kw_only=True):
     boards: tuple[Board, ...] = ()
 
 
-def answer(question: Question) -> Checked:
+def answer(question: Question) -> CheckResult:
     """Opens no connection and writes nothing."""
     from gateway.config.load import ConfigErrors, check
     from gateway.maps.folder import faults_of_maps
@@ -78,9 +78,9 @@ def answer(question: Question) -> Checked:
     except ConfigErrors as found:
         errors += found.errors
     if site is None or errors:
-        return Checked(release=own_version(), errors=tuple(errors))
+        return CheckResult(release=own_version(), errors=tuple(errors))
     fleet = None if site.fleet is None else site.fleet.section
-    return Checked(
+    return CheckResult(
         release=own_version(),
         left_out=report.left_out,
         version=site.version,

@@ -17,7 +17,7 @@ from gateway.config.files import main_file
 from gateway.config.yaml_files import yaml_files
 from gateway.fleet.errors import UpdateRefused
 from gateway.fleet.gateway_user import GatewayUser
-from gateway.fleet.installer.check import Checked, Question
+from gateway.fleet.installer.check import CheckResult, Question
 from gateway.fleet.installer.credentials import CredentialFolder
 from gateway.fleet.locations import Locations
 
@@ -46,7 +46,7 @@ class Checker:
         credentials: Mapping[str, bytes | None] | None = None,
         maps: str = "",
         firmware: tuple[Path, Path] | None = None,
-    ) -> Checked:
+    ) -> CheckResult:
         """Raises `UpdateRefused` where the check itself does not work, and `OSError`.
 
         `maps`: a name among `changes`. `firmware`: the folder that boards name, and that with new images.
@@ -73,7 +73,7 @@ class Checker:
             checked, errors=shortened(checked.errors), left_out=shortened(checked.left_out)
         )
 
-    def _ask(self, python: Path, question: Question, secrets: Path) -> Checked:
+    def _ask(self, python: Path, question: Question, secrets: Path) -> CheckResult:
         user = self._user if self._user.is_another else None
         try:
             done = subprocess.run(  # noqa: S603 - the interpreter of a release that is verified
@@ -88,7 +88,7 @@ class Checker:
                 group=None if user is None else user.gid,
                 extra_groups=None if user is None else user.groups,
             )
-            return msgspec.json.decode(done.stdout, type=Checked)
+            return msgspec.json.decode(done.stdout, type=CheckResult)
         except subprocess.TimeoutExpired:
             raise UpdateRefused(f"the check of the configuration did not end within {CHECK_S:g} s") from None
         except msgspec.DecodeError:
@@ -136,7 +136,7 @@ class Checker:
                 top.cleanup()
 
 
-def refuse_faults(checked: Checked, what: str, *, present: Checked | None = None) -> None:
+def refuse_faults(checked: CheckResult, what: str, *, present: CheckResult | None = None) -> None:
     """Raises `UpdateRefused` with the faults of `what`; also where more is left out than at `present`."""
     has_lost_parts = present is not None and len(checked.left_out) > len(present.left_out)
     if faults := checked.errors or (checked.left_out if has_lost_parts else ()):

@@ -22,13 +22,13 @@ from gateway.disk.state_directory import LOCK, configuration_change
 from gateway.disk.whole import WholeFile
 from gateway.fleet.content.unpacking import needed_pieces, read_piece
 from gateway.fleet.errors import UpdateRefused
-from gateway.fleet.installer.check import Checked
+from gateway.fleet.installer.check import CheckResult
 from gateway.fleet.installer.checker import refuse_faults
-from gateway.fleet.installer.health import Baseline, Look
-from gateway.fleet.installer.kind import KindOfUpdate, Present, UpdateFailed
+from gateway.fleet.installer.health import Baseline, GatewaySnapshot
+from gateway.fleet.installer.kind import BeforeSwitch, KindOfUpdate, UpdateFailed
 from gateway.fleet.installer.machine import Machine
 from gateway.fleet.installer.record import Side, Switch, Version
-from gateway.fleet.installer.rules import NotNow
+from gateway.fleet.installer.rules import UpdatePostponed
 from gateway.fleet.installer.running_configuration import RunningConfiguration
 from gateway.fleet.manifest import Manifest
 from gateway.fleet.trust.configurations import open_configuration
@@ -49,7 +49,7 @@ class ConfigurationUpdate(KindOfUpdate):
         self._running: Final = RunningConfiguration(machine)
         self._change: Final = FileSet(machine.filesystem, configuration_change(machine.locations.state))
 
-    def prepare(self, manifest: Manifest, present: Present) -> Switch:
+    def prepare(self, manifest: Manifest, present: BeforeSwitch) -> Switch:
         """As `KindOfUpdate.prepare`."""
         machine, gateway = self._machine, present.identity.gateway
         [piece] = needed_pieces(manifest, gateway, machine.store, machine.inbox)
@@ -59,7 +59,7 @@ class ConfigurationUpdate(KindOfUpdate):
         gone = [name for name, data in sent.items() if data is not None and BY_HAND not in name]
         return self._switch_to({**dict.fromkeys(gone), **files}, sent, present, is_new=True)
 
-    def prepare_undoing(self, kept: Version, present: Present) -> Switch:
+    def prepare_undoing(self, kept: Version, present: BeforeSwitch) -> Switch:
         """As `KindOfUpdate.prepare_undoing`."""
         return self._switch_to(
             self._load(kept.switch.before), self._load(kept.switch.after), present, is_new=False
@@ -88,19 +88,19 @@ class ConfigurationUpdate(KindOfUpdate):
             )
         self._running.take_over(switch)
 
-    def absence(self, switch: Switch, look: Look | None) -> str:
+    def absence(self, switch: Switch, look: GatewaySnapshot | None) -> str:
         """As `KindOfUpdate.absence`."""
         is_another = look is not None and look.configuration != switch.after.configuration
         if is_another and (other := self._first_other(self._load(switch.after))):
             raise UpdateFailed(f"somebody changed {other} while the configuration was on trial")
         return self._running.absence(switch, look)
 
-    def _switch_to(self, wanted: Files, sent: Files, present: Present, *, is_new: bool) -> Switch:
+    def _switch_to(self, wanted: Files, sent: Files, present: BeforeSwitch, *, is_new: bool) -> Switch:
         """`sent`: what the fleet wrote last. `is_new`: it is not the configuration of before."""
         machine = self._machine
         with machine.user.acting():
             if self._change.pending() is not None:
-                raise NotNow("a change of the configuration is on trial in the console")
+                raise UpdatePostponed("a change of the configuration is on trial in the console")
             for name in wanted:
                 self._check_place(name)
         if present.look is not None:
@@ -190,7 +190,7 @@ class ConfigurationUpdate(KindOfUpdate):
         with contextlib.closing(lock):
             yield
 
-    def _save(self, files: Files, checked: Checked) -> Side:
+    def _save(self, files: Files, checked: CheckResult) -> Side:
         data = msgspec.msgpack.encode(files, order="sorted")
         side = Side(target=hashlib.sha256(data).hexdigest(), configuration=checked.version)
         self._machine.filesystem.make_directory(self._path_of(side).parent)
@@ -215,7 +215,7 @@ def _secrets_of(files: Files) -> dict[str, bytes | None]:
     return {name.removeprefix(_SECRETS): data for name, data in files.items() if name.startswith(_SECRETS)}
 
 
-def _check_stays_in_fleet(checked: Checked, present: Present) -> None:
+def _check_stays_in_fleet(checked: CheckResult, present: BeforeSwitch) -> None:
     """Nobody could send the configuration that mends this."""
     if present.checked.keeps_fleet and not checked.keeps_fleet:
         lacks = "found no `fleet: server`, but this gateway keeps the fleet"
@@ -228,7 +228,7 @@ def _check_stays_in_fleet(checked: Checked, present: Present) -> None:
     raise UpdateRefused(f"the configuration would take the gateway out of the fleet: {lacks}")
 
 
-def _check_still_publishes(checked: Checked, present: Present) -> None:
+def _check_still_publishes(checked: CheckResult, present: BeforeSwitch) -> None:
     """The watch cannot tell an uplink without rules from one whose values do not change."""
     for name in checked.idle_uplinks:
         if name in Baseline.of(present.look).delivering and name not in present.checked.idle_uplinks:

@@ -49,7 +49,9 @@ class CredentialFolder:
                     self._filesystem.sync_directory(folder)
                 else:
                     self._filesystem.make_directory(folder)
-                    replace_file(self._filesystem, folder / name, folder / _UNFINISHED, data, mode=0o600)
+                    replace_file(
+                        self._filesystem, folder / name, data, mode=0o600, by_way_of=folder / _UNFINISHED
+                    )
 
     @contextlib.contextmanager
     def _opened(self) -> Iterator[Path]:

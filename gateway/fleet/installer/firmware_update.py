@@ -9,11 +9,11 @@ from typing import Final
 from gateway.core.firmware import FirmwareState
 from gateway.fleet.errors import UpdateRefused
 from gateway.fleet.installer.checker import refuse_faults
-from gateway.fleet.installer.health import PATIENCE_S_MAX, Look
-from gateway.fleet.installer.kind import KindOfUpdate, Present, UpdateFailed
+from gateway.fleet.installer.health import PATIENCE_S_MAX, GatewaySnapshot
+from gateway.fleet.installer.kind import BeforeSwitch, KindOfUpdate, UpdateFailed
 from gateway.fleet.installer.machine import Machine, target_of
 from gateway.fleet.installer.record import Side, Switch, Version
-from gateway.fleet.installer.rules import NotNow
+from gateway.fleet.installer.rules import UpdatePostponed
 from gateway.fleet.installer.running_gateway import NoAnswer
 from gateway.fleet.manifest import Manifest
 
@@ -27,12 +27,12 @@ class FirmwareUpdate(KindOfUpdate):
     def __init__(self, machine: Machine) -> None:
         self._machine: Final = machine
 
-    def prepare(self, manifest: Manifest, present: Present) -> Switch:
+    def prepare(self, manifest: Manifest, present: BeforeSwitch) -> Switch:
         """As `KindOfUpdate.prepare`."""
         tree = self._machine.unpack(manifest)
         return self._switch_to(manifest.name, self._machine.folder_of(tree), (tree.digest,), present)
 
-    def prepare_undoing(self, kept: Version, present: Present) -> Switch:
+    def prepare_undoing(self, kept: Version, present: BeforeSwitch) -> Switch:
         """As `KindOfUpdate.prepare_undoing`."""
         before = kept.switch.before
         if not before.target:
@@ -54,7 +54,7 @@ class FirmwareUpdate(KindOfUpdate):
             self._machine.gateway.send_firmware(device, version)
             self._await_rest(device, tell, version)
 
-    def absence(self, switch: Switch, look: Look | None) -> str:
+    def absence(self, switch: Switch, look: GatewaySnapshot | None) -> str:
         """As `KindOfUpdate.absence`."""
         for device, version in switch.after.boards.items() if look is not None else ():
             try:
@@ -66,7 +66,7 @@ class FirmwareUpdate(KindOfUpdate):
                 return f"{device}: {said}, expected that it runs version {version}"
         return ""
 
-    def _switch_to(self, name: str, images: Path, trees: tuple[str, ...], present: Present) -> Switch:
+    def _switch_to(self, name: str, images: Path, trees: tuple[str, ...], present: BeforeSwitch) -> Switch:
         machine, link = self._machine, self._link(name)
         refuse_faults(present.checked, "the configuration")
         checked = machine.checker.check(machine.python(), firmware=(link, images))
@@ -88,9 +88,9 @@ class FirmwareUpdate(KindOfUpdate):
         try:
             found = self._machine.gateway.firmware(device)
         except NoAnswer as error:
-            raise NotNow(str(error)) from error
+            raise UpdatePostponed(str(error)) from error
         if found.is_busy or not found.version:
-            raise NotNow(
+            raise UpdatePostponed(
                 f"{device}: {found.progress}" if found.is_busy else f"{device} does not tell its version"
             )
         return found.version

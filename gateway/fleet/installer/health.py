@@ -24,7 +24,7 @@ class UplinkLook(msgspec.Struct, frozen=True, kw_only=True):
     backlog: int = 0
 
 
-class Look(msgspec.Struct, frozen=True, kw_only=True):
+class GatewaySnapshot(msgspec.Struct, frozen=True, kw_only=True):
     """A gateway that answers, at one moment."""
 
     pid: int
@@ -56,7 +56,7 @@ class Baseline(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     has_cluster: bool = False  # with all its members
 
     @classmethod
-    def of(cls, look: Look | None) -> Baseline:
+    def of(cls, look: GatewaySnapshot | None) -> Baseline:
         """From the last look before the switch."""
         if look is None:
             return cls()
@@ -97,7 +97,7 @@ class Watch:
         self._acknowledged: Final[dict[str, int]] = {}
         self._acknowledged_s: Final[dict[str, float]] = {}  # when that last rose
 
-    def see(self, now_s: float, look: Look | None, absence: str = "") -> Verdict | None:
+    def see(self, now_s: float, look: GatewaySnapshot | None, absence: str = "") -> Verdict | None:
         """None: it goes on. `look`: None where the version does not run; `absence` says why."""
         passed_s, self._looked_s = now_s - self._looked_s, now_s
         if look is None:
@@ -125,18 +125,18 @@ class Watch:
         )
         return None if is_awaited else Verdict()
 
-    def _is_quiet(self, uplink: str, look: Look, since_s: float) -> bool:
+    def _is_quiet(self, uplink: str, look: GatewaySnapshot, since_s: float) -> bool:
         """It has something to deliver, and nothing was acknowledged since then."""
         has_work = look.has_changes or look.uplinks[uplink].backlog > 0
         return has_work and self._acknowledged_s.get(uplink, -math.inf) < since_s
 
-    def _note_acknowledgements(self, now_s: float, look: Look) -> None:
+    def _note_acknowledgements(self, now_s: float, look: GatewaySnapshot) -> None:
         for name, uplink in look.uplinks.items():
             if uplink.acknowledged > self._acknowledged.get(name, uplink.acknowledged):
                 self._acknowledged_s[name] = now_s
             self._acknowledged[name] = uplink.acknowledged
 
-    def _faults(self, now_s: float, look: Look) -> Iterator[str]:
+    def _faults(self, now_s: float, look: GatewaySnapshot) -> Iterator[str]:
         before = self._baseline
         if fault := _lost_tags(before, look):
             yield fault
@@ -159,7 +159,7 @@ def patience_for(watch_s: float) -> float:
     return min(max(watch_s / 2, PATIENCE_S_MIN), PATIENCE_S_MAX)
 
 
-def _lost_tags(before: Baseline, look: Look) -> str:
+def _lost_tags(before: Baseline, look: GatewaySnapshot) -> str:
     """Only tags that are there before and after count: new ones hide no loss, and removed ones are none."""
     wanted = before.good & look.tags
     found = len(look.good & before.good) + len(look.good & before.not_good)

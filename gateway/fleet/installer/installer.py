@@ -24,7 +24,7 @@ from gateway.fleet.installer.progress import UNKNOWN_SLOT, Progress
 from gateway.fleet.installer.record import Job, Record, RecordFile, Side, Switch, Version, slot_of
 from gateway.fleet.installer.release_update import ReleaseUpdate
 from gateway.fleet.installer.request_file import RequestFile
-from gateway.fleet.installer.rules import NotNow, is_settled
+from gateway.fleet.installer.rules import UpdatePostponed, is_settled
 from gateway.fleet.installer.steps import Steps, said
 from gateway.fleet.manifest import Kind
 from gateway.fleet.report import Phase, Update
@@ -153,7 +153,7 @@ class Installer:
                 )
             slot = slot_of(offer.rollout.kind, offer.rollout.name)
             job = self._preparation.job_for(offer, verified, request, progress.record)
-        except (NotNow, SourceUnavailable) as error:
+        except (UpdatePostponed, SourceUnavailable) as error:
             end("retrying", str(error))
         except (GatewayError, OSError) as error:
             end("refused", said(error))

@@ -9,8 +9,8 @@ import msgspec
 
 from gateway.fleet.errors import FleetError
 from gateway.fleet.identity import Identity
-from gateway.fleet.installer.check import Checked
-from gateway.fleet.installer.health import Look
+from gateway.fleet.installer.check import CheckResult
+from gateway.fleet.installer.health import GatewaySnapshot
 from gateway.fleet.installer.record import Switch, Version
 from gateway.fleet.manifest import Manifest
 
@@ -19,23 +19,23 @@ class UpdateFailed(FleetError):
     """A version does not run, and waiting or another try would not change that."""
 
 
-class Present(msgspec.Struct, frozen=True, kw_only=True):
+class BeforeSwitch(msgspec.Struct, frozen=True, kw_only=True):
     """The gateway before a switch."""
 
     identity: Identity
-    checked: Checked  # its configuration on disk
-    look: Look | None  # None where it does not run
+    checked: CheckResult  # its configuration on disk
+    look: GatewaySnapshot | None  # None where it does not run
     kept: Version | None  # in the slot of the update
 
 
 class KindOfUpdate(Protocol):
     """Methods block, and raise `GatewayError` and `OSError`."""
 
-    def prepare(self, manifest: Manifest, present: Present) -> Switch:
-        """Do all slow work, and change nothing that the gateway reads. Raises `NotNow` too."""
+    def prepare(self, manifest: Manifest, present: BeforeSwitch) -> Switch:
+        """Do all slow work, and change nothing that the gateway reads. Raises `UpdatePostponed` too."""
         ...
 
-    def prepare_undoing(self, kept: Version, present: Present) -> Switch:
+    def prepare_undoing(self, kept: Version, present: BeforeSwitch) -> Switch:
         """As `prepare`, for the way back from a version that was kept."""
         ...
 
@@ -46,7 +46,7 @@ class KindOfUpdate(Protocol):
         """
         ...
 
-    def absence(self, switch: Switch, look: Look | None) -> str:
+    def absence(self, switch: Switch, look: GatewaySnapshot | None) -> str:
         """Why `switch.after` does not run; empty where nothing tells so. Raises `UpdateFailed`."""
         ...
 

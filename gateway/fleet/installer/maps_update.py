@@ -11,8 +11,8 @@ from gateway.config.maps import FLEET_DIRECTORY
 from gateway.disk.file_set import BY_HAND
 from gateway.fleet.errors import UpdateRefused
 from gateway.fleet.installer.checker import refuse_faults
-from gateway.fleet.installer.health import Look
-from gateway.fleet.installer.kind import KindOfUpdate, Present
+from gateway.fleet.installer.health import GatewaySnapshot
+from gateway.fleet.installer.kind import BeforeSwitch, KindOfUpdate
 from gateway.fleet.installer.machine import Machine, make_public_folder, target_of
 from gateway.fleet.installer.record import Side, Switch, Version
 from gateway.fleet.installer.running_configuration import RunningConfiguration
@@ -26,13 +26,13 @@ class MapsUpdate(KindOfUpdate):
         self._machine: Final = machine
         self._running: Final = RunningConfiguration(machine)
 
-    def prepare(self, manifest: Manifest, present: Present) -> Switch:
+    def prepare(self, manifest: Manifest, present: BeforeSwitch) -> Switch:
         """As `KindOfUpdate.prepare`."""
         tree = self._machine.unpack(manifest)
         after = Side(target=str(self._machine.folder_of(tree)), trees=(tree.digest,))
         return self._switch_to(manifest.name, after, present)
 
-    def prepare_undoing(self, kept: Version, present: Present) -> Switch:
+    def prepare_undoing(self, kept: Version, present: BeforeSwitch) -> Switch:
         """As `KindOfUpdate.prepare_undoing`."""
         return self._switch_to(kept.installed.name, kept.switch.before, present)
 
@@ -48,11 +48,11 @@ class MapsUpdate(KindOfUpdate):
             machine.point_link(link, switch.after.target, by_way_of=machine.home / f".{FLEET_DIRECTORY}.new")
         self._running.take_over(switch)
 
-    def absence(self, switch: Switch, look: Look | None) -> str:
+    def absence(self, switch: Switch, look: GatewaySnapshot | None) -> str:
         """As `KindOfUpdate.absence`."""
         return self._running.absence(switch, look)
 
-    def _switch_to(self, name: str, after: Side, present: Present) -> Switch:
+    def _switch_to(self, name: str, after: Side, present: BeforeSwitch) -> Switch:
         machine, link, place = self._machine, self._link(name), f"{FLEET_DIRECTORY}/{name}"
         with machine.user.acting():
             folder = link.parent if link.parent.exists() else machine.home

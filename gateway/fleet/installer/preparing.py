@@ -11,16 +11,16 @@ from typing import Final
 import msgspec
 
 from gateway.config.zones import zone_of
-from gateway.disk.whole import UNFINISHED, replace_file
+from gateway.disk.whole import replace_file
 from gateway.fleet.errors import FleetError, UpdateRefused
 from gateway.fleet.identity import Identity
 from gateway.fleet.install_request import InstallRequest
-from gateway.fleet.installer.check import Checked
-from gateway.fleet.installer.health import Baseline, Look
-from gateway.fleet.installer.kind import KindOfUpdate, Present
+from gateway.fleet.installer.check import CheckResult
+from gateway.fleet.installer.health import Baseline, GatewaySnapshot
+from gateway.fleet.installer.kind import BeforeSwitch, KindOfUpdate
 from gateway.fleet.installer.machine import Machine
 from gateway.fleet.installer.record import Job, Record, Version, slot_of
-from gateway.fleet.installer.rules import NotNow, check_is_newer, check_needs, check_time
+from gateway.fleet.installer.rules import UpdatePostponed, check_is_newer, check_needs, check_time
 from gateway.fleet.installer.running_gateway import NoAnswer
 from gateway.fleet.joining import read_identity
 from gateway.fleet.manifest import Kind
@@ -33,7 +33,7 @@ MOVES_MAX: Final = 8  # from group to group in one go: plans may send a gateway 
 
 
 class Preparation:
-    """Methods raise `UpdateRefused`, `NotNow`, `SourceUnavailable`, other `GatewayError`s and `OSError`."""
+    """Methods raise `OSError` or a `GatewayError`, such as `UpdateRefused` and `UpdatePostponed`."""
 
     def __init__(self, machine: Machine, kinds: Mapping[Kind, KindOfUpdate]) -> None:
         self._machine: Final = machine
@@ -58,8 +58,7 @@ class Preparation:
             if group == identity.group:
                 return verified
             data = msgspec.json.encode(msgspec.structs.replace(identity, group=group))
-            new = locations.identity.with_name(locations.identity.name + UNFINISHED)
-            replace_file(machine.filesystem, locations.identity, new, data, mode=0o644)
+            replace_file(machine.filesystem, locations.identity, data, mode=0o644)
         raise UpdateRefused(f"the plans move {identity.gateway} from group to group without an end")
 
     def job_for(self, offer: Offer, verified: Verified, request: InstallRequest, record: Record) -> Job:
@@ -87,7 +86,7 @@ class Preparation:
         )
         look = self._look()
         if look is not None and look.cluster_trouble:
-            raise NotNow(look.cluster_trouble)
+            raise UpdatePostponed(look.cluster_trouble)
         return Job(version=version, switch=switch, attempt=request.attempt, baseline=Baseline.of(look))
 
     def job_for_undoing(self, kept: Version, *, attempt: int, by: str) -> Job:
@@ -105,14 +104,14 @@ class Preparation:
             reason=f"{by} said so",
         )
 
-    def _present(self, kept: Version | None) -> Present:
+    def _present(self, kept: Version | None) -> BeforeSwitch:
         try:
             checked = self._machine.checker.check(self._machine.python())
         except UpdateRefused as error:  # the update may be what mends it
-            checked = Checked(release=own_version(), errors=(str(error),))
-        return Present(identity=self._identity(), checked=checked, look=self._look(), kept=kept)
+            checked = CheckResult(release=own_version(), errors=(str(error),))
+        return BeforeSwitch(identity=self._identity(), checked=checked, look=self._look(), kept=kept)
 
-    def _time_zone(self, checked: Checked) -> str | None:
+    def _time_zone(self, checked: CheckResult) -> str | None:
         """Of a configuration with faults: as it was when the gateway last ran."""
         if checked.errors:
             with self._machine.user.acting(), contextlib.suppress(FleetError):
@@ -128,7 +127,7 @@ class Preparation:
             )
         return identity
 
-    def _look(self) -> Look | None:
+    def _look(self) -> GatewaySnapshot | None:
         try:
             return self._machine.gateway.look()
         except NoAnswer:

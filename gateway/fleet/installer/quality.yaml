@@ -1,7 +1,7 @@
 # What the installer can do, and what proves it. done: proven by the tests named; todo: missing;
 # exempt: left out on purpose, with the reason. The documentation claims nothing beyond `done`.
 protocol: updates on a gateway, see docs/fleet-updates.md
-stack: {status: done, how: "own steps over one record, see docs/development/fleet-installer.md"}
+stack: {status: done, how: "own steps over one record, see docs/development/fleet.md"}
 
 before the switch:
   bad input is refused by name: {status: done, proof: [tests/fleet/installer/test_refusals.py]}

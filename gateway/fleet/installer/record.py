@@ -10,7 +10,7 @@ from typing import Final, Literal, TypeAlias
 import msgspec
 
 from gateway.disk.filesystem import FileSystem
-from gateway.disk.whole import UNFINISHED, WholeFile, replace_file
+from gateway.disk.whole import WholeFile, replace_file
 from gateway.fleet.errors import FleetError
 from gateway.fleet.install_request import InstallerStatus, InstallRequest
 from gateway.fleet.installer.health import Baseline
@@ -158,4 +158,4 @@ class RecordFile:
         """Write `status.json`, unless it says so already. Raises `OSError`."""
         data, path = msgspec.json.encode(record.status()), self._status
         if not path.exists() or path.read_bytes() != data:
-            replace_file(self._filesystem, path, path.with_name(path.name + UNFINISHED), data, mode=0o644)
+            replace_file(self._filesystem, path, data, mode=0o644)

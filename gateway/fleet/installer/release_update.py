@@ -7,8 +7,8 @@ from typing import Final
 
 from gateway.fleet.errors import UpdateRefused
 from gateway.fleet.installer.checker import refuse_faults
-from gateway.fleet.installer.health import Look
-from gateway.fleet.installer.kind import KindOfUpdate, Present, UpdateFailed
+from gateway.fleet.installer.health import GatewaySnapshot
+from gateway.fleet.installer.kind import BeforeSwitch, KindOfUpdate, UpdateFailed
 from gateway.fleet.installer.machine import Machine
 from gateway.fleet.installer.record import Side, Switch, Version
 from gateway.fleet.installer.running_gateway import NoAnswer
@@ -23,7 +23,7 @@ class ReleaseUpdate(KindOfUpdate):
         self._machine: Final = machine
         self._releases: Final = machine.releases
 
-    def prepare(self, manifest: Manifest, present: Present) -> Switch:
+    def prepare(self, manifest: Manifest, present: BeforeSwitch) -> Switch:
         """As `KindOfUpdate.prepare`."""
         running = self._running()
         tree = self._machine.unpack(manifest).digest
@@ -36,7 +36,7 @@ class ReleaseUpdate(KindOfUpdate):
             running.base, [*(one for one in running.drivers if one != replaced), tree], present
         )
 
-    def prepare_undoing(self, kept: Version, present: Present) -> Switch:
+    def prepare_undoing(self, kept: Version, present: BeforeSwitch) -> Switch:
         """As `KindOfUpdate.prepare_undoing`. Drivers and releases that came since then stay."""
         running, before = self._running(), kept.switch.before.trees
         if running is None or not before:
@@ -61,7 +61,7 @@ class ReleaseUpdate(KindOfUpdate):
             pass
         self._machine.gateway.restart()
 
-    def absence(self, switch: Switch, look: Look | None) -> str:
+    def absence(self, switch: Switch, look: GatewaySnapshot | None) -> str:
         """As `KindOfUpdate.absence`."""
         release, state = switch.after.target or None, self._releases.state()
         if state.current != release:
@@ -91,7 +91,7 @@ class ReleaseUpdate(KindOfUpdate):
         current = self._releases.state().current
         return None if current is None else self._releases.describe(current)
 
-    def _switch_to(self, base: str, drivers: Sequence[str], present: Present) -> Switch:
+    def _switch_to(self, base: str, drivers: Sequence[str], present: BeforeSwitch) -> Switch:
         machine = self._machine
         release = self._releases.prepare(
             machine.store.tree(base), [machine.store.tree(one) for one in drivers]

@@ -15,7 +15,7 @@ from gateway.fleet.rollout import Policy, Rollout
 from gateway.fleet.schedule import is_open, waiting_reason
 
 
-class NotNow(FleetError):
+class UpdatePostponed(FleetError):
     """Nothing is wrong with the update, and nothing was changed. It is tried again later."""
 
 
@@ -46,7 +46,7 @@ def check_time(policy: Policy, request: InstallRequest, now_ms: int, zone: tzinf
     if request.by:
         policy = msgspec.structs.replace(policy, windows=())
     if not is_open(policy, now_ms, zone):
-        raise NotNow(waiting_reason(policy, now_ms, zone))
+        raise UpdatePostponed(waiting_reason(policy, now_ms, zone))
 
 
 def check_needs(needs: Needs, release: str) -> None:

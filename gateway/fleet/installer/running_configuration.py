@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from gateway.fleet.installer.health import Look
+from gateway.fleet.installer.health import GatewaySnapshot
 from gateway.fleet.installer.machine import Machine
 from gateway.fleet.installer.record import Switch
 
@@ -23,7 +23,7 @@ class RunningConfiguration:
         else:
             self._machine.gateway.reload()
 
-    def absence(self, switch: Switch, look: Look | None) -> str:
+    def absence(self, switch: Switch, look: GatewaySnapshot | None) -> str:
         """As `KindOfUpdate.absence`."""
         if look is None or look.configuration == switch.after.configuration:
             return ""

@@ -6,7 +6,6 @@ import http.client
 import os
 import signal
 import socket
-import struct
 import subprocess
 from collections.abc import Sequence
 from typing import Final, TypeVar
@@ -15,12 +14,12 @@ from urllib.parse import urlencode
 import msgspec
 
 from gateway.api.answers import Refusal
-from gateway.api.control_socket import SOCKET
+from gateway.api.control_socket import SOCKET, process_behind
 from gateway.api.updates import FIRMWARE_PATH, RESTART_PATH
 from gateway.core.firmware import FirmwareState
 from gateway.fleet.errors import FleetError
 from gateway.fleet.gateway_user import GatewayUser
-from gateway.fleet.installer.health import Look, UplinkLook
+from gateway.fleet.installer.health import GatewaySnapshot, UplinkLook
 from gateway.fleet.local_socket import Question
 from gateway.fleet.locations import Locations
 from gateway.terminal.http_client import SocketConnection
@@ -29,7 +28,6 @@ RESTART_SERVICE: Final = ("systemctl", "restart", "--no-block", "edge-gateway.se
 ANSWER_S: Final = 10.0
 ANSWER_BYTES_MAX: Final = 256_000_000  # a million tags
 COMMAND_S: Final = 60.0
-_PEER: Final = struct.Struct("3i")  # unix(7), SO_PEERCRED: pid, uid, gid
 
 T = TypeVar("T")
 
@@ -97,11 +95,11 @@ class RunningGateway:
         self._user: Final = user
         self._pid = 0  # of who answered last
 
-    def look(self) -> Look:
+    def look(self) -> GatewaySnapshot:
         """How it is now."""
         points = self._ask("GET", "/v1/points", _Points).points
         status = self._ask("GET", "/v1/status", _Status)
-        return Look(
+        return GatewaySnapshot(
             pid=self._pid,
             started=status.started,
             configuration=status.config_version,
@@ -132,7 +130,7 @@ class RunningGateway:
                 agent.makefile("rb").readline(ANSWER_BYTES_MAX)
             except OSError:
                 return None
-            return int(_PEER.unpack(agent.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _PEER.size))[0])
+            return process_behind(agent)[0]
 
     def firmware(self, device: str) -> FirmwareState:
         """What a board runs, and how far its update is."""
@@ -170,8 +168,7 @@ class RunningGateway:
         try:
             with self._user.acting():
                 connection.connect()
-            peer = connection.sock.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _PEER.size)
-            pid, uid, _ = _PEER.unpack(peer)
+            pid, uid = process_behind(connection.sock)
             if uid != self._user.uid or pid <= 0:
                 raise NoAnswer(f"{self._socket}: found a process of user {uid}, expected the gateway")
             connection.request(method, target)

@@ -14,7 +14,7 @@ from typing import Any, Final
 import msgspec
 
 from gateway.core.errors import GatewayError
-from gateway.fleet.installer.health import Look, Verdict, Watch, patience_for
+from gateway.fleet.installer.health import GatewaySnapshot, Verdict, Watch, patience_for
 from gateway.fleet.installer.kind import KindOfUpdate, UpdateFailed
 from gateway.fleet.installer.machine import Machine
 from gateway.fleet.installer.progress import Progress
@@ -162,7 +162,7 @@ class Steps:
             machine.sleep(min(max(LOOK_S, took_s / LOOKING_SHARE), LOOK_S_MAX))
         return None
 
-    def _look(self) -> tuple[Look | None, str]:
+    def _look(self) -> tuple[GatewaySnapshot | None, str]:
         try:
             return self._machine.gateway.look(), ""
         except NoAnswer as error:

@@ -13,10 +13,10 @@ import msgspec
 
 from gateway.core.formats import FORMATS
 from gateway.disk.filesystem import RealFileSystem
-from gateway.disk.whole import UNFINISHED, replace_file
+from gateway.disk.whole import replace_file
 from gateway.fleet.errors import FleetError, UpdateRefused
 from gateway.fleet.gateway_user import GatewayUser
-from gateway.fleet.installer.health import Baseline, Look, Watch
+from gateway.fleet.installer.health import Baseline, GatewaySnapshot, Watch
 from gateway.fleet.installer.running_gateway import NoAnswer, RunningGateway
 from gateway.fleet.locations import Locations
 
@@ -56,7 +56,7 @@ class SealedImage:
             (self._trial, msgspec.json.encode(_Trial(bootname, Baseline.of(look)))),
             (self._formats, f"EDGE_GATEWAY_FORMATS={formats}\n".encode()),
         ):
-            replace_file(RealFileSystem(), path, path.with_name(path.name + UNFINISHED), data, mode=0o600)
+            replace_file(RealFileSystem(), path, data, mode=0o600)
 
     def confirm(self, *, healthy_s: float, patience_s: float) -> str:
         """Mark the slot that runs. A new image is watched first. Returns why it is bad, if it is."""
@@ -78,7 +78,7 @@ class SealedImage:
                 return verdict.fault
             time.sleep(LOOK_S)
 
-    def _look(self) -> tuple[Look | None, str]:
+    def _look(self) -> tuple[GatewaySnapshot | None, str]:
         try:
             return self._gateway.look(), ""
         except NoAnswer as error:

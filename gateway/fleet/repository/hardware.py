@@ -8,19 +8,15 @@ from collections.abc import Iterator
 from typing import Any, Final
 from urllib.parse import unquote, unquote_to_bytes
 
+import pkcs11
 from cryptography.hazmat.primitives.asymmetric import ed25519
 from cryptography.hazmat.primitives.asymmetric.types import PublicKeyTypes
 from cryptography.hazmat.primitives.asymmetric.utils import encode_dss_signature
 from cryptography.hazmat.primitives.serialization import load_der_public_key
+from pkcs11.util.ec import encode_ec_public_key
 from securesystemslib.signer import Key, SecretsHandler, Signature, Signer, SSlibKey
 
 from gateway.fleet.errors import FleetError
-
-try:
-    import pkcs11
-    from pkcs11.util.ec import encode_ec_public_key
-except ImportError:
-    raise FleetError("keys in hardware need python-pkcs11: pip install 'edge-gateway[pkcs11]'") from None
 
 EXAMPLE: Final = "pkcs11:token=fleet;object=maps?module-path=/usr/lib/x86_64-linux-gnu/opensc-pkcs11.so"
 _ED25519_BYTES: Final = 32

@@ -1,7 +1,7 @@
 # What the tools for a repository can do, and what proves it. done: proven by the tests named; todo: missing;
 # exempt: left out on purpose, with the reason. The documentation claims nothing beyond `done`.
 protocol: The Update Framework 1.0, repository with consistent snapshots
-stack: {status: done, how: "the metadata API of python-tuf, see docs/development/fleet-trust.md"}
+stack: {status: done, how: "the metadata API of python-tuf, see docs/development/fleet.md"}
 
 publishing:
   each kind is added and published: {status: done, proof: [tests/fleet/trust/test_publishing.py, tests/fleet/trust/test_manual.py]}

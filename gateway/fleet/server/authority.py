@@ -26,7 +26,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from gateway.api import certificates
 from gateway.disk.filesystem import RealFileSystem
-from gateway.disk.whole import UNFINISHED, replace_file
+from gateway.disk.whole import replace_file
 from gateway.fleet.errors import FleetError
 from gateway.fleet.identity import Member
 from gateway.fleet.pairing.tls import fleet_context
@@ -40,7 +40,7 @@ _CLOCK_BEHIND_S: Final = 2 * DAY_S  # that of another member may be
 _FILES: Final = (certificates.AUTHORITY, certificates.AUTHORITY_KEY)
 
 
-class Holder(msgspec.Struct, frozen=True, kw_only=True):
+class CertificateSubject(msgspec.Struct, frozen=True, kw_only=True):
     """What a gateway's certificate says. Times are seconds since 1970."""
 
     gateway: str
@@ -53,10 +53,10 @@ class Holder(msgspec.Struct, frozen=True, kw_only=True):
         return not self.begins_s <= now_s < self.ends_s - RENEW_BEFORE_S
 
 
-def holder_of(certificate: bytes) -> Holder:
+def holder_of(certificate: bytes) -> CertificateSubject:
     """`certificate`: DER, verified by TLS."""
     found = x509.load_der_x509_certificate(certificate)
-    return Holder(
+    return CertificateSubject(
         gateway=str(found.subject.get_attributes_for_oid(NameOID.COMMON_NAME)[0].value),
         signing_key=found.public_key().public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo).decode(),
         begins_s=found.not_valid_before_utc.timestamp(),
@@ -153,7 +153,7 @@ def _write_copies(directory: Path, files: dict[str, bytes]) -> None:
         path = directory / name
         if not path.exists() or path.read_bytes() != data:
             (directory / certificates.SELF_MADE).unlink(missing_ok=True)  # another authority signed it
-            replace_file(RealFileSystem(), path, path.with_name(name + UNFINISHED), data, mode=0o600)
+            replace_file(RealFileSystem(), path, data, mode=0o600)
 
 
 def _time(seconds: float) -> datetime.datetime:

@@ -18,7 +18,7 @@ from gateway.fleet.report import Orders, Report
 from gateway.fleet.rollout import GroupPlan
 from gateway.fleet.server.fleet_state import FleetState
 from gateway.fleet.server.overview import overview
-from gateway.fleet.server.progress import Now, RolloutProgress, RolloutRecord, Turn
+from gateway.fleet.server.progress import BothClocks, GatewayProgress, RolloutProgress, RolloutRecord
 from gateway.fleet.server.records import RecordStore, next_write
 from gateway.fleet.server.registry import Contact
 from gateway.fleet.server.views import AuditLine, FleetView, GatewayFilter, RolloutEvent, RolloutEventKind
@@ -65,7 +65,9 @@ class Coordinator:
         for key, data in (await self._store.load("rollouts/")).items():
             prefix = f"turns/{key.removeprefix('rollouts/')}/"
             stored = await self._store.load(prefix)
-            turns = {name.removeprefix(prefix): decode(turn, type=Turn) for name, turn in stored.items()}
+            turns = {
+                name.removeprefix(prefix): decode(turn, type=GatewayProgress) for name, turn in stored.items()
+            }
             record = decode(data, type=RolloutRecord)
             noted[record.rollout.number] = record
             state.rollouts[record.rollout.number] = RolloutProgress(record, turns, now)
@@ -282,8 +284,8 @@ class Coordinator:
             self._is_changed = False
             self._changed()
 
-    def _now(self) -> Now:
-        return Now(self._clock.wall_ns() // 1_000_000, self._clock.monotonic_ns() / 1e9)
+    def _now(self) -> BothClocks:
+        return BothClocks(self._clock.wall_ns() // 1_000_000, self._clock.monotonic_ns() / 1e9)
 
 
 def _why(question: Question) -> str:

@@ -11,7 +11,7 @@ from gateway.fleet.errors import FleetError
 from gateway.fleet.manifest import KINDS
 from gateway.fleet.report import UNDER_WAY, Orders, Permit, Report, Update
 from gateway.fleet.rollout import GroupPlan, Rollout
-from gateway.fleet.server.progress import Now, RolloutProgress, RolloutRecord
+from gateway.fleet.server.progress import BothClocks, RolloutProgress, RolloutRecord
 from gateway.fleet.server.registry import Registry
 
 ASK_AGAIN_S_MAX: Final = 120  # while a gateway waits for its turn, or has it
@@ -20,7 +20,7 @@ ASK_AGAIN_S_MAX: Final = 120  # while a gateway waits for its turn, or has it
 class FleetState:
     """All that the fleet server knows."""
 
-    def __init__(self, started: Now) -> None:
+    def __init__(self, started: BothClocks) -> None:
         self.started: Final = started
         self.registry: Final = Registry()
         self.rollouts: Final[dict[int, RolloutProgress]] = {}
@@ -48,7 +48,7 @@ class FleetState:
 
     # Plans
 
-    def set_plans(self, plans: Mapping[str, GroupPlan], now: Now) -> None:
+    def set_plans(self, plans: Mapping[str, GroupPlan], now: BothClocks) -> None:
         """Begin the roll-outs that are new, and end those that newer ones have replaced."""
         self.plans = plans
         planned: dict[int, tuple[Rollout, list[str]]] = {}
@@ -100,13 +100,13 @@ class FleetState:
         for progress in self.rollouts_of(report.group):
             yield progress, said.get(progress.record.rollout.number)
 
-    def take(self, report: Report, now: Now, *, by_stick: bool) -> None:
+    def take(self, report: Report, now: BothClocks, *, by_stick: bool) -> None:
         """Note how far a gateway is. Of a stick only results count: no further report will follow soon."""
         for progress, update in self.updates_of(report):
             if update is not None and not (by_stick and update.phase in UNDER_WAY):
                 progress.reported(report.gateway, update, now)
 
-    def orders(self, report: Report, now: Now) -> Orders:
+    def orders(self, report: Report, now: BothClocks) -> Orders:
         """One update at a time. Gives a turn where one is due."""
         gateway = report.gateway
         start: list[Permit] = []
@@ -145,7 +145,7 @@ class FleetState:
         phases = {"fetching" if update is None else update.phase for _, update in self.updates_of(report)}
         return bool(phases & {"fetching", "waiting"}) or not phases & {"ready", *UNDER_WAY}
 
-    def _later_turns(self, report: Report, now: Now) -> dict[int, int]:
+    def _later_turns(self, report: Report, now: BothClocks) -> dict[int, int]:
         """Of roll-outs that a gateway has yet to fetch, and whose stage has no room for it."""
         turns: dict[int, int] = {}
         for progress, update in self.updates_of(report):
@@ -168,7 +168,7 @@ class FleetState:
                 return f"{other} of its cluster is being updated"
         return ""
 
-    def obstacle_to_return(self, report: Report, progress: RolloutProgress, now: Now) -> str:
+    def obstacle_to_return(self, report: Report, progress: RolloutProgress, now: BothClocks) -> str:
         """Members of a cluster return in the order of their names. One that is silent holds nobody up."""
         for other in self.registry.fellow_members(report):
             is_first = other < report.gateway and progress.outcome(other) in {"kept", "under way"}
@@ -176,7 +176,7 @@ class FleetState:
                 return f"{other} of its cluster returns first"
         return ""
 
-    def silence_s(self, gateway: str, now: Now) -> float:
+    def silence_s(self, gateway: str, now: BothClocks) -> float:
         """Since its last report, or since the server started."""
         return now.running_s - self.registry.heard_s.get(gateway, self.started.running_s)
 
@@ -188,7 +188,7 @@ class FleetState:
         )
 
 
-def _replace(progress: RolloutProgress, now: Now) -> None:
+def _replace(progress: RolloutProgress, now: BothClocks) -> None:
     outcomes = {outcome: count for outcome, count in progress.outcomes.items() if count}
     progress.record = replace(progress.record, course="replaced", since_ms=now.wall_ms, outcomes=outcomes)
     for gateway in tuple(progress.turns):

@@ -10,12 +10,13 @@ import asyncio
 import contextlib
 import os
 import ssl
-from collections.abc import Callable, Coroutine, Iterator
+from collections.abc import Coroutine, Iterator
 from email.utils import formatdate
 from typing import Any, Final, Protocol, cast
 
 import msgspec
 
+from gateway.core.tasks import Launch
 from gateway.fleet.report import REPORT_BYTES_MAX
 from gateway.fleet.server.http_messages import (
     BadRequest,
@@ -103,7 +104,7 @@ class HttpsServer:
         self,
         context: ssl.SSLContext,
         routes: Routes,
-        launch: Callable[[str, Coroutine[Any, Any, None]], None],
+        launch: Launch,
         limits: Limits,
     ) -> None:
         """`launch`: as `Supervisor.launch`."""

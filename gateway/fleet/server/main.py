@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import gc
-import importlib.util
 import resource
 import signal
 from pathlib import Path
@@ -12,7 +11,6 @@ from typing import Final
 
 from gateway.aio.clock import SystemClock
 from gateway.aio.loop import run
-from gateway.fleet.errors import FleetError
 from gateway.fleet.locations import Locations
 from gateway.status.logs import set_up_logs
 
@@ -21,8 +19,6 @@ DESCRIPTORS: Final = 16_384  # for each connection one, and one for the file tha
 
 def serve_fleet(state: Path) -> None:
     """Until SIGTERM or SIGINT. Raises `FleetError`."""
-    if importlib.util.find_spec("spake2") is None:
-        raise FleetError("the fleet server needs the package spake2: pip install 'edge-gateway[fleet]'")
     from gateway.fleet.server.process import ServerProcess
 
     set_up_logs(level="INFO")

@@ -6,11 +6,11 @@ from collections import Counter
 from collections.abc import Iterator
 from typing import Final
 
-from gateway.core.figures import duration
+from gateway.core.figures import counted, duration
 from gateway.fleet.identity import Member
 from gateway.fleet.report import FAILURES, Report, Update
 from gateway.fleet.server.fleet_state import FleetState
-from gateway.fleet.server.progress import Now, RolloutProgress, stage_size
+from gateway.fleet.server.progress import BothClocks, RolloutProgress, stage_size
 from gateway.fleet.server.views import (
     AwaitingApproval,
     Failure,
@@ -27,7 +27,7 @@ SILENT_S: Final = 2 * 3600  # a gateway that has not reported for so long is sho
 FAILURES_SHOWN: Final = 20
 
 
-def overview(state: FleetState, wanted: GatewayFilter, now: Now) -> FleetView:
+def overview(state: FleetState, wanted: GatewayFilter, now: BothClocks) -> FleetView:
     """Looks at each roll-out of each gateway once."""
     gateways = [_gateway(state, member, now) for member in state.registry.members.values()]
     members = [one for one in gateways if not one.is_shut_out]
@@ -79,7 +79,7 @@ def _awaiting(state: FleetState) -> Iterator[AwaitingApproval]:
 # Roll-outs
 
 
-def _rollout(state: FleetState, progress: RolloutProgress, now: Now) -> RolloutView:
+def _rollout(state: FleetState, progress: RolloutProgress, now: BothClocks) -> RolloutView:
     record, rollout = progress.record, progress.record.rollout
     is_replaced = record.course == "replaced"
     outcomes = Counter(record.outcomes) if is_replaced else progress.outcomes
@@ -116,7 +116,7 @@ def _rollout(state: FleetState, progress: RolloutProgress, now: Now) -> RolloutV
     )
 
 
-def _state_of(state: FleetState, progress: RolloutProgress, now: Now) -> tuple[RolloutState, str]:
+def _state_of(state: FleetState, progress: RolloutProgress, now: BothClocks) -> tuple[RolloutState, str]:
     record = progress.record
     if record.course == "returning":
         return "returned" if record.is_finished else "returning", record.reason
@@ -134,13 +134,13 @@ def _state_of(state: FleetState, progress: RolloutProgress, now: Now) -> tuple[R
         missing -= progress.outcomes["failed"] + progress.outcomes["returned"]
     if missing <= 0:
         return "running", "waits for those that are under way"
-    return "running", f"waits for {missing} more gateway{'s' * (missing != 1)} to keep it"
+    return "running", f"waits for {counted(missing, 'more gateway')} to keep it"
 
 
 # Gateways
 
 
-def _gateway(state: FleetState, member: Member, now: Now) -> GatewayView:
+def _gateway(state: FleetState, member: Member, now: BothClocks) -> GatewayView:
     contact = state.registry.contacts.get(member.gateway)
     is_silent = state.silence_s(member.gateway, now) > SILENT_S
     if contact is None:
@@ -165,7 +165,7 @@ def _gateway(state: FleetState, member: Member, now: Now) -> GatewayView:
     )
 
 
-def _updates(state: FleetState, report: Report, now: Now) -> Iterator[UpdateView]:
+def _updates(state: FleetState, report: Report, now: BothClocks) -> Iterator[UpdateView]:
     for progress, said in state.updates_of(report):
         rollout, turn = progress.record.rollout, progress.turns.get(report.gateway)
         update = said or Update(rollout=rollout.number, phase="waiting", reason="it has not seen it yet")

@@ -9,6 +9,7 @@ from collections.abc import Iterator, Mapping
 from typing import Final
 
 from gateway.aio.supervisor import Supervisor
+from gateway.aio.waiting import wait_at_most
 from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError, StorageError
 from gateway.disk.filesystem import RealFileSystem
@@ -127,7 +128,7 @@ class ServerProcess:
         found: ServerSettings | None = settings
         try:
             while found == settings and not self._is_stopped.is_set() and not work.done():
-                await _pause(self._tick_s, self._is_stopped)
+                await wait_at_most(self._tick_s, self._is_stopped)
                 found = self._settings_now()
         finally:
             is_over.set()
@@ -145,7 +146,7 @@ class ServerProcess:
                 await self._serve(settings, is_over)
             except (GatewayError, OSError) as error:
                 self._note(str(error))
-            await _pause(_TICKS_TO_RETRY * self._tick_s, is_over)
+            await wait_at_most(_TICKS_TO_RETRY * self._tick_s, is_over)
 
     async def _serve(self, settings: ServerSettings, is_over: asyncio.Event) -> None:
         async with open_records(
@@ -169,7 +170,7 @@ class ServerProcess:
                 self._trouble, self._stands_by_for = "it starts", 0
                 try:
                     while records.is_held and not is_over.is_set():
-                        await _pause(self._tick_s, is_over)
+                        await wait_at_most(self._tick_s, is_over)
                 finally:
                     self._server, self._actions.of_server = None, {}
             if not records.is_held:
@@ -193,9 +194,3 @@ class ServerProcess:
 
     async def _refuse(self, _question: Question) -> None:
         raise FleetError(f"this fleet server does not serve: {self._trouble}")
-
-
-async def _pause(seconds: float, unless: asyncio.Event) -> None:
-    with contextlib.suppress(TimeoutError):
-        async with asyncio.timeout(seconds):
-            await unless.wait()

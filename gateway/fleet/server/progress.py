@@ -21,7 +21,7 @@ Course: TypeAlias = Literal["running", "stopped", "returning", "replaced"]
 Outcome: TypeAlias = Literal["open", "under way", "kept", "failed", "returned"]
 
 
-class Now(NamedTuple):
+class BothClocks(NamedTuple):
     """Pauses and silence are measured in running time, so a clock that is set changes neither."""
 
     wall_ms: int
@@ -41,7 +41,7 @@ class RolloutRecord(msgspec.Struct, frozen=True, kw_only=True):
     outcomes: dict[Outcome, int] = {}  # once it is replaced, and its turns are forgotten
 
 
-class Turn(msgspec.Struct, frozen=True, kw_only=True):
+class GatewayProgress(msgspec.Struct, frozen=True, kw_only=True):
     """What the store keeps of one gateway in one roll-out."""
 
     outcome: Outcome
@@ -65,7 +65,7 @@ def stage_size(stage: str, gateways: int) -> int:
 class RolloutProgress:
     """`unsaved` names the gateways whose turns changed; whoever saves them empties it."""
 
-    def __init__(self, record: RolloutRecord, turns: dict[str, Turn], now: Now) -> None:
+    def __init__(self, record: RolloutRecord, turns: dict[str, GatewayProgress], now: BothClocks) -> None:
         self.record = record
         self.turns: Final = turns
         self.unsaved: Final[set[str]] = set()
@@ -83,13 +83,13 @@ class RolloutProgress:
         turn = self.turns.get(gateway)
         return "open" if turn is None else turn.outcome
 
-    def pause_left_s(self, now: Now) -> float | None:
+    def pause_left_s(self, now: BothClocks) -> float | None:
         """None outside the pause between two stages."""
         return None if self._pause_ends_s is None else max(0.0, self._pause_ends_s - now.running_s)
 
     # What gateways say
 
-    def reported(self, gateway: str, update: Update, now: Now) -> None:
+    def reported(self, gateway: str, update: Update, now: BothClocks) -> None:
         """Take over what a gateway says of itself. What it says of an earlier attempt is ignored."""
         turn = self.turns.get(gateway)
         has_begun = update.phase in UNDER_WAY or update.phase in {"kept", "returned", "failed"}
@@ -103,7 +103,7 @@ class RolloutProgress:
             return
         self._set(
             gateway,
-            Turn(
+            GatewayProgress(
                 outcome=outcome,
                 attempt=max(attempt, update.attempt),
                 phase=update.phase,
@@ -113,7 +113,7 @@ class RolloutProgress:
             now,
         )
 
-    def _outcome_of(self, update: Update, turn: Turn | None) -> Outcome | None:
+    def _outcome_of(self, update: Update, turn: GatewayProgress | None) -> Outcome | None:
         """None where the report changes nothing."""
         phase = update.phase
         if phase == "kept" or phase == "returned":
@@ -148,12 +148,14 @@ class RolloutProgress:
         begun = self.outcomes["kept"] + self.outcomes["under way"]
         return begun < stage_size(self.stages[self.record.stage], gateways)
 
-    def begin(self, gateway: str, now: Now) -> None:
+    def begin(self, gateway: str, now: BothClocks) -> None:
         """It is a gateway's turn."""
         turn = self.turns.get(gateway)
         attempt = 1 if turn is None else max(1, turn.attempt)
         self._set(
-            gateway, Turn(outcome="under way", attempt=attempt, phase="ready", since_ms=now.wall_ms), now
+            gateway,
+            GatewayProgress(outcome="under way", attempt=attempt, phase="ready", since_ms=now.wall_ms),
+            now,
         )
 
     def forget(self, gateway: str) -> None:
@@ -167,7 +169,7 @@ class RolloutProgress:
 
     # What time does
 
-    def fail_overdue(self, heard_s: dict[str, float], now: Now) -> None:
+    def fail_overdue(self, heard_s: dict[str, float], now: BothClocks) -> None:
         """Those that began, and are silent or stand still. `heard_s`: when each last reported."""
         policy = self.record.rollout.policy
         for gateway, began_s in tuple(self._began_s.items()):
@@ -181,7 +183,7 @@ class RolloutProgress:
             overdue = replace(turn, outcome="failed", reason=reason, since_ms=now.wall_ms, is_overdue=True)
             self._set(gateway, overdue, now)
 
-    def advance(self, gateways: int, now: Now) -> None:
+    def advance(self, gateways: int, now: BothClocks) -> None:
         """Begin the next stage once this one is complete and its pause is over; note the end."""
         record, outcomes = self.record, self.outcomes
         if record.course == "returning":
@@ -207,18 +209,18 @@ class RolloutProgress:
                 stage += 1  # 10 % of twenty gateways are fewer than the five before
             self.record = replace(self.record, stage=stage)
 
-    def _finish(self, *, is_finished: bool, now: Now) -> None:
+    def _finish(self, *, is_finished: bool, now: BothClocks) -> None:
         if is_finished != self.record.is_finished:
             self.record = replace(self.record, is_finished=is_finished, since_ms=now.wall_ms)
 
     # What people do
 
-    def stop(self, reason: str, now: Now) -> None:
+    def stop(self, reason: str, now: BothClocks) -> None:
         """No more gateways begin; those under way end their update. Raises `FleetError`."""
         self._expect("running")
         self._set_course("stopped", reason, now)
 
-    def resume(self, now: Now, *, retry: bool) -> None:
+    def resume(self, now: BothClocks, *, retry: bool) -> None:
         """Failures count from zero again. `retry`: those that failed try once more. Raises `FleetError`."""
         self._expect(*(("stopped", "running") if retry else ("stopped",)))
         self._set_course("running", "", now)
@@ -229,7 +231,7 @@ class RolloutProgress:
             elif turn.outcome == "failed":
                 self._set(gateway, replace(turn, is_excused=True), now)
 
-    def go_back(self, reason: str, now: Now) -> None:
+    def go_back(self, reason: str, now: BothClocks) -> None:
         """Gateways return to what they ran before. Raises `FleetError`."""
         self._expect("running", "stopped")
         if not self.record.rollout.policy.may_return:
@@ -245,13 +247,13 @@ class RolloutProgress:
             expected = " or ".join(courses)
             raise FleetError(f"roll-out {record.rollout.number} is {record.course}, expected {expected}")
 
-    def _set_course(self, course: Course, reason: str, now: Now) -> None:
+    def _set_course(self, course: Course, reason: str, now: BothClocks) -> None:
         self._pause_ends_s = None
         self.record = replace(
             self.record, course=course, reason=reason, since_ms=now.wall_ms, is_finished=False
         )
 
-    def _set(self, gateway: str, turn: Turn, now: Now) -> None:
+    def _set(self, gateway: str, turn: GatewayProgress, now: BothClocks) -> None:
         self.forget(gateway)
         self.turns[gateway] = turn
         self.outcomes[turn.outcome] += 1
@@ -262,7 +264,7 @@ class RolloutProgress:
             self._failures.add(gateway)
             self._stop_at_too_many_failures(now)
 
-    def _stop_at_too_many_failures(self, now: Now) -> None:
+    def _stop_at_too_many_failures(self, now: BothClocks) -> None:
         failures, allowed = len(self._failures), self.record.rollout.policy.failures_max
         if failures > allowed and self.record.course == "running":
             last = max(self._failures, key=lambda gateway: (self.turns[gateway].since_ms, gateway))
@@ -270,5 +272,5 @@ class RolloutProgress:
             self.stop(f"{last} failed{count}: {self.turns[last].reason}", now)
 
 
-def _counts_as_failure(turn: Turn) -> bool:
+def _counts_as_failure(turn: GatewayProgress) -> bool:
     return turn.outcome == "failed" and not turn.is_excused

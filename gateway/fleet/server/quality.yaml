@@ -1,7 +1,7 @@
 # What the fleet server and pairing can do, and what proves it. done: proven by the tests named; todo: missing;
 # exempt: left out on purpose, with the reason. The documentation claims nothing beyond `done`.
 protocol: "HTTP/1.1 (RFC 9110, 9112) over TLS 1.3 with certificates on both sides; SPAKE2; gRPC; Standard Webhooks"
-stack: {status: done, how: "own HTTP on OpenSSL; python-spake2; grpcio; see docs/development/fleet-server.md"}
+stack: {status: done, how: "own HTTP on OpenSSL; python-spake2; grpcio; see docs/development/fleet.md"}
 
 serving:
   ranges and entity tags, also with curl: {status: done, proof: [tests/fleet/server/test_https.py::test_ranges, tests/fleet/server/test_https.py::test_curl_fetches_resumes_and_checks_in]}

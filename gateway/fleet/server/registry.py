@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from gateway.fleet.errors import FleetError
 from gateway.fleet.identity import Member
 from gateway.fleet.report import Report
-from gateway.fleet.server.progress import Now
+from gateway.fleet.server.progress import BothClocks
 
 GATEWAYS_MAX: Final = 10_000
 NEIGHBOURS_MAX: Final = 64
@@ -57,7 +57,7 @@ class Registry:
         else:
             self.group_sizes[member.group] += 1
 
-    def set_contact(self, contact: Contact, now: Now | None = None) -> bool:
+    def set_contact(self, contact: Contact, now: BothClocks | None = None) -> bool:
         """Whether it is worth saving. Without `now` it comes from the store."""
         report = contact.report
         gateway, before = report.gateway, self.contacts.get(report.gateway)

@@ -16,7 +16,7 @@ from gateway.fleet.identity import Member
 from gateway.fleet.pairing.exchange import CONFIRMATION_PATH, HELLO_PATH, Confirmation, Hello
 from gateway.fleet.pairing.tls import CERTIFICATE_PATH
 from gateway.fleet.report import Report
-from gateway.fleet.server.authority import Authority, Holder, holder_of
+from gateway.fleet.server.authority import Authority, CertificateSubject, holder_of
 from gateway.fleet.server.coordinator import Coordinator
 from gateway.fleet.server.http_messages import JSON, Request, Response, refusal
 from gateway.fleet.server.https import Peer
@@ -56,7 +56,7 @@ class FleetRoutes:
         self._files: Final = files
         self._serves_anybody: Final = serves_anybody
         self._clock: Final = clock
-        self._holders: Final[dict[bytes, Holder]] = {}
+        self._holders: Final[dict[bytes, CertificateSubject]] = {}
         self._posts: Final[Counter[str]] = Counter()
 
     def each_second(self) -> None:
@@ -108,7 +108,7 @@ class FleetRoutes:
             return f"another gateway has taken the place of {holder.gateway}"
         return f"{holder.gateway} is shut out of this fleet" if member.is_shut_out else member
 
-    def _holder(self, peer: Peer) -> Holder:
+    def _holder(self, peer: Peer) -> CertificateSubject:
         holder = self._holders.get(peer.certificate)
         if holder is None:
             if len(self._holders) >= HOLDERS_MAX:

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final
 from msgspec.structs import replace
 
 from gateway.aio.supervisor import Supervisor
+from gateway.config.installing import what_to_install
 from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError
 from gateway.fleet.errors import FleetError
@@ -113,7 +114,7 @@ class FleetServer:
         try:
             from gateway.fleet.server.news_stream import NewsStream
         except ImportError as error:
-            self._note("stream", f"stream: found no {error.name}: pip install 'edge-gateway[storage]'")
+            self._note("stream", f"stream: {what_to_install(error.name) or error}")
             return
         self._stream = NewsStream(
             address, self._announcements.marks, self._authority, self._routes.member_behind

@@ -54,7 +54,7 @@ NOTE_TEXT: Final = (
 )
 
 
-class Cargo(msgspec.Struct, frozen=True):
+class RolloutExport(msgspec.Struct, frozen=True):
     """What a stick carries of one roll-out for one group or gateway."""
 
     recipient: str
@@ -69,7 +69,7 @@ class Exported(msgspec.Struct, frozen=True, kw_only=True):
     folder: Path
     publication: int
     expires_ms: int
-    cargo: tuple[Cargo, ...]
+    cargo: tuple[RolloutExport, ...]
     size_bytes: int  # of metadata and pieces, with those of earlier exports that are still of use
 
 
@@ -137,9 +137,9 @@ class _Offers:
     def paths(self) -> set[str]:
         return {path for verified in self._verified.values() for path in verified.files}
 
-    def whole(self, group: str) -> list[Cargo]:
+    def whole(self, group: str) -> list[RolloutExport]:
         return [
-            Cargo(
+            RolloutExport(
                 f"group {group}",
                 offer.rollout.title,
                 tuple(piece for manifest in offer.manifests for piece in self._pieces_of(manifest)),
@@ -148,7 +148,7 @@ class _Offers:
             for offer in self._verify(group, "", "").offers
         ]
 
-    def lacked_by(self, report: Report) -> list[Cargo]:
+    def lacked_by(self, report: Report) -> list[RolloutExport]:
         name = report.gateway
         verified = self._verify(report.group, report.machine, report.python)
         if name in verified.plan.moves:
@@ -158,11 +158,15 @@ class _Offers:
         for offer in verified.offers:
             title, manifest = offer.rollout.title, offer.manifest
             if is_installed(offer.rollout, report.installed):
-                cargo.append(Cargo(name, title, left_out="it is installed"))
+                cargo.append(RolloutExport(name, title, left_out="it is installed"))
             elif manifest is None or not has_part_for(manifest, name):
-                cargo.append(Cargo(name, title, left_out=offer.unfit or "it has nothing for this gateway"))
+                cargo.append(
+                    RolloutExport(name, title, left_out=offer.unfit or "it has nothing for this gateway")
+                )
             else:
-                cargo.append(Cargo(name, title, tuple(pieces_for_trees(manifest, name, trees, self._source))))
+                cargo.append(
+                    RolloutExport(name, title, tuple(pieces_for_trees(manifest, name, trees, self._source)))
+                )
         return cargo
 
     def _verify(self, group: str, machine: str, python: str) -> Verified:

@@ -1,7 +1,7 @@
 # What updates on a stick can do, and what proves it. done: proven by the tests named; todo: missing;
 # exempt: left out on purpose, with the reason. The documentation claims nothing beyond `done`.
 protocol: "a TUF repository as plain files on FAT or exFAT; reports signed with ECDSA P-256"
-stack: {status: done, how: "own; see docs/development/fleet-content.md"}
+stack: {status: done, how: "own; see docs/development/fleet.md"}
 
 updates:
   complete, or against a report: {status: done, proof: [tests/fleet/stick/test_carrying.py]}

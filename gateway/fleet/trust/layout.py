@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Final
 
 from gateway.disk.filesystem import RealFileSystem
-from gateway.disk.whole import UNFINISHED, replace_file
+from gateway.disk.whole import replace_file
 
 ROOT: Final = "root"
 TARGETS: Final = "targets"
@@ -56,7 +56,7 @@ def write_durably(path: Path, data: bytes, *, mode: int = 0o644) -> None:
     if path.is_file() and path.stat().st_size == len(data) and path.read_bytes() == data:
         return
     _make_folder(path.parent)
-    replace_file(RealFileSystem(), path, path.with_name(path.name + UNFINISHED), data, mode=mode)
+    replace_file(RealFileSystem(), path, data, mode=mode)
 
 
 def _make_folder(folder: Path) -> None:

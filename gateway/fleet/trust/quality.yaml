@@ -1,7 +1,7 @@
 # What a gateway verifies, and what proves it. done: proven by the tests named; todo: missing;
 # exempt: left out on purpose, with the reason. The documentation claims nothing beyond `done`.
 protocol: The Update Framework 1.0, client with consistent snapshots; HPKE (RFC 9180) for configurations
-stack: {status: done, how: "python-tuf and cryptography, see docs/development/fleet-trust.md"}
+stack: {status: done, how: "python-tuf and cryptography, see docs/development/fleet.md"}
 
 verifying:
   each attack of the specification, by server and by stick: {status: done, proof: [tests/fleet/trust/test_attacks.py]}

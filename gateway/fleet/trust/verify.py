@@ -5,13 +5,13 @@ from __future__ import annotations
 import contextlib
 import fcntl
 import hashlib
-import importlib.util
 import os
 import shutil
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Final
 
+from gateway.config.installing import what_to_install
 from gateway.fleet.errors import FleetError, UpdateRefused
 from gateway.fleet.source import Source
 from gateway.fleet.trust.layout import ROOT, TIMESTAMP_PATH, metadata_path, root_versions, write_durably
@@ -95,8 +95,8 @@ def root_fingerprint(root: bytes) -> str:
 
 def require_tuf() -> None:
     """Raises `FleetError` where the extra is not installed."""
-    if importlib.util.find_spec("tuf") is None:
-        raise FleetError("signed updates need python-tuf: pip install 'edge-gateway[fleet]'")
+    if advice := what_to_install("tuf"):
+        raise FleetError(advice)
 
 
 @contextlib.contextmanager

@@ -8,7 +8,7 @@ from urllib.parse import unquote
 
 from gateway.core.clock import Clock
 from gateway.management.wire import AccessNote
-from gateway.storage.applications.rare_log import EVERY_NS
+from gateway.storage.applications.rare_log import OnceAMinute
 
 KINDS_MAX: Final = 10_000  # of which it is remembered when they had a line
 
@@ -18,22 +18,15 @@ class AccessNotes:
 
     def __init__(self, clock: Clock) -> None:
         self.send: Callable[[AccessNote], None] = lambda _: None
-        self._clock: Final = clock
-        self._told: Final[dict[tuple[str, bool, str], tuple[int, int]]] = {}  # when, and how many since
+        self._lately: Final = OnceAMinute(clock, kinds_max=KINDS_MAX)
 
     def add(
         self, did: str, application: str, peer: str, *, name: str = "", whom: str = "", why_not: str = ""
     ) -> None:
         """`application`: empty where there is none; then `name` is what it calls itself."""
-        now_ns, kind = self._clock.monotonic_ns(), (did, bool(why_not), application)
-        told_ns, skipped = self._told.get(kind, (None, 0))
-        if told_ns is not None and now_ns - told_ns < EVERY_NS:
-            self._told[kind] = told_ns, skipped + 1
-            return
-        if len(self._told) >= KINDS_MAX:
-            del self._told[next(iter(self._told))]
-        self._told[kind] = now_ns, 0
-        self.send(AccessNote(application or name, address_of(peer), did, whom, why_not, skipped))
+        skipped = self._lately.admit((did, bool(why_not), application))
+        if skipped is not None:
+            self.send(AccessNote(application or name, address_of(peer), did, whom, why_not, skipped))
 
 
 def address_of(peer: str) -> str:

@@ -119,17 +119,17 @@ class Administration:
             raise Refused(409, f"there is an application {new.id} already")
         return answer(msgspec.structs.replace(self._view(application), secret=secret), 201)
 
-    async def _rotate(self, id_: str, wish: NewSecret) -> Answer:
+    async def _rotate(self, id_: str, asked: NewSecret) -> Answer:
         secret, now_ms = new_secret(), self._now_ms()
-        until_ms = now_ms + wish.keep_old_s * 1000
+        until_ms = now_ms + asked.keep_old_s * 1000
 
         def rotated(one: Application) -> Application:
             old = [
                 Secret(kept.digest, min(kept.until_ms or until_ms, until_ms))
                 for kept in one.secrets
-                if wish.keep_old_s and (not kept.until_ms or kept.until_ms > now_ms)
+                if asked.keep_old_s and (not kept.until_ms or kept.until_ms > now_ms)
             ]
-            generation = one.generation if wish.keep_old_s else one.generation + 1
+            generation = one.generation if asked.keep_old_s else one.generation + 1
             secrets = (Secret(digest_of(secret)), *old)[:SECRETS_MAX]
             return msgspec.structs.replace(one, secrets=secrets, generation=generation)
 
@@ -190,17 +190,17 @@ class Administration:
 
 
 def _changed(one: Application, change: ApplicationChange) -> Application:
-    wished = {
+    given = {
         name: value for name, value in msgspec.structs.asdict(change).items() if value is not msgspec.UNSET
     }
-    if not wished:
+    if not given:
         expected = ", ".join(field.name for field in msgspec.structs.fields(ApplicationChange))
         raise Refused(400, "found no change", expected=expected)
     return msgspec.structs.replace(
         one,
-        rights=checked(wished["may"]) if "may" in wished else one.rights,
-        until_ms=wished["until_ms"] or 0 if "until_ms" in wished else one.until_ms,
-        limits=_limits_of(msgspec.structs.asdict(one.limits) | wished),
+        rights=checked(given["may"]) if "may" in given else one.rights,
+        until_ms=given["until_ms"] or 0 if "until_ms" in given else one.until_ms,
+        limits=_limits_of(msgspec.structs.asdict(one.limits) | given),
     )
 
 

@@ -96,14 +96,25 @@ class Quotas:
             if self._copy.revision != revision:
                 revision = self._copy.revision
                 try:
-                    found = await self._count()
+                    await self._count_anew()
                 except StorageError as error:  # the index is made anew: what was counted last holds
                     _log.warning("what applications store is not counted", extra={"reason": str(error)})
-                else:
-                    for application in self._directory:
-                        usage = application.usage
-                        usage.keys, usage.stored_bytes = found.get(application.record.id, (0, 0))
             await asyncio.sleep(COUNT_EVERY_S)
+
+    async def _count_anew(self) -> None:
+        before = {one.record.id: (one.usage.keys, one.usage.stored_bytes) for one in self._directory}
+        found = await self._count()
+        for application in self._directory:
+            name, usage = application.record.id, application.usage
+            (keys, size), (keys_before, size_before) = found.get(name, (0, 0)), before.get(name, (0, 0))
+            usage.keys = _corrected(usage.keys, counted=keys, before=keys_before)
+            usage.stored_bytes = _corrected(usage.stored_bytes, counted=size, before=size_before)
+
+
+def _corrected(assumed: int, *, counted: int, before: int) -> int:
+    """What was let through during a count may be in it or not: the nearest figure that fits both."""
+    least, most = sorted((counted, counted + assumed - before))
+    return min(max(assumed, least), most)
 
 
 def _size_of(item: Item, details: Details) -> int:

@@ -52,7 +52,7 @@ _OLD_TOKENS: Final = ("invalid auth token", "user name is empty", "revision in h
 _NOT_SENT: Final = "failed to connect"  # as gRPC says it
 
 
-class TooMuch(GatewayError):
+class AnswerTooLarge(GatewayError):
     """An answer would be larger than `MESSAGE_BYTES_MAX`."""
 
 
@@ -111,7 +111,7 @@ class EtcdClient:
     async def ask(self, method: Method[Q, A], request: Q) -> A:
         """The answer to a request that may be repeated.
 
-        Raises `Refused`, `TooMuch`, `NoAnswer`, and a `Failure` where etcd is full or set to take less.
+        Raises `Refused`, `AnswerTooLarge`, `NoAnswer`, and a `Failure` where etcd is full or takes less.
         """
 
         async def once(channel: grpc.aio.Channel) -> A:
@@ -202,7 +202,7 @@ def _check(code: grpc.StatusCode, reason: str) -> None:
             field="request",
         )
     if code is grpc.StatusCode.RESOURCE_EXHAUSTED and "Received message larger" in reason:
-        raise TooMuch(reason)
+        raise AnswerTooLarge(reason)
     if code not in _ELSEWHERE and _BUSY not in reason:
         raise Refused(code, reason)
 

@@ -34,9 +34,9 @@ from gateway.storage.engines.etcd_client import (
     RANGE,
     REVOKE,
     TRANSACTION,
+    AnswerTooLarge,
     EtcdClient,
     Refused,
-    TooMuch,
 )
 from gateway.storage.engines.etcd_watch import follow
 from gateway.storage.engines.etcd_writes import (
@@ -93,7 +93,7 @@ class EtcdEngine:
             steps = [m.Step(range=m.RangeRequest(first=layout.changed)), m.Step(range=wanted)]
             try:
                 answer = await self._client.ask(TRANSACTION, m.TransactionRequest(then=steps))
-            except TooMuch:
+            except AnswerTooLarge:
                 if limit == 1:
                     raise
                 limit = max(1, limit // 4)

@@ -12,6 +12,7 @@ import msgspec
 from nats import errors
 from nats.aio.msg import Msg
 
+from gateway.core.clock import NS_PER_S
 from gateway.core.errors import GatewayError
 from gateway.storage.engine import NoAnswer
 from gateway.storage.engines.nats_link import Connection, NatsLink, Refused
@@ -21,7 +22,6 @@ SILENCE_S: Final = 4.0  # without a message that the leader has, until a new sub
 GONE_S: Final = 10.0  # that no server knows a stream, until it counts as deleted
 HEARTBEAT_S: Final = 30  # flow control wants one
 _MISSING: Final = 10059  # as the server's errors.json says it
-_NS: Final = 1_000_000_000
 
 
 class Gap(GatewayError):
@@ -205,7 +205,7 @@ class Subscription:
             "opt_start_seq": first,
             "ack_policy": "none",
             "flow_control": True,
-            "idle_heartbeat": HEARTBEAT_S * _NS,
+            "idle_heartbeat": HEARTBEAT_S * NS_PER_S,
             "num_replicas": 1,
             "mem_storage": True,
         }

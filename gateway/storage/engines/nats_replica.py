@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import logging
 from contextlib import aclosing
 from typing import Final
 
 import msgspec
 
+from gateway.aio.waiting import wait_at_most
 from gateway.cluster.store import Store
 from gateway.cluster.wire.commands import Request
 from gateway.core.errors import GatewayError
@@ -78,9 +78,7 @@ class StoreReplica:
     async def changed(self, wait_s: float) -> None:
         """Return with the next message, or after so long."""
         changed = self._changed
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(wait_s):
-                await changed.wait()
+        await wait_at_most(wait_s, changed)
 
     def _note(self, trouble: str) -> None:
         if trouble != self.trouble:

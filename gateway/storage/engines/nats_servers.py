@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import http.client
 import ssl
 from collections.abc import Awaitable, Callable, Sequence
@@ -12,6 +11,7 @@ from urllib.parse import urlsplit
 
 import msgspec
 
+from gateway.aio.waiting import wait_at_most
 from gateway.core.errors import GatewayError
 from gateway.storage.engine import NoAnswer
 from gateway.storage.engines.nats_link import PATIENCE_S
@@ -78,9 +78,7 @@ class ServerCheck:
     async def require(self) -> None:
         """Raises `GatewayError` where a server may forget what it confirmed."""
         if not self._is_decided.is_set():
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(PATIENCE_S):
-                    await self._is_decided.wait()
+            await wait_at_most(PATIENCE_S, self._is_decided)
             if not self._is_decided.is_set():
                 raise NoAnswer(self._trouble, may_have_happened=False)
         if self._trouble:

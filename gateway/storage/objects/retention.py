@@ -22,7 +22,7 @@ _version: Final = msgspec.msgpack.Decoder(Version).decode
 
 
 class Retention:
-    """Asked for every write: as `gateway.storage.writes.Replacing`."""
+    """Asked for every write: as `gateway.storage.writes.ObjectRetention`."""
 
     def __init__(self, copy: StoreCopy, *, clock: Clock, versions_max: int = VERSIONS_MAX) -> None:
         self._copy: Final = copy

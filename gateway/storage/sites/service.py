@@ -14,7 +14,7 @@ from typing import Final
 
 import msgspec
 
-from gateway.aio.listener import Connection, Limits, Listener, Over
+from gateway.aio.listener import Connection, Limits, Listener, Medium
 from gateway.aio.pump import Owner
 from gateway.aio.tls import TlsFiles, client_context, server_context
 from gateway.config.sites import SitesSection
@@ -104,7 +104,7 @@ class SitesService:
             int(port),
             accept=self._accept,
             clock=self._clock,
-            over=Over.TLS,
+            over=Medium.TLS,
             tls=server,
             limits=Limits(connections_max=CONNECTIONS_MAX),
         )

@@ -7,10 +7,10 @@ from __future__ import annotations
 
 import logging
 import ssl
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from functools import partial
 from pathlib import Path
-from typing import Final, TypeAlias
+from typing import Final
 
 import msgspec
 
@@ -19,12 +19,11 @@ from gateway.aio.pump import Pump
 from gateway.aio.tls import TlsFault, TlsFiles, client_context, digest
 from gateway.config.site import Site, UplinkSpec
 from gateway.core.errors import Problem
+from gateway.core.tasks import RunInThread
 from gateway.uplink.mqtt import sas
 from gateway.uplink.mqtt.config import BrokerUplink
 
 _log = logging.getLogger("gateway.uplink")
-
-RunInThread: TypeAlias = Callable[[Callable[[], None]], Awaitable[None]]
 
 
 class Access(msgspec.Struct, frozen=True):

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from gateway.aio.endpoint import Back, Backoff, Endpoint, Opener
+from gateway.aio.endpoint import Backoff, Endpoint, Opener, RestoredWhen
 from gateway.aio.tcp import TcpOpener
 from gateway.core.clock import Clock
 from gateway.core.driver import LinkState
@@ -26,7 +26,7 @@ def endpoint_of(name: str, model: BrokerUplink, opener: Opener, clock: Clock) ->
         clock=clock,
         open_timeout_s=model.connect_timeout_ns / 1e9,
         backoff=Backoff(first_s=model.backoff.min_ns / 1e9, limit_s=model.backoff.max_ns / 1e9),
-        back=Back.OWNER,
+        back=RestoredWhen.OWNER,
     )
 
 

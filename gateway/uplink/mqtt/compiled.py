@@ -132,7 +132,7 @@ def _finds(wider: str, other: str) -> bool:
 def _on_command(ports: UplinkPorts, uplink: MqttUplink, message: Message) -> None:
     def acknowledge() -> None:
         uplink.session.acknowledge(message)
-        uplink.wake()  # in one packet with the answer that follows
+        uplink.flush_soon()  # in one packet with the answer that follows
 
     ports.commands.on_message(
         CommandMessage(

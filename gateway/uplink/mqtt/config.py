@@ -10,6 +10,7 @@ import msgspec
 from pydantic import BeforeValidator, Field, GetCoreSchemaHandler, GetJsonSchemaHandler, model_validator
 from pydantic_core import CoreSchema, core_schema
 
+from gateway.config.certificate_keys import pair_problems
 from gateway.config.model import Model, defaults
 from gateway.config.models import Uplink
 from gateway.config.scalars import shown
@@ -243,9 +244,7 @@ class BrokerUplink(Uplink):
             for key in ("ca", "cert", "key_file"):
                 if getattr(self, key) is not None:
                     yield Problem((key,), f"{key} with {self.url}", "mqtts:// for TLS")
-        if (self.cert is None) != (self.key_file is None):
-            key, other = ("cert", "key_file") if self.key_file is None else ("key_file", "cert")
-            yield Problem((key,), f"{key} without {other}", "both or none of them")
+        yield from pair_problems(self)
         yield from self._cloud_problems()
         yield from traffic_problems(self.traffic, self.budget)
         if self.budget is not None:

@@ -5,11 +5,12 @@ from __future__ import annotations
 import logging
 from typing import Final, TypeAlias
 
+from gateway.core.clock import NS_PER_S
 from gateway.uplink.line import Line
 from gateway.uplink.mqtt.wire.outgoing import Entry
 from gateway.uplink.mqtt.wire.reasons import UNCLEAR, describe
 from gateway.uplink.mqtt.wire.session import ClientSession, State
-from gateway.uplink.pace import NS_PER_S, Pace
+from gateway.uplink.pace import Pace
 
 _log = logging.getLogger("gateway.uplink")
 

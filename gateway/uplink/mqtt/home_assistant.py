@@ -10,7 +10,7 @@ from gateway.config.site import Site
 from gateway.core.point import Layout
 from gateway.plan.rules import map_of
 from gateway.plan.subscriptions import kept_rule
-from gateway.translate.home_assistant import Entity, Home, discovery
+from gateway.translate.home_assistant import DiscoverySettings, Entity, discovery
 from gateway.translate.match import attributes_of
 from gateway.translate.payload import Format
 from gateway.translate.translator import TranslationMap, compile_map
@@ -25,7 +25,7 @@ def told(site: Site, layouts: Sequence[Layout], uplink: str) -> tuple[dict[str, 
     if not rules or not isinstance(model, MqttUplink):
         return {}, None
     listener = model.home_assistant
-    home = Home(
+    home = DiscoverySettings(
         prefix=listener.prefix, gateway=site.name, status_topic=model.status_topic(site.name, site.site)
     )
     commands = _command_topics(site, layouts, uplink)

@@ -95,8 +95,9 @@ class RecordSender:
         """Send at most so many of what is begun. How many went, their bytes, whether they are confirmed."""
         block, server = self._blocks[0], self._session.server
         entry, route = block.entry, block.route
-        qos, retain = min(route.qos, server.maximum_qos), route.retain and server.retain_available
-        retain &= entry.batch.cause is not Cause.HISTORY  # what is kept is what is true now
+        qos = route.qos if route.qos <= server.maximum_qos else server.maximum_qos  # noqa: FURB136 - quicker
+        # What is kept is what is true now.
+        retain = route.retain and server.retain_available and entry.batch.cause is not Cause.HISTORY
         waiting = block.messages[block.sent : block.sent + messages]
         if retain and route.live_first and (entry.is_historical or self._feed.is_behind):
             waiting = waiting[:1]

@@ -10,7 +10,7 @@ from typing import Any, Final, TypeAlias
 
 import msgspec
 
-from gateway.aio.alarm import Alarm
+from gateway.aio.deadline_timer import DeadlineTimer
 from gateway.aio.endpoint import Endpoint
 from gateway.core.bounded import Bound, Level
 from gateway.core.clock import Clock
@@ -120,6 +120,7 @@ class MqttUplink:
         self._password = password
         self._password_ends_ns = password_ends_ns
         self._is_catching_up = False
+        self._is_drained = False  # the outboxes had nothing, and none has called `wake` since
         self._announcements: Final = Announcements(tell_again)
         self._announcing: Final = announcing
         self._to_ask: list[Subscription] = []  # that the broker is still to be asked for
@@ -137,8 +138,8 @@ class MqttUplink:
         self._status_due_ns: int | None = None
         self._is_connected = False
         self._is_v5 = is_v5
-        self._alarm: Alarm | None = None  # to look at what is in flight
-        self._soon: Alarm | None = None  # to send what had to wait
+        self._alarm: DeadlineTimer | None = None  # to look at what is in flight
+        self._soon: DeadlineTimer | None = None  # to send what had to wait
 
     # Life
 
@@ -150,6 +151,7 @@ class MqttUplink:
     def connect_outboxes(self, lanes: Sequence[Sequence[Outbox]], routes: Routes) -> None:
         """What to send, the most urgent lane first, and what becomes of it."""
         self._records.routes = routes
+        self._is_drained = False
         self._feed.connect(lanes)
 
     def announce(self, wanted: Mapping[str, bytes], audience: Audience | None) -> None:
@@ -178,6 +180,11 @@ class MqttUplink:
 
     def wake(self) -> None:
         """An outbox has something: send it in this turn of the loop, once for all callers."""
+        self._is_drained = False
+        self.flush_soon()
+
+    def flush_soon(self) -> None:
+        """An answer or acknowledgement waits: send it in this turn of the loop, together with others."""
         if self._is_connected:
             self._turn.ask()
 
@@ -242,7 +249,7 @@ class MqttUplink:
         if len(self._replies) == REPLIES_MAX:
             self.counters.replies_dropped += 1
         self._replies.append((topic, payload, qos))
-        self.wake()
+        self.flush_soon()
 
     async def publish_document(self, topic: bytes, payload: bytes) -> str | None:
         """As `TakesDocuments.publish_document`."""
@@ -355,7 +362,7 @@ class MqttUplink:
         self._status_due_ns = now_ns if self._status_topic else None
         self.session.put_first(self._is_urgent)
         self._feed.online()
-        self._is_catching_up = True
+        self._is_catching_up, self._is_drained = True, False
         if self._alarm is not None:
             self._alarm.set(now_ns + LOOK_EVERY_NS)
 
@@ -394,6 +401,7 @@ class MqttUplink:
         if self._flow.is_used_up:
             self.endpoint.drop("the broker owes too many acknowledgements: connecting again")
             return
+        self._is_drained = False
         self._turn.send_now()
         if self._alarm is not None:
             self._alarm.set(now_ns + LOOK_EVERY_NS)
@@ -414,7 +422,7 @@ class MqttUplink:
         if not self._is_connected:
             return
         now_ns = self._clock.monotonic_ns()
-        if not self._send_answers(now_ns):
+        if not self._send_answers(now_ns) or (self._is_drained and not self.session.waiting):
             return
         messages, room_bytes = self._flow.budget(now_ns)
         if messages > 0 < room_bytes and self._is_urgent(self.session.next_waiting):
@@ -545,8 +553,10 @@ class MqttUplink:
         """Begin with the next records, with so many values; False when there is nothing to send."""
         entries = self._feed.take_some(values)
         if not entries:
-            if self._is_catching_up and not self._feed.is_behind:
-                self._is_catching_up = not self._caught_up()
+            if self._is_catching_up:
+                self._is_catching_up = self._feed.is_behind or not self._caught_up()
+            else:
+                self._is_drained = True
             return False
         self._is_catching_up |= entries[-1].is_historical
         self._records.begin(entries)

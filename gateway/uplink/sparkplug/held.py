@@ -22,12 +22,12 @@ HELD: Final = Bound(
     beyond="the oldest counts as delivered",
     lost="released",
     labels=("uplink",),
-    holds=("Held._entries",),
+    holds=("HeldDeliveries._entries",),
 )
 _IN_THE_JOURNAL: Final = Batch(layout=Layout(device="", scan="", points=()), values=(), received_ns=0)
 
 
-class Held:
+class HeldDeliveries:
     """Records in the order they were confirmed. With `hold_ns` 0 they count as delivered at once."""
 
     def __init__(self, hold_ns: int) -> None:

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Coroutine, Sequence
-from typing import Any, Final
+from collections.abc import Sequence
+from typing import Final
 
 from gateway.commands.dispatcher import REFUSED_AT_ONCE_MAX, command_spec, policy_of
 from gateway.config.site import Site
 from gateway.core.point import Layout
+from gateway.core.tasks import Launch
 from gateway.flow.judgement import Policy
 from gateway.flow.uplink import UplinkCommands
 from gateway.translate.command import Refusal
@@ -26,7 +27,7 @@ class MetricCommands:
         uplink: str,
         *,
         commands: UplinkCommands,
-        launch: Callable[[str, Coroutine[Any, Any, None]], None],
+        launch: Launch,
     ) -> None:
         self._uplink: Final = uplink
         self._commands: Final = commands

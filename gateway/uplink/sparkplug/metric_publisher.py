@@ -11,7 +11,7 @@ from gateway.core.point import Layout
 from gateway.core.quality import BAD, COMM_LOST
 from gateway.flow.outbox import Entry
 from gateway.uplink.set_aside import SetAside
-from gateway.uplink.sparkplug.newest import Newest
+from gateway.uplink.sparkplug.newest import NewestPublished
 from gateway.uplink.sparkplug.plant import Plant
 from gateway.uplink.sparkplug.wire.columns import BirthRow
 from gateway.uplink.sparkplug.wire.node import EdgeNode, Outgoing
@@ -33,11 +33,11 @@ class MetricPublisher:
         self._plant = plant
         self._clock = clock
         self._set_aside = set_aside
-        self._newest: Final = Newest()
+        self._newest: Final = NewestPublished()
 
     @property
     def owes_births(self) -> bool:
-        """Whether births are wanted once the backlog is through: see `Newest`."""
+        """Whether births are wanted once the backlog is through: see `NewestPublished`."""
         return self._newest.owes_births
 
     def births(self) -> Iterator[Outgoing]:

@@ -7,7 +7,7 @@ from gateway.flow.outbox import Entry, Outbox, Position
 _NEVER: Position = (0, 0)
 
 
-class Newest:
+class NewestPublished:
     """Remembers how new is what was said: by births, which say everything, and by live records that overtook.
 
     That a record comes from the journal alone does not make it old: it may be the last change there was.

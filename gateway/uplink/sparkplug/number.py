@@ -3,19 +3,18 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from pathlib import Path
-from typing import Final, TypeAlias
+from typing import Final
 
 from gateway.aio.endpoint import Opener
 from gateway.aio.pump import Pump
+from gateway.core.tasks import RunInThread
 from gateway.disk.filesystem import FileSystem
 from gateway.disk.number import NumberFile
 from gateway.uplink.sparkplug.wire.node import NUMBERS
 
 _log = logging.getLogger("gateway.uplink")
-
-RunInThread: TypeAlias = Callable[[Callable[[], None]], Awaitable[None]]
 
 
 class ConnectionNumber:

@@ -12,7 +12,7 @@ from collections import deque
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Final, TypeAlias
 
-from gateway.aio.alarm import Alarm
+from gateway.aio.deadline_timer import DeadlineTimer
 from gateway.aio.endpoint import Endpoint
 from gateway.core.bounded import Level
 from gateway.core.clock import Clock
@@ -38,7 +38,7 @@ from gateway.uplink.mqtt.wire.session import ClientSession, State
 from gateway.uplink.pace import Pace
 from gateway.uplink.send_scheduler import SendScheduler
 from gateway.uplink.set_aside import SetAside
-from gateway.uplink.sparkplug.held import Held
+from gateway.uplink.sparkplug.held import HeldDeliveries
 from gateway.uplink.sparkplug.metric_publisher import MetricPublisher, room
 from gateway.uplink.sparkplug.metrics import metrics_of, names_of
 from gateway.uplink.sparkplug.plant import Plant
@@ -115,14 +115,16 @@ class SparkplugUplink:
         self._line: Final = Line()
         self._connecting_ns = 0  # when CONNECT went
         self._asked_ns = 0  # when it began
-        self._teller: Final = MetricPublisher(node=node, plant=plant, clock=clock, set_aside=self._set_aside)
-        self._held: Final = Held(hold_ns)
+        self._publisher: Final = MetricPublisher(
+            node=node, plant=plant, clock=clock, set_aside=self._set_aside
+        )
+        self._held: Final = HeldDeliveries(hold_ns)
         self._refusal = ""
         self._looks = 0
         self._waiting_looks = 0  # of them without the primary host, on this connection
         self._turn: Final = SendScheduler(endpoint, self._send)
-        self._alarm: Alarm | None = None
-        self._ask_alarm: Alarm | None = None
+        self._alarm: DeadlineTimer | None = None
+        self._ask_alarm: DeadlineTimer | None = None
 
     # Life
 
@@ -337,9 +339,9 @@ class SparkplugUplink:
             if not self.node.is_host_doubtful:
                 self._held.release(now_ns)
             is_behind = self._feed.is_behind
-            self._out.extend((said, None) for said in self._teller.changes(is_behind=is_behind))
+            self._out.extend((said, None) for said in self._publisher.changes(is_behind=is_behind))
             self._looks += 1
-            if self._looks % ABOUT_EVERY_LOOKS == 0 and (said := self._teller.about()):
+            if self._looks % ABOUT_EVERY_LOOKS == 0 and (said := self._publisher.about()):
                 self._out.append((said, None))
         if self._has_more_brokers and self.node.waits_for:
             self._waiting_looks += 1
@@ -412,7 +414,7 @@ class SparkplugUplink:
 
     def _begin_births(self) -> None:
         self._feed.send_again(self._held.host(self.node.host_since))
-        self._births = self._teller.births()
+        self._births = self._publisher.births()
 
     def _next_birth(self) -> int | None:
         """One more to `_out`: its size, 0 after the last one; None where the broker takes none so large."""
@@ -442,12 +444,12 @@ class SparkplugUplink:
             return False
         entry = self._feed.take()
         if entry is None:
-            if self._teller.owes_births and not self._feed.is_behind:
+            if self._publisher.owes_births and not self._feed.is_behind:
                 self.node.renew()
                 self.wake()
             return False
         try:
-            for said in self._teller.record(entry, self._packet_max()):
+            for said in self._publisher.record(entry, self._packet_max()):
                 self._out.append((said, None))
         except Exception as error:  # noqa: BLE001 - one record that cannot be said must not silence the next
             self._set_aside.unsaid(entry, error)

@@ -17,6 +17,7 @@ import canopen
 def main() -> None:
     """Answers each line with one of JSON."""
     role, channel, sheet, number = sys.argv[1:]
+    canopen.sdo.SdoClient.RESPONSE_TIMEOUT = 30  # 0.3 s are too few for a busy machine
     network = canopen.Network()
     network.connect(interface="slcan", channel=channel, sleep_after_open=0, ttyBaudrate=115200)
     found: list[Any] = []

@@ -9,6 +9,7 @@ from contextlib import closing
 
 import can
 import pytest
+import serial
 from can.interfaces.udp_multicast.utils import pack_message
 
 from drivers.can.bus.adapter_readers import BLOCK_MAX, DatagramReader, MessageReader, SerialReader
@@ -21,7 +22,6 @@ class Port:
 
     def __init__(self) -> None:
         self._out, self._in = os.pipe()
-        self.in_waiting = 4096
 
     def fileno(self) -> int:
         return self._out
@@ -63,6 +63,14 @@ def test_a_damaged_line_of_a_serial_adapter_costs_only_itself(port: Port) -> Non
         port.say(b"t12320102\r" + line + b"\rz\r\a\rV1013\rF00\rt12420304\r")
         assert [frame[:2] for frame in reader.read(1)] == [(0x123, b"\1\2"), (0x124, b"\3\4")], line
         assert reader.unreadable == count, line
+
+
+def test_an_adapter_behind_tcp_gives_all_frames_at_once() -> None:
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        port = serial.serial_for_url(f"socket://127.0.0.1:{server.getsockname()[1]}")
+        with closing(port), server.accept()[0] as adapter:
+            adapter.sendall(b"t12320102\rt12420304\r")
+            assert [frame[0] for frame in SerialReader(port).read(60)] == [0x123, 0x124]
 
 
 def test_a_line_may_come_in_pieces(port: Port) -> None:

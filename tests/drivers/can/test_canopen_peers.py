@@ -39,6 +39,8 @@ devices:
     link: bus
     node: 5
     eds: drive.eds
+    heartbeat: 3s
+    sdo_timeout: 10s
     tags:
       name: {{at: eds:Manufacturer device name, type: string, scan: fast}}
       status: {{at: eds:Statusword, scan: fast}}

@@ -57,6 +57,7 @@ def is_same(found, expected):
     return math.isclose(found, expected, rel_tol=1e-12, abs_tol=1e-9)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("file", FILES, ids=lambda one: one.name)
 def test_values_and_frames_are_those_of_cantools(file):
     peers = cantools_messages(file)

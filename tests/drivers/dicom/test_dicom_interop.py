@@ -27,10 +27,12 @@ def _peers() -> None:
     require("ip")
 
 
+@pytest.mark.long
 def test_every_transfer_syntax_passes_unchanged(tmp_path: Path) -> None:
     run_apart(storage.every_transfer_syntax, tmp_path)
 
 
+@pytest.mark.long
 def test_who_may_call_and_who_is_turned_away(tmp_path: Path) -> None:
     run_apart(associations.who_may_call, tmp_path)
 
@@ -40,6 +42,11 @@ def test_open_associations_cost_no_thread(tmp_path: Path) -> None:
     run_apart(associations.open_associations, tmp_path)
 
 
+def test_an_association_to_an_archive_sleeps_between_objects(tmp_path: Path) -> None:
+    run_apart(associations.kept_association, tmp_path)
+
+
+@pytest.mark.long
 def test_services_are_those_of_the_conformance_statement(tmp_path: Path) -> None:
     run_apart(associations.as_the_conformance_statement_says, tmp_path)
 
@@ -49,6 +56,7 @@ def test_too_many_callers_and_silent_ones(tmp_path: Path) -> None:
     run_apart(associations.too_many_callers, tmp_path)
 
 
+@pytest.mark.long
 def test_nonsense_ends_one_association(tmp_path: Path) -> None:
     run_apart(associations.nonsense, tmp_path)
 
@@ -58,6 +66,7 @@ def test_modalities_keep_what_there_is_no_room_for(tmp_path: Path) -> None:
     run_apart(storage.no_room, tmp_path)
 
 
+@pytest.mark.long
 def test_a_full_disk_is_told_and_empties(tmp_path: Path) -> None:
     run_apart(storage.a_full_disk, tmp_path)
 
@@ -82,6 +91,7 @@ def test_an_object_that_breaks_off_and_one_of_300_mb(tmp_path: Path) -> None:
     run_apart(storage.broken_off, tmp_path)
 
 
+@pytest.mark.long
 def test_what_came_in_is_found_and_fetched(tmp_path: Path) -> None:
     run_apart(retrieval.search_and_fetch, tmp_path)
 
@@ -128,6 +138,7 @@ def test_a_simulated_scanner_and_probes(tmp_path: Path) -> None:
     run_apart(tools.tools, tmp_path)
 
 
+@pytest.mark.long
 def test_an_archive_gets_objects_without_the_patient(tmp_path: Path) -> None:
     run_apart(deidentified.without_the_patient, tmp_path)
 

@@ -19,6 +19,7 @@ def _peers() -> None:
     require("ip")
 
 
+@pytest.mark.long
 def test_orders_become_a_worklist(tmp_path: Path) -> None:
     run_apart(worklist.orders_become_a_worklist, tmp_path)
 

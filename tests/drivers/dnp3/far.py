@@ -11,7 +11,7 @@ from tempfile import TemporaryDirectory
 
 from drivers.dnp3.assemble import LinkParts, compile_link, make_driver
 from drivers.dnp3.driver import Dnp3Driver
-from drivers.dnp3.wire.channel import Channel, Told
+from drivers.dnp3.wire.channel import Channel, StationEvent
 from drivers.dnp3.wire.controls import with_statuses
 from drivers.dnp3.wire.event_buffer import EventBuffer
 from drivers.dnp3.wire.events import Asked, Confirmed, Event
@@ -142,7 +142,7 @@ class Far:
         self._tell(self.channel.on_deadline(now_ns()))
         self.flush()
 
-    def _tell(self, told: list[Told]) -> None:
+    def _tell(self, told: list[StationEvent]) -> None:
         for session, event in told:
             next(one for one in self.stations if one.session is session).take(event)
 

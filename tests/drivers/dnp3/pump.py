@@ -11,7 +11,7 @@ from collections.abc import AsyncIterator, Callable
 from pathlib import Path
 from typing import Any
 
-from drivers.dnp3.wire.channel import Channel, Told
+from drivers.dnp3.wire.channel import Channel, StationEvent
 from drivers.dnp3.wire.events import Answered, Event, Received
 from drivers.dnp3.wire.master import MasterSession, Request
 from tests.patience import patience
@@ -93,7 +93,7 @@ class Pump(News):
         """Events of one kind so far."""
         return [event for event in self.heard if isinstance(event, kind)]
 
-    def _take(self, told: list[Told]) -> None:
+    def _take(self, told: list[StationEvent]) -> None:
         for _, event in told:
             self.heard.append(event)
             self._answer(event)

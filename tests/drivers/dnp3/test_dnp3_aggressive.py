@@ -9,7 +9,7 @@ from drivers.dnp3.wire import authentication as security
 from drivers.dnp3.wire import fragment as fragments
 from drivers.dnp3.wire import objects as codec
 from drivers.dnp3.wire import requests
-from drivers.dnp3.wire.aggressive import Speaker, close_fragment, is_aggressive, open_fragment
+from drivers.dnp3.wire.aggressive import Prover, close_fragment, is_aggressive, open_fragment
 from drivers.dnp3.wire.authentication import Challenge, Fault, Mac, Refusal, Statistic
 from drivers.dnp3.wire.describe import describe_fragment
 from drivers.dnp3.wire.events import Answered, Event, Failed, Received, Sent
@@ -66,7 +66,7 @@ def give(both: Pair, *octets: bytes) -> list[Event]:
 
 
 def test_a_request_with_its_proof_octet_for_octet() -> None:
-    speaker = Speaker(1, VECTOR_KEY, Mac.SHA256_16, CHALLENGE)
+    speaker = Prover(1, VECTOR_KEY, Mac.SHA256_16, CHALLENGE)
     assert close_fragment(PLAIN, 8, speaker) == SEALED
     found = open_fragment(SEALED, Mac.SHA256_16)
     assert found is not None

@@ -11,11 +11,11 @@ from drivers.dnp3.journal_writer import HELD, HELD_MAX
 from drivers.dnp3.wire import fragment as fragments
 from drivers.dnp3.wire import objects as codec
 from drivers.dnp3.wire.fragment import Fragment
-from drivers.dnp3.wire.link import data_frame
 from drivers.dnp3.wire.terms import Function, Indications
 from drivers.dnp3.wire.transport import segments
 from gateway.core.command import Outcome
 from tests.drivers.dnp3.far import Far, Outstation, Rig, driven
+from tests.drivers.dnp3.link_frames import data_frame
 from tests.drivers.dnp3.plant import ONLINE
 
 SITE = """

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from drivers.dnp3.blocks import blocks_of
 from drivers.dnp3.place import FAMILIES
-from drivers.dnp3.shown import Shown
+from drivers.dnp3.shown import ServedPoint
 from drivers.dnp3.wire.points import static_objects
 from gateway.core import quality as q
 from gateway.core.batch import Batch
@@ -30,8 +30,8 @@ LAYOUT = Layout(
 )
 
 
-def shown(column: int, scale: float, *, has_native: bool) -> Shown:
-    return Shown(
+def shown(column: int, scale: float, *, has_native: bool) -> ServedPoint:
+    return ServedPoint(
         point=LAYOUT.points[column], layout=LAYOUT, column=column, family=FAMILIES[KEYS[column]],
         index=100 + column, variation=0, event_variation=2, event_class=1, scale=scale, has_native=has_native,
     )  # fmt: skip

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from drivers.dnp3.wire import link, requests
-from drivers.dnp3.wire.channel import Channel, ChannelSettings, Session, Told
+from drivers.dnp3.wire.channel import Channel, ChannelSettings, Session, StationEvent
 from drivers.dnp3.wire.describe import describe_frame
 from drivers.dnp3.wire.events import Answered, Asked, Failed, Unreachable
 from drivers.dnp3.wire.fragment import Fragment, encode
@@ -27,7 +27,7 @@ def outstation() -> OutstationSession:
     return OutstationSession(Plant(g1=2), QUIET)
 
 
-def carry(sender: Channel, receiver: Channel, now_ns: int = 0) -> tuple[list[str], list[Told]]:
+def carry(sender: Channel, receiver: Channel, now_ns: int = 0) -> tuple[list[str], list[StationEvent]]:
     """What goes over the wire, and what it makes the other side say."""
     octets = b"".join(sender.to_send(now_ns))
     frames: list[Frame] = []
@@ -163,11 +163,11 @@ def test_an_outstation_that_is_gone_is_told_by_its_link_layer() -> None:
     link_settings = LinkSettings(keep_alive_s=10, timeout_s=1, retries=1)
     ours.join(master, local=1, remote=10, now_ns=0, link=link_settings)
     ours.connected(0)
-    told: list[Told] = []
+    told: list[StationEvent] = []
     for second in range(15):
         told += ours.on_deadline(second * S)
         ours.to_send(second * S)
-    assert told == [Told(master, Unreachable("no answer to request status, sent 2 times"))]
+    assert told == [StationEvent(master, Unreachable("no answer to request status, sent 2 times"))]
 
 
 def test_joining_and_leaving() -> None:
@@ -182,7 +182,7 @@ def test_joining_and_leaving() -> None:
     late = MasterSession()
     channel.join(late, local=1, remote=11, now_ns=0)
     late.ask(requests.events(), token="a")
-    assert channel.leave(late, 0) == [Told(late, Failed("a", sent=False, reason="the link was lost"))]
+    assert channel.leave(late, 0) == [StationEvent(late, Failed("a", sent=False, reason="the link was lost"))]
     assert channel.leave(late, 0) == []
     master.ask(requests.events(), token="b")
     assert len(channel.lost(0)) == 1

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from drivers.dnp3.database import StaticData
 from drivers.dnp3.place import FAMILIES
-from drivers.dnp3.shown import Shown
+from drivers.dnp3.shown import ServedPoint
 from drivers.dnp3.wire.objects import Objects, span
 from drivers.dnp3.wire.reading import Reading
 from drivers.dnp3.wire.terms import Qualifier
@@ -31,7 +31,7 @@ def data_of(points: int) -> StaticData:
         points=[Point(device="d", tag=f"t{n}", type=ValueType.INT) for n in range(points)],
     )
     shown = [
-        Shown(
+        ServedPoint(
             point=point, layout=layout, column=column, family=FAMILIES["ctr"], index=2 * column, variation=1,
             event_variation=5,
         )
@@ -89,13 +89,13 @@ LAYOUTS = [
 
 
 @st.composite
-def shown_points(draw: st.DrawFn) -> list[Shown]:
+def shown_points(draw: st.DrawFn) -> list[ServedPoint]:
     """Some of two layouts, in any order, with gaps, and told in many ways."""
     columns = [(layout, column) for layout in LAYOUTS for column in range(len(layout.points))]
     chosen = draw(st.lists(st.sampled_from(columns), min_size=1, unique=True))
     indexes = draw(st.sets(st.integers(0, 20), min_size=len(chosen), max_size=len(chosen)))
     return [
-        Shown(
+        ServedPoint(
             point=layout.points[column], layout=layout, column=column, family=FAMILIES[key], index=index,
             variation=draw(st.sampled_from((1, 2))), event_variation=1, has_native=draw(st.booleans()),
             scale=draw(st.sampled_from((1.0, 0.5))) if key == "ai" else 1.0,
@@ -107,7 +107,7 @@ def shown_points(draw: st.DrawFn) -> list[Shown]:
 
 @given(shown_points(), st.sampled_from((q.GOOD, q.BAD | q.COMM_LOST)), st.integers(0, 2))
 def test_all_points_say_what_they_say_one_after_the_other(
-    shown: list[Shown], quality: int, variation: int
+    shown: list[ServedPoint], quality: int, variation: int
 ) -> None:
     stale_ns = dict.fromkeys(LAYOUTS, 10)
     data = StaticData(shown, stale_ns=stale_ns, says={}, now_ns=lambda: 20, wall_ns=lambda: 10**18)

@@ -7,11 +7,11 @@ import pytest
 from drivers.dnp3.cipher import CIPHER
 from drivers.dnp3.wire import fragment as fragments
 from drivers.dnp3.wire import requests
-from drivers.dnp3.wire.aggressive import Speaker, close_fragment
+from drivers.dnp3.wire.aggressive import Prover, close_fragment
 from drivers.dnp3.wire.authentication import Cipher, Mac, Reply, only_object
 from drivers.dnp3.wire.event_buffer import EventBuffer
 from drivers.dnp3.wire.events import Answered, Confirmed, Failed, Indicated, Received
-from drivers.dnp3.wire.examination import Said
+from drivers.dnp3.wire.examination import ResponseKind
 from drivers.dnp3.wire.outstation_settings import OutstationSettings
 from drivers.dnp3.wire.secure_master import SecureMasterSession
 from drivers.dnp3.wire.secure_outstation import SecureOutstationSession
@@ -20,10 +20,12 @@ from drivers.dnp3.wire.update_keys import Credential
 from tests.drivers.dnp3.pair import KEY, LATCH, USER, Pair, S, only
 from tests.drivers.dnp3.plant import Plant, point_event
 
-ALL = frozenset(Said)
+ALL = frozenset(ResponseKind)
 
 
-def doubting(*said: Said, unsolicited: bool = False, key: bytes = KEY, cipher: Cipher = CIPHER) -> Pair:
+def doubting(
+    *said: ResponseKind, unsolicited: bool = False, key: bytes = KEY, cipher: Cipher = CIPHER
+) -> Pair:
     """With an event that is not reported yet."""
     outstation = SecureOutstationSession(
         Plant(g1=3),
@@ -70,7 +72,7 @@ def prove(both: Pair, response: bytes) -> bytes:
 
 
 def test_events_are_taken_and_confirmed_once_they_are_proven() -> None:
-    both = doubting(Said.POLLS)
+    both = doubting(ResponseKind.POLLS)
     before = len(both.wire)
     events = both.ask(requests.events())
     assert [type(one) for one in events] == [Indicated, Received, Answered, Confirmed]
@@ -84,7 +86,7 @@ def test_events_are_taken_and_confirmed_once_they_are_proven() -> None:
 
 
 def test_what_commands_did_is_proven_where_that_is_wanted() -> None:
-    both = doubting(Said.COMMANDS)
+    both = doubting(ResponseKind.COMMANDS)
     events = both.ask(requests.select(LATCH), requests.operate(LATCH, selection=Function.SELECT))
     assert [one.token for one in events if isinstance(one, Answered)] == [Function.SELECT, Function.OPERATE]
     replies = [only_object(fragments.decode(octets)) for way, octets in both.wire if way == "<"]
@@ -141,7 +143,7 @@ def test_a_proof_is_for_one_response_on_one_link() -> None:
 
 
 def test_without_session_keys_nothing_is_taken_that_has_to_be_proven() -> None:
-    both = doubting(Said.POLLS, key=bytes(16))
+    both = doubting(ResponseKind.POLLS, key=bytes(16))
     failed = only(both.ask(requests.events()), Failed)
     assert isinstance(failed, Failed)
     assert failed.reason == "its response was not taken: there are no session keys to prove it with"
@@ -157,7 +159,7 @@ def test_responses_may_bring_their_proof_once_one_was_challenged(key: bytes) -> 
     only(both.master.receive(proof, both.now_ns), Received)
     both.talk()
     happen(both, 0x01)
-    sealed = close_fragment(answer(both), 2, Speaker(7, key, Mac.SHA256_16, asked))
+    sealed = close_fragment(answer(both), 2, Prover(7, key, Mac.SHA256_16, asked))
     both.take(both.master.receive(sealed, both.now_ns))
     assert len([one for one in both.told if isinstance(one, Received)]) == (key != KEY)
     both.take(both.master.receive(sealed, both.now_ns))

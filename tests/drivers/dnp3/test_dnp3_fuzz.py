@@ -112,6 +112,7 @@ def held(session: object) -> int:
     return len(seen)
 
 
+@pytest.mark.long
 def test_an_outstation_takes_twenty_thousand_spoiled_requests_and_does_not_grow() -> None:
     dice = random.Random(1)
     settings = OutstationSettings(functions=frozenset(Function), confirm_s=1)

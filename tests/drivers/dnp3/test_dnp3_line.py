@@ -16,7 +16,7 @@ from hypothesis import strategies as st
 from drivers.dnp3.cipher import CIPHER
 from drivers.dnp3.wire import requests
 from drivers.dnp3.wire.authentication import Statistic
-from drivers.dnp3.wire.channel import Channel, ChannelSettings, Told
+from drivers.dnp3.wire.channel import Channel, ChannelSettings, StationEvent
 from drivers.dnp3.wire.controls import are_all_accepted, crob, with_statuses
 from drivers.dnp3.wire.event_buffer import EventBuffer
 from drivers.dnp3.wire.events import (
@@ -30,7 +30,7 @@ from drivers.dnp3.wire.events import (
     Received,
     Unconfirmed,
 )
-from drivers.dnp3.wire.examination import Said
+from drivers.dnp3.wire.examination import ResponseKind
 from drivers.dnp3.wire.link_layer import LinkSettings
 from drivers.dnp3.wire.master import Acknowledgement, MasterSession, MasterSettings, Request
 from drivers.dnp3.wire.outstation import OutstationSession
@@ -41,6 +41,7 @@ from drivers.dnp3.wire.security_settings import SecuritySettings
 from drivers.dnp3.wire.terms import Function, Indications, Operation, Status
 from drivers.dnp3.wire.update_keys import Authority, Credential
 from tests.drivers.dnp3.plant import Plant, point_event
+from tests.seeds import seeds
 
 pytestmark = pytest.mark.simulation
 
@@ -84,7 +85,7 @@ class Line:
         self.master, self.outstation = MasterSession(asking), OutstationSession(plant, answering, buffer)
         if is_secure:
             cipher = CIPHER._replace(random=dice.randbytes)
-            proven = frozenset(Said) if is_wary else frozenset[Said]()
+            proven = frozenset(ResponseKind) if is_wary else frozenset[ResponseKind]()
             self.master = SecureMasterSession(7, USER, cipher, asking, aggressive_mode=is_wary, proven=proven)
             self.outstation = SecureOutstationSession(
                 plant, {7: USER}, cipher, settings=answering, buffer=buffer,
@@ -231,7 +232,7 @@ class Line:
 
     # --- what they hear ------------------------------------------------------------------------------------
 
-    def note(self, told: list[Told]) -> None:
+    def note(self, told: list[StationEvent]) -> None:
         for session, event in told:
             if isinstance(event, KeysChanged):
                 delay = self.dice.choice((0, 20, 1000, 3000)) * MS
@@ -254,7 +255,9 @@ class Line:
         if not changed.is_awaited:
             return
         if session is self.master and isinstance(self.master, SecureMasterSession):
-            self.note([Told(self.master, event) for event in self.master.keys_kept(changed, self.now)])
+            self.note(
+                [StationEvent(self.master, event) for event in self.master.keys_kept(changed, self.now)]
+            )
         elif isinstance(self.outstation, SecureOutstationSession):
             self.outstation.keys_kept(changed, self.now)
         self.pump()
@@ -307,7 +310,7 @@ def ran(seed: int, **how: bool) -> Line:
 
 
 @pytest.mark.parametrize("is_noisy", [False, True], ids=["stream", "noise"])
-@pytest.mark.parametrize("block", range(5))
+@seeds(1, of=5, name="block")
 def test_every_event_arrives_and_repeats_only_where_its_confirm_was_missing(
     block: int, is_noisy: bool
 ) -> None:
@@ -317,6 +320,7 @@ def test_every_event_arrives_and_repeats_only_where_its_confirm_was_missing(
     assert sum(len(line.successes) for line in lines) > 60
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("is_noisy", [False, True], ids=["stream", "noise"])
 @pytest.mark.parametrize("is_wary", [False, True], ids=["plain", "wary"])
 def test_the_same_with_secure_authentication(is_noisy: bool, is_wary: bool) -> None:

@@ -4,13 +4,11 @@ from __future__ import annotations
 
 import random
 
-import pytest
-
 from drivers.dnp3.cipher import CIPHER
 from drivers.dnp3.wire import requests
 from drivers.dnp3.wire.controls import crob
 from drivers.dnp3.wire.events import Event
-from drivers.dnp3.wire.examination import Said
+from drivers.dnp3.wire.examination import ResponseKind
 from drivers.dnp3.wire.master import MasterSession
 from drivers.dnp3.wire.outstation import OutstationSession
 from drivers.dnp3.wire.secure_master import SecureMasterSession
@@ -20,6 +18,7 @@ from drivers.dnp3.wire.terms import Function, Operation
 from tests.drivers.dnp3.pair import Pair
 from tests.drivers.dnp3.plant import Plant
 from tests.drivers.dnp3.test_dnp3_update_keys import ALICE, AUTHORITY, controls
+from tests.seeds import seeds
 
 
 class Meddled(Pair):
@@ -29,7 +28,7 @@ class Meddled(Pair):
         self.dice = dice
         self.is_meddled = True
         cipher = CIPHER._replace(random=dice.randbytes)
-        proven = frozenset(Said) if dice.random() < 0.5 else frozenset[Said]()
+        proven = frozenset(ResponseKind) if dice.random() < 0.5 else frozenset[ResponseKind]()
         super().__init__(
             SecureMasterSession(7, ALICE, cipher, aggressive_mode=dice.random() < 0.5, proven=proven),
             SecureOutstationSession(
@@ -54,7 +53,7 @@ class Meddled(Pair):
         return bytes(found)
 
 
-@pytest.mark.parametrize("block", range(4))
+@seeds(1, of=4, name="block")
 def test_nothing_is_done_that_was_not_asked_and_both_find_together_again(block: int) -> None:
     for seed in range(block * 50, block * 50 + 50):
         both = Meddled(random.Random(seed))

@@ -9,7 +9,7 @@ from drivers.dnp3.cipher import CIPHER
 from drivers.dnp3.wire import fragment as fragments
 from drivers.dnp3.wire import requests
 from drivers.dnp3.wire.controls import crob
-from drivers.dnp3.wire.examination import Said
+from drivers.dnp3.wire.examination import ResponseKind
 from drivers.dnp3.wire.fragment import Fragment
 from drivers.dnp3.wire.objects import decode, encode_one
 from drivers.dnp3.wire.secure_master import SecureMasterSession
@@ -27,7 +27,7 @@ _OURS = {Function.AUTHENTICATION_REQUEST: "Authentication Request",
 
 def everything() -> list[bytes]:
     """Session keys, a new update key, challenges of both, and a request that brings its proof."""
-    master = SecureMasterSession(7, ALICE, CIPHER, aggressive_mode=True, proven=frozenset(Said))
+    master = SecureMasterSession(7, ALICE, CIPHER, aggressive_mode=True, proven=frozenset(ResponseKind))
     outstation = SecureOutstationSession(
         Plant(g1=3), {7: ALICE}, CIPHER,
         security_settings=SecuritySettings(aggressive=True), authority=AUTHORITY,

@@ -3,22 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from itertools import pairwise
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from drivers.dnp3.wire import files, requests
 from drivers.dnp3.wire import fragment as fragments
 from drivers.dnp3.wire import objects as codec
+from drivers.dnp3.wire import requests
 from drivers.dnp3.wire.controls import analog_output, crob
-from drivers.dnp3.wire.events import Received
-from drivers.dnp3.wire.file_transfer import Download
-from drivers.dnp3.wire.files import FileStatus
 from drivers.dnp3.wire.fragment import Fragment
 from drivers.dnp3.wire.link import DIR, PRM, Deframer, Frame, encode
 from drivers.dnp3.wire.master import Acknowledgement, Request
+from drivers.dnp3.wire.objects import Objects
 from drivers.dnp3.wire.terms import (
     SELF_ADDRESS,
     Broadcast,
@@ -31,8 +28,13 @@ from drivers.dnp3.wire.terms import (
 )
 from drivers.dnp3.wire.transport import FIR, segments
 from tests.drivers.dnp3.outstation_site import Centre, OutstationSite
-from tests.torture.virtual import LoopWorker
 from tests.virtual_time import now_ns, run
+
+
+def freeze_at(utc_ms: int, interval_ms: int, *points: Objects) -> Request:
+    """Freeze at a time, and again after each interval where it is not 0."""
+    when = codec.single(50, 2, utc_ms, interval_ms)
+    return Request(function=Function.FREEZE_AT_TIME, objects=(when, *(points or (codec.everything(20),))))
 
 
 def served(
@@ -151,6 +153,7 @@ def test_what_was_not_confirmed_comes_again_over_the_next_connection(tmp_path: P
     served(tmp_path, work)
 
 
+@pytest.mark.long
 def test_a_master_that_was_away_for_an_hour_gets_the_hour(tmp_path: Path) -> None:
     async def work(site: OutstationSite, centre: Centre) -> None:
         centre.cut()
@@ -244,6 +247,7 @@ def test_a_confirmation_that_never_comes(tmp_path: Path) -> None:
     served(tmp_path, work, outstation="confirm: 1s, retries: 2, pause: 10s")
 
 
+@pytest.mark.long
 def test_what_is_in_memory_is_not_lost_with_its_copy_on_disk(tmp_path: Path) -> None:
     async def work(site: OutstationSite, centre: Centre) -> None:
         centre.cut()
@@ -434,353 +438,3 @@ def test_a_selection_ends_in_time_and_an_operation_has_to_match_it(tmp_path: Pat
         assert site.plant.registers[1][20] == 0, "answered, and not done again"
 
     served(tmp_path, work, outstation="select_timeout: 2s")
-
-
-# --- the time, and the rest ---------------------------------------------------------------------------------
-
-
-def test_the_time_is_asked_for_and_events_are_dated_by_it(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr("drivers.dnp3.peer.TIME_HOLDS_NS", 60 * 10**9)
-
-    async def work(site: OutstationSite, centre: Centre) -> None:
-        site.clock.synchronised = False
-        await centre.rest(3)
-        answered = await centre.ask(requests.events())
-        assert answered.indications == Indications.NEED_TIME
-        true_ms = site.clock.wall_ns() // 1_000_000 + 86_400_000
-        wall_ns = site.clock.wall_ns()
-        await centre.ask(requests.record_time())
-        assert not (await centre.ask(requests.write_recorded_time(true_ms))).refusal
-        assert not (await centre.ask(requests.events())).indications & Indications.NEED_TIME
-        centre.told.clear()
-        await centre.rest(5)
-        times = [one.time_ms for one in centre.told if one.index == 0]
-        assert times
-        assert all(one is not None and true_ms <= one < true_ms + 6000 for one in times)
-        assert site.clock.wall_ns() - wall_ns < 10e9, "nobody set our clock"
-        await centre.rest(70)
-        assert (await centre.ask(requests.events())).indications & Indications.NEED_TIME
-
-    served(tmp_path, work, outstation="clock: accept")
-
-
-def test_states_say_that_the_clock_of_their_time_is_in_doubt(tmp_path: Path) -> None:
-    exposed = """\
-expose:
-  - {link: scada, points: {d1/count: {at: "ctr:0"}, d1/flag: {at: "bi:1"}}}
-"""
-
-    async def work(site: OutstationSite, centre: Centre) -> None:
-        for is_good in (True, False):
-            site.clock.synchronised = is_good
-            await centre.rest(3)
-            before = len(centre.events)
-            site.plant.registers[1][20] ^= 1
-            await centre.rest(3)
-            reports = [one for one in centre.events[before:] if isinstance(one, Received)]
-            (told,) = [one for report in reports for one in report.objects if one.group == 2]
-            if is_good:
-                assert (told.variation, told.common) == (2, None)
-            else:
-                assert told.common is not None
-                assert (told.variation, told.common.synchronized) == (3, False)
-            (time_ms,) = told.times_ms() or ()
-            assert 0 <= site.clock.wall_ns() // 1_000_000 - time_ms < 4000
-
-    served(tmp_path, work, exposed=exposed)
-
-
-def test_frames_are_shown_in_words(tmp_path: Path) -> None:
-    async def work(site: OutstationSite, centre: Centre) -> None:
-        frames = site.outstation.frames
-        frames.watch(now_ns(), 10**10)
-        await centre.ask(requests.integrity())
-        said = [one.text for one in frames.read(0)[0]]
-        assert any("READ" in one and "class 0" in one for one in said)
-        assert any("RESPONSE" in one and "counter 0" in one for one in said)
-
-    served(tmp_path, work)
-
-
-def test_a_restart_loses_nothing(tmp_path: Path) -> None:
-    async def work(site: OutstationSite, centre: Centre) -> None:
-        answered = await centre.ask(requests.cold_restart())
-        assert [(one.group, one.columns) for one in answered.objects] == [(52, ((1000,),))]
-        await centre.rest(5)
-        said = (await centre.ask(requests.events())).indications
-        assert said & Indications.DEVICE_RESTART
-        await centre.ask(requests.clear_restart())
-        await centre.ask(requests.enable_unsolicited())
-        await centre.rest(5)
-        assert is_whole(centre.events_of(22, 0))
-
-    served(tmp_path, work, outstation="restart: accept")
-
-
-def test_counters_are_frozen(tmp_path: Path) -> None:
-    async def work(site: OutstationSite, centre: Centre) -> None:
-        before = site.plant.counts[1]
-        assert not (await centre.ask(requests.freeze())).refusal
-        await centre.rest(10)
-        centre.told.clear()
-        await centre.ask(requests.read(codec.everything(21)))
-        frozen = {one.index: one.fields[1] for one in centre.told if one.group == 21}
-        assert set(frozen) == {0, 7}
-        assert before <= frozen[0] <= before + 1
-        assert site.plant.counts[1] > before + 5
-
-    served(tmp_path, work)
-
-
-def test_what_was_asked_without_an_answer_is_done_before_the_next_read(tmp_path: Path) -> None:
-    async def work(site: OutstationSite, centre: Centre) -> None:
-        await centre.ask(requests.disable_unsolicited())
-        centre.octets = b""
-        freeze = Fragment(Function.FREEZE_NO_ACK, 8, codec.encode([codec.everything(20)]))
-        read = Fragment(Function.READ, 9, codec.encode([codec.everything(21)]))
-        centre.say(frame(freeze) + frame(read, 1))
-        await centre.rest(0.5)
-        found: list[Frame] = []
-        Deframer().feed(centre.octets, found)
-        answer = fragments.decode(found[0].data[1:])
-        frozen = codec.decode(answer.objects, Function.RESPONSE)
-        assert ([one.group for one in frozen], answer.indications) == ([21, 21], Indications(0))
-
-    served(tmp_path, work)
-
-
-def test_counters_are_frozen_when_a_master_says(tmp_path: Path) -> None:
-    """Times and intervals as CODESYS documents them for its master (`FreezeTimeDateField`)."""
-
-    async def work(site: OutstationSite, centre: Centre) -> None:
-        clock = site.clock
-        second = 1_000_000_000
-
-        async def ask(at_ns: int, every_s: int = 0, *points: codec.Objects) -> Indications:
-            return (await centre.ask(requests.freeze_at(at_ns // 1_000_000, every_s * 1000, *points))).refusal
-
-        async def frozen() -> dict[int, float]:
-            """When each was, in s."""
-            centre.told.clear()
-            await centre.ask(requests.read(codec.everything(21, 5)))
-            return {one.index: one.time_ms / 1000 for one in centre.told if one.group == 21 and one.time_ms}
-
-        assert await ask(clock.wall_ns() - 5 * second) == Indications.PARAMETER_ERROR, "it has passed"
-        assert await ask(0, 60, codec.span(20, 3, 4)) == Indications.PARAMETER_ERROR, "no such counters"
-        assert await ask(0, 60, codec.everything(30)) == Indications.OBJECT_UNKNOWN
-        assert not await frozen()
-        due_ns = clock.wall_ns() // second * second + 7 * second
-        assert not await ask(due_ns, 0, codec.span(20, 0, 0))
-        assert not await ask(0, 60, codec.span(20, 7, 7))
-        await centre.rest(6)
-        assert 0 not in await frozen()
-        await centre.rest(2)
-        assert (await frozen())[0] == pytest.approx(due_ns / 1e9, abs=0.01)
-        await centre.rest(150)
-        found = await frozen()
-        assert found[0] == pytest.approx(due_ns / 1e9, abs=0.01), "once"
-        assert found[7] % 60 == pytest.approx(0, abs=0.01), "on the minute, counted from the hour"
-        assert clock.wall_ns() / 1e9 - found[7] < 60, "again and again"
-        assert not await ask(((1 << 48) - 1) * 1_000_000, 0, codec.everything(20))  # all ones: no more
-        await centre.rest(120)
-        assert await frozen() == found
-        assert not await ask(0), "at once"
-        await centre.rest(0.1)
-        assert min((await frozen()).values()) > found[7] + 60
-
-    served(tmp_path, work)
-
-
-def test_each_freeze_is_an_event_for_every_master(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    for module in ("peer", "reporting"):
-        monkeypatch.setattr(f"drivers.dnp3.{module}.WINDOW", 5)
-    exposed = """\
-expose:
-  - link: scada
-    points:
-      d1/count: {at: "ctr:0", frozen_class: 1}
-      d1/energy: {at: "ctr:7"}
-"""
-
-    async def work(site: OutstationSite, centre: Centre) -> None:
-        other = Centre(site, "10.0.0.6", local=2)
-        await other.start()
-        await centre.ask(requests.disable_unsolicited())
-        for _ in range(5):
-            await centre.rest(2)
-            assert not (await centre.ask(requests.freeze())).refusal
-        await centre.ask(requests.read(codec.everything(21)))
-        last = centre.events_of(21, 0)[-1]
-        assert (await centre.ask(requests.events(1))).indications == Indications.CLASS_3_EVENTS
-        frozen = centre.events_of(23, 0)
-        assert len(set(frozen)) == 5
-        assert frozen[-1] == last
-        assert all(one.time_ms for one in centre.told if one.group == 23)
-        assert not centre.events_of(23, 7), "it has no class for them"
-        await other.until(lambda: other.events_of(23, 0) == frozen)
-        for _ in range(12):
-            await centre.ask(requests.freeze())
-        while (await centre.ask(requests.events(1))).indications & Indications.CLASS_1_EVENTS:
-            pass
-        assert len(centre.events_of(23, 0)) == 17, "those without room in memory waited on disk"
-
-    served(tmp_path, work, "masters: {main: 1, backup: 2}", exposed=exposed)
-
-
-def test_of_some_points_only_the_last_event_or_large_moves_are_told(tmp_path: Path) -> None:
-    exposed = """\
-expose:
-  - link: scada
-    points:
-      d1/count: {at: "ai:0", events: last, event_variation: 1}
-      d1/double: {at: "ai:1", event_deadband: 9, event_class: 1}
-      d1/energy: {at: "ctr:0"}
-"""
-
-    async def work(site: OutstationSite, centre: Centre) -> None:
-        await centre.ask(requests.disable_unsolicited())
-        await centre.ask(requests.events())
-        centre.told.clear()
-        await centre.rest(40)
-        await centre.ask(requests.events())
-        counts, doubles = centre.events_of(32, 0), centre.events_of(32, 1)
-        assert len(counts) == 1
-        assert counts[0] >= site.plant.counts[1] - 1
-        assert {after - before for before, after in pairwise(doubles)} == {10}
-        centre.told.clear()
-        await centre.ask(requests.read(codec.everything(34)))
-        assert [(one.index, one.fields) for one in centre.told] == [(0, (0.0,)), (1, (9.0,))]
-
-    site = OutstationSite(tmp_path, exposed=exposed)
-
-    async def main() -> None:
-        async with site.serving():
-            centre = Centre(site)
-            await centre.start()
-            await work(site, centre)
-
-    run(main())
-
-
-def test_a_master_sets_deadbands(tmp_path: Path) -> None:
-    exposed = """\
-expose:
-  - link: scada
-    points:
-      d1/count: {at: "ctr:0"}
-      d1/double: {at: "ai:1", scale: 2}
-"""
-
-    async def steps(centre: Centre) -> set[float]:
-        """How far apart the events of some time are; what was under way before does not count."""
-        await centre.rest(5)
-        centre.told.clear()
-        await centre.rest(60)
-        return {after - before for before, after in pairwise(centre.events_of(32, 1))}
-
-    async def write(centre: Centre, *columns: codec.Objects) -> Indications:
-        return (await centre.ask(requests.write_deadbands(*columns))).refusal
-
-    async def work(_site: OutstationSite, centre: Centre) -> None:
-        assert await steps(centre) == {1}
-        assert not await write(centre, codec.indexed(34, 3, [1], [4.5]))
-        assert await steps(centre) == {5}
-        refused = codec.indexed(34, 1, [1, 2], [9, 9])
-        assert await write(centre, refused) == Indications.PARAMETER_ERROR, "there is no point 2"
-        for wrong in (-1.0, float("nan"), float("inf")):
-            assert await write(centre, codec.indexed(34, 3, [1], [wrong])) == Indications.PARAMETER_ERROR
-        await centre.ask(requests.read(codec.everything(34)))
-        assert [one.fields for one in centre.told if one.group == 34] == [(4.5,)]
-        assert not await write(centre, codec.indexed(34, 2, [1], [0]))
-        assert await steps(centre) == {1}
-
-    served(tmp_path, work, "deadbands: accept", exposed=exposed)
-
-
-def test_a_master_assigns_classes_to_its_own_events(tmp_path: Path) -> None:
-    counters, first = codec.everything(20), codec.span(20, 0, 0)
-
-    async def heard(centre: Centre, number: int) -> list[int]:
-        """What of the first counter comes as this class, after a while."""
-        await centre.rest(10)
-        centre.told.clear()
-        await centre.ask(requests.events(number))
-        return centre.events_of(22, 0)
-
-    async def work(site: OutstationSite, centre: Centre) -> None:
-        async def assign(number: int, *points: codec.Objects) -> Indications:
-            return (await centre.ask(requests.assign_class(number, points))).refusal
-
-        other = Centre(site, "10.0.0.6", local=2)
-        await other.start()
-        await centre.ask(requests.disable_unsolicited())
-        before = await heard(centre, 3)
-        assert not await assign(1, first)
-        before += await heard(centre, 3)  # of the moment before
-        after = await heard(centre, 1)
-        assert len(after) > 15
-        assert is_whole(before[-1:] + after)
-        assert not await heard(centre, 3)
-        assert not await assign(0, counters)
-        await heard(centre, 1)  # of the moment before
-        for number in (1, 2, 3):
-            assert not await heard(centre, number)
-        for wrong in (codec.everything(30), codec.span(20, 0, 1), codec.everything(3)):
-            assert await assign(2, first, wrong) == Indications.PARAMETER_ERROR
-        assert not await heard(centre, 2), "nothing of a request that is refused is taken"
-        assert not await assign(3, first)
-        assert is_whole(await heard(centre, 3))
-        assert is_whole(once(other.events_of(22, 0))), "the other master is told as before"
-        assert other.events_of(22, 0)[-1] > site.plant.counts[1] - 3
-
-    served(tmp_path, work, "classes: accept, masters: {main: 1, backup: 2}")
-
-
-def test_files_are_handed_out(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("drivers.dnp3.server.Worker", LoopWorker)
-    record = tmp_path / "last.dat"
-    record.write_bytes(bytes(range(256)) * 20)
-    exposed = f"""\
-expose:
-  - link: scada
-    files: {{last.dat: {record}, gone.dat: /nowhere}}
-    points: {{d1/count: {{at: "ctr:0"}}}}
-"""
-
-    async def fetch(centre: Centre, name: str) -> Download:
-        download = Download(name)
-        request: Request | None = download.begin()
-        while request is not None:
-            request = download.take(await centre.ask(request))
-        return download
-
-    async def work(_site: OutstationSite, centre: Centre) -> None:
-        found = await fetch(centre, "last.dat")
-        assert (found.status, found.data) == (FileStatus.SUCCESS, record.read_bytes())
-        for name in ("gone.dat", "other", "/etc/passwd"):
-            assert (await fetch(centre, name)).status is FileStatus.FILE_NOT_FOUND
-        (entry,) = files.entries((await fetch(centre, "/")).data)
-        assert (entry.name, entry.size) == ("last.dat", 256 * 20)
-
-    served(tmp_path, work, exposed=exposed)
-
-
-def test_a_reload_that_changes_nothing_of_it_keeps_the_connection(tmp_path: Path) -> None:
-    async def work(site: OutstationSite, centre: Centre) -> None:
-        path = site.config / "gateway.yaml"
-        path.write_text(path.read_text().replace("keep: 1h", "keep: 2h"))
-        await site.gateway._reload()
-        await centre.rest(5)
-        assert not centre.is_cut
-        path.write_text(path.read_text().replace('d1/energy: {at: "ctr:7"', 'd1/energy: {at: "ctr:8"'))
-        await site.gateway._reload()
-        await centre.until(lambda: centre.is_cut)
-        centre.cut()
-        await centre.start()
-        await centre.rest(5)
-        assert is_whole(sorted(set(centre.events_of(22, 0))))
-        assert centre.events_of(20, 8)
-
-    served(tmp_path, work)

@@ -9,10 +9,9 @@ import random
 from collections import Counter
 from pathlib import Path
 
-import pytest
-
 from drivers.dnp3.wire import requests
 from tests.drivers.dnp3.outstation_site import Centre, OutstationSite
+from tests.seeds import seeds
 from tests.virtual_time import run
 
 SEEDS = 8
@@ -58,7 +57,7 @@ async def trouble(site: OutstationSite, centre: Centre, dice: random.Random) -> 
     return 0
 
 
-@pytest.mark.parametrize("seed", range(SEEDS))
+@seeds(2, of=SEEDS)
 def test_each_master_hears_everything_in_order(tmp_path: Path, seed: int) -> None:
     dice = random.Random(seed)
     site = OutstationSite(tmp_path, outstation=f", {MASTERS}", scan="500ms")

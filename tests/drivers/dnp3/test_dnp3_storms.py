@@ -35,6 +35,7 @@ from tests.config.kinds import kinds
 from tests.drivers.dnp3.far import Far, Outstation, parts_of
 from tests.drivers.dnp3.plant import ONLINE, point_event
 from tests.drivers.iec104.plant import Disk, PlantClock
+from tests.seeds import seeds
 from tests.system.process import dump_journal
 from tests.torture.virtual import LoopJournal, SmallDisk
 from tests.virtual_time import now_ns, run
@@ -138,7 +139,7 @@ class Weather:
         assert {number for number in firsts if committed.count(number) > 1} <= self.station.doubtful
 
 
-@pytest.mark.parametrize("block", range(BLOCKS))
+@seeds(3, of=BLOCKS, name="block")
 def test_every_event_is_committed_in_order_and_only_the_unconfirmed_twice(block: int) -> None:
     for seed in range(block, SEEDS, BLOCKS):
         try:
@@ -190,7 +191,7 @@ def weather(seed: int) -> None:
         run(main())
 
 
-@pytest.mark.parametrize("block", range(JOURNAL_BLOCKS))
+@seeds(2, of=JOURNAL_BLOCKS, name="block")
 def test_the_same_with_the_journal_itself(block: int) -> None:
     """Stopped and started anew again and again, on a disk that is full at times."""
     for seed in range(block, JOURNAL_SEEDS, JOURNAL_BLOCKS):

@@ -14,11 +14,11 @@ from drivers.dnp3.wire.authentication import KeyState, Refusal, Statistic
 from drivers.dnp3.wire.controls import crob
 from drivers.dnp3.wire.events import Answered, Event, Unauthenticated
 from drivers.dnp3.wire.fragment import Fragment
-from drivers.dnp3.wire.key_errand import Errand
 from drivers.dnp3.wire.objects import Objects, encode_one
 from drivers.dnp3.wire.secure_master import SecureMasterSession
 from drivers.dnp3.wire.secure_outstation import SecureOutstationSession
 from drivers.dnp3.wire.terms import Function, Operation
+from drivers.dnp3.wire.update_key_change import UpdateKeyChange
 from drivers.dnp3.wire.update_key_receiver import UpdateKeyReceiver
 from drivers.dnp3.wire.update_keys import (
     Authority,
@@ -249,7 +249,7 @@ def test_a_change_that_nobody_asked_for_or_that_names_another_is_refused() -> No
 
 def test_a_key_ends_with_its_user() -> None:
     """The authority certified him for 30 days."""
-    errand = Errand(b"Alice", AUTHORITY, 1, CIPHER)
+    errand = UpdateKeyChange(b"Alice", AUTHORITY, 1, CIPHER)
     both = pair()
     assert isinstance(both.outstation, SecureOutstationSession)
     send(both, certified())

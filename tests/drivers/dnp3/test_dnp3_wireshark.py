@@ -13,10 +13,10 @@ from drivers.dnp3.wire import fragment as fragments
 from drivers.dnp3.wire import objects as codec
 from drivers.dnp3.wire.fragment import Fragment
 from drivers.dnp3.wire.layouts import BITS, LAYOUTS, RELATIVE
-from drivers.dnp3.wire.link import data_frame
 from drivers.dnp3.wire.objects import Objects
 from drivers.dnp3.wire.terms import Function
 from drivers.dnp3.wire.transport import segments
+from tests.drivers.dnp3.link_frames import data_frame
 from tests.patience import patience
 from tests.peers import require
 

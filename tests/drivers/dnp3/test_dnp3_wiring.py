@@ -13,7 +13,7 @@ import pytest
 
 from drivers.dnp3.assemble import make_driver
 from drivers.dnp3.driver import Dnp3Driver
-from drivers.dnp3.wire.channel import Channel, Told
+from drivers.dnp3.wire.channel import Channel, StationEvent
 from drivers.dnp3.wire.outstation import OutstationSession
 from gateway.aio.clock import SystemClock
 from gateway.aio.endpoint import Endpoint, Opener
@@ -49,7 +49,7 @@ class Station:
     def link_up(self) -> None:
         self.session.connected(time.monotonic_ns())
 
-    def link_events(self, events: list[Told]) -> None: ...
+    def link_events(self, events: list[StationEvent]) -> None: ...
     def link_closing(self) -> None: ...
     def link_down(self, reason: str) -> None: ...
 

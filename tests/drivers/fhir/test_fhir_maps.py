@@ -182,6 +182,7 @@ def test_every_resource_is_valid_by_a_peer() -> None:
     assert [found for found in faults(several) if found] == []
 
 
+@pytest.mark.long
 @pytest.mark.interop
 @needs_messages
 def test_a_transaction_that_is_sent_again_adds_nothing() -> None:

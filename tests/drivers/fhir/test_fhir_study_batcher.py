@@ -94,6 +94,7 @@ def written_for(count: int, *, every_s: float) -> int:
     return run(main())
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("every_s", [0.0, 0.01, 0.1])
 def test_the_work_for_a_study_grows_with_its_size_and_not_with_the_square(every_s: float) -> None:
     small, large = (written_for(count, every_s=every_s) for count in (500, 2000))

@@ -23,7 +23,7 @@ class PeerProgram:
 
     def __init__(self, folder: Path, script: str, library: str, port: int, *more: str) -> None:
         if library in IN_JAVA:
-            program = ["java", "-cp", f"{folder}/lib/*:{folder}", "HapiPeer", script]
+            program = ["java", f"-Dhapi.home={folder}", "-cp", f"{folder}/lib/*:{folder}", "HapiPeer", script]
         elif library in IN_NODE:
             require("hl7-node")
             program = ["node", f"{PEER}/{script}.js"]

@@ -1,5 +1,5 @@
-"""c104 as a process of its own: `server PORT` or `client PORT`. A line on stdin is an order, each line on
-stdout is JSON. Never imported: c104 wraps a GPL library, and stays out of every other process. Annotations
+"""c104 as a process of its own: `server PORT` or `client PORT [T3]`. A line on stdin is an order, each line
+on stdout is JSON. Never imported: c104 wraps a GPL library, and stays out of every other process. Annotations
 are real ones here, for c104 compares them.
 """
 
@@ -174,11 +174,12 @@ def went_well(order: Callable[[], bool]) -> bool:
     return order() or (time.monotonic() - began >= PATIENCE_S and order())
 
 
-def ask(port: int) -> None:
+def ask(port: int, t3_s: str = "60") -> None:
+    """`t3_s`: seconds between test frames. c104 ends a connection on which three of them have no answer."""
     client = c104.Client(tick_rate_ms=50, command_timeout_ms=round(PATIENCE_S * 1000))
     client.on_new_point(callable=on_new_point)
     connection = client.add_connection(ip="127.0.0.1", port=port, init=c104.Init.NONE)
-    connection.protocol_parameters.keep_alive_interval = 1
+    connection.protocol_parameters.keep_alive_interval = int(t3_s)
     station = connection.add_station(common_address=STATION)
     when = WHEN
     orders = {

@@ -14,6 +14,7 @@ from drivers.iec104.wire import apci
 from drivers.iec104.wire.asdu import Asdu, Codec, Sizes
 from drivers.iec104.wire.elements import LAYOUTS
 from drivers.iec104.wire.terms import TypeId
+from drivers.iec104.wire.timetag import Cp24Time2a
 
 CAPTURES = Path(__file__).parent / "captures.txt"
 TYPES_WITHOUT_LAYOUT = sorted(set(range(256)) - set(LAYOUTS) - {TypeId.F_SG_NA_1})
@@ -108,3 +109,8 @@ def asdus(draw: st.DrawFn, codec: Codec, types: st.SearchStrategy[int] | None = 
         raw=raw,
         count=count,
     )
+
+
+def encode_cp24(tag: Cp24Time2a) -> bytes:
+    """Three octets (IEC 60870-5-101 §7.2.6.19): the gateway reads such time tags, and sends none."""
+    return struct.pack("<HB", tag.millisecond, tag.minute | tag.invalid << 7 | tag.substituted << 6)

@@ -45,7 +45,8 @@ class Pump:
             deadline_ns = self.session.deadline_ns()
             left_s = None if deadline_ns is None else max(0.0, (deadline_ns - time.monotonic_ns()) / 1e9)
             try:
-                data = await asyncio.wait_for(self._reader.read(65_536), left_s)
+                async with asyncio.timeout(left_s):
+                    data = await self._reader.read(65_536)
             except TimeoutError:
                 self._take(self.session.on_deadline(time.monotonic_ns()))
             else:
@@ -119,15 +120,15 @@ class Peer:
 
 
 @contextlib.asynccontextmanager
-async def c104(role: str, port: int, *files: Path) -> AsyncIterator[Peer]:
-    """A running c104 `server` or `client`, ended on the way out. `files`: of a server with TLS."""
+async def c104(role: str, port: int, *more: Path | int) -> AsyncIterator[Peer]:
+    """A running c104 `server` or `client`, ended on the way out. `more`: its TLS files, or t3."""
     pipe = asyncio.subprocess.PIPE
     process = await asyncio.create_subprocess_exec(
         sys.executable,
         str(PEER),
         role,
         str(port),
-        *map(str, files),
+        *map(str, more),
         stdin=pipe,
         stdout=pipe,
         env={**os.environ, "TZ": "UTC"},

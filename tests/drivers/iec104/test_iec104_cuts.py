@@ -17,6 +17,7 @@ from drivers.iec104.wire.terms import Cause
 from gateway.plan.subscriptions import taker_name
 from tests.aio.memory import until
 from tests.drivers.iec104.controlled import ControlledSite, Master
+from tests.seeds import seeds
 from tests.system.process import dump_journal
 from tests.virtual_time import run
 
@@ -83,7 +84,7 @@ class Breaking:
         await master.rest(chance.choice((0.01, 1.0, 10.0)))
 
 
-@pytest.mark.parametrize("seed", range(6))
+@seeds(1, of=6)
 def test_over_many_cuts_every_event_arrives_in_order_and_only_unconfirmed_ones_twice(
     tmp_path: Path, seed: int
 ) -> None:

@@ -11,7 +11,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from drivers.iec104.wire.asdu import Asdu, Codec
-from drivers.iec104.wire.files import Fetch, Last, Taken, checksum
+from drivers.iec104.wire.files import AcknowledgeQualifier, Fetch, LastQualifier, checksum
 from drivers.iec104.wire.terms import Cause, TypeId
 from gateway.core.errors import RemoteProtocolError
 
@@ -57,7 +57,7 @@ def section(number: int, data: bytes, size: int, *, wrong: int = 0) -> list[Asdu
     return [
         station(TypeId.F_SR_NA_1, number, len(data).to_bytes(3, "little"), 0),
         *[station(TypeId.F_SG_NA_1, number, piece) for piece in pieces],
-        station(TypeId.F_LS_NA_1, number, Last.SECTION, checksum(data) ^ wrong),
+        station(TypeId.F_LS_NA_1, number, LastQualifier.SECTION, checksum(data) ^ wrong),
     ]
 
 
@@ -71,11 +71,11 @@ def test_sections_and_segments_of_any_size(parts: list[bytes], size: int, data: 
         if data.draw(st.booleans()):  # a section that was spoiled is refused, and comes once more
             for asdu in section(number, part, size, wrong=1):
                 answers = fetch.take(asdu)
-            assert answers[0].column("afq") == (Taken.SECTION_REFUSED,)
+            assert answers[0].column("afq") == (AcknowledgeQualifier.SECTION_REFUSED,)
         for asdu in section(number, part, size):
             answers = fetch.take(asdu)
-        assert answers[0].column("afq") == (Taken.SECTION,)
-    fetch.take(station(TypeId.F_LS_NA_1, len(parts), Last.FILE, checksum(whole)))
+        assert answers[0].column("afq") == (AcknowledgeQualifier.SECTION,)
+    fetch.take(station(TypeId.F_LS_NA_1, len(parts), LastQualifier.FILE, checksum(whole)))
     assert (fetch.is_done, bytes(fetch.data)) == (True, whole)
 
 
@@ -84,7 +84,7 @@ def test_sections_and_segments_of_any_size(parts: list[bytes], size: int, data: 
     [
         ([station(TypeId.F_FR_NA_1, b"\0\0\0", 0x80)], "has it not ready"),
         ([ready(b"x"), station(TypeId.F_SR_NA_1, 1, b"\1\0\0", 0x80)], "section 1 is not ready"),
-        ([ready(b"xy"), *section(1, b"x", 9), station(TypeId.F_LS_NA_1, 1, Last.FILE, 120)],
+        ([ready(b"xy"), *section(1, b"x", 9), station(TypeId.F_LS_NA_1, 1, LastQualifier.FILE, 120)],
          "found 1 octets with checksum 120, expected 2 with 120"),
         ([station(TypeId.F_SC_NA_1, 0, 1)], "refuses the call"),
         ([ready(b"x"), station(TypeId.F_LS_NA_1, 1, 9, 0)], "found LSQ 9, expected 1 to 4"),

@@ -6,18 +6,18 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from drivers.iec104.wire.asdu import Asdu, Codec
+from drivers.iec104.wire.file_transfer import SECTION_SIZE, FileSender, file_ready
 from drivers.iec104.wire.files import Call, Fetch
-from drivers.iec104.wire.filing import SECTION_SIZE, Offer, file_ready
 from drivers.iec104.wire.terms import TypeId
 from tests.drivers.iec104.test_iec104_files import TRACE
 
 CODEC = Codec()
 
 
-def answers(offer: Offer | None, data: bytes, asdu: Asdu) -> tuple[Offer, list[Asdu]]:
+def answers(offer: FileSender | None, data: bytes, asdu: Asdu) -> tuple[FileSender, list[Asdu]]:
     """Of a station that has this one file."""
     if offer is None:
-        return Offer(data, segment_size=CODEC.segment_room()), [file_ready(asdu, len(data))]
+        return FileSender(data, segment_size=CODEC.segment_room()), [file_ready(asdu, len(data))]
     found = offer.take(asdu)
     assert found is not None
     return offer, list(found)
@@ -25,7 +25,7 @@ def answers(offer: Offer | None, data: bytes, asdu: Asdu) -> tuple[Offer, list[A
 
 def test_the_station_of_a_traced_transfer_says_the_same_octets() -> None:
     said: list[Asdu] = []
-    offer: Offer | None = None
+    offer: FileSender | None = None
     for line in TRACE.strip().splitlines():
         octets = bytes.fromhex(line[2:])[6:]
         if line[0] == "R":
@@ -51,7 +51,7 @@ def test_a_file_of_any_size_arrives(size: int, pattern: bytes) -> None:
 
 def test_what_makes_no_sense_is_refused() -> None:
     request = Fetch(common_address=1, address=0, name=1).begin()
-    offer = Offer(b"x", segment_size=200)
+    offer = FileSender(b"x", segment_size=200)
     for section, what in ((2, Call.SECTION), (0, 9), (0, Call.SELECT_FILE)):
         asked = Asdu(request.type_id, 13, 1, (0,), ((1,), (section,), (int(what),)))
         assert offer.take(asked) is None

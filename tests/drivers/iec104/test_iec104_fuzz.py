@@ -25,6 +25,7 @@ CALLS_FOR_AN_OCTET_MAX = (
 )
 
 
+@pytest.mark.long
 def test_fifty_thousand_spoiled_apdus() -> None:
     dice = random.Random(104)
     frames = [frame for _, frame in captured_frames()]

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import datetime
+import math
 import time
 from collections.abc import AsyncIterator, Callable
 from typing import Any
@@ -21,7 +22,7 @@ from drivers.iec104.wire.terms import Cause, TypeId
 from drivers.iec104.wire.timetag import cp56_of_civil_ms, decode_cp56, encode_cp56
 from gateway.demo.ports import free_port
 from tests.drivers.iec104.pump import PATIENCE_S, Pump, c104
-from tests.patience import patience
+from tests.patience import patience, slowness
 from tests.peers import LOOPBACK, require
 
 T = TypeId
@@ -300,7 +301,7 @@ class Station:
         if not isinstance(event, Received):
             return
         # c104 misses an answer now and then that comes back before it waits for it
-        asyncio.get_running_loop().call_later(ANSWER_AFTER_S, self.reply, event.asdu)
+        asyncio.get_running_loop().call_later(ANSWER_AFTER_S * slowness(), self.reply, event.asdu)
 
     def reply(self, asdu: Asdu) -> None:
         send = lambda reply: self.session.send(reply, token=None)  # noqa: E731
@@ -322,7 +323,7 @@ class Station:
 
 
 @contextlib.asynccontextmanager
-async def controlled() -> AsyncIterator[tuple[Pump, Station, Any]]:
+async def controlled(*t3_s: int) -> AsyncIterator[tuple[Pump, Station, Any]]:
     """Our controlled station, and c104 as the controlling one, connected and started."""
     station, pumps = Station(), []
     there, over = asyncio.Event(), asyncio.Event()
@@ -338,7 +339,7 @@ async def controlled() -> AsyncIterator[tuple[Pump, Station, Any]]:
     server = await asyncio.start_server(accept, LOOPBACK, 0)
     port = server.sockets[0].getsockname()[1]
     try:
-        async with c104("client", port) as peer:
+        async with c104("client", port, *t3_s) as peer:
             async with asyncio.timeout(patience(PATIENCE_S)):
                 await there.wait()
                 while Started() not in pumps[-1].heard:  # c104 sometimes stays muted, or connects again
@@ -425,7 +426,7 @@ def test_c104_takes_spontaneous_values_test_frames_and_stops() -> None:
     require("c104")
 
     async def body() -> None:
-        async with controlled() as (pump, station, peer):
+        async with controlled(math.ceil(slowness())) as (pump, station, peer):
             session = station.session
             for type_id in KINDS:
                 session.send(held(type_id, Cause.SPONTANEOUS), token=type_id)

@@ -24,6 +24,7 @@ from drivers.iec104.wire.events import (
 from drivers.iec104.wire.session import Role, Session, State
 from drivers.iec104.wire.settings import Acknowledgement, Settings
 from drivers.iec104.wire.terms import OBJECTS_MAX
+from tests.seeds import seeds
 
 MS: Final = 1_000_000
 EVENTS: Final = 120  # of one run
@@ -239,7 +240,7 @@ class Plant:
 
 
 @pytest.mark.parametrize("acknowledgement", Acknowledgement)
-@pytest.mark.parametrize("block", range(10))
+@seeds(2, of=10, name="block")
 def test_every_event_arrives_in_order_and_repeats_only_what_was_unacknowledged(
     block: int, acknowledgement: Acknowledgement
 ) -> None:

@@ -14,8 +14,8 @@ from drivers.iec104.inbox import Inbox
 from drivers.iec104.tools.probe import Question
 from drivers.iec104.wire.asdu import Asdu, confirmation
 from drivers.iec104.wire.events import Event, Received
-from drivers.iec104.wire.files import Call, Last, Taken, checksum
-from drivers.iec104.wire.filing import directory
+from drivers.iec104.wire.file_transfer import directory
+from drivers.iec104.wire.files import AcknowledgeQualifier, Call, LastQualifier, checksum
 from drivers.iec104.wire.session import Role, Session
 from drivers.iec104.wire.terms import Cause, TypeId
 from gateway.cli.main import cli
@@ -105,14 +105,14 @@ def test_a_file_is_fetched(tmp_path: Path) -> None:
         name, nos, scq = (column[0] for column in asdu.columns)
         size = len(data).to_bytes(3, "little")
         if asdu.type_id == TypeId.F_AF_NA_1:
-            last = said(TypeId.F_LS_NA_1, name, nos, Last.FILE, checksum(data))
-            return [last] if scq == Taken.SECTION else []
+            last = said(TypeId.F_LS_NA_1, name, nos, LastQualifier.FILE, checksum(data))
+            return [last] if scq == AcknowledgeQualifier.SECTION else []
         if scq == Call.SELECT_FILE:
             return [said(TypeId.F_FR_NA_1, name, size, 0)]
         if scq == Call.FILE:
             return [said(TypeId.F_SR_NA_1, name, 1, size, 0)]
         pieces = [said(TypeId.F_SG_NA_1, name, nos, data[at : at + 200]) for at in range(0, len(data), 200)]
-        return [*pieces, said(TypeId.F_LS_NA_1, name, nos, Last.SECTION, checksum(data))]
+        return [*pieces, said(TypeId.F_LS_NA_1, name, nos, LastQualifier.SECTION, checksum(data))]
 
     def said(type_id: TypeId, *row: object) -> Asdu:
         return Asdu(type_id, Cause.FILE_TRANSFER, 3, (0,), tuple((one,) for one in row))
@@ -141,6 +141,7 @@ def test_a_file_is_fetched(tmp_path: Path) -> None:
     asyncio.run(body())
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("is_kept", [True, False])
 def test_a_file_is_sent(tmp_path: Path, *, is_kept: bool) -> None:
     """To what our server takes files with: there is no other station that does."""
@@ -186,6 +187,7 @@ def test_a_file_is_sent(tmp_path: Path, *, is_kept: bool) -> None:
     asyncio.run(body())
 
 
+@pytest.mark.long
 @pytest.mark.interop
 def test_c104_is_asked_over_tls_and_only_by_who_shows_a_certificate(tmp_path: Path) -> None:
     require("c104")

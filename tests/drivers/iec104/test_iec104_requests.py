@@ -14,8 +14,8 @@ from drivers.iec104.inbox import Inbox
 from drivers.iec104.information import FAMILIES
 from drivers.iec104.operating import Operator
 from drivers.iec104.parameters import Parameters
-from drivers.iec104.requests import Plant, Policy, Requests
-from drivers.iec104.served import Served, Station, event_type_of, plain_type_of
+from drivers.iec104.requests import Policy, Requests, ServerState
+from drivers.iec104.served import ServedObject, ServedStation, event_type_of, plain_type_of
 from drivers.iec104.timestamps import Zone
 from drivers.iec104.wire.asdu import Asdu, Codec
 from drivers.iec104.wire.terms import Cause, TypeId
@@ -100,15 +100,15 @@ def station() -> tuple[Host, FakeCommandService, Requests]:
     points = [Point(device="d", tag=family.name, type=family.value_type, writable=True) for family in kinds]
     layout = Layout(device="d", scan="", points=points)
     served = [
-        Served(
+        ServedObject(
             point=points[n], layout=layout, column=n, common_address=1, address=n + 1, family=family,
             event_type=event_type_of(family, None), plain_type=plain_type_of(family, None),
             command_address=0 if family.command is None else n + 1,
         )
         for n, family in enumerate(kinds)
     ]  # fmt: skip
-    plant = Plant(
-        stations={1: Station(1, served, CODEC)},
+    plant = ServerState(
+        stations={1: ServedStation(1, served, CODEC)},
         broadcast=0xFFFF,
         stale_ns={},
         zone=Zone(),

@@ -282,6 +282,7 @@ def test_a_gap_or_a_repetition_ends_the_connection(send: int) -> None:
         session.receive(i(send, 0), 1)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("role", Role)
 def test_numbers_wrap_at_32768(role: Role) -> None:
     session = controlling() if role is Role.CONTROLLING else controlled()

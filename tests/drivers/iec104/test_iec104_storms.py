@@ -24,6 +24,7 @@ from drivers.iec104.wire.events import Confirmed, Event, Started, Stopping
 from drivers.iec104.wire.session import State
 from drivers.iec104.wire.terms import Cause, TypeId
 from tests.drivers.iec104.plant import Disk, Peer, PlantClock, Station, parts_of
+from tests.seeds import seeds
 from tests.virtual_time import run
 
 pytestmark = pytest.mark.simulation
@@ -118,7 +119,7 @@ async def storm(
     station.network.is_listening, station.delay_s = True, 0.01
 
 
-@pytest.mark.parametrize("block", range(BLOCKS))
+@seeds(3, of=BLOCKS, name="block")
 def test_every_event_is_committed_in_order_and_only_the_unconfirmed_twice(block: int) -> None:
     for seed in range(block, SEEDS, BLOCKS):
         try:
@@ -128,7 +129,7 @@ def test_every_event_is_committed_in_order_and_only_the_unconfirmed_twice(block:
             raise
 
 
-@pytest.mark.parametrize("block", range(RECEIVED_BLOCKS))
+@seeds(1, of=RECEIVED_BLOCKS, name="block")
 def test_what_is_acknowledged_on_receipt_is_lost_with_the_gateway_only(block: int) -> None:
     for seed in range(block, SEEDS, BLOCKS):
         try:

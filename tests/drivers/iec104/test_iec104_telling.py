@@ -8,7 +8,7 @@ import pytest
 
 from drivers.iec104.event_encoder import EventEncoder
 from drivers.iec104.information import ObjectType, parse_type
-from drivers.iec104.served import Served, event_type_of, plain_type_of
+from drivers.iec104.served import ServedObject, event_type_of, plain_type_of
 from drivers.iec104.timestamps import Zone
 from drivers.iec104.wire.asdu import Asdu, Codec
 from drivers.iec104.wire.terms import TypeId
@@ -31,14 +31,14 @@ class Box:
         self.done.append(entry.position[1])
 
 
-def layout_of(*types: str) -> tuple[Layout, dict[int, tuple[Served, ...]]]:
+def layout_of(*types: str) -> tuple[Layout, dict[int, tuple[ServedObject, ...]]]:
     points = [Point(device="d", tag=f"t{n}", type=ValueType.FLOAT) for n in range(len(types))]
     layout = Layout(device="d", scan="s", points=points)
-    objects: dict[int, tuple[Served, ...]] = {}
+    objects: dict[int, tuple[ServedObject, ...]] = {}
     for column, name in enumerate(types):
         found = parse_type(name)
         assert isinstance(found, ObjectType)
-        served = Served(
+        served = ServedObject(
             point=points[column], layout=layout, column=column, common_address=1, address=10 + column,
             family=found.family, event_type=event_type_of(found.family, found.type_id),
             plain_type=plain_type_of(found.family, found.type_id),

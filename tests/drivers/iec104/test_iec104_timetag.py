@@ -10,14 +10,13 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from drivers.iec104.wire.timetag import (
-    Cp24Time2a,
     Cp56Time2a,
     cp56_of_civil_ms,
     decode_cp24,
     decode_cp56,
-    encode_cp24,
     encode_cp56,
 )
+from tests.drivers.iec104.octets import encode_cp24
 
 EPOCH = datetime.datetime(1970, 1, 1)
 
@@ -82,8 +81,6 @@ def test_fields_that_do_not_fit() -> None:
     ):  # fmt: skip
         with pytest.raises(ValueError, match=f"CP56Time2a {name}: found"):
             encode_cp56(tag)
-    with pytest.raises(ValueError, match="CP24Time2a"):
-        encode_cp24(Cp24Time2a(0, 64))
     for year in (1999, 2100):
         civil_ms = (datetime.datetime(year, 6, 1) - EPOCH) // datetime.timedelta(milliseconds=1)
         with pytest.raises(ValueError, match=f"the year {year}"):

@@ -13,8 +13,8 @@ from drivers.iec104.wire import apci, elements
 from drivers.iec104.wire.asdu import Asdu, Codec
 from drivers.iec104.wire.elements import LAYOUTS
 from drivers.iec104.wire.terms import Cause, Function, TypeId
-from drivers.iec104.wire.timetag import Cp24Time2a, Cp56Time2a, encode_cp24, encode_cp56
-from tests.drivers.iec104.octets import codes
+from drivers.iec104.wire.timetag import Cp24Time2a, Cp56Time2a, encode_cp56
+from tests.drivers.iec104.octets import codes, encode_cp24
 from tests.patience import patience
 from tests.peers import require
 

@@ -10,8 +10,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from drivers.iec104.timestamps import Zone
-from drivers.iec104.wire.timetag import Cp24Time2a, Cp56Time2a, encode_cp24, encode_cp56
+from drivers.iec104.wire.timetag import Cp24Time2a, Cp56Time2a, encode_cp56
 from gateway.core import quality as q
+from tests.drivers.iec104.octets import encode_cp24
 
 BERLIN = Zone("Europe/Berlin")
 FROM_S = 946_684_800 + 86_400  # 2000, with a day for the zones west of UTC

@@ -11,7 +11,7 @@ from drivers.modbus.tools.simulator.faults import Faults, parse
 from drivers.modbus.tools.simulator.serve import Place, Server
 from drivers.modbus.tools.simulator.session import FaultySession
 from drivers.modbus.tools.simulator.units import Units, make_units
-from gateway.aio.alarm import Alarm
+from gateway.aio.deadline_timer import DeadlineTimer
 from gateway.config.load import load
 from gateway.config.site import DeviceSpec
 from gateway.core.errors import RemoteProtocolError
@@ -40,7 +40,7 @@ class SimulatedPlc(Plc):
         self.faults = Faults(seed=seed, now_ns=now_ns)
         self.exchanges: list[tuple[int, bytes, bytes | None]] = []
         self.network = Network(self._arrived)
-        self._sessions: dict[Wire, tuple[FaultySession, Alarm]] = {}
+        self._sessions: dict[Wire, tuple[FaultySession, DeadlineTimer]] = {}
         self._place = Place(transport=transport, host="plc")
 
     def fault(self, text: str) -> None:
@@ -56,7 +56,7 @@ class SimulatedPlc(Plc):
             )  # fmt: skip
             session = server.session(lambda _reason: wire.close_by_peer())
             loop = asyncio.get_running_loop()
-            alarm = Alarm(loop=loop, clock=LoopClock(), fire=lambda now: self._due(wire, now))
+            alarm = DeadlineTimer(loop=loop, clock=LoopClock(), fire=lambda now: self._due(wire, now))
             found = self._sessions[wire] = (session, alarm)
         try:
             found[0].receive(data, now_ns())

@@ -15,7 +15,7 @@ from drivers.modbus.server import WRITES_MAX, Client, Permission
 from drivers.modbus.wire import mbap
 from drivers.modbus.wire.line_server_session import LineServerSession
 from gateway.aio.clock import SystemClock
-from gateway.aio.listener import Full, Limits
+from gateway.aio.listener import EvictionPolicy, Limits
 from gateway.config.load import ConfigErrors, load
 from gateway.core.command import CommandResult, Outcome, RefusalCause
 from gateway.core.point import Value
@@ -150,7 +150,7 @@ class Setup:
             launch=lambda _name, work: self.works.append(work),
             clock=SystemClock(),
         )
-        layouts = {one.layout for sheet in parts.units[1].sheets.values() for one in sheet.points()}
+        layouts = {one.layout for sheet in parts.units[1].maps.values() for one in sheet.points()}
         self.server.bind(Image(layouts).snapshot)
         self.client = Client(self.server, "10.0.0.9", Permission())
 
@@ -217,7 +217,7 @@ def test_what_is_configured_reaches_the_listener_and_the_line(tmp_path: Path) ->
     listener = Setup(tmp_path, TWO, FakeCommandService(), link=f"{TCP}, {keys}").server.listener
     assert listener is not None
     assert listener.limits == Limits(
-        connections_max=3, full=Full.DROP_IDLE, idle_ns=5 * 10**9, allow=(ip_network("10.0.0.0/8"),)
+        connections_max=3, full=EvictionPolicy.DROP_IDLE, idle_ns=5 * 10**9, allow=(ip_network("10.0.0.0/8"),)
     )
     line = "transport: rtu, port: /dev/ttyS9, serial: 9600-8E1, echo: true"
     session = Setup(tmp_path, TWO, FakeCommandService(), link=line).client.session

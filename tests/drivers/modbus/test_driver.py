@@ -397,6 +397,7 @@ devices:
 """
 
 
+@pytest.mark.long
 def test_a_register_that_vanished_makes_that_tag_bad_in_the_same_scan_and_the_plan_remembers() -> None:
     tags = ", ".join(f"t{n}: {{at: 'hr:{n}', type: uint16}}" for n in range(20))
     plc = Plc()
@@ -477,7 +478,8 @@ def test_a_device_that_calls_too_many_registers_an_illegal_value_is_read_in_part
     driven(MAP % (1, tags), script, plc=plc)
 
 
-@pytest.mark.parametrize("code", [2, pytest.param(3, marks=pytest.mark.long)])
+@pytest.mark.long
+@pytest.mark.parametrize("code", [2, 3])
 def test_refusals_of_a_moment_do_not_cut_the_reads_of_a_device_for_ever(code: int) -> None:
     tags = ", ".join(f"t{n}: {{at: 'hr:{n}', type: uint16}}" for n in range(40))
     plc = Plc()

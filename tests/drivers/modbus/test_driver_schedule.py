@@ -21,6 +21,7 @@ TWO_CLASSES = ', s: {at: "hr:100", type: uint16, scan: slow}'
 FIVE_BLOCKS = "".join(f', b{n}: {{at: "hr:{n * 20}", type: uint16}}' for n in range(1, 5))
 
 
+@pytest.mark.long
 def test_no_drift_over_hours_whatever_a_scan_takes() -> None:
     plc = Plc()
     plc.delay_s = 0.0373

@@ -17,7 +17,7 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from drivers.modbus.tools.formats import FORMATS as KNOWN
-from drivers.modbus.tools.importing.basket import Basket, name_of
+from drivers.modbus.tools.importing.draft_builder import DraftBuilder, name_of
 from drivers.modbus.tools.importing.fields import number_of
 from drivers.modbus.tools.importing.table.words import COLUMNS
 from gateway.cli.importing import faults_of, texts
@@ -25,7 +25,7 @@ from gateway.cli.main import cli
 from gateway.config.draft import Draft, flow
 from gateway.config.load import load
 from gateway.config.reader import read as read_yaml
-from gateway.config.tree import Place, plain
+from gateway.config.tree import FilePosition, plain
 from gateway.config.values import is_name
 from gateway.core.errors import ConfigError
 from gateway.plan.kinds import kinds
@@ -417,11 +417,11 @@ def test_numbers_of_other_programs(text: object, number: object) -> None:
 
 
 def test_remarks_are_in_the_order_of_the_file() -> None:
-    basket = Basket("a file", "x")
-    basket.remark(Place("x", 9, 1), "late")
-    basket.remark(Place("x", 2, 1), "early")
+    builder = DraftBuilder("a file", "x")
+    builder.remark(FilePosition("x", 9, 1), "late")
+    builder.remark(FilePosition("x", 2, 1), "early")
 
-    assert remarks_of(basket.close()) == ["x:2:1: early", "x:9:1: late"]
+    assert remarks_of(builder.close()) == ["x:2:1: early", "x:9:1: late"]
 
 
 _KEYS: Final = st.sampled_from(

@@ -99,6 +99,7 @@ def test_files_that_include_each_other_are_refused(home: Path) -> None:
         draft_of(home / "configuration.yaml")
 
 
+@pytest.mark.long
 def test_aliases_that_multiply_are_refused() -> None:
     lines = ["a0: &a0 [x, x, x, x, x, x, x, x, x, x]"]
     lines += [f"a{level}: &a{level} [{', '.join([f'*a{level - 1}'] * 10)}]" for level in range(1, 9)]

@@ -19,7 +19,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from drivers.modbus.tools.importing.table.importer import read
-from drivers.modbus.tools.importing.table.numbers import Mark, parse_factor, parse_number, parse_unit
+from drivers.modbus.tools.importing.table.numbers import DecimalMark, parse_factor, parse_number, parse_unit
 from drivers.modbus.tools.importing.table.tables import table_of
 from drivers.modbus.tools.importing.table.types import type_of
 from drivers.modbus.wire.pdu import Table
@@ -351,11 +351,11 @@ def test_units_with_and_without_a_factor(text: str, factor: float | None, unit: 
 
 
 def test_a_number_that_can_be_two_is_refused_unless_the_table_tells() -> None:
-    assert parse_number("1.234", Mark.POINT) == 1.234
-    assert parse_number("1.234", Mark.COMMA) == 1234
-    assert parse_number("1.234,5", Mark.COMMA) == 1234.5
+    assert parse_number("1.234", DecimalMark.POINT) == 1.234
+    assert parse_number("1.234", DecimalMark.COMMA) == 1234
+    assert parse_number("1.234,5", DecimalMark.COMMA) == 1234.5
     with pytest.raises(ValueError, match=r"which may be 1234 or 1\.234"):
-        parse_number("1.234", Mark.UNKNOWN)
+        parse_number("1.234", DecimalMark.UNKNOWN)
 
 
 _CELLS = st.sampled_from(
@@ -453,6 +453,7 @@ def test_merged_cells_of_a_workbook_and_cells_that_are_no_numbers() -> None:
     assert "list.xlsx:8:1: 'Dated' is left out: found 'date 2026-02-01'" in said
 
 
+@pytest.mark.long
 def test_a_workbook_that_is_too_large_is_refused_before_it_is_read(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(subprocess, "run", None)  # nobody starts the process that reads workbooks
     bomb = io.BytesIO()
@@ -463,6 +464,7 @@ def test_a_workbook_that_is_too_large_is_refused_before_it_is_read(monkeypatch: 
         read(bomb.getvalue(), "list.xlsx")
 
 
+@pytest.mark.long
 def test_a_cell_far_away_costs_no_memory_of_ours() -> None:
     def fill(_: Any, sheet: Any) -> None:
         sheet.write_row(0, 0, ["Name", "Address", "Type"])

@@ -117,7 +117,8 @@ def polled(
     return wire
 
 
-@pytest.mark.parametrize("every", ["500ms", pytest.param("continuous", marks=pytest.mark.long)])
+@pytest.mark.long
+@pytest.mark.parametrize("every", ["500ms", "continuous"])
 def test_three_dead_slaves_of_32_take_less_than_a_twentieth_from_the_living(every: str) -> None:
     # 100 s hold a whole turn of asking the dead once more: each of them once.
     undisturbed = polled([*LIVING], every=every, seconds=110)
@@ -127,6 +128,7 @@ def test_three_dead_slaves_of_32_take_less_than_a_twentieth_from_the_living(ever
     assert all(3 <= shared.asked[unit] <= 4 for unit in DEAD)
 
 
+@pytest.mark.long
 def test_when_one_comes_back_the_others_are_tried_at_once() -> None:
     shared = polled([*LIVING, *DEAD], every="1s", seconds=130, shared=SharedWire(30 * S))
     back = [shared.first_ns[unit] for unit in DEAD]

@@ -16,7 +16,7 @@ from drivers.modbus.planner import (
     Options,
     Plan,
     Span,
-    Wanted,
+    WantedValue,
     cost,
     make_plan,
 )
@@ -25,8 +25,8 @@ from drivers.modbus.wire.pdu import Table
 HR, IR, CO = Table.HOLDING_REGISTERS, Table.INPUT_REGISTERS, Table.COILS
 
 
-def registers(*places: tuple[int, int]) -> list[Wanted]:
-    return [Wanted(column, HR, start, count) for column, (start, count) in enumerate(places)]
+def registers(*places: tuple[int, int]) -> list[WantedValue]:
+    return [WantedValue(column, HR, start, count) for column, (start, count) in enumerate(places)]
 
 
 def ranges(plan: Plan) -> list[tuple[int, int]]:
@@ -57,10 +57,10 @@ def test_a_value_is_never_split_by_the_limit() -> None:
 
 def test_an_atomic_group_is_read_in_one_request_with_all_between() -> None:
     fields = [
-        Wanted(0, HR, 0, 1, "g"),
-        Wanted(1, HR, 100, 2, "g"),
-        Wanted(2, HR, 50, 1),
-        Wanted(3, HR, 110, 20),
+        WantedValue(0, HR, 0, 1, "g"),
+        WantedValue(1, HR, 100, 2, "g"),
+        WantedValue(2, HR, 50, 1),
+        WantedValue(3, HR, 110, 20),
     ]
     plan = make_plan(fields, Options(max_hole=0))
     assert plan.blocks == (Block(HR, 0, 102, (0, 1, 2)), Block(HR, 110, 20, (3,)))
@@ -73,7 +73,7 @@ def test_forbidden_ranges_are_never_read_not_even_in_vain() -> None:
 
 
 def test_tables_are_apart_and_bits_have_limits_of_their_own() -> None:
-    fields = [Wanted(0, HR, 0), Wanted(1, IR, 1), *(Wanted(2 + i, CO, i) for i in range(2001))]
+    fields = [WantedValue(0, HR, 0), WantedValue(1, IR, 1), *(WantedValue(2 + i, CO, i) for i in range(2001))]
     plan = make_plan(fields, Options())
     assert [(b.table, b.start, b.count) for b in plan.blocks] == [
         (CO, 0, 2000),
@@ -87,7 +87,7 @@ def test_tables_are_apart_and_bits_have_limits_of_their_own() -> None:
 
 
 def test_bits_of_one_register_are_one_place() -> None:
-    fields = [Wanted(bit, HR, 109) for bit in range(16)]
+    fields = [WantedValue(bit, HR, 109) for bit in range(16)]
     assert make_plan(fields, Options()).blocks == (Block(HR, 109, 1, tuple(range(16))),)
 
 
@@ -119,13 +119,17 @@ def test_nothing_to_read_is_no_request() -> None:
             "hr:4..5: found in the forbidden range hr:5..7",
         ),
         (
-            [Wanted(0, HR, 0, 1, "g"), Wanted(1, HR, 125, 1, "g")],
+            [WantedValue(0, HR, 0, 1, "g"), WantedValue(1, HR, 125, 1, "g")],
             Options(),
             "126 registers that belong together",
         ),
-        ([Wanted(0, HR, 0, 1, "g"), Wanted(1, IR, 1, 1, "g")], Options(), "atomic group 'g': found holding"),
         (
-            [Wanted(0, HR, 0, 1, "g"), Wanted(1, HR, 9, 1, "g")],
+            [WantedValue(0, HR, 0, 1, "g"), WantedValue(1, IR, 1, 1, "g")],
+            Options(),
+            "atomic group 'g': found holding",
+        ),
+        (
+            [WantedValue(0, HR, 0, 1, "g"), WantedValue(1, HR, 9, 1, "g")],
             Options(forbidden=(Span(HR, 5, 1),)),
             "forbidden",
         ),
@@ -134,13 +138,13 @@ def test_nothing_to_read_is_no_request() -> None:
         ([], Options(max_bits=0), "max_bits: found 0"),
     ],
 )
-def test_what_cannot_be_read_is_said(fields: list[Wanted], options: Options, message: str) -> None:
+def test_what_cannot_be_read_is_said(fields: list[WantedValue], options: Options, message: str) -> None:
     with pytest.raises(ValueError, match=message):
         make_plan(fields, options)
 
 
 @st.composite
-def small_problems(draw: st.DrawFn) -> tuple[list[Wanted], Options]:
+def small_problems(draw: st.DrawFn) -> tuple[list[WantedValue], Options]:
     """Up to eight disjoint values, some of them in groups, with forbidden places between."""
     fields, forbidden = [], []
     position = 0
@@ -149,7 +153,7 @@ def small_problems(draw: st.DrawFn) -> tuple[list[Wanted], Options]:
         if gap and draw(st.integers(0, 5)) == 0:
             forbidden.append(Span(HR, position + draw(st.integers(0, gap - 1)), 1))
         count = draw(st.integers(1, 4))
-        fields.append(Wanted(column, HR, position + gap, count))
+        fields.append(WantedValue(column, HR, position + gap, count))
         position += gap + count
     limits = Options(
         max_hole=draw(st.integers(0, 4)), max_registers=draw(st.integers(4, 20)), forbidden=tuple(forbidden)
@@ -157,7 +161,7 @@ def small_problems(draw: st.DrawFn) -> tuple[list[Wanted], Options]:
     return fields, limits
 
 
-def is_allowed(block: list[Wanted], options: Options) -> bool:
+def is_allowed(block: list[WantedValue], options: Options) -> bool:
     start, end = block[0].start, block[-1].start + block[-1].count
     gaps = [(a.start + a.count, b.start) for a, b in itertools.pairwise(block)]
     return (
@@ -169,7 +173,7 @@ def is_allowed(block: list[Wanted], options: Options) -> bool:
 
 @settings(deadline=None)  # a shared machine may stall
 @given(small_problems())
-def test_plans_are_as_short_as_the_best_of_all_partitions(problem: tuple[list[Wanted], Options]) -> None:
+def test_plans_are_as_short_as_the_best_of_all_partitions(problem: tuple[list[WantedValue], Options]) -> None:
     fields, options = problem
     plan = make_plan(fields[::-1], options)
     assert sorted(c for block in plan.blocks for c in block.columns) == [field.column for field in fields]
@@ -177,7 +181,7 @@ def test_plans_are_as_short_as_the_best_of_all_partitions(problem: tuple[list[Wa
         assert is_allowed([fields[column] for column in block.columns], options)
     best = math.inf if fields else 0
     for cuts in range(1 << max(0, len(fields) - 1)):
-        parts: list[list[Wanted]] = []
+        parts: list[list[WantedValue]] = []
         for index, field in enumerate(fields):
             if not parts or cuts >> (index - 1) & 1:
                 parts.append([])
@@ -188,23 +192,23 @@ def test_plans_are_as_short_as_the_best_of_all_partitions(problem: tuple[list[Wa
 
 
 @st.composite
-def any_problem(draw: st.DrawFn) -> list[Wanted]:
+def any_problem(draw: st.DrawFn) -> list[WantedValue]:
     """Values anywhere, overlapping or not, of two tables, with groups."""
     fields = []
     for column in range(draw(st.integers(1, 40))):
         table = draw(st.sampled_from([HR, CO]))
         start, count = draw(st.integers(0, 150)), draw(st.integers(1, 4))
-        fields.append(Wanted(column, table, start, count))
+        fields.append(WantedValue(column, table, start, count))
     for name in ("a", "b"):
         start = draw(st.integers(0, 150))
         for _ in range(draw(st.integers(0, 3))):
-            fields.append(Wanted(len(fields), HR, start + draw(st.integers(0, 9)), 1, name))
+            fields.append(WantedValue(len(fields), HR, start + draw(st.integers(0, 9)), 1, name))
     return fields
 
 
 @settings(deadline=None)  # a shared machine may stall
 @given(any_problem(), st.integers(0, 10), st.integers(13, 125))
-def test_every_field_lies_whole_in_one_block(fields: list[Wanted], max_hole: int, limit: int) -> None:
+def test_every_field_lies_whole_in_one_block(fields: list[WantedValue], max_hole: int, limit: int) -> None:
     plan = make_plan(fields, Options(max_hole=max_hole, max_registers=limit, max_bits=limit))
     seen: list[int] = []
     for block in plan.blocks:
@@ -307,7 +311,12 @@ def test_a_device_that_refuses_long_requests_is_read_in_shorter_ones() -> None:
 
 
 def test_an_atomic_group_dies_as_one() -> None:
-    fields = [Wanted(0, HR, 0), Wanted(1, HR, 1, 1, "g"), Wanted(2, HR, 3, 1, "g"), Wanted(3, HR, 4)]
+    fields = [
+        WantedValue(0, HR, 0),
+        WantedValue(1, HR, 1, 1, "g"),
+        WantedValue(2, HR, 3, 1, "g"),
+        WantedValue(3, HR, 4),
+    ]
     plan, read = learn(make_plan(fields, Options()), Device({(HR, 3)}))
     assert plan.dead_columns == {1, 2}
     assert read == {0, 3}
@@ -367,7 +376,7 @@ def test_verdicts_on_blocks_that_are_no_longer_planned_change_nothing() -> None:
 @settings(deadline=None)  # a shared machine may stall
 @given(any_problem(), st.sets(st.tuples(st.sampled_from([HR, CO]), st.integers(0, 160)), max_size=8), LONGEST)
 def test_learning_converges_reads_all_that_is_legal_and_asks_little(
-    fields: list[Wanted], illegal: set[tuple[Table, int]], longest: int
+    fields: list[WantedValue], illegal: set[tuple[Table, int]], longest: int
 ) -> None:
     device = Device(illegal, longest)
     first = make_plan(fields, Options())

@@ -14,7 +14,7 @@ import serial
 
 from drivers.modbus.one_shot_client import Exchange
 from drivers.modbus.tools import report
-from drivers.modbus.tools.question import Wrong, changes_something, raw_pdu, span_of
+from drivers.modbus.tools.question import BadQuestion, changes_something, raw_pdu, span_of
 from drivers.modbus.wire.client import TimedOut
 from tests.dead_port import dead_port
 from tests.drivers.modbus.pymodbus_server import pymodbus_server
@@ -116,6 +116,7 @@ def test_wires_that_are_not_there_are_explained(tmp_path: Path) -> None:
     assert "--line: found '96'" in run("probe", "--port", "/dev/ttyNONE", "--line", "96", "1", "hr:0").stderr
 
 
+@pytest.mark.long
 def test_a_port_that_a_gateway_holds_is_explained() -> None:
     with simulator("--map", "configs/demo", "--pty") as running:
         port = running.addresses[0]
@@ -202,7 +203,7 @@ def test_everything_else_is_not(pdu: str) -> None:
 
 def test_wrong_pdus_are_refused() -> None:
     for wrong in ("", "00", "80 01", "03", "0g"):
-        with pytest.raises(Wrong, match="--pdu"):
+        with pytest.raises(BadQuestion, match="--pdu"):
             raw_pdu(wrong)
 
 
@@ -245,6 +246,7 @@ def test_a_pymodbus_server_with_holes_is_probed_and_scanned(tmp_path: Path) -> N
         assert f"# {words}\n" in text or f"{words}\n" in text
 
 
+@pytest.mark.long
 def test_a_simulated_site_is_scanned_as_a_person_would(tmp_path: Path) -> None:
     with simulator("--map", "configs/demo", "--listen", "127.0.0.1:0") as running:
         host = running.addresses[0]

@@ -11,7 +11,7 @@ from drivers.modbus.decode import compile_block
 from drivers.modbus.device import Device
 from drivers.modbus.device_scan import ReadJob, Scan
 from drivers.modbus.field import DataType, Field
-from drivers.modbus.planner import PROBE_INTERVAL_NS, Block, Options, Wanted, make_plan
+from drivers.modbus.planner import PROBE_INTERVAL_NS, Block, Options, WantedValue, make_plan
 from drivers.modbus.scan import Assembly, BlockRead, Decode
 from drivers.modbus.wire.client import Answer, Event, Lost, Refused
 from drivers.modbus.wire.pdu import ExceptionCode, Table
@@ -38,7 +38,7 @@ class Bench:
             for start, count in places
         )
         wanted = [
-            Wanted(column=column, table=TABLE, start=start, count=count)
+            WantedValue(column=column, table=TABLE, start=start, count=count)
             for column, (start, count) in enumerate(places)
         ]
         self.places = places

@@ -13,7 +13,7 @@ from drivers.modbus.decode import compile_block
 from drivers.modbus.encode import encode
 from drivers.modbus.field import ORDERS, DataType, Family, Field, Half
 from drivers.modbus.pack import compile_pack
-from drivers.modbus.register_map import Served, Sheet, overlap
+from drivers.modbus.register_map import RegisterMap, Served, overlap
 from drivers.modbus.scale import Scale
 from drivers.modbus.wire.pdu import ExceptionCode, Table
 from gateway.core import quality as q
@@ -56,7 +56,7 @@ def words(found: object) -> object:
 
 def test_nothing_is_shown_before_it_is_read_and_bad_is_an_exception_by_its_meaning() -> None:
     layout, known = layout_of(2), Known(2)
-    sheet = Sheet(HOLDING, [served(layout, 0, uint16(0)), served(layout, 1, uint16(1))])
+    sheet = RegisterMap(HOLDING, [served(layout, 0, uint16(0)), served(layout, 1, uint16(1))])
     gone = ExceptionCode.GATEWAY_TARGET_DEVICE_FAILED_TO_RESPOND
 
     def read(start: int, count: int) -> object:
@@ -77,7 +77,7 @@ def test_nothing_is_shown_before_it_is_read_and_bad_is_an_exception_by_its_meani
 
 def test_a_sentinel_a_held_value_and_the_register_that_tells() -> None:
     layout, known = layout_of(2), Known(2)
-    sheet = Sheet(
+    sheet = RegisterMap(
         HOLDING,
         [
             served(layout, 0, uint16(0), sentinel=b"\xff\xff", quality_at=1),
@@ -106,7 +106,7 @@ def test_a_sentinel_a_held_value_and_the_register_that_tells() -> None:
 def test_an_old_value_is_never_shown_as_fresh() -> None:
     layout, known = layout_of(2), Known(2)
     items = [served(layout, 0, uint16(0)), served(layout, 1, uint16(1), quality_at=2)]
-    sheet = Sheet(HOLDING, items, stale_ns={layout: 100})
+    sheet = RegisterMap(HOLDING, items, stale_ns={layout: 100})
     gone = ExceptionCode.GATEWAY_TARGET_DEVICE_FAILED_TO_RESPOND
     known.show((5, 6))
 
@@ -133,7 +133,7 @@ def test_points_that_share_a_register_keep_their_bits() -> None:
     items = [served(layout, n, field, is_writable=True) for n, field in enumerate(fields)]
     assert overlap(items) is None
     assert overlap([*items, served(layout, 0, uint16(3)), served(layout, 0, uint16(4))]) is not None
-    sheet = Sheet(HOLDING, items)
+    sheet = RegisterMap(HOLDING, items)
     known.show((True, 5, 0xAB))
     assert words(sheet.read(4, 1, lambda _: known, 0)) == [0xAB51]
 
@@ -159,7 +159,7 @@ def test_what_stands_for_no_value_is_not_written_back() -> None:
         served(layout, 0, uint16(0), sentinel=b"\x80\x00", is_writable=True),
         served(layout, 1, uint16(1), is_writable=True),
     ]
-    sheet = Sheet(HOLDING, items)
+    sheet = RegisterMap(HOLDING, items)
     known.show((None, 7), (q.BAD | q.COMM_LOST, 0))
     block = sheet.read(0, 2, lambda _: known, 0)
     assert block == b"\x80\x00\x00\x07"
@@ -179,8 +179,8 @@ def test_gaps_read_as_zero_only_where_asked() -> None:
     layout, known = layout_of(2), Known(2)
     items = [served(layout, 0, uint16(10)), served(layout, 1, uint16(13))]
     known.show((1, 2))
-    assert Sheet(HOLDING, items).read(10, 4, lambda _: known, 0) is ExceptionCode.ILLEGAL_DATA_ADDRESS
-    filled = Sheet(HOLDING, items, fills_gaps=True)
+    assert RegisterMap(HOLDING, items).read(10, 4, lambda _: known, 0) is ExceptionCode.ILLEGAL_DATA_ADDRESS
+    filled = RegisterMap(HOLDING, items, fills_gaps=True)
     assert words(filled.read(10, 4, lambda _: known, 0)) == [1, 0, 0, 2]
     assert filled.read(9, 2, lambda _: known, 0) is ExceptionCode.ILLEGAL_DATA_ADDRESS
 

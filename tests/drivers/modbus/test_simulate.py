@@ -102,7 +102,17 @@ def test_mbpoll_on_a_pseudo_terminal_and_a_wrong_crc(map_file: str) -> None:
 
 
 @pytest.mark.interop
-@pytest.mark.parametrize("transport", ["tcp", "udp", "rtu_over_tcp", "ascii_over_tcp", "tls", "ascii"])
+@pytest.mark.parametrize(
+    "transport",
+    [
+        "tcp",
+        "tls",
+        *(
+            pytest.param(other, marks=pytest.mark.long)
+            for other in ("udp", "rtu_over_tcp", "ascii_over_tcp", "ascii")
+        ),
+    ],
+)
 def test_pymodbus_reads_and_writes_on_every_transport(transport: str, map_file: str, tmp_path: Path) -> None:
     require("pymodbus")
     from pymodbus import FramerType
@@ -174,6 +184,7 @@ def test_every_link_of_a_configuration_is_served_where_it_belongs(tmp_path: Path
     assert (done.returncode, done.stderr) == (78, "--link: found 'c', expected a or b\n")
 
 
+@pytest.mark.long
 def test_a_map_by_its_name_and_by_its_file() -> None:
     for source in ("eastron-sdm120", "translation_maps/modbus/eastron-sdm120.yaml"):
         with simulator("--map", source, "--listen", "127.0.0.1:0") as running:
@@ -184,6 +195,7 @@ def test_a_map_by_its_name_and_by_its_file() -> None:
     assert "did you mean 'eastron-sdm630'" in done.stderr
 
 
+@pytest.mark.long
 def test_it_ends_by_itself_by_a_signal_and_by_a_word() -> None:
     done = run("--map", DEMO, "--listen", "127.0.0.1:0", "--for", "300ms")
     assert done.returncode == 0
@@ -221,7 +233,7 @@ def test_what_cannot_be_served_is_said_with_its_own_exit_code(tmp_path: Path) ->
         done = run("--map", DEMO, *wrong)
         assert done.returncode == 2, wrong
         assert words in done.stderr
-    assert "expected --map FILE or --config DIR" in run().stderr
+    assert "expected one of DIR, --map FILE or --config DIR" in run().stderr
 
 
 def test_a_gateway_on_this_machine_finds_its_devices_without_a_word(tmp_path: Path) -> None:

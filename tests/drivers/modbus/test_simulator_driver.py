@@ -66,6 +66,7 @@ def test_there_is_a_case_for_every_kind() -> None:
     assert {Kind(rule.partition(",")[0]) for _transport, rule in CASES} == set(Kind)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("transport", "rule"), CASES)
 def test_nothing_wrong_is_shown_and_it_is_well_again_afterwards(transport: str, rule: str) -> None:
     plc = held(transport)

@@ -53,6 +53,7 @@ def shown(units: Units, tags: str, name: str) -> object:
     return decode(data)[0][0]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("kind", NUMBERS)
 @pytest.mark.parametrize("more", ["", ", scale: 0.1", ", range: [3, 7]", ", unit: kWh", ", unit: V"])
 def test_numbers_of_every_type_move_within_what_fits(kind: str, more: str) -> None:

@@ -13,7 +13,7 @@ from drivers.modbus.link import ModbusLink
 from drivers.modbus.one_shot_client import OneShotClient
 from drivers.modbus.tools.survey.draft import draft
 from drivers.modbus.tools.survey.ranges import Range, Verdict, search
-from drivers.modbus.tools.survey.survey import Limits, Survey, UnitFound, Wanted
+from drivers.modbus.tools.survey.survey import Limits, SearchRange, Survey, UnitFound
 from drivers.modbus.wire.pdu import Table
 from gateway.config.load import check
 from tests.aio.memory import LoopClock
@@ -92,7 +92,7 @@ def survey(
     plc: Plc,
     *,
     units: list[int],
-    wanted: list[Wanted],
+    wanted: list[SearchRange],
     limits: Limits | None = None,
     is_parallel: bool = False,
 ) -> tuple[list[UnitFound], Survey]:
@@ -142,7 +142,7 @@ class Sparse(Plc):
         return super().respond(unit, pdu)
 
 
-WANTED = [Wanted(HR, 0, 499, 8), Wanted(CO, 0, 99, 8)]
+WANTED = [SearchRange(HR, 0, 499, 8), SearchRange(CO, 0, 99, 8)]
 
 
 def test_units_their_ranges_and_a_draft(tmp_path: Path) -> None:
@@ -178,7 +178,7 @@ def test_a_gateway_that_says_that_a_unit_is_missing_is_believed() -> None:
 
     plc = Readable()
     plc.reply = reply
-    found, _made = survey(plc, units=list(range(1, 12)), wanted=[Wanted(HR, 0, 300, 8)])
+    found, _made = survey(plc, units=list(range(1, 12)), wanted=[SearchRange(HR, 0, 300, 8)])
     assert [one.unit for one in found] == [5]
     assert found[0].tables[0].ranges == [Range(0, 199)]
 
@@ -190,7 +190,7 @@ def test_a_device_that_gives_few_at_once_is_asked_for_few(tmp_path: Path) -> Non
                 return bytes((pdu[0] | 0x80, 3))
             return super().respond(unit, pdu)
 
-    found, made = survey(Small(), units=[1], wanted=[Wanted(HR, 0, 300, 8)])
+    found, made = survey(Small(), units=[1], wanted=[SearchRange(HR, 0, 300, 8)])
     assert found[0].tables[0].ranges == [Range(0, 199)]
     assert 8 <= found[0].read_max <= 20
     text = draft(LINK, "plc", found, made.notes, made="today")
@@ -201,7 +201,7 @@ def test_a_device_that_gives_few_at_once_is_asked_for_few(tmp_path: Path) -> Non
 def test_it_ends_when_its_requests_or_its_time_are_spent_and_says_where() -> None:
     plc = Readable()
     limits = Limits(requests_max=50)
-    found, _made = survey(plc, units=[1], wanted=[Wanted(HR, 0, 9999, 1)], limits=limits)
+    found, _made = survey(plc, units=[1], wanted=[SearchRange(HR, 0, 9999, 1)], limits=limits)
     (table,) = found[0].tables
     assert table.ranges == [Range(0, 199)]
     assert table.note.startswith("not searched from hr:2")
@@ -209,7 +209,7 @@ def test_it_ends_when_its_requests_or_its_time_are_spent_and_says_where() -> Non
     plc = Readable()
     plc.delay_s = 0.2
     found, _made = survey(
-        plc, units=[1], wanted=[Wanted(HR, 0, 9999, 1)], limits=Limits(time_max_ns=5 * 10**9)
+        plc, units=[1], wanted=[SearchRange(HR, 0, 9999, 1)], limits=Limits(time_max_ns=5 * 10**9)
     )
     assert found[0].tables[0].note.startswith("not searched from")
     assert len(plc.asked) < 40
@@ -218,7 +218,7 @@ def test_it_ends_when_its_requests_or_its_time_are_spent_and_says_where() -> Non
 def test_a_device_that_is_silent_where_it_has_nothing_is_not_asked_for_ever() -> None:
     plc = Readable()
     plc.reply = lambda plc, request: b"" if plc.respond(1, request[2])[0] & 0x80 else plc.answer(request)
-    found, _made = survey(plc, units=[1], wanted=[Wanted(HR, 0, 9999, 8)])
+    found, _made = survey(plc, units=[1], wanted=[SearchRange(HR, 0, 9999, 8)])
     (table,) = found[0].tables
     assert table.ranges == [Range(0, 199)]
     assert "does not answer any more" in table.note
@@ -268,7 +268,7 @@ def test_the_draft_says_how_many_requests_the_device_takes_at_once(limit: int, t
         return plc.answer(request)
 
     plc.reply = reply
-    found, made = survey(plc, units=[1], wanted=[Wanted(HR, 0, 300, 8)], is_parallel=True)
+    found, made = survey(plc, units=[1], wanted=[SearchRange(HR, 0, 300, 8)], is_parallel=True)
     assert found[0].at_once == min(limit, 8)
     text = draft(LINK, "plc", found, made.notes, made="today")
     assert (f"max_in_flight: {min(limit, 8)}}}" in text) is (limit > 1)

@@ -16,7 +16,7 @@ from pymodbus.client import ModbusTcpClient
 from drivers.modbus.cell import BEYOND_RANGE, FAR_BEYOND, NOT_A_VALUE
 from drivers.modbus.decode import BlockKey, Decoder, compile_block
 from drivers.modbus.encode import encode, wire_mask
-from drivers.modbus.field import ABCD, ORDERS, Beyond, Charset, DataType, Endian, Field, Half, Order
+from drivers.modbus.field import ABCD, ORDERS, Charset, DataType, Endian, Field, Half, Order, OutOfRangeRule
 from drivers.modbus.scale import Scale, ScalePower, ScaleTable
 from drivers.modbus.wire.pdu import Table, pack_bits
 from gateway.core.point import Value, ValueType
@@ -319,7 +319,7 @@ def any_field(draw: st.DrawFn) -> Field:
     scale = draw(st.sampled_from([*scales, ScalePower(draw(st.integers(100, 119)))]))
     invalid = draw(st.sampled_from([(), (0,), (1, 0x7F)]))
     low, high = draw(st.sampled_from([(None, None), (0, None), (None, 1000.5), (-10, 10)]))
-    below, above = draw(st.sampled_from(Beyond)), draw(st.sampled_from(Beyond))
+    below, above = draw(st.sampled_from(OutOfRangeRule)), draw(st.sampled_from(OutOfRangeRule))
     is_unsigned = data_type.value.startswith("uint")
     bits = draw(st.sampled_from([None, (0, 3), (2, 7)])) if is_unsigned else None
     return Field(
@@ -394,14 +394,14 @@ def reference(  # noqa: C901 - said slowly
         return None, quality
     if not math.isfinite(value):
         return None, NOT_A_VALUE
-    what = Beyond.GOOD
+    what = OutOfRangeRule.GOOD
     if field.low is not None and value < field.low:
         what = field.below
     elif field.high is not None and value > field.high:
         what = field.above
-    if what is Beyond.BAD:
+    if what is OutOfRangeRule.BAD:
         return None, FAR_BEYOND
-    return value, BEYOND_RANGE if what is Beyond.UNCERTAIN else 0
+    return value, BEYOND_RANGE if what is OutOfRangeRule.UNCERTAIN else 0
 
 
 def registers(field: Field, block: bytes, start: int, count: int) -> bytes:

@@ -117,7 +117,8 @@ class Peer:
         self._port = port
         self._socket = self._connect()
 
-    def ask(self, request: bytes) -> bytes | None:
+    def ask(self, request: bytes, *, within_s: float = 60) -> bytes | None:
+        self._socket.settimeout(within_s)
         self._socket.sendall(mbap.encode(7, UNIT, request))
         framer, frames = mbap.Framer(), list[mbap.Frame]()
         try:
@@ -139,9 +140,7 @@ class Peer:
         self._socket.close()
 
     def _connect(self) -> socket.socket:
-        made = socket.create_connection(("127.0.0.1", self._port), 10)
-        made.settimeout(SILENCE_S)
-        return made
+        return socket.create_connection(("127.0.0.1", self._port), 10)
 
 
 @contextmanager
@@ -231,7 +230,9 @@ def compare(server: Callable[[], object], reasons: dict[str, Reason], *, damages
             request = some_request(rng, FUNCTIONS)
             if damages:
                 request = damaged(rng, request)
-            we, they = us.ask(request), them.ask(request)
+            we = us.ask(request)
+            may_be_silent = any(is_why(request, we, None, False) for is_why in reasons.values())
+            they = them.ask(request, within_s=SILENCE_S) if may_be_silent else them.ask(request)
             differs = us.state() != [them.ask(read) for read in READ_ALL]
             if we == they and not differs:
                 decided["equal"] += 1
@@ -257,6 +258,7 @@ def test_the_same_answers_as_libmodbus_or_a_clause() -> None:
     assert compare(libmodbus.server, LIBMODBUS, damages=False)["equal"] > 0.9 * REQUESTS
 
 
+@pytest.mark.long
 def test_the_same_answers_as_pymodbus_or_a_clause() -> None:
     require("pymodbus")
     bits, words = [[number % 3 == 0 for number in range(ITEMS)]] * 2, [list(range(ITEMS))] * 2

@@ -32,6 +32,7 @@ def some_bytes(rng: random.Random) -> Iterator[bytes]:
         yield bytes(data)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "check",
     [

@@ -203,6 +203,7 @@ def test_a_place_that_begins_a_good_checksum_is_never_sifted_out(
         assert places == sorted(set(places))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("step", [32, 100, 700, 5000])
 def test_sifted_noise_gives_what_looking_at_each_place_gives(
     step: int, monkeypatch: pytest.MonkeyPatch
@@ -302,6 +303,7 @@ def fuzz_rtu(data: bytes) -> None:
         assert sum(3 + len(body) for _, body in frames) + counters.noise_bytes == len(data)
 
 
+@pytest.mark.long
 def test_any_bytes() -> None:
     generator = random.Random(20)
     for _ in range(25_000):  # for both kinds of ears

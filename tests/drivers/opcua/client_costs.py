@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Any
 
 from gateway.core.batch import Batch
+from tests.client.shown import Paper
 from tests.drivers.opcua.costs import running
 from tests.drivers.opcua.reading_client import reading
 
@@ -28,9 +29,12 @@ class Counting:
 
     def __init__(self) -> None:
         self.count = 0
+        self._receipt = Paper()
+        self._receipt.commit()
 
-    def put(self, batch: Batch) -> None:
+    def put(self, batch: Batch) -> Paper:
         self.count += len(batch.values)
+        return self._receipt
 
     def is_blocked(self) -> bool:
         return False
@@ -62,11 +66,13 @@ async def theirs(url: str, window_s: float) -> float:
 
 async def _measured(sink: Counting, window_s: float) -> float:
     """µs of this process for each value."""
-    while sink.count < 2 * POINTS:  # noqa: ASYNC110 - there is nothing to wait on
+    while sink.count < 5 * POINTS:  # noqa: ASYNC110 - there is nothing to wait on
         await asyncio.sleep(0.05)
     await asyncio.sleep(SETTLE_S)
     before, begun_s = sink.count, time.process_time()
     await asyncio.sleep(window_s)
+    while sink.count < before + 10 * POINTS:  # noqa: ASYNC110 - as above; on a busy machine
+        await asyncio.sleep(0.05)
     return (time.process_time() - begun_s) / (sink.count - before) * 1e6
 
 

@@ -17,7 +17,7 @@ from gateway.core.point import Priority, Value
 from gateway.core.ports import Receipt
 from gateway.core.quality import GOOD
 from gateway.disk.block import Compression
-from gateway.journal.historian import LIMIT_MAX, Now, Question
+from gateway.journal.historian import LIMIT_MAX, Question, RunningEpoch
 from gateway.journal.samples import Sample
 from gateway.journal.settings import JournalSettings
 from tests.aio.memory import LoopClock
@@ -72,7 +72,7 @@ class KilledGateway:
             question = Question(
                 wanted=_everything, from_ns=0, to_ns=1 << 62, limit=LIMIT_MAX, after=after or ""
             )
-            page = drive(journal.historian().ask(question, Now(1 << 62, 0)))
+            page = drive(journal.historian().ask(question, RunningEpoch(1 << 62, 0)))
             found += [
                 (row.value, self._causes[row.key[:2]])
                 for row in page.rows
@@ -111,7 +111,9 @@ class _JournalSink:
     def ask(self, question: Question, *, done: Any, failed: Any) -> Any:
         """As `PastValues.ask`."""
         self.journal.commit()
-        page = drive(self.journal.historian().ask(question, Now(LoopClock().wall_ns(), self.journal.epoch)))
+        page = drive(
+            self.journal.historian().ask(question, RunningEpoch(LoopClock().wall_ns(), self.journal.epoch))
+        )
         asyncio.get_running_loop().call_soon(done, page)
         return lambda: None
 

@@ -10,7 +10,7 @@ from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 
 from gateway.demo.ports import free_port
-from tests.patience import patience
+from tests.patience import within
 from tests.peers import PORT_TRIES, require
 
 
@@ -33,13 +33,13 @@ async def node_server(folder: Path, *user: str, sessions_max: int = 100) -> Asyn
         assert node.stdin is not None
         assert node.stdout is not None
         try:
-            if (await asyncio.wait_for(node.stdout.readline(), patience(20))).startswith(b"READY"):
+            if (await within(20, node.stdout.readline())).startswith(b"READY"):
                 yield port
                 return
         finally:
             node.stdin.close()  # killed, it would leave a lock on its certificates
             with suppress(TimeoutError):
-                await asyncio.wait_for(node.wait(), patience(5))
+                await within(5, node.wait())
             if node.returncode is None:
                 node.kill()
             await node.communicate()

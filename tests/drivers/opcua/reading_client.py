@@ -15,7 +15,7 @@ from gateway.core.command import Command, CommandResult
 from gateway.plan.compiled import compile_site
 from tests.client.shown import Shown
 from tests.config.kinds import kinds
-from tests.patience import patience
+from tests.patience import patience, slowness
 
 SITE = """\
 version: 1
@@ -94,6 +94,8 @@ class ReadingClient:
 @asynccontextmanager
 async def reading(*args: Any, **more: Any) -> AsyncIterator[ReadingClient]:
     """Until the block ends; a fault of the driver is one of the test."""
+    if "clock" not in more:  # real seconds
+        more.setdefault("waits", QUICK.replace("1s", f"{2 * slowness():.0f}s"))
     client = ReadingClient(*args, **more)
     async with asyncio.TaskGroup() as tasks:
         task = tasks.create_task(client.driver.run())

@@ -13,7 +13,7 @@ from typing import Any, Final
 from drivers.opcua import structures
 from drivers.opcua.certificates import FOLDER
 from drivers.opcua.diagnostics import Diagnostics
-from drivers.opcua.endpoints import Offer
+from drivers.opcua.endpoints import EndpointSettings
 from drivers.opcua.security_policies import POLICIES
 from drivers.opcua.server import OpcUaServer
 from drivers.opcua.services import Session
@@ -85,7 +85,9 @@ def make_server(
     (folder / USERS_FILE).write_bytes(users_file())
     server = OpcUaServer(
         name="mes",
-        offer=Offer(SERVER_URI, "urn:product", "Gateway", modes, list(POLICIES), anonymous, True, True),
+        offer=EndpointSettings(
+            SERVER_URI, "urn:product", "Gateway", modes, list(POLICIES), anonymous, True, True
+        ),
         certificates=None,
         hosts=["localhost", "127.0.0.1"],
         point_services=Nodes(*services),  # type: ignore[arg-type] # all that it needs

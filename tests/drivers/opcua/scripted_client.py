@@ -11,7 +11,7 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import rsa
 
 from drivers.opcua import structures
-from drivers.opcua.certificates import make_certificate
+from drivers.opcua.own_certificate import make_certificate
 from drivers.opcua.security_policies import NONCE_SIZE, NONE_URI, POLICIES, DerivedKeys, RsaEnvelope, sign
 from drivers.opcua.structures import Structure
 from drivers.opcua.wire.chunks import (

@@ -7,6 +7,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from pathlib import Path
 from random import Random
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -80,8 +81,10 @@ class Server:
 class Session(ServerSession):
     """Answers as a server would, without a channel."""
 
+    TIMEOUT_MS = 60_000
+
     def __init__(self, server: Server) -> None:
-        super().__init__(None, "opc.tcp://server", 1.0)  # type: ignore[arg-type] # it is never asked
+        super().__init__(SimpleNamespace(session_timeout=self.TIMEOUT_MS), "opc.tcp://server", 1.0)
         self.server = server
         self.items: dict[int, list[tuple[int, NodeId]]] = {}
         self.reports: asyncio.Queue[Any] = asyncio.Queue()

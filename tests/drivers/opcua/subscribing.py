@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 
 from drivers.opcua.quality import built_in_type
-from drivers.opcua.subscriptions.clients import Now, Published
+from drivers.opcua.subscriptions.clients import BothClocks, Published
 from drivers.opcua.subscriptions.encoding import SERVER_TIME, SOURCE_TIME
 from drivers.opcua.subscriptions.items import MonitoredItem, MonitoringMode
 from drivers.opcua.subscriptions.limits import Limits
@@ -37,8 +37,8 @@ class Plant:
         self.server = Subscriptions(limits or Limits(), **more)
 
     @property
-    def now(self) -> Now:
-        return Now(int(self.now_ms * MS), WALL_NS + int(self.now_ms * MS))
+    def now(self) -> BothClocks:
+        return BothClocks(int(self.now_ms * MS), WALL_NS + int(self.now_ms * MS))
 
     def pass_to(self, ms) -> None:
         """Let the time pass, with every cycle at its moment."""

@@ -16,7 +16,7 @@ from gateway.core.alarms import AlarmState
 from tests.drivers.opcua.alarm_list import AlarmList
 from tests.drivers.opcua.live_plant import live_plant
 from tests.drivers.opcua.running_server import url_of
-from tests.patience import patience
+from tests.patience import patience, within
 from tests.peers import require
 
 pytestmark = pytest.mark.interop
@@ -36,6 +36,7 @@ def two_alarms() -> AlarmList:
     return alarms
 
 
+@pytest.mark.long
 def test_the_alarm_list_of_node_opcua(tmp_path):
     peer = require("node-opcua")
 
@@ -50,7 +51,7 @@ def test_the_alarm_list_of_node_opcua(tmp_path):
                 stdout=subprocess.PIPE,
             )
             try:
-                out, _ = await asyncio.wait_for(node.communicate(), patience(30))
+                out, _ = await within(30, node.communicate())
             finally:
                 if node.returncode is None:
                     node.kill()
@@ -97,14 +98,14 @@ def test_asyncua_is_told_and_acknowledges(tmp_path):
                     ua.NodeId(ua.ObjectIds.ConditionType_ConditionRefresh),
                     ua.Variant(subscription.subscription_id, ua.VariantType.UInt32),
                 )
-                seen = [await asyncio.wait_for(events.queue.get(), patience(10)) for _ in range(4)]
+                seen = [await within(10, events.queue.get()) for _ in range(4)]
                 high = next(one for one in seen if one.SourceName == "plant/Ramp")
                 await client.get_node(high.NodeId).call_method(
                     ua.NodeId(ua.ObjectIds.AcknowledgeableConditionType_Acknowledge),
                     high.EventId,
                     ua.LocalizedText("seen"),
                 )
-                seen.append(await asyncio.wait_for(events.queue.get(), patience(10)))
+                seen.append(await within(10, events.queue.get()))
         return [(one.EventType.Identifier, getattr(one, "AckedState/Id", None)) for one in seen]
 
     marks, told = [2787, 2788], asyncio.run(scenario())

@@ -171,6 +171,7 @@ def test_only_what_is_exposed_is_there(tmp_path):
     assert [one.status for one in unknown] == [StatusCode.BadNodeIdUnknown] * 3
 
 
+@pytest.mark.long
 def test_a_very_long_answer_comes_in_turns_and_has_an_end(tmp_path):
     site = ServedSite(tmp_path, '{"*/*": {}}', MANY)
     device = structures.BrowseDescription(node_id=point("d"), result_mask=63, include_subtypes=True)

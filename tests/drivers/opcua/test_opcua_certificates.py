@@ -12,7 +12,8 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.x509.oid import NameOID
 
-from drivers.opcua.certificates import REJECTED_MAX, CertificateFolder, application_uris, make_certificate
+from drivers.opcua.certificates import REJECTED_MAX, CertificateFolder, application_uris
+from drivers.opcua.own_certificate import make_certificate
 from drivers.opcua.own_names import own_names
 from drivers.opcua.tools.commands import opcua
 from drivers.opcua.wire.chunks import ChannelError

@@ -117,6 +117,7 @@ def test_octet_by_octet_is_the_same(uri, mode):
     assert len(server.events) == 1
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("bits", [(3072, 2048), (2048, 3072), (3072, 3072)])
 @pytest.mark.parametrize("uri", POLICIES)
 def test_long_keys_have_longer_padding(uri, bits):

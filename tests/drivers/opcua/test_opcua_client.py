@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import socket
+import struct
 import time
 
 import pytest
@@ -12,6 +14,7 @@ from tests.dead_port import dead_port
 from tests.drivers.opcua.live_plant import live_plant
 from tests.drivers.opcua.reading_client import reading
 from tests.drivers.opcua.running_server import url_of
+from tests.patience import within
 from tests.peers import require
 
 pytestmark = pytest.mark.interop  # it needs asyncua
@@ -94,3 +97,22 @@ def test_frames_show_what_is_asked_and_answered(tmp_path):
             assert handles[0] == handles[1] != "0"
 
     asyncio.run(scenario())
+
+
+def test_an_answer_just_as_the_attempt_to_connect_is_given_up_does_not_end_the_link(tmp_path):
+    require("asyncua")
+    acknowledge = b"ACKF" + struct.pack("<6I", 28, 0, 65536, 65536, 0, 0)  # Part 6, 7.1.2.4
+
+    async def scenario(server: socket.socket) -> None:
+        loop, url = asyncio.get_running_loop(), f"127.0.0.1:{server.getsockname()[1]}"
+        async with reading(tmp_path, url, "a: {at: /A}", waits="timeout: 500ms") as client:
+            with (await loop.sock_accept(server))[0] as first:
+                assert (await loop.sock_recv(first, 1000)).startswith(b"HEL")
+                first.send(acknowledge)
+                time.sleep(2.1)  # noqa: ASYNC251 - a busy gateway: the answer and the limit come in one turn
+                (await within(5, loop.sock_accept(server)))[0].close()
+            assert "no answer within 0.5 s" in client.driver.report(0).reason
+
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        server.setblocking(False)
+        asyncio.run(scenario(server))

@@ -9,6 +9,8 @@ from random import Random
 
 import pytest
 
+from tests.seeds import seeds
+
 pytest.importorskip("asyncua", reason="the client runs on it")
 
 from drivers.opcua.client import driver as driver_module
@@ -70,7 +72,7 @@ def kill_again_and_again(folder, monkeypatch, dice, *, names=("a", "b"), kills=5
         assert wrong == {}
 
 
-@pytest.mark.parametrize("seed", range(4))
+@seeds(1, of=4)
 def test_each_value_comes_once_however_often_the_gateway_is_killed(tmp_path, monkeypatch, seed):
     kill_again_and_again(tmp_path, monkeypatch, Random(seed), page_ms=400)
 
@@ -126,6 +128,7 @@ def test_what_live_values_went_past_is_read_after_the_next_start(play):
     assert sorted(value for value, _ in kept if value < 1000) == [float(one) for one in range(1000)]
 
 
+@pytest.mark.long
 def test_a_start_without_the_server_forgets_nothing(play):
     async def script(gateway, server):
         server.is_there = False

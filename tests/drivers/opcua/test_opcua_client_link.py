@@ -3,14 +3,12 @@
 from __future__ import annotations
 
 import sys
-import tomllib
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 from drivers.opcua.client.address import NodeAddress, parse_address
 from drivers.opcua.client.explain import read_steps, write_steps
-from drivers.opcua.client.link import PACKAGE
 from drivers.opcua.client.trust import ServerTrust
 from drivers.opcua.wire.binary import write_data_value
 from drivers.opcua.wire.values import BuiltInType, DataValue, Variant
@@ -18,7 +16,6 @@ from gateway.aio.clock import SystemClock
 from gateway.config.load import ConfigErrors, check, load
 from gateway.plan.compiled import compile_site
 from tests.config.kinds import kinds
-from tests.peers import ROOT
 
 SITE = """\
 version: 1
@@ -89,8 +86,8 @@ def test_without_the_library_only_such_links_are_left_out(tmp_path, monkeypatch)
     assert list(report.site.links) == ["plc"]
     assert "press-1" not in report.site.devices
     (line,) = report.left_out
-    assert "without the package asyncua" in line
-    assert "install 'asyncua" in line
+    assert "no package asyncua" in line
+    assert "install 'edge-gateway[opcua]'" in line
 
 
 def test_a_library_that_does_not_load_costs_its_link_alone(tmp_path, monkeypatch):
@@ -126,11 +123,6 @@ def test_attempts_that_overlap_make_one_certificate(tmp_path):
     with ThreadPoolExecutor(3) as threads:
         found = [*threads.map(lambda _: trust.open_identity()[0].certificate, range(3))]
     assert len(set(found)) == 1
-
-
-def test_the_command_names_the_package_as_the_project_does():
-    project = tomllib.loads((ROOT / "pyproject.toml").read_text())
-    assert project["project"]["optional-dependencies"]["opcua"] == [PACKAGE]
 
 
 @pytest.mark.parametrize(

@@ -26,6 +26,7 @@ short: {at: /Press/Start, call: [value], write: {}},
 """
 
 
+@pytest.mark.long
 def test_a_command_calls_a_method_and_has_what_it_returns(tmp_path):
     async def scenario() -> None:
         async with machine() as server, reading(tmp_path, server.url, METHODS) as client:
@@ -69,6 +70,7 @@ def test_a_command_calls_a_method_and_has_what_it_returns(tmp_path):
     asyncio.run(scenario())
 
 
+@pytest.mark.long
 def test_each_event_is_a_value(tmp_path):
     tags = 'alarms: {at: /Server, events: [Severity, Message, "nsu=urn:acme;Batch", SourceName, Nothing]}'
 
@@ -87,6 +89,7 @@ def test_each_event_is_a_value(tmp_path):
     asyncio.run(scenario())
 
 
+@pytest.mark.long
 def test_events_of_an_outage_come_from_the_history_once(tmp_path):
     tags = "alarms: {at: /Server, events: [Message]}"
 

@@ -73,7 +73,7 @@ def test_the_password_is_read_again_for_each_connection(tmp_path):
 
 @pytest.mark.parametrize(
     ("token_s", "lasts_s"),
-    [(2.0, 3.5), pytest.param(4.0, 60.0, marks=(pytest.mark.long, pytest.mark.timeout(200)))],
+    [(4.0, 6.0), pytest.param(4.0, 60.0, marks=(pytest.mark.long, pytest.mark.timeout(200)))],
 )
 def test_a_channel_goes_on_with_new_tokens_and_loses_nothing(tmp_path, monkeypatch, token_s, lasts_s):
     """Without a new one the server closes the channel soon after."""

@@ -6,8 +6,6 @@ import asyncio
 from contextlib import suppress
 from functools import partial
 from random import Random
-from types import SimpleNamespace
-from typing import Any
 
 import pytest
 
@@ -20,13 +18,13 @@ from gateway.core.command import Outcome
 from gateway.core.errors import LinkError
 from tests.aio.memory import until
 from tests.drivers.opcua.reading_client import ReadingClient
+from tests.seeds import seeds
 from tests.virtual_time import now_ns, run
 
 pytest.importorskip("asyncua", reason="the client runs on it")
 
 from asyncua import ua
 
-from drivers.opcua.client.session import ServerSession
 from tests.drivers.opcua import scripted_server
 from tests.drivers.opcua.scripted_server import NAMES, Server, number, tags
 
@@ -62,6 +60,22 @@ def test_too_long_requests_are_halved_and_there_is_one_subscription_for_each_int
         assert len(sizes) < 12
 
     play(tags(*names, **slow), script, request_max=300)
+
+
+def test_a_session_is_not_left_idle_until_the_server_closes_it(play, monkeypatch):
+    monkeypatch.setattr(scripted_server.Session, "keep_alive", lambda *_: None)  # reports are far apart
+    monkeypatch.setattr(scripted_server.Session, "TIMEOUT_MS", 1000)
+
+    async def script(client: ReadingClient, server: Server) -> None:
+        await until(lambda: all_good(client, 1))
+        session = server.session
+        await asyncio.sleep(0.2)
+        before = len(server.requests)
+        await asyncio.sleep(0.8)
+        assert [type(one).__name__ for one in server.requests[before:]][:1] == ["ReadRequest"]
+        assert server.session is session
+
+    play(tags("a"), script)
 
 
 def test_no_request_is_longer_than_the_server_says(play):
@@ -298,7 +312,7 @@ def test_values_of_the_history_have_a_deadband_too(play):
     play(tags("a", a=", deadband: 0.5"), script, values={"a": at(1, 1.0)}, items_max=0)
 
 
-@pytest.mark.parametrize("seed", range(20))
+@seeds(4, of=20)
 def test_spoiled_answers_cost_the_connection_and_nothing_else(play, caplog, seed):
     own = Variant(BuiltInType.EXTENSION_OBJECT, ExtensionObject(NodeId(1, 5001), b"\1\2"))
 
@@ -331,19 +345,15 @@ def test_a_server_without_deadbands_has_them_applied_here(play):
 
 
 def test_who_is_cancelled_while_an_answer_comes_is_no_fault():
-    """asyncua raises a kind of its own then, which a TaskGroup takes for an error."""
-
-    class Racing(asyncio.CancelledError):
-        pass
-
-    class Protocol:
-        async def send_request(self, _request: Any, _timeout_s: float) -> Any:
-            raise Racing
+    """As asyncua waits for answers. A TaskGroup takes a subclass of CancelledError for a fault."""
+    from asyncua.client import ua_client
 
     async def main() -> None:
-        connection: Any = SimpleNamespace(uaclient=SimpleNamespace(protocol=Protocol()))
+        answer = asyncio.get_running_loop().create_future()
+        task = asyncio.current_task()
+        asyncio.get_running_loop().call_soon(lambda: (answer.set_result(b""), task.cancel()))
         with pytest.raises(asyncio.CancelledError) as caught:
-            await ServerSession(connection, "opc.tcp://server", 1.0).ask(None)
+            await ua_client.wait_for(answer, 1)
         assert caught.type is asyncio.CancelledError
 
     run(main())

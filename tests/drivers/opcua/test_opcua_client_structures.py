@@ -68,6 +68,7 @@ REFUSED = [
 ]
 
 
+@pytest.mark.long
 def test_what_does_not_fit_is_refused_with_what_the_server_has(tmp_path):
     async def scenario() -> None:
         async with machine() as server, reading(tmp_path, server.url, TAGS) as client:

@@ -7,6 +7,8 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from typing import Any
 
+import pytest
+
 from drivers.opcua import structures
 from drivers.opcua.server import OpcUaServer
 from tests.aio.memory import until
@@ -70,6 +72,7 @@ async def attempt(server: OpcUaServer, said: bytes) -> asyncio.StreamWriter | No
     return None
 
 
+@pytest.mark.long
 def test_a_thousand_attempts_to_connect_disturb_nobody(tmp_path, caplog):
     """They come as quickly as they can be made."""
     kinds = (ScriptedClient().hello(), b"GET / HTTP/1.1\r\n\r\n")

@@ -39,7 +39,7 @@ class Recording:
         self.session = Session()
         self.service = HistoryService(self.bench.journal, clock=self.site.clock)
         self.site.server.recall_from(self.service)
-        self.site.server.keep_notes(self)
+        self.site.server.use_event_log(self)
         self.site.server.bind(self.site.image.snapshot)
 
     def note(self, batch):

@@ -161,6 +161,7 @@ def messages() -> tuple[bytes, ...]:
     return tuple(structures.encode(filled(name, dice)) for name in names for _ in range(3))
 
 
+@pytest.mark.long
 def test_a_hundred_thousand_spoiled_messages_are_read_or_refused():
     dice = random.Random(1)
     taken = refused = 0

@@ -15,7 +15,7 @@ from cryptography.hazmat.primitives import serialization
 from tests.drivers.opcua.live_plant import live_plant
 from tests.drivers.opcua.running_server import url_of
 from tests.drivers.opcua.scripted_client import certificate_of, der, key_of
-from tests.patience import patience
+from tests.patience import patience, within
 
 GOOD = "The operation succeeded. StatusGood (0x0)"
 PROGRAM = Path(__file__).with_name("go_peer")
@@ -49,7 +49,7 @@ def test_gopcua_browses_writes_calls_subscribes_and_reads_history(tmp_path):
             stdout=subprocess.PIPE,
         )
         try:
-            out, _ = await asyncio.wait_for(process.communicate(), patience(30))
+            out, _ = await within(30, process.communicate())
         finally:
             if process.returncode is None:
                 process.kill()

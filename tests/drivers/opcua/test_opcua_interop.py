@@ -16,7 +16,7 @@ from drivers.opcua.wire.security import SecurityMode
 from gateway.users.store import Role
 from tests.drivers.opcua.running_server import USER, VALUE, Reading, running, url_of
 from tests.drivers.opcua.scripted_client import CLIENT_URI, certificate_of, der, key_of
-from tests.patience import patience, slowness
+from tests.patience import patience, slowness, within
 from tests.peers import require
 
 pytestmark = pytest.mark.interop
@@ -86,6 +86,7 @@ def test_asyncua_reads_over_every_policy(tmp_path, files, policy, mode, login):
     assert (session.user, session.role) == expected[login]
 
 
+@pytest.mark.long
 def test_node_opcua_reads_over_every_policy_and_renews_its_token(tmp_path, files):
     peer = require("node-opcua")
     ways = [("None", "None"), ("Aes128_Sha256_RsaOaep", "SignAndEncrypt"), ("Aes256_Sha256_RsaPss", "Sign")]
@@ -113,7 +114,7 @@ def test_node_opcua_reads_over_every_policy_and_renews_its_token(tmp_path, files
                 stdout=subprocess.PIPE,
             )
             try:
-                out, _ = await asyncio.wait_for(node.communicate(), patience(30))
+                out, _ = await within(30, node.communicate())
             finally:
                 if node.returncode is None:
                     node.kill()

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from drivers.opcua.client.encodable import encodable, variant_of
 from drivers.opcua.client.own_types import Shape, StructureField, StructureType, standard_type
-from drivers.opcua.client.values import Unfit, UnknownType, plain, shown
+from drivers.opcua.client.values import UnfitValue, UnknownType, plain, shown
 from drivers.opcua.wire.binary import write_variant
 from drivers.opcua.wire.values import BuiltInType, DataValue, ExtensionObject, NodeId, Variant
 from gateway.core.point import ValueType
@@ -84,7 +84,7 @@ def test_a_type_that_nobody_described_is_named():
     value = ExtensionObject(NodeId(2, 7), b"")
     with pytest.raises(UnknownType, match="ns=2;i=7"):
         plain(B.EXTENSION_OBJECT, value)
-    with pytest.raises(Unfit, match="type PumpData, which the server does not describe"):
+    with pytest.raises(UnfitValue, match="type PumpData, which the server does not describe"):
         plain(B.EXTENSION_OBJECT, value, {NodeId(2, 7): "PumpData"})
 
 

@@ -55,6 +55,7 @@ class Probe:
         return lines
 
 
+@pytest.mark.long
 def test_it_shows_what_a_server_has(tmp_path):
     async def ask(server: OpcUaServer) -> None:
         asking = Probe(tmp_path, url_of(server))

@@ -451,6 +451,7 @@ def test_items_that_are_deleted_meanwhile_do_not_come_back():
     assert plant.image.snapshot(plant.layout).watchers == ()
 
 
+@pytest.mark.long
 def test_ten_thousand_clients_that_vanish_leave_nothing_behind():
     plant = Plant(*[ValueType.FLOAT] * 5, limits=Limits(subscriptions_max=50))
     plant.read(*[0.0] * 5)

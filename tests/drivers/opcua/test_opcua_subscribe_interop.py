@@ -20,7 +20,7 @@ from tests.drivers.opcua.live_plant import live_plant
 from tests.drivers.opcua.running_server import url_of
 from tests.drivers.opcua.scripted_client import CLIENT_URI, certificate_of, der, key_of
 from tests.drivers.opcua.served import Commands
-from tests.patience import patience
+from tests.patience import patience, within
 from tests.peers import ROOT, require
 
 pytestmark = pytest.mark.interop
@@ -69,7 +69,7 @@ async def work_with_asyncua(url: str, folder: Path, policy: str) -> tuple[Seen, 
         await subscription.subscribe_data_change(
             client.get_node("ns=1;s=plant/Ramp"), queuesize=1000, sampling_interval=0
         )
-        await asyncio.wait_for(seen.has_enough.wait(), patience(10))
+        await within(10, seen.has_enough.wait())
         await subscription.delete()
         setpoint = client.get_node("ns=1;s=plant/Setpoint")
         await setpoint.write_value(ua.Variant(7.5, ua.VariantType.Double))
@@ -139,7 +139,7 @@ def test_every_question_of_a_stranger_has_the_answer_of_the_standard(tmp_path):
                 stdout=subprocess.PIPE,
             )
             try:
-                out, _ = await asyncio.wait_for(node.communicate(), patience(120))
+                out, _ = await within(120, node.communicate())
             finally:
                 happening.cancel()
                 if node.returncode is None:

@@ -42,6 +42,7 @@ CONTROLS = {
 }
 
 
+@pytest.mark.long
 def test_it_is_controlled_for_some_time(tmp_path, make_gateway):  # noqa: F811 - as above
     with boiler_board(tmp_path) as port:
         config = site(port, key_file="board.key")

@@ -58,6 +58,7 @@ def test_its_files_are_copied(tmp_path):
         assert "no such file" in probe("--port", port, "read-file", "/lfs1/other", str(back))[1]
 
 
+@pytest.mark.long
 def test_it_is_asked_over_udp(tmp_path):
     require("zephyr")
     run_apart(ask_over_udp, tmp_path)

@@ -1,4 +1,4 @@
-"""The README's first steps: the sample, read from `gateway simulate s7`."""
+"""The sample, read from `gateway simulate s7`."""
 
 from __future__ import annotations
 

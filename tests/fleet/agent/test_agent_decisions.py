@@ -9,7 +9,7 @@ import pytest
 from msgspec.structs import replace
 
 from gateway.fleet.agent.decisions import ClusterSeat, Situation, next_request, note_orders, updates_of
-from gateway.fleet.agent.memory import Notes, Stock
+from gateway.fleet.agent.memory import InboxContents, RolloutNotes
 from gateway.fleet.install_request import InstallerStatus, InstallRequest
 from gateway.fleet.manifest import Manifest, Needs
 from gateway.fleet.report import Installed, Orders, Permit, Report, Update
@@ -19,7 +19,7 @@ from tests.fleet.coordinated_fleet import CoordinatedFleet, rollout
 
 MONDAY_MS = 1_798_416_000_000  # 2026-12-28, 00:00 UTC
 SUNDAYS = (Window(days=(6,), start_minute=120, end_minute=240),)
-COMPLETE = Stock(is_complete=True, fetched_bytes=9, total_bytes=9)
+COMPLETE = InboxContents(is_complete=True, fetched_bytes=9, total_bytes=9)
 STAGED = rollout(stages=("1", "all"))
 
 
@@ -27,7 +27,7 @@ class Case:
     """One gateway that has fetched all that it is offered."""
 
     def __init__(self, *rollouts: Rollout, needs: str = "", **situation: Any) -> None:
-        self.notes = {one.number: Notes(stock=COMPLETE) for one in rollouts}
+        self.notes = {one.number: RolloutNotes(stock=COMPLETE) for one in rollouts}
         manifest = Manifest(kind="maps", name="any", version="1", needs=Needs(release_min=needs))
         usual = {"now_ms": MONDAY_MS, "is_paired": True, "installer": InstallerStatus(), "release": "1.0"}
         offers = tuple(Offer(one, manifest) for one in rollouts)
@@ -166,9 +166,9 @@ def test_what_is_not_all_there_says_why() -> None:
     case = Case(rollout(), postponed={1: "later"})
     for stock, said in (
         (None, "fetching"),
-        (Stock(), "waiting: later"),
-        (Stock(trouble="no line"), "waiting: no line"),
-        (Stock(trouble="altered", is_refused=True), "refused: altered"),
+        (InboxContents(), "waiting: later"),
+        (InboxContents(trouble="no line"), "waiting: no line"),
+        (InboxContents(trouble="altered", is_refused=True), "refused: altered"),
     ):
         case.notes[1].stock = stock
         assert (case.said, case.request(Orders(start=(Permit(rollout=1),)))) == ([said], None)

@@ -18,7 +18,7 @@ from click.testing import CliRunner, Result
 from gateway.aio.clock import SystemClock
 from gateway.cli.fleet.group import fleet
 from gateway.fleet.agent import agent, process
-from gateway.fleet.agent.reporting import MACHINE, PYTHON, current_report
+from gateway.fleet.agent.reporting import MACHINE, PYTHON, current_view
 from gateway.fleet.content.store import FileStore
 from gateway.fleet.content.unpacking import unpack
 from gateway.fleet.errors import FleetError
@@ -33,7 +33,7 @@ from gateway.fleet.trust.verify import verify
 from tests.fleet import coordinated_fleet
 from tests.fleet.agent.support import JoinedGateway, WebServer, answer, cut_after, noise
 from tests.fleet.repositories import SignedRepository
-from tests.patience import patience
+from tests.patience import within
 from tests.system.waiting import until
 
 MAPS = {"meter.yaml": b"tags: {}"}
@@ -83,7 +83,9 @@ def test_an_update_goes_from_a_web_server_to_the_installer_and_leaves_a_clean_in
         assert not gateway.locations.request.exists()
 
     gateway.installer_says(rollout, "failed", "no values reach the broker")
-    assert [one.phase for one in current_report(gateway.locations).updates] == ["failed"]
+    report = current_view(gateway.locations).report
+    assert report is not None
+    assert [one.phase for one in report.updates] == ["failed"]
     shown = command(gateway, "local")
     assert shown.exit_code == 1
     assert "warning: the agent does not run" in shown.output
@@ -116,7 +118,7 @@ def test_it_ends_for_a_new_release_once_the_trial_is_over(
         (programs / "current").symlink_to("releases/new")
         assert not (await asyncio.wait([task], timeout=0.2))[0]
         gateway.installer_says(release, "kept")
-        await asyncio.wait_for(task, patience(10))
+        await within(10, task)
 
     asyncio.run(main())
 

@@ -20,7 +20,7 @@ from gateway.disk.filesystem import RealFileSystem
 from gateway.fleet.agent import web
 from gateway.fleet.agent.inbox import Inbox
 from gateway.fleet.agent.upstream import certificate_end_ms
-from gateway.fleet.agent.web import Patience, WebClient
+from gateway.fleet.agent.web import StallLimits, WebClient
 from gateway.fleet.errors import FleetError, NotPublished, SourceUnavailable, UpdateRefused
 from gateway.fleet.manifest import Manifest, Piece
 from gateway.fleet.settings import Address, ProxySettings
@@ -153,7 +153,7 @@ def test_what_is_altered_too_long_or_missing_never_enters_the_inbox(
 @pytest.mark.parametrize("head", [b"HTTP/1.1 200 OK\r\n\r\n", b"HTTP/1.1 200 OK\r\nX: "])
 def test_a_server_that_trickles_is_given_up(server: WebServer, head: bytes) -> None:
     server.fault = endless(head, b"x", 0.02)
-    client = WebClient(server.url, patience=Patience(silent_s=0.2, bytes_per_s_min=1000))
+    client = WebClient(server.url, patience=StallLimits(silent_s=0.2, bytes_per_s_min=1000))
     with pytest.raises(SourceUnavailable, match="next to nothing"):
         client.download("any", lambda *_: None, offset=0, bytes_max=10**6)
 

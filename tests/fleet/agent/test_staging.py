@@ -11,7 +11,7 @@ import pytest
 from msgspec.structs import replace
 
 from gateway.fleet.agent.fetch_plan import FetchPlan
-from gateway.fleet.agent.memory import Notes, Stock
+from gateway.fleet.agent.memory import InboxContents, RolloutNotes
 from gateway.fleet.agent.staging import Line, Traffic
 from gateway.fleet.rollout import Window
 from gateway.fleet.trust.verified import Offer
@@ -50,11 +50,11 @@ def fetch(
     line: Line, *, turn_in_s: int = 0, down_ms: int = 0, gets: int = CARRIES // 2, **policy: Any
 ) -> Outcome:
     """An update takes half of the line, as one of two TCP connections does. `down_ms`: no line before."""
-    plan, offer, notes = FetchPlan(ZONE), Offer(rollout(**policy), None), {1: Notes()}
+    plan, offer, notes = FetchPlan(ZONE), Offer(rollout(**policy), None), {1: RolloutNotes()}
     plan.expect_turns({1: turn_in_s}, PUBLISHED_MS)
     now_ms, fetched, hours, held_up = PUBLISHED_MS, 0, set(), 0.0
     while fetched < UPDATE_BYTES:
-        notes[1].stock = Stock(fetched_bytes=fetched, total_bytes=UPDATE_BYTES)
+        notes[1].stock = InboxContents(fetched_bytes=fetched, total_bytes=UPDATE_BYTES)
         if not plan.postponed([offer], notes, {1}, line, now_ms) and now_ms >= down_ms:
             fetched += gets * STEP_S
             hours.add(datetime.fromtimestamp(now_ms / 1000, ZONE).hour)
@@ -71,7 +71,7 @@ def line() -> Line:
 def test_what_is_needed_later_holds_up_no_value_and_fetching_at_once_does(line: Line) -> None:
     at_once, staged = fetch(line), fetch(line, not_before_ms=FRIDAY_NIGHT_MS)
     assert at_once.hours == {10}
-    assert 8_000_000 < at_once.held_up_bytes < 10_000_000  # as docs/fleet-fetching.md says
+    assert 8_000_000 < at_once.held_up_bytes < 10_000_000  # as docs/fleet-updates.md says
     assert (staged.hours, staged.held_up_bytes) == ({22}, 0)
     assert staged.ended_ms < PUBLISHED_MS + DAY_MS
 
@@ -106,7 +106,7 @@ def test_a_night_without_a_line_is_made_up_for_by_day(line: Line) -> None:
 
 def test_a_full_line_and_a_spent_budget_make_it_wait_but_not_for_what_is_small_or_demanded() -> None:
     def reason(line: Line, size_bytes: int, by: str = "", **policy: Any) -> str:
-        notes = {1: Notes(stock=Stock(total_bytes=size_bytes), demanded_by=by)}
+        notes = {1: RolloutNotes(stock=InboxContents(total_bytes=size_bytes), demanded_by=by)}
         offers = [Offer(rollout(**policy), None)]
         return FetchPlan(ZONE).postponed(offers, notes, {1}, line, PUBLISHED_MS).get(1, "")
 

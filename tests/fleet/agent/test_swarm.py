@@ -26,7 +26,7 @@ from gateway.fleet.agent.swarm import (
     arbiter_of,
     usable_neighbours,
 )
-from gateway.fleet.agent.web import Patience, WebClient
+from gateway.fleet.agent.web import StallLimits, WebClient
 from gateway.fleet.errors import SourceUnavailable
 from gateway.fleet.manifest import Manifest, Piece
 from gateway.fleet.settings import Address, ShareSettings
@@ -60,7 +60,7 @@ class Site:
         return gateway
 
     def swarm(self, gateway: JoinedGateway) -> Swarm:
-        slow = SwarmPatience(transfer=Patience(silent_s=patience(10)))
+        slow = SwarmPatience(transfer=StallLimits(silent_s=patience(10)))
         return Swarm(gateway.gateway.shares_at, [share.url for share in self.shares], slow)
 
     def _notified(self) -> None:
@@ -147,7 +147,7 @@ def test_a_bad_neighbour_costs_only_time(
 
         bad.fault = fault
         port = {"dead": dead_port(), "silent": silent.getsockname()[1]}.get(misdeed, bad.server_port)
-        short = SwarmPatience(transfer=Patience(silent_s=0.2), soon_s=0.1, line_bytes_per_s_min=1e9)
+        short = SwarmPatience(transfer=StallLimits(silent_s=0.2), soon_s=0.1, line_bytes_per_s_min=1e9)
         url, gateway = f"http://{LOOPBACK}:{port}", site.add()
         monkeypatch.setattr("gateway.fleet.agent.swarm.arbiter_of", lambda *_: url)
         state = gateway.fetch(manifest, Swarm(site.shares[0].url, [url], short))

@@ -14,9 +14,9 @@ import msgspec
 
 from gateway.config.load import check
 from gateway.core.firmware import FirmwareState
-from gateway.fleet.installer.check import Checked, Question, answer
+from gateway.fleet.installer.check import CheckResult, Question, answer
 from gateway.fleet.installer.checker import Checker
-from gateway.fleet.installer.health import Look, UplinkLook
+from gateway.fleet.installer.health import GatewaySnapshot, UplinkLook
 from gateway.fleet.installer.installer import Installer
 from gateway.fleet.installer.machine import Machine
 from gateway.fleet.installer.running_gateway import NoAnswer
@@ -149,7 +149,7 @@ class SimulatedGateway:
         self._site, self._version = site or self._site, self.version
         self.loaded.append("faults" if site is None else site.version)
 
-    def look(self) -> Look:
+    def look(self) -> GatewaySnapshot:
         site, age_s = self._site, self._time.now_s - self._started_s
         if site is None or age_s < 0 or "hangs" in self._version:
             raise NoAnswer("the gateway does not run")
@@ -161,7 +161,7 @@ class SimulatedGateway:
             acknowledged=int(age_s) + 1 if is_sending else 0,
             is_sending=is_sending,
         )
-        return Look(
+        return GatewaySnapshot(
             pid=self.starts,
             started=self._boot,
             configuration=site.version,
@@ -196,7 +196,7 @@ class _SimulatedReleases(Releases):
 class _CheckerHere(Checker):
     """Saves the start of a process."""
 
-    def _ask(self, python: Path, question: Question, secrets: Path) -> Checked:
+    def _ask(self, python: Path, question: Question, secrets: Path) -> CheckResult:
         assert python.exists()
         with mock.patch.dict(os.environ, CREDENTIALS_DIRECTORY=str(secrets)):
             key = (

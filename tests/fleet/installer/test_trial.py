@@ -7,7 +7,7 @@ import shutil
 import pytest
 
 from gateway.fleet.errors import FleetError
-from gateway.fleet.installer.health import Baseline, Look, UplinkLook, Verdict, Watch
+from gateway.fleet.installer.health import Baseline, GatewaySnapshot, UplinkLook, Verdict, Watch
 from gateway.fleet.rollout import Policy
 from tests.fleet.installer.simulation import NO_SUCH_REGISTER, NOW_MS, SimulatedSite, device
 from tests.fleet.installer.sites import JoinedSite
@@ -150,11 +150,11 @@ def test_a_gateway_that_joins_another_fleet_takes_its_first_rollout(site: Simula
 # The watch by itself
 
 
-def look(second: int, **fields: object) -> Look:
+def look(second: int, **fields: object) -> GatewaySnapshot:
     uplinks = {"broker": UplinkLook(acknowledged=second + 1, is_sending=True)}
     usual = {"tags": frozenset("abc"), "good": frozenset("ab"), "has_changes": True, "uplinks": uplinks}
     usual["cluster_trouble"] = ""
-    return Look(pid=1, started="", configuration="", **usual | fields)
+    return GatewaySnapshot(pid=1, started="", configuration="", **usual | fields)
 
 
 def watched(changes: dict[range, dict[str, object]]) -> tuple[int, Verdict]:

@@ -8,7 +8,7 @@ import pytest
 from click.testing import CliRunner
 
 from gateway.cli.fleet import releases as commands
-from gateway.cli.service import Answer, Host, look
+from gateway.cli.service import Answer, HostSystem, look
 from gateway.config.installing import how_to_install
 from gateway.fleet.errors import FleetError, UpdateRefused
 from gateway.fleet.releases import launcher, releases
@@ -56,7 +56,7 @@ def test_the_status_of_the_service_names_the_release_and_a_part_that_fails(progr
     (programs.work / "opt").mkdir()
     (programs.work / "opt/edge-gateway").symlink_to(programs.home)
     states = {"edge-gateway-agent.service": "SubState=auto-restart", "edge-gateway-installer.service": ""}
-    report = look(Host(programs.work, lambda *command: Answer(0, states.get(command[2], RUNS))))
+    report = look(HostSystem(programs.work, lambda *command: Answer(0, states.get(command[2], RUNS))))
     assert report.lines[-2].startswith("  release   1 (")
     assert report.lines[-1] == "  fleet     running: fleet server"
     assert [finding.found for finding in report.findings] == ["the agent fails"]
@@ -74,7 +74,7 @@ def test_a_service_without_the_launcher_refuses_releases(
 def test_nobody_is_told_to_install_into_a_release(
     programs: Programs, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    assert how_to_install("cantools") == f"pip --python {sys.executable} install cantools"
+    assert how_to_install("can").startswith("pip --python ")
     programs.releases.begin()
     monkeypatch.setattr(sys, "prefix", str(programs.file("")))
-    assert how_to_install("cantools").endswith("publish the wheels to the fleet as a driver")
+    assert how_to_install("can").startswith("install a Debian package that has can ")

@@ -161,6 +161,7 @@ def test_a_stick_goes_through_a_real_fat_file_system(tmp_path, repository, gatew
     assert gateway.install() == {"AUX": OLD, "Meters": OLD, "meters": NEW}
 
 
+@pytest.mark.long
 def test_a_stick_pulled_out_at_any_read_changes_nothing(repository, gateway, stick, updated, monkeypatch):
     folder = make(repository, stick).folder
     away = stick.with_name("away")
@@ -199,6 +200,7 @@ def _is_imported(stick, gateway):
     return True
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("spoil", "words"),
     [

@@ -224,6 +224,7 @@ def test_two_commands_at_once_are_refused(publisher):
         assert "another command is changing repo" in publisher.refusal("renew repo")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("changes_root", [False, True])
 def test_a_publication_that_is_cut_off_at_any_write_is_whole_or_not_there(
     repository, tmp_path, monkeypatch, changes_root

@@ -12,7 +12,8 @@ from gateway.storage.applications.directory import PREFIXES, Directory
 from gateway.storage.applications.issuer import TokenIssuer
 from gateway.storage.applications.judge import ApplicationJudge, Caller
 from gateway.storage.applications.signing import SigningKeys
-from tests.storage.applications.store_engine import HandClock, ToldEngine
+from tests.hand_clock import HandClock
+from tests.storage.applications.store_engine import ToldEngine
 
 
 class Member:

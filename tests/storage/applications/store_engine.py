@@ -10,25 +10,6 @@ from gateway.storage.entries import OWN
 from tests.storage.store_engine import StoreEngine
 
 
-class HandClock:
-    """Both times go on only when they are told to."""
-
-    def __init__(self) -> None:
-        self.now_ns = 1_700_000_000_000_000_000
-
-    def wall_ns(self) -> int:
-        return self.now_ns
-
-    def monotonic_ns(self) -> int:
-        return self.now_ns
-
-    def is_synchronised(self) -> bool:
-        return True
-
-    def go_on(self, seconds: float) -> None:
-        self.now_ns += int(seconds * 1e9)
-
-
 class ToldEngine(StoreEngine):
     """`feeds`: the directories."""
 

@@ -19,6 +19,7 @@ from gateway.storage.generated.application_service_pb2_grpc import ApplicationSe
 from gateway.storage.generated.error_pb2 import REASON_DENIED, REASON_FULL
 from gateway.storage.generated.storage_service_pb2_grpc import StorageServiceStub
 from gateway.storage.server import RpcServer
+from tests.patience import within
 from tests.storage.applications.site import Member
 from tests.storage.applications.test_administration import in_loop
 
@@ -87,7 +88,7 @@ async def answered(call: Any) -> None:
 
 async def refused(call: Any) -> tuple[grpc.StatusCode, str, int]:
     with pytest.raises(grpc.aio.AioRpcError) as caught:
-        await asyncio.wait_for(answered(call), PATIENCE_S)
+        await within(PATIENCE_S, answered(call))
     fault = fault_of(caught.value.trailing_metadata())
     assert fault is not None
     return caught.value.code(), caught.value.details(), fault.reason

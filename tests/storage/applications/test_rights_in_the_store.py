@@ -10,6 +10,7 @@ from types import SimpleNamespace
 from typing import Any
 
 import grpc
+import pytest
 from google.protobuf.duration_pb2 import Duration
 
 from gateway.aio.clock import SystemClock
@@ -145,6 +146,29 @@ async def test_a_lease_belongs_to_who_got_it() -> None:
         assert (await refusal(it.storage.Read(m.ReadRequest(key="a/1"), metadata=mine)))[2].reason == (
             errors.REASON_NOT_FOUND
         )
+
+
+@pytest.mark.parametrize("counted", [0, 1], ids=["the count lacks it", "the count has it"])
+@in_loop
+async def test_what_is_let_through_during_a_count_counts_once(counted: int) -> None:
+    written, is_counted = asyncio.Event(), asyncio.Event()
+
+    async def count() -> dict[str, tuple[int, int]]:
+        await written.wait()
+        is_counted.set()
+        return {"mes": (counted, counted)}
+
+    async with site() as it:
+        it.judge._quotas = quotas = Quotas(it.directory, it.copy, count)
+        mes = await it.log_in("mes", "read,write *", keys_max=2)
+        a, b, c = (m.WriteRequest(write={"key": key, "value": b"x"}) for key in "abc")
+        counting = asyncio.create_task(quotas.run())
+        await it.storage.Write(a, metadata=mes)
+        written.set()
+        await is_counted.wait()
+        counting.cancel()
+        await it.storage.Write(b, metadata=mes)
+        assert "may keep 2 keys" in (await refusal(it.storage.Write(c, metadata=mes)))[1]
 
 
 @in_loop

@@ -5,12 +5,15 @@ from __future__ import annotations
 import asyncio
 from pathlib import Path
 
+import pytest
+
 from tests.storage.objects.site import members, until
 from tests.storage.objects.uploads import Content, CutLine, Uploader, digest_at
 
 CUTS = 10
 
 
+@pytest.mark.long
 def test_each_cut_repeats_one_chunk_at_most(tmp_path: Path) -> None:
     async def main() -> None:
         content = Content(1, (12 << 20) + 77)

@@ -17,14 +17,15 @@ def _changes(seed: int) -> str | None:
 
 
 def _agreement(seed: int) -> str | None:
+    """Seeds take the four kinds of rule in turn."""
     trials = (
         both_or_neither.simulate, both_or_neither.simulate_steps, test_waiting.simulate, leading.simulate
     )  # fmt: skip
-    for trial in trials:
-        try:
-            trial(seed)
-        except Exception as error:  # noqa: BLE001 - whatever it is, the seed tells it again
-            return f"seed {seed}, {trial.__module__}.{trial.__name__}: {error!r}"
+    trial = trials[seed % len(trials)]
+    try:
+        trial(seed)
+    except Exception as error:  # noqa: BLE001 - whatever it is, the seed tells it again
+        return f"seed {seed}, {trial.__module__}.{trial.__name__}: {error!r}"
     return None
 
 

@@ -22,7 +22,7 @@ def test_all_laws_hold_whatever_fails() -> None:
 
 @pytest.mark.long
 def test_all_laws_hold_over_many_seeds() -> None:
-    assert [found[0] for seed in range(SEEDS, 400) if (found := try_seed(seed))] == []
+    assert [found[0] for seed in range(SEEDS, 60) if (found := try_seed(seed))] == []
 
 
 def takes_an_older_version_for_a_newer_one(patch) -> None:

@@ -9,7 +9,7 @@ import msgspec
 import pytest
 
 from gateway.aio.clock import SystemClock
-from gateway.aio.listener import Listener, Over
+from gateway.aio.listener import Listener, Medium
 from gateway.aio.tls import TlsFiles, client_context, server_context
 from gateway.core.errors import GatewayError
 from gateway.storage.sites.lines import Lines, Way, site_name
@@ -51,7 +51,7 @@ class Site:
 
     async def listen(self, tasks):
         self.listener = Listener("sites", "127.0.0.1", 0, accept=self._accept,
-                                 clock=SystemClock(), over=Over.TLS, tls=self.server)  # fmt: skip
+                                 clock=SystemClock(), over=Medium.TLS, tls=self.server)  # fmt: skip
         tasks.append(asyncio.create_task(self.listener.serve()))
         await until(lambda: self.listener.bound)
         return self.listener.bound

@@ -82,6 +82,7 @@ def test_a_copy_rests_where_nobody_reads_until_somebody_does() -> None:
     run(main())
 
 
+@pytest.mark.long
 def test_recipes_of_a_shift_are_there_before_it_begins() -> None:
     """Nobody reads them in other shifts. They change at any time."""
     rules = [{"match": "recipes/*", "at": AT, "policies": ["predictive"]}]
@@ -126,6 +127,7 @@ def test_figures_that_cannot_be_change_nothing_and_are_told_once() -> None:
     run(main())
 
 
+@pytest.mark.long
 def test_settings_are_judged_by_how_late_changes_arrive(monkeypatch: pytest.MonkeyPatch) -> None:
     rules = [{"match": "recipes/*", "at": AT, "policies": ["auto_tune"]}]
 

@@ -42,6 +42,7 @@ def test_sites_reach_each_other_also_after_their_speaker_was_killed(tmp_path: Pa
         assert re.search(r"north: has all of them\n +compliance +may lie at north, south", explained(south))
 
 
+@pytest.mark.long
 def test_a_recipe_is_released_at_both_sites_or_at_neither(tmp_path: Path) -> None:
     rule = {"match": "released/*", "at": ["north", "south"], "all_or_none": True}
     with RealSites(tmp_path, rules=[rule]) as sites:
@@ -60,6 +61,7 @@ def test_a_recipe_is_released_at_both_sites_or_at_neither(tmp_path: Path) -> Non
         assert north.cluster("get", "released/bread").startswith("42")
 
 
+@pytest.mark.long
 def test_people_decide_where_both_sites_changed_a_key(tmp_path: Path) -> None:
     with RealSites(tmp_path, rules=[{"match": "recipes/*", "at": ["north", "south"]}]) as sites:
         north, south = sites["north"], sites["south"]

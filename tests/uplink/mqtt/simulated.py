@@ -7,7 +7,7 @@ import contextlib
 import struct
 from collections import deque
 
-from gateway.aio.endpoint import Back, Backoff, Endpoint
+from gateway.aio.endpoint import Backoff, Endpoint, RestoredWhen
 from gateway.core.batch import Batch
 from gateway.core.point import Layout, Point, ValueType
 from gateway.flow.outbox import Entry
@@ -346,7 +346,7 @@ class Rig:
         self.uplink = MqttUplink(
             name="u",
             endpoint=Endpoint(
-                "u", self.line, clock=Clock(), open_timeout_s=10, backoff=backoff, back=Back.OWNER
+                "u", self.line, clock=Clock(), open_timeout_s=10, backoff=backoff, back=RestoredWhen.OWNER
             ),
             session=session,
             is_v5=version is Version.V5,

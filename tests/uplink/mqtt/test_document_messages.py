@@ -133,6 +133,7 @@ def test_who_waits_no_longer_is_not_told() -> None:
         await asyncio.gather(task, return_exceptions=True)
         receive(uplink, puback(number))
         outbox.waiting.append(1)  # and values go on
+        uplink.wake()
         uplink._send()
         assert len(identifiers(packets(b"".join(uplink.session.to_send(now_ns()))))) == 1
 

@@ -99,7 +99,7 @@ def test_a_slow_line_is_used_and_never_given_up(bits_per_s, latency_s):
         pytest.param(20_000, 0, 20, marks=pytest.mark.long),
         pytest.param(20_000, 0, 100, marks=pytest.mark.long),
         (8_000, 4_000_000, 65_000),  # behind a proxy that takes much and reads slowly
-        (8_000, 4_000_000, 20),
+        pytest.param(8_000, 4_000_000, 20, marks=pytest.mark.long),
     ],
 )
 def test_ten_minutes_of_a_full_slow_line_without_a_drop_or_a_message_sent_twice(
@@ -227,6 +227,21 @@ def test_a_large_message_on_a_slow_line_takes_as_long_as_it_takes():
         async with Rig(Broker(), bits_per_s=8_000, size_bytes=60_000) as rig:
             rig.outbox.offer(2)
             assert await rig.until_delivered(140) > 110
+            assert rig.line.opened == 1
+
+    run(main())
+
+
+def test_a_message_is_not_sent_again_while_it_is_still_on_its_way():
+    """eclipse-mosquitto/mosquitto#62: 30 kB at 1 kB/s went several times, as a timer of 20 s ran out."""
+
+    async def main():
+        broker = Broker()
+        async with Rig(broker, bits_per_s=8_000, size_bytes=30_000) as rig:
+            rig.outbox.offer(3)
+            await rig.until_delivered(100)
+            await asyncio.sleep(120)
+            assert sum(len(payload) > 29_000 for _, _, payload in broker.messages) == 3
             assert rig.line.opened == 1
 
     run(main())

@@ -177,6 +177,24 @@ def test_the_window_is_filled_but_for_answers_and_then_refilled_by_halves() -> N
     run(main())
 
 
+def test_an_answer_does_not_ask_outboxes_that_were_empty() -> None:
+    async def main() -> None:
+        outbox = FakeOutbox()
+        outbox.is_behind = False
+        uplink = uplink_with(outbox)
+        connected(uplink)
+        receive(uplink, puback(1))
+        outbox.waiting.append(1)
+        uplink.reply(b"answers", b"accepted", qos=1)
+        uplink._send()
+        assert list(outbox.waiting) == [1]
+        uplink.wake()
+        uplink._send()
+        assert not outbox.waiting
+
+    run(main())
+
+
 def test_acknowledgements_that_come_one_by_one_are_not_waited_for_long() -> None:
     async def main() -> None:
         outbox = FakeOutbox()

@@ -6,7 +6,7 @@ import pytest
 
 from gateway.flow.outbox import Entry
 from gateway.uplink.sparkplug import held as module
-from gateway.uplink.sparkplug.held import Held
+from gateway.uplink.sparkplug.held import HeldDeliveries
 from tests.uplink.sparkplug.test_sparkplug_uplink import FakeOutbox
 
 
@@ -17,7 +17,7 @@ def entries(outbox: FakeOutbox, count: int) -> list[Entry]:
 
 
 def test_what_was_sent_long_enough_before_counts_as_delivered() -> None:
-    outbox, held = FakeOutbox(), Held(10)
+    outbox, held = FakeOutbox(), HeldDeliveries(10)
     assert held.host(1) == []
     for now_ns, entry in enumerate(entries(outbox, 5)):
         held.add(entry, now_ns)
@@ -30,14 +30,14 @@ def test_what_was_sent_long_enough_before_counts_as_delivered() -> None:
 
 
 def test_without_a_time_everything_counts_at_once() -> None:
-    outbox, held = FakeOutbox(), Held(0)
+    outbox, held = FakeOutbox(), HeldDeliveries(0)
     for entry in entries(outbox, 2):
         held.add(entry, 0)
     assert (outbox.acknowledged, len(held)) == ([1, 2], 0)
 
 
 def test_it_is_bounded_and_says_what_it_gave_up(monkeypatch: pytest.MonkeyPatch) -> None:
-    outbox, held = FakeOutbox(), Held(10)
+    outbox, held = FakeOutbox(), HeldDeliveries(10)
     monkeypatch.setattr(module, "HELD_MAX", 3)
     for entry in entries(outbox, 5):
         held.add(entry, 0)

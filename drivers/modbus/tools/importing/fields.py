@@ -4,26 +4,26 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from drivers.modbus.tools.importing.basket import Basket
+from drivers.modbus.tools.importing.draft_builder import DraftBuilder
 from gateway.config.scalars import shown
-from gateway.config.tree import Mapping, Node, Place, Scalar, Sequence, plain
+from gateway.config.tree import FilePosition, Mapping, Node, Scalar, Sequence, plain
 
 
 class Fields:
     """Keys of one mapping. `what` names it in remarks."""
 
-    def __init__(self, node: Mapping, basket: Basket, what: str) -> None:
+    def __init__(self, node: Mapping, builder: DraftBuilder, what: str) -> None:
         self.node = node
-        self._basket = basket
+        self._builder = builder
         self._what = what
         self._asked: set[str] = set()
 
     @property
-    def where(self) -> Place:
+    def where(self) -> FilePosition:
         """Where the mapping begins."""
         return self.node.place
 
-    def place(self, key: str) -> Place:
+    def place(self, key: str) -> FilePosition:
         """Where a key stands, else where the mapping begins."""
         return self.node.places.get(key, self.node.place)
 
@@ -87,16 +87,16 @@ class Fields:
     def _of_list(self, key: str, node: Sequence) -> Iterator[Fields]:
         for item in node.items:
             if isinstance(item, Mapping):
-                yield Fields(item, self._basket, _name(item, key))
+                yield Fields(item, self._builder, _name(item, key))
             else:
-                self._basket.remark(item.place, f"{key}: found {shown(plain(item))}, expected a mapping")
+                self._builder.remark(item.place, f"{key}: found {shown(plain(item))}, expected a mapping")
 
     def inner(self, key: str) -> Fields | None:
         """The mapping under a key."""
         self._asked.add(key)
         child = self.node.items.get(key)
         if isinstance(child, Mapping):
-            return Fields(child, self._basket, f"{self._what} {key}")
+            return Fields(child, self._builder, f"{self._what} {key}")
         if child is not None and not (isinstance(child, Scalar) and child.value is None):
             self._wrong((key,), plain(child), "a mapping")
         return None
@@ -112,11 +112,11 @@ class Fields:
 
     def close(self) -> None:
         """A remark for each key that nobody asked for."""
-        self._basket.unknown_keys(self.node, self._asked, self._what)
+        self._builder.unknown_keys(self.node, self._asked, self._what)
 
     def _wrong(self, keys: tuple[str, ...], value: object, expected: str) -> None:
         key = next((one for one in keys if one in self.node.items), keys[0])
-        self._basket.remark(self.place(key), f"{self._what}: {key} is {shown(value)}, expected {expected}")
+        self._builder.remark(self.place(key), f"{self._what}: {key} is {shown(value)}, expected {expected}")
 
 
 def number_of(value: object) -> float | int | None:

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from typing import Any, Final
 
-from drivers.modbus.tools.importing.basket import TABLES, Basket, at, scale_of, serial_of
+from drivers.modbus.tools.importing.draft_builder import TABLES, DraftBuilder, at, scale_of, serial_of
 from drivers.modbus.tools.importing.fields import Fields, number_of
 from drivers.modbus.tools.importing.homeassistant_files import HomeAssistantFiles
 from drivers.modbus.wire.pdu import Table
@@ -56,26 +56,26 @@ _TARGET: Final = ("target_temp_register", "max_temp", "min_temp", "target_temp_w
 
 def read(data: bytes, file: str) -> Draft:
     """The draft of one YAML file and what it includes. Raises `ConfigError` for what is no YAML."""
-    basket = Basket("the Home Assistant configuration", file)
-    files = HomeAssistantFiles(file, basket)
+    builder = DraftBuilder("the Home Assistant configuration", file)
+    files = HomeAssistantFiles(file, builder)
     node = files.read(data, file)
     if node is None:
         raise ConfigError(f"{file}:1:1: found nothing, expected modbus:")
-    for hub in _hubs(node, files, basket):
-        _hub(Fields(hub, basket, "the hub"), basket)
-    return basket.close()
+    for hub in _hubs(node, files, builder):
+        _hub(Fields(hub, builder, "the hub"), builder)
+    return builder.close()
 
 
-def _hubs(node: Node, files: HomeAssistantFiles, basket: Basket) -> Iterator[Mapping]:
+def _hubs(node: Node, files: HomeAssistantFiles, builder: DraftBuilder) -> Iterator[Mapping]:
     """The hubs of a file: under `modbus:`, in packages, or a list of them alone."""
     if not isinstance(node, Mapping):
-        yield from _listed(files.follow(node), basket)
+        yield from _listed(files.follow(node), builder)
         return
     found = False
     for key, child in node.items.items():
         if str(key).split(" ")[0] == "modbus":  # "modbus solar:" is one, too
             found = True
-            yield from _listed(files.follow(child), basket)
+            yield from _listed(files.follow(child), builder)
         elif key == "homeassistant" and isinstance(own := files.open(child), Mapping):
             packages = files.open(own.items.get("packages", Scalar(None, own.place)))
             for package in packages.items.values() if isinstance(packages, Mapping) else ():
@@ -84,43 +84,43 @@ def _hubs(node: Node, files: HomeAssistantFiles, basket: Basket) -> Iterator[Map
                     str(one).startswith("modbus") for one in content.items
                 ):
                     found = True
-                    yield from _hubs(content, files, basket)
+                    yield from _hubs(content, files, builder)
     if found:
         return
     if set(node.items) & {*_PLATFORMS, "host", "port"}:
-        yield from _listed(files.follow(node), basket)
+        yield from _listed(files.follow(node), builder)
     else:
         said = "found no 'modbus:' here or in packages: import the file that has it"
-        basket.remark(node.place, said)
+        builder.remark(node.place, said)
 
 
-def _listed(node: Node, basket: Basket) -> Iterator[Mapping]:
+def _listed(node: Node, builder: DraftBuilder) -> Iterator[Mapping]:
     for hub in node.items if isinstance(node, Sequence) else [node]:
         if not isinstance(hub, Mapping):
             continue
         if "address" in hub.items:
             name = hub.items.get("name", hub)
             shown = name.value if isinstance(name, Scalar) else "an entity"
-            basket.remark(
+            builder.remark(
                 hub.place, f"'{shown}' is left out: its hub is in the file with 'modbus:': import that"
             )
         else:
             yield hub
 
 
-def _hub(hub: Fields, basket: Basket) -> None:
+def _hub(hub: Fields, builder: DraftBuilder) -> None:
     name = hub.text("name", default="modbus")
-    link = basket.link(name, _link(hub))
+    link = builder.link(name, _link(hub))
     for platform, read_entity in _PLATFORMS.items():
         for entity in hub.lists(platform):
             unit = entity.whole(*_SLAVE)
             if unit is None and any(map(entity.has, _SLAVE)):  # said already; the usual unit would be a guess
-                basket.remark(entity.where, f"'{entity.text('name')}' is left out: its slave is not known")
+                builder.remark(entity.where, f"'{entity.text('name')}' is left out: its slave is not known")
                 continue
-            device = basket.device(
+            device = builder.device(
                 name if unit in {None, 0, 1} else f"{name}-{unit}", link=link, unit=unit or 0
             )
-            _Entity(entity, device, basket).carry(read_entity)
+            _Entity(entity, device, builder).convert(read_entity)
     hub.ignore(*_OURS, "method", "baudrate", "bytesize", "parity", "stopbits", "host", "port")
     hub.close()
 
@@ -149,18 +149,18 @@ def _link(hub: Fields) -> dict[str, Any]:
 class _Entity:
     """One entity on its way to tags."""
 
-    def __init__(self, fields: Fields, device: DraftDevice, basket: Basket) -> None:
+    def __init__(self, fields: Fields, device: DraftDevice, builder: DraftBuilder) -> None:
         self.fields = fields
         self.device = device
-        self.basket = basket
+        self.builder = builder
         self.name = fields.text("name", default="entity")
         every_s = fields.number("scan_interval")
         if every_s == 0:
             said = f"'{self.name}': scan_interval 0, only when asked, is not carried over"
-            basket.remark(fields.place("scan_interval"), said)
-        self.scan = basket.scan(int((every_s or 15) * 10**9)) if every_s != 0 else None
+            builder.remark(fields.place("scan_interval"), said)
+        self.scan = builder.scan(int((every_s or 15) * 10**9)) if every_s != 0 else None
 
-    def carry(self, read_entity: Callable[[_Entity], None]) -> None:
+    def convert(self, read_entity: Callable[[_Entity], None]) -> None:
         """Carry it over; what it says and nobody read gets a remark."""
         known = len(self.device.tags)
         read_entity(self)
@@ -173,7 +173,7 @@ class _Entity:
         name = self.fields.text(key, default=otherwise)
         table = _INPUTS.get(name)
         if table is None:
-            self.basket.remark(
+            self.builder.remark(
                 self.fields.place(key), f"'{self.name}' is left out: no table is called '{name}'"
             )
         return table
@@ -185,10 +185,10 @@ class _Entity:
         try:
             where = at(table, -1 if address is None else address)
         except ValueError as error:
-            self.basket.remark(self.fields.where, f"'{self.name}' is left out: {error}")
+            self.builder.remark(self.fields.where, f"'{self.name}' is left out: {error}")
             return
         given = {"at": where, **keys, "scan": self.scan}
-        self.basket.tag(self.device, self.name + suffix, given, self.fields.where)
+        self.builder.tag(self.device, self.name + suffix, given, self.fields.where)
 
     def coding(self) -> dict[str, Any] | None:
         """Type, order and scale of a value in registers."""
@@ -200,7 +200,7 @@ class _Entity:
             ours = _STRUCTS.get(structure.lstrip("<>!@="))
         if ours is None:
             what = f"structure '{structure}'" if kind == "custom" else f"data_type '{kind}'"
-            self.basket.remark(
+            self.builder.remark(
                 fields.place("data_type"), f"'{self.name}' is left out: {what} has no equal here"
             )
             return None
@@ -209,7 +209,7 @@ class _Entity:
         if structure.startswith("<"):
             order = "DCBA"
         if order is None:
-            self.basket.remark(
+            self.builder.remark(
                 fields.place("swap"), f"'{self.name}': swap '{swap}' is not known; none is taken"
             )
         if ours == "string":
@@ -277,7 +277,7 @@ def _switch(entity: _Entity) -> None:
         read_address = address if own is None else own
         delay = verify.number("delay")
         if delay:
-            entity.basket.remark(
+            entity.builder.remark(
                 verify.place("delay"),
                 f"'{entity.name}': the delay before its state is read is not carried over",
             )

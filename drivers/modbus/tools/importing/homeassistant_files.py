@@ -12,11 +12,11 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
-from drivers.modbus.tools.importing.basket import Basket
+from drivers.modbus.tools.importing.draft_builder import DraftBuilder
 from drivers.modbus.tools.importing.homeassistant_yaml import Tagged, read_yaml
 from gateway.config.reader import FILE_BYTES_MAX
 from gateway.config.scalars import clip
-from gateway.config.tree import Mapping, Node, Place, Scalar, Sequence
+from gateway.config.tree import FilePosition, Mapping, Node, Scalar, Sequence
 from gateway.core.errors import ConfigError
 
 _NODES_MAX: Final = 1_000_000  # with all that aliases repeat
@@ -31,8 +31,8 @@ _MERGE: Final = "<<"
 class HomeAssistantFiles:
     """One configuration, from the file that was given."""
 
-    def __init__(self, file: str, basket: Basket) -> None:
-        self._basket = basket
+    def __init__(self, file: str, builder: DraftBuilder) -> None:
+        self._builder = builder
         folder = Path(file).parent
         above = [folder.resolve(), *folder.resolve().parents][: _FOLDERS_MAX + 1]
         self._root = next((one for one in above if (one / _MAIN).is_file()), folder.resolve())
@@ -81,7 +81,9 @@ class HomeAssistantFiles:
             return self._included(_joined(folder, value), node.place) or Scalar(None, node.place)
         if node.tag.startswith("!include_dir_"):
             return self._folder(_joined(folder, value), node)
-        self._basket.remark(node.place, f"'{node.tag} {clip(value)}' cannot be followed: put the value there")
+        self._builder.remark(
+            node.place, f"'{node.tag} {clip(value)}' cannot be followed: put the value there"
+        )
         return Scalar(f"{node.tag} {value}", node.place)
 
     def _merged(self, node: Mapping) -> Mapping:
@@ -110,23 +112,23 @@ class HomeAssistantFiles:
                 return Scalar(found.value, node.place) if isinstance(found, Scalar) else found
             if one == self._root or self._root not in one.parents:
                 break
-        self._basket.remark_once(
+        self._builder.remark_once(
             node.place,
             f"the secret '{clip(name)}' is in no {_SECRETS} beside the file or above",
         )
         return Scalar(f"!secret {name}", node.place)
 
-    def _included(self, path: Path, place: Place) -> Node | None:
+    def _included(self, path: Path, place: FilePosition) -> Node | None:
         """The tree of another file; None, with a remark, where it is not there."""
         if not self._is_ours(path.resolve()):
-            self._basket.remark(place, f"'{path}' is not read: it is outside of {self._root}")
+            self._builder.remark(place, f"'{path}' is not read: it is outside of {self._root}")
             return None
         return self._tree(path, place)
 
     def _is_ours(self, real: Path) -> bool:
         return self._root in real.parents or real == self._root
 
-    def _tree(self, path: Path, place: Place) -> Node | None:
+    def _tree(self, path: Path, place: FilePosition) -> Node | None:
         self._file_count += 1
         if self._file_count > _FILES_MAX:
             raise ConfigError(f"{place}: found more than {_FILES_MAX} included files")
@@ -134,7 +136,7 @@ class HomeAssistantFiles:
             return self.read(path.read_bytes(), str(path))
         except (OSError, ValueError) as error:
             why = getattr(error, "strerror", None) or str(error)
-            self._basket.remark(place, f"'{path}' is not read: {why}. Put it there, or import it by itself")
+            self._builder.remark(place, f"'{path}' is not read: {why}. Put it there, or import it by itself")
             return None
 
     def _folder(self, folder: Path, node: Tagged) -> Node:
@@ -158,9 +160,9 @@ class HomeAssistantFiles:
         ]
         return Sequence(node.place, listed)
 
-    def _yaml_files(self, folder: Path, place: Place) -> Iterator[Path]:
+    def _yaml_files(self, folder: Path, place: FilePosition) -> Iterator[Path]:
         if not self._is_ours(folder.resolve()) or not folder.is_dir():
-            self._basket.remark(place, f"the folder '{folder}' is not read: it is not there, or outside")
+            self._builder.remark(place, f"the folder '{folder}' is not read: it is not there, or outside")
             return
         for path in sorted(folder.rglob("*.yaml")):
             hidden = any(part.startswith(".") for part in path.relative_to(folder).parts)

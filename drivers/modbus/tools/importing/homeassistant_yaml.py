@@ -8,7 +8,7 @@ import yaml
 
 from gateway.config.scalars import clip
 from gateway.config.syntax import mistake_of
-from gateway.config.tree import Atom, Mapping, Node, Place, Scalar, Sequence
+from gateway.config.tree import Atom, FilePosition, Mapping, Node, Scalar, Sequence
 from gateway.core.errors import ConfigError
 
 _DEPTH_MAX: Final = 32
@@ -32,7 +32,7 @@ def read_yaml(text: str, file: str) -> Node | None:
     except yaml.YAMLError as error:
         line, column, found, expected = mistake_of(error, text)
         raise ConfigError(
-            f"{Place(file, line + 1, column + 1)}: found {found}, expected {expected}"
+            f"{FilePosition(file, line + 1, column + 1)}: found {found}, expected {expected}"
         ) from None
 
 
@@ -46,7 +46,9 @@ class _Reader:
         self._known: dict[str, Any] = {}
         self._anchors: dict[str, Node] = {}
         self._open: list[tuple[Mapping | Sequence, str | None]] = []  # with the anchor that each gets
-        self._keys: list[tuple[str | int, Place] | None] = []  # of each open mapping: the key that waits
+        self._keys: list[
+            tuple[str | int, FilePosition] | None
+        ] = []  # of each open mapping: the key that waits
         self._root: Node | None = None
 
     def document(self) -> Node | None:
@@ -111,5 +113,5 @@ class _Reader:
             value = node.value if isinstance(node, Scalar) else ""
             self._keys[-1] = (value if isinstance(value, str | int) else str(value), node.place)
 
-    def _place(self, event: Any) -> Place:
-        return Place(self._file, event.start_mark.line + 1, event.start_mark.column + 1)
+    def _place(self, event: Any) -> FilePosition:
+        return FilePosition(self._file, event.start_mark.line + 1, event.start_mark.column + 1)

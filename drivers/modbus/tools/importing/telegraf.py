@@ -10,7 +10,7 @@ from __future__ import annotations
 import re
 from typing import Any, Final
 
-from drivers.modbus.tools.importing.basket import TABLES, Basket, at, factor, serial_of
+from drivers.modbus.tools.importing.draft_builder import TABLES, DraftBuilder, at, factor, serial_of
 from drivers.modbus.tools.importing.fields import Fields
 from drivers.modbus.wire.pdu import Table
 from gateway.config.draft import Draft, DraftDevice
@@ -44,8 +44,8 @@ _MODES: Final = {
 
 def read(data: bytes, file: str) -> Draft:
     """The draft of one TOML file. Raises `ConfigError` for what is no TOML."""
-    basket = Basket("the Telegraf configuration", file)
-    root = Fields(read_toml(data, file), basket, "the file")
+    builder = DraftBuilder("the Telegraf configuration", file)
+    root = Fields(read_toml(data, file), builder, "the file")
     inputs = root.inner("inputs")
     agent = root.inner("agent")
     interval = agent.text("interval") if agent is not None else ""
@@ -53,34 +53,34 @@ def read(data: bytes, file: str) -> Draft:
         root.ignore(name)
     if inputs is not None:
         for plugin in inputs.lists("modbus"):
-            _plugin(plugin, basket, interval)
+            _plugin(plugin, builder, interval)
         inputs.close()
     root.close()
-    return basket.close()
+    return builder.close()
 
 
 class _Plugin:
     """One `[[inputs.modbus]]`: its link and its devices."""
 
-    def __init__(self, fields: Fields, basket: Basket, interval: str) -> None:
+    def __init__(self, fields: Fields, builder: DraftBuilder, interval: str) -> None:
         self.fields = fields
-        self.basket = basket
+        self.builder = builder
         self.name = fields.text("name", "alias", default="modbus")
-        self.link = basket.link(self.name, _link(fields, basket))
+        self.link = builder.link(self.name, _link(fields, builder))
         every_ns = _duration_ns(fields.text("interval") or interval)
-        self.scan = basket.scan(every_ns) if every_ns else None
+        self.scan = builder.scan(every_ns) if every_ns else None
 
     def device(self, unit: int, holder: Fields) -> DraftDevice:
         """The device of a slave; its attributes are the tags of the plugin or request."""
-        known = len(self.basket.draft.devices)
-        device = self.basket.device(self.name, link=self.link, unit=unit)
+        known = len(self.builder.draft.devices)
+        device = self.builder.device(self.name, link=self.link, unit=unit)
         tags = holder.inner("tags")
         if tags is not None:
             attributes = {key: tags.text(key) for key in tags.node.items if isinstance(key, str)}
-            if len(self.basket.draft.devices) > known:
+            if len(self.builder.draft.devices) > known:
                 device.keys["attributes"] = attributes
             elif device.keys.get("attributes", {}) != attributes:
-                self.basket.remark(tags.where, f"other tags for the same slave {unit} are not carried over")
+                self.builder.remark(tags.where, f"other tags for the same slave {unit} are not carried over")
         return device
 
     def add(self, device: DraftDevice, field: Fields, table: Table, keys: dict[str, Any]) -> None:
@@ -88,30 +88,30 @@ class _Plugin:
         name = field.text("name")
         field.ignore("output", "data_type")
         if not name:
-            self.basket.remark(field.where, "a field without a name is left out")
+            self.builder.remark(field.where, "a field without a name is left out")
             return
         if name in device.tags and (measurement := field.text("measurement")):
             name = f"{measurement}-{name}"
         address = keys.pop("address")
         if address is None:
-            self.basket.remark(field.where, f"'{name}' is left out: it has no address")
+            self.builder.remark(field.where, f"'{name}' is left out: it has no address")
             return
         try:
             where = at(table, address)
         except ValueError as error:
-            self.basket.remark(field.where, f"'{name}' is left out: {error}")
+            self.builder.remark(field.where, f"'{name}' is left out: {error}")
             return
         field.ignore("measurement")
-        self.basket.tag(device, name, {"at": where, **keys, "scan": self.scan}, field.where)
+        self.builder.tag(device, name, {"at": where, **keys, "scan": self.scan}, field.where)
         field.close()
 
 
-def _plugin(fields: Fields, basket: Basket, interval: str) -> None:
-    plugin = _Plugin(fields, basket, interval)
+def _plugin(fields: Fields, builder: DraftBuilder, interval: str) -> None:
+    plugin = _Plugin(fields, builder, interval)
     kind = fields.text("configuration_type", default="register")
     unit = fields.whole("slave_id")
     if kind == "register" and unit is None:
-        basket.remark(fields.where, f"'{plugin.name}' is left out: it has no slave_id")
+        builder.remark(fields.where, f"'{plugin.name}' is left out: it has no slave_id")
         return
     if kind == "register":
         device = plugin.device(unit or 0, fields)
@@ -122,7 +122,7 @@ def _plugin(fields: Fields, basket: Basket, interval: str) -> None:
         for holder in fields.lists(kind):
             _holder(plugin, holder, unit)
     else:
-        basket.remark(fields.place("configuration_type"), f"configuration_type '{kind}' is not known")
+        builder.remark(fields.place("configuration_type"), f"configuration_type '{kind}' is not known")
     fields.ignore("debug_connection", "busy_retries", "busy_retries_wait", "exclude_register_type_tag")
     fields.close()
 
@@ -132,7 +132,7 @@ def _register_field(plugin: _Plugin, device: DraftDevice, field: Fields, table: 
     listed = [one.value for one in getattr(node, "items", ()) if isinstance(one, Scalar)] if node else []
     addresses = [one for one in listed if isinstance(one, int)]
     if not addresses or addresses != list(range(addresses[0], addresses[0] + len(addresses))):
-        plugin.basket.remark(
+        plugin.builder.remark(
             field.where, f"'{field.text('name')}' is left out: its registers do not follow each other"
         )
         return
@@ -145,7 +145,7 @@ def _register_field(plugin: _Plugin, device: DraftDevice, field: Fields, table: 
             "FLOAT32",
         }:  # whole numbers of as many registers as there are addresses
             kind = f"{'' if kind == 'FIXED' else 'U'}INT{16 * len(addresses)}"
-        keys |= _coding(plugin.basket, field, kind, field.text("byte_order"))
+        keys |= _coding(plugin.builder, field, kind, field.text("byte_order"))
         if kind == "STRING":
             keys["length"] = 2 * len(addresses)
         if kind == "BIT":
@@ -158,7 +158,7 @@ def _holder(plugin: _Plugin, holder: Fields, unit: int | None) -> None:
     own = holder.whole("slave_id")
     slave = unit if own is None else own
     if slave is None:
-        plugin.basket.remark(holder.where, "a request without slave_id is left out")
+        plugin.builder.remark(holder.where, "a request without slave_id is left out")
         return
     device = plugin.device(slave, holder)
     order, register = holder.text("byte_order"), holder.text("register")
@@ -169,7 +169,7 @@ def _holder(plugin: _Plugin, holder: Fields, unit: int | None) -> None:
         name = field.text("register", default=register or "holding")
         table = TABLES.get(name)
         if table is None:
-            plugin.basket.remark(
+            plugin.builder.remark(
                 field.where, f"'{field.text('name')}' is left out: no table is called '{name}'"
             )
             continue
@@ -178,7 +178,7 @@ def _holder(plugin: _Plugin, holder: Fields, unit: int | None) -> None:
         keys: dict[str, Any] = {"address": field.whole("address")}
         if not table.has_bits:
             kind = field.text("type").upper()
-            keys |= _coding(plugin.basket, field, kind, order)
+            keys |= _coding(plugin.builder, field, kind, order)
             if kind == "STRING":
                 keys["length"] = 2 * (field.whole("length") or 1)
             if kind == "BIT":
@@ -189,10 +189,10 @@ def _holder(plugin: _Plugin, holder: Fields, unit: int | None) -> None:
     holder.close()
 
 
-def _coding(basket: Basket, field: Fields, kind: str, order: str) -> dict[str, Any]:
+def _coding(builder: DraftBuilder, field: Fields, kind: str, order: str) -> dict[str, Any]:
     ours = _ORDERS.get(order.upper())
     if ours is None:
-        basket.remark(
+        builder.remark(
             field.where, f"'{field.text('name')}': the byte order '{order}' is not known; ABCD is taken"
         )
         ours = "ABCD"
@@ -211,11 +211,11 @@ def _coding(basket: Basket, field: Fields, kind: str, order: str) -> dict[str, A
     return keys | ({"order": ours} if ours != "ABCD" else {})
 
 
-def _link(fields: Fields, basket: Basket) -> dict[str, Any]:
+def _link(fields: Fields, builder: DraftBuilder) -> dict[str, Any]:
     controller = fields.text("controller")
     mode = _MODES.get(fields.text("transmission_mode").lower())
     if mode is None:
-        basket.remark(
+        builder.remark(
             fields.place("transmission_mode"), "transmission_mode is not known; the usual one is taken"
         )
     scheme, _, rest = controller.partition("://")
@@ -231,15 +231,15 @@ def _link(fields: Fields, basket: Basket) -> dict[str, Any]:
         link["serial"] = serial_of(*(fields.value(key) for key in keys))
         rs485 = fields.node_of("rs485")
         if rs485 is not None:
-            basket.remark(rs485.place, "rs485 is not carried over: see rs485 in docs/configuration.md")
+            builder.remark(rs485.place, "rs485 is not carried over: see rs485 in docs/configuration.md")
     fields.ignore("baud_rate", "data_bits", "parity", "stop_bits")
-    if timeout := _duration(fields, "timeout", basket):
+    if timeout := _duration(fields, "timeout", builder):
         link["timeout"] = timeout
     workarounds = fields.inner("workarounds")
     if workarounds is not None:
-        if pause := _duration(workarounds, "pause_after_connect", basket):
+        if pause := _duration(workarounds, "pause_after_connect", builder):
             link["pause_after_connect"] = pause
-        if pause := _duration(workarounds, "pause_between_requests", basket):
+        if pause := _duration(workarounds, "pause_between_requests", builder):
             link["gap"] = pause
         if workarounds.flag("one_request_per_field", default=False):
             link["max_hole"] = 0
@@ -247,14 +247,14 @@ def _link(fields: Fields, basket: Basket) -> dict[str, Any]:
     return link
 
 
-def _duration(fields: Fields, key: str, basket: Basket) -> str | None:
+def _duration(fields: Fields, key: str, builder: DraftBuilder) -> str | None:
     """A duration as we write it; None for none, and for one that cannot be read, with a remark."""
     text = fields.text(key)
     if not text or text.strip("0.smhu") == "":
         return None
     if found_ns := _duration_ns(text):
         return duration_text(found_ns)
-    basket.remark(
+    builder.remark(
         fields.place(key), f"{key} is '{text}', expected a duration such as 500ms: it is not carried over"
     )
     return None

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from drivers.modbus.tools.importing.basket import Basket, at, factor, serial_of
+from drivers.modbus.tools.importing.draft_builder import DraftBuilder, at, factor, serial_of
 from drivers.modbus.tools.importing.fields import Fields
 from drivers.modbus.wire.pdu import Table
 from gateway.config.draft import Draft, DraftDevice, DraftTag
@@ -45,47 +45,47 @@ _OURS: Final = (
 
 def read(data: bytes, file: str) -> Draft:
     """The draft of one JSON file. Raises `ConfigError` for what is no JSON."""
-    basket = Basket("the ThingsBoard connector", file)
+    builder = DraftBuilder("the ThingsBoard connector", file)
     node = read_json(data, file)
     if not isinstance(node, Mapping):
         raise ConfigError(f"{node.place}: found no mapping, expected master: {{slaves: […]}}")
-    root = Fields(node, basket, "the file")
+    root = Fields(node, builder, "the file")
     master, server = root.inner("master"), root.inner("server")
     if master is not None:
         for slave in master.lists("slaves"):
-            _slave(slave, slave, basket)
+            _slave(slave, slave, builder)
         master.close()
     if server is not None:  # before version 3
         for slave in server.lists("devices"):
-            _slave(slave, server, basket)
-        _link(server, basket)  # asks for what is its own
+            _slave(slave, server, builder)
+        _link(server, builder)  # asks for what is its own
         server.ignore("byteOrder", "wordOrder", "pollPeriod", *_OURS)
         server.close()
     if (own := root.node_of("slave")) is not None:
-        basket.remark(own.place, "slave: serving registers to others is not carried over: see expose")
+        builder.remark(own.place, "slave: serving registers to others is not carried over: see expose")
     root.ignore("name", "logLevel", "enableRemoteLogging", "id", "configVersion", "reportStrategy")
     root.close()
-    return basket.close()
+    return builder.close()
 
 
-def _slave(fields: Fields, wire: Fields, basket: Basket) -> None:
+def _slave(fields: Fields, wire: Fields, builder: DraftBuilder) -> None:
     """One device. `wire` has the connection: the device's own, or that of all."""
     unit = fields.whole("unitId")
     name = fields.text("deviceName", default=f"unit-{unit}")
     if unit is None:
-        basket.remark(fields.where, f"'{name}' is left out: it has no unitId")
+        builder.remark(fields.where, f"'{name}' is left out: it has no unitId")
         return
-    device = basket.device(name, link=_link(wire, basket), unit=unit)
+    device = builder.device(name, link=_link(wire, builder), unit=unit)
     periods = [fields.whole(key) for key in ("pollPeriod", "timeseriesPollPeriod", "attributesPollPeriod")]
     every_ms = next((one for one in periods if one), None) or wire.whole("pollPeriod")
-    scan = basket.scan(every_ms * 10**6) if every_ms else None
-    order = _order(fields, wire, basket)
+    scan = builder.scan(every_ms * 10**6) if every_ms else None
+    order = _order(fields, wire, builder)
     for section in ("timeseries", "attributes"):
         for tag in fields.lists(section):
-            _read_tag(device, tag, basket, order, scan)
+            _read_tag(device, tag, builder, order, scan)
     for section in ("attributeUpdates", "rpc"):
         for tag in _written(fields, section):
-            _written_tag(device, tag, basket, order, scan)
+            _written_tag(device, tag, builder, order, scan)
     fields.ignore("byteOrder", "wordOrder", "reportStrategy", *_OURS)
     fields.close()
 
@@ -105,22 +105,22 @@ def _written(fields: Fields, section: str) -> list[Fields]:
     return found
 
 
-def _order(fields: Fields, wire: Fields, basket: Basket) -> str:
+def _order(fields: Fields, wire: Fields, builder: DraftBuilder) -> str:
     byte = (fields.text("byteOrder") or wire.text("byteOrder") or "BIG").upper()
     word = (fields.text("wordOrder") or wire.text("wordOrder")).upper()
     if not word:
-        basket.remark_once(
+        builder.remark_once(
             wire.where, "no wordOrder: the high word is taken for the first one; compare values"
         )
     order = _ORDERS.get((byte, word or "BIG"))
     if order is None:
-        basket.remark(
+        builder.remark(
             fields.place("byteOrder"), f"byteOrder {byte} and wordOrder {word} are not known; ABCD is taken"
         )
     return order or "ABCD"
 
 
-def _coding(tag: Fields, basket: Basket, order: str) -> dict[str, Any] | None:
+def _coding(tag: Fields, builder: DraftBuilder, order: str) -> dict[str, Any] | None:
     """Where it is and how it is coded; None where that cannot be said, with a remark."""
     name, function = tag.text("tag"), tag.whole("functionCode")
     table = _TABLES.get(function or 0)
@@ -130,20 +130,20 @@ def _coding(tag: Fields, basket: Basket, order: str) -> dict[str, Any] | None:
     tag.ignore("bitTargetType", "value", "reportStrategy")
     if table is None or address is None:
         found = f"function code {function}" if table is None else "no address"
-        basket.remark(
+        builder.remark(
             tag.where, f"'{name}' is left out: found {found}, expected 1 to 6, 15 or 16 and an address"
         )
         return None
     try:
         keys: dict[str, Any] = {"at": at(table, address)}
     except ValueError as error:
-        basket.remark(tag.where, f"'{name}' is left out: {error}")
+        builder.remark(tag.where, f"'{name}' is left out: {error}")
         return None
     if table.has_bits:
         return keys | ({"type": "bits", "length": count} if count > 1 else {})
     ours = _BY_COUNT.get(kind, {}).get(count) or _TYPES.get(kind)
     if ours is None:
-        basket.remark(tag.place("type"), f"'{name}' is left out: the type '{kind}' has no equal here")
+        builder.remark(tag.place("type"), f"'{name}' is left out: the type '{kind}' has no equal here")
         return None
     bit = tag.whole("bit")
     if ours == "bits" and bit is not None:
@@ -161,25 +161,29 @@ def _scale(tag: Fields) -> Any:
     return factor(value) if value else None
 
 
-def _read_tag(device: DraftDevice, tag: Fields, basket: Basket, order: str, scan: str | None) -> None:
-    keys = _coding(tag, basket, order)
+def _read_tag(device: DraftDevice, tag: Fields, builder: DraftBuilder, order: str, scan: str | None) -> None:
+    keys = _coding(tag, builder, order)
     if keys is not None:
-        basket.tag(device, tag.text("tag"), {**keys, "scan": scan}, tag.where)
+        builder.tag(device, tag.text("tag"), {**keys, "scan": scan}, tag.where)
         tag.close()
 
 
-def _written_tag(device: DraftDevice, tag: Fields, basket: Basket, order: str, scan: str | None) -> None:
+def _written_tag(
+    device: DraftDevice, tag: Fields, builder: DraftBuilder, order: str, scan: str | None
+) -> None:
     if tag.whole("functionCode") in _READ:
-        basket.remark(tag.where, f"'{tag.text('tag')}' reads when asked: its values come without asking here")
+        builder.remark(
+            tag.where, f"'{tag.text('tag')}' reads when asked: its values come without asking here"
+        )
         return
-    keys = _coding(tag, basket, order)
+    keys = _coding(tag, builder, order)
     if keys is None:
         return
     known = next((one for one in device.tags.values() if _is_same(one, keys)), None)
     if known is not None:
         known.keys["write"] = {}
     else:
-        basket.tag(device, tag.text("tag"), {**keys, "scan": scan, "write": {}}, tag.where)
+        builder.tag(device, tag.text("tag"), {**keys, "scan": scan, "write": {}}, tag.where)
     tag.close()
 
 
@@ -187,7 +191,7 @@ def _is_same(tag: DraftTag, keys: dict[str, Any]) -> bool:
     return all(tag.keys.get(key) == keys.get(key) for key in ("at", "type", "bit", "length"))
 
 
-def _link(fields: Fields, basket: Basket) -> str:
+def _link(fields: Fields, builder: DraftBuilder) -> str:
     kind, method = fields.text("type", default="tcp").lower(), fields.text("method").lower()
     host, port = fields.text("host"), fields.text("port", default="502")
     link: dict[str, Any] = {"driver": "modbus"}
@@ -206,5 +210,5 @@ def _link(fields: Fields, basket: Basket) -> str:
         link["gap"] = duration_text(int(min(pause_ms, 10_000)) * 10**6)
     for key in ("security", "tls"):
         if (node := fields.node_of(key)) is not None:
-            basket.remark_once(node.place, f"{key} is not carried over: see transport: tls")
-    return basket.link(fields.text("name", "deviceName", default=host or port), link)
+            builder.remark_once(node.place, f"{key} is not carried over: see transport: tls")
+    return builder.link(fields.text("name", "deviceName", default=host or port), link)

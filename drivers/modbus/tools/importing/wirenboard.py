@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 from typing import Any, Final
 
-from drivers.modbus.tools.importing.basket import TABLES, Basket, at, scale_of, serial_of
+from drivers.modbus.tools.importing.draft_builder import TABLES, DraftBuilder, at, scale_of, serial_of
 from drivers.modbus.tools.importing.fields import Fields, number_of
 from drivers.modbus.wire.pdu import Table
 from gateway.config.draft import Draft, DraftDevice
@@ -46,21 +46,21 @@ _DEVICE_KEYS: Final = (
 
 def read(data: bytes, file: str) -> Draft:
     """The draft of one file. Raises `ConfigError` for what is no JSON, such as a Jinja template."""
-    basket = Basket("the wb-mqtt-serial file", file)
+    builder = DraftBuilder("the wb-mqtt-serial file", file)
     node = read_json(data, file)
     if not isinstance(node, Mapping):
         raise ConfigError(f"{node.place}: found no mapping, expected 'ports', or a template with 'device'")
-    root = Fields(node, basket, "the file")
+    root = Fields(node, builder, "the file")
     if root.has("device"):
-        _template(root, basket)
+        _template(root, builder)
     for port in root.lists("ports"):
-        _port(port, basket)
+        _port(port, builder)
     root.ignore("debug", "max_unchanged_interval", "rate_limit", "group", "hw", "deprecated", "$schema")
     root.close()
-    return basket.close()
+    return builder.close()
 
 
-def _template(root: Fields, basket: Basket) -> None:
+def _template(root: Fields, builder: DraftBuilder) -> None:
     inner = root.inner("device")
     if inner is None:
         return
@@ -69,14 +69,14 @@ def _template(root: Fields, basket: Basket) -> None:
     english = words.inner("en") if words is not None else None
     if english is not None:
         title = english.text(title, default=title)
-    template = basket.template(inner.text("id") or root.text("device_type"), comment=title)
+    template = builder.template(inner.text("id") or root.text("device_type"), comment=title)
     root.ignore("device_type")
-    _device(inner, template, basket)
+    _device(inner, template, builder)
 
 
-def _port(port: Fields, basket: Basket) -> None:
+def _port(port: Fields, builder: DraftBuilder) -> None:
     if not port.flag("enabled", default=True):
-        basket.remark(port.where, "a port that is not enabled is left out")
+        builder.remark(port.where, "a port that is not enabled is left out")
         return
     kind = port.text("port_type", default="serial")
     host = f"{port.text('address')}:{port.text('port')}"
@@ -93,38 +93,38 @@ def _port(port: Fields, basket: Basket) -> None:
         link["timeout"] = duration_text(timeout_ms * 10**6)
     if (guard_us := port.whole("guard_interval_us")) and guard_us > 0:  # before each request
         link["gap"] = duration_text(min(guard_us, 10_000_000) * 1000)
-    name = basket.link(port.text("path").rpartition("/")[2] or host, link)
+    name = builder.link(port.text("path").rpartition("/")[2] or host, link)
     for fields in port.lists("devices"):
-        _port_device(fields, name, basket)
+        _port_device(fields, name, builder)
     port.ignore("connection_timeout_ms", "connection_max_fail_cycles", "poll_interval")
     port.close()
 
 
-def _port_device(fields: Fields, link: str, basket: Basket) -> None:
+def _port_device(fields: Fields, link: str, builder: DraftBuilder) -> None:
     wanted = fields.text("id") or fields.text("name") or fields.text("device_type")
     unit = number_of(fields.value("slave_id"))
     protocol = fields.text("protocol", default="modbus")
     if not fields.flag("enabled", default=True) or not protocol.startswith("modbus"):
         why = "is not enabled" if protocol.startswith("modbus") else f"speaks {protocol}"
-        basket.remark(fields.where, f"the device '{wanted}' {why} and is left out")
+        builder.remark(fields.where, f"the device '{wanted}' {why} and is left out")
         return
     if unit is None or not 0 <= unit <= 255:
-        basket.remark(fields.where, f"the device '{wanted}' is left out: it has no slave_id from 0 to 255")
+        builder.remark(fields.where, f"the device '{wanted}' is left out: it has no slave_id from 0 to 255")
         return
     if not fields.has("channels"):
         kind = fields.text("device_type")
-        basket.remark(
+        builder.remark(
             fields.where,
             f"'{wanted}' is left out: its channels are in the template '{kind}': import that too",
         )
         return
     if fields.has("device_type"):
         kind = fields.text("device_type")
-        basket.remark(fields.where, f"'{wanted}': what the template '{kind}' says of it is not in this file")
-    _device(fields, basket.device(wanted or f"unit-{int(unit)}", link=link, unit=int(unit)), basket)
+        builder.remark(fields.where, f"'{wanted}': what the template '{kind}' says of it is not in this file")
+    _device(fields, builder.device(wanted or f"unit-{int(unit)}", link=link, unit=int(unit)), builder)
 
 
-def _device(fields: Fields, device: DraftDevice, basket: Basket) -> None:
+def _device(fields: Fields, device: DraftDevice, builder: DraftBuilder) -> None:
     """Keys and channels of a device or template."""
     for theirs, ours, most in (
         ("max_reg_hole", "max_hole", 124),
@@ -134,11 +134,11 @@ def _device(fields: Fields, device: DraftDevice, basket: Basket) -> None:
         if number is not None and (number or ours == "max_hole"):
             device.keys[ours] = min(max(number, 0), most)
     for channel in fields.lists("channels"):
-        _channel(channel, device, basket)
+        _channel(channel, device, builder)
     for key, what in (("setup", "values written at the start"), ("parameters", "settings")):
         node = fields.node_of(key)
         if node is not None:
-            basket.remark(
+            builder.remark(
                 node.place, f"{key}: {what} are not carried over: a configuration here only reads and obeys"
             )
     if "link" not in device.keys:  # a map has no timeouts
@@ -147,18 +147,18 @@ def _device(fields: Fields, device: DraftDevice, basket: Basket) -> None:
     fields.close()
 
 
-def _channel(channel: Fields, device: DraftDevice, basket: Basket) -> None:
+def _channel(channel: Fields, device: DraftDevice, builder: DraftBuilder) -> None:
     name = channel.text("name") or channel.text("id")
     if not channel.flag("enabled", default=True):
-        basket.remark(channel.where, f"'{name}' is left out: it is not enabled")
+        builder.remark(channel.where, f"'{name}' is left out: it is not enabled")
         return
     register = channel.text("reg_type", default="holding")
     table = TABLES.get(register.partition("_")[0] if register in _SINGLE else register)
     if table is None or channel.has("consists_of") or not channel.has("address"):
         what = f"reg_type '{register}'" if table is None else "no address of its own"
-        basket.remark(channel.where, f"'{name}' is left out: {what}")
+        builder.remark(channel.where, f"'{name}' is left out: {what}")
         return
-    keys = _coding(channel, name, table, basket)
+    keys = _coding(channel, name, table, builder)
     if keys is None:
         return
     if table.is_writable and not channel.flag("readonly", default=False):
@@ -168,20 +168,20 @@ def _channel(channel: Fields, device: DraftDevice, basket: Basket) -> None:
             device.keys["bit_write"] = "rmw"
     every_ms = channel.whole("read_period_ms")
     if every_ms and "link" in device.keys:  # a map names no scan classes
-        keys["scan"] = basket.scan(every_ms * 10**6)
+        keys["scan"] = builder.scan(every_ms * 10**6)
     channel.ignore("min", "max", "type", "readonly", *_SHOWN)
-    if basket.tag(device, name, keys, channel.where) is not None:
+    if builder.tag(device, name, keys, channel.where) is not None:
         channel.close()
 
 
-def _coding(channel: Fields, name: str, table: Table, basket: Basket) -> dict[str, Any] | None:
+def _coding(channel: Fields, name: str, table: Table, builder: DraftBuilder) -> dict[str, Any] | None:
     address = channel.value("address")
     part = _PART.fullmatch(address) if isinstance(address, str) else None
     number = number_of(part[1] if part else address)
     try:
         keys: dict[str, Any] = {"at": at(table, int(number) if number is not None else -1)}
     except ValueError as error:
-        basket.remark(channel.place("address"), f"'{name}' is left out: {error}")
+        builder.remark(channel.place("address"), f"'{name}' is left out: {error}")
         return None
     is_switch = channel.text("type") in {"switch", "wo-switch", "pushbutton"}
     on, off = channel.number("on_value"), channel.number("off_value")
@@ -194,7 +194,9 @@ def _coding(channel: Fields, name: str, table: Table, basket: Basket) -> dict[st
         return keys | {"type": "bool", "bit": int(part[2])}
     ours = _TYPES.get(kind)
     if ours is None:
-        basket.remark(channel.place("format"), f"'{name}' is left out: the format '{kind}' has no equal here")
+        builder.remark(
+            channel.place("format"), f"'{name}' is left out: the format '{kind}' has no equal here"
+        )
         return None
     keys["type"] = ours
     if part is not None:

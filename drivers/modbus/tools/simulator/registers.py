@@ -6,6 +6,7 @@ from bisect import bisect_right
 from collections.abc import Callable, Iterable
 from typing import Final
 
+from drivers.modbus.decode import BlockKey, Decoder, compile_block
 from drivers.modbus.encode import wire_mask
 from drivers.modbus.field import Field
 from drivers.modbus.pack import Pack, compile_pack
@@ -84,6 +85,7 @@ class Registers:
         given, spans = list(items), list(filled)
         self.items: Final = {item.point.name: item for item in given}
         self._second: Final = second
+        self._decoders: Final[dict[BlockKey, Decoder]] = {}
         self._sheets: Final = {
             table: _Sheet(
                 table,
@@ -115,6 +117,19 @@ class Registers:
     def write_bits(self, start: int, count: int, data: bytes) -> ExceptionCode | None:
         """As above, coils."""
         return self._write(Table.COILS, start, bytes(unpack_bits(data, count)))
+
+    def shown(self, name: str) -> Value:
+        """The value that was read last, or written. KeyError for a name."""
+        item = self.items[name]
+        if not item.is_held:
+            return item.motion(item.moved)
+        count = item.end - item.start
+        data = self.read(item.table, item.start, count)
+        assert isinstance(data, bytes)  # an item's own registers are there
+        decode = compile_block(
+            [item.field], table=item.table, start=item.start, count=count, cache=self._decoders
+        )
+        return decode(data)[0][0]
 
     def hold(self, name: str, value: Value) -> None:
         """Show this value from now on. Raises ValueError for one that does not fit, KeyError for a name."""

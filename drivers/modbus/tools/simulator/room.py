@@ -8,32 +8,32 @@ from typing import Final
 from drivers.modbus.encode import raw_span
 from drivers.modbus.field import DataType, Family, Field
 from drivers.modbus.scale import Scale, ScaleTable
-from gateway.client.simulated_values import FLOAT_MAX, Room, Shape
+from gateway.client.simulated_values import FLOAT_MAX, ValueLimits, ValueShape
 
 _SHAPES: Final = {
-    Family.STRING: Shape.TEXT,
-    Family.TIME: Shape.TIME,
-    Family.BOOL: Shape.SWITCH,
-    Family.BITS: Shape.BITS,
+    Family.STRING: ValueShape.TEXT,
+    Family.TIME: ValueShape.TIME,
+    Family.BOOL: ValueShape.SWITCH,
+    Family.BITS: ValueShape.BITS,
 }
 _FLOAT16_MAX: Final = 60_000.0
 _BITS_MAX: Final = 63  # of a number that is shown
 
 
-def room_of(field: Field) -> Room:
+def room_of(field: Field) -> ValueLimits:
     """The shape, and for numbers the lowest and the highest engineering value that the registers can hold."""
-    shape = _SHAPES.get(field.type.family, Shape.NUMBER)
-    if shape is Shape.TEXT:
+    shape = _SHAPES.get(field.type.family, ValueShape.NUMBER)
+    if shape is ValueShape.TEXT:
         has_wide = field.charset.codec == "utf-16-be"
-        return Room(shape=shape, characters=field.length * (1 if has_wide else 2))
-    if shape is Shape.TIME:
-        return Room(shape=shape, zone="Z" if field.type is DataType.UNIX32 else "")
+        return ValueLimits(shape=shape, characters=field.length * (1 if has_wide else 2))
+    if shape is ValueShape.TIME:
+        return ValueLimits(shape=shape, zone="Z" if field.type is DataType.UNIX32 else "")
     if field.type.is_float:
         limit = _FLOAT16_MAX if field.type is DataType.FLOAT16 else FLOAT_MAX
-        return Room(low=-limit, high=limit)
+        return ValueLimits(low=-limit, high=limit)
     raw = raw_span(field)
     ends = [float(_engineering(field, one)) for one in raw]
-    return Room(
+    return ValueLimits(
         shape=shape,
         low=min(ends),
         high=max(ends),

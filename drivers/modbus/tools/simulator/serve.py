@@ -21,7 +21,7 @@ from drivers.modbus.wire.pdu_identity import Identity
 from drivers.modbus.wire.respond import Responder
 from drivers.modbus.wire.server import ServerSession, UnknownUnit
 from gateway.aio.endpoint import Endpoint
-from gateway.aio.listener import Limits, Listener, Over
+from gateway.aio.listener import Limits, Listener, Medium
 from gateway.aio.pty import PtyOpener
 from gateway.aio.serial import SerialOpener
 from gateway.aio.tcp import socket_address
@@ -29,7 +29,7 @@ from gateway.core.clock import Clock
 from gateway.core.errors import LinkError
 from gateway.core.line import SerialLine
 
-_OVER: Final = {"tls": Over.TLS, "udp": Over.UDP}  # all other networks are TCP
+_OVER: Final = {"tls": Medium.TLS, "udp": Medium.UDP}  # all other networks are TCP
 
 
 class Place(msgspec.Struct, frozen=True, kw_only=True):
@@ -145,7 +145,7 @@ class Server:
             place.port,
             accept=lambda connection: _Owner(self.session(connection.drop)),
             clock=self._clock,
-            over=_OVER.get(place.transport, Over.TCP),
+            over=_OVER.get(place.transport, Medium.TCP),
             tls=place.tls,
             limits=self._limits,
         )

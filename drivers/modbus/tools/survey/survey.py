@@ -48,7 +48,7 @@ class Limits(msgspec.Struct, frozen=True, kw_only=True):
     pause_ns: int = 0  # between an answer and the next question
 
 
-class Wanted(NamedTuple):
+class SearchRange(NamedTuple):
     """Addresses to search, both ends included; ranges shorter than `step` may be missed."""
 
     table: Table
@@ -86,11 +86,11 @@ class Survey:
     """One wire. `tell` is told what is being looked at, as often as it changes."""
 
     def __init__(
-        self, asker: OneShotClient, limits: Limits, *, clock: Clock, tell: Told = lambda _text: None
+        self, client: OneShotClient, limits: Limits, *, clock: Clock, tell: Told = lambda _text: None
     ) -> None:
         self.notes: Final[list[str]] = []
         self.requests = 0
-        self._asker: Final = asker
+        self._asker: Final = client
         self._limits: Final = limits
         self._clock: Final = clock
         self._tell: Final = tell
@@ -143,7 +143,7 @@ class Survey:
         if isinstance(event, Answer):
             unit.server_id = response_words(request + event.data, request).removeprefix("server id ")
 
-    async def tables(self, unit: UnitFound, spans: Sequence[Wanted]) -> None:
+    async def tables(self, unit: UnitFound, spans: Sequence[SearchRange]) -> None:
         """Search spans, one after the other; what was found in a table stands together."""
         began_ns, before = self._clock.monotonic_ns(), self.requests
         found: dict[Table, TableFound] = {}
@@ -173,7 +173,7 @@ class Survey:
 
         unit.at_once = await requests_at_once(reads, ask, self._clock)
 
-    async def _search(self, unit: UnitFound, one: TableFound, span: Wanted, budget: _Budget) -> None:
+    async def _search(self, unit: UnitFound, one: TableFound, span: SearchRange, budget: _Budget) -> None:
         table = one.table
         read_max = min(table.read_max, _FULL_PART if table.has_bits else unit.read_max)
         steps = search(span.first, span.last, read_max=read_max, step=span.step)

@@ -7,7 +7,7 @@ from typing import Final
 
 from gateway.config.sites import SiteRule
 from gateway.config.values import duration_text
-from gateway.core.time_spans import SECOND_NS
+from gateway.core.clock import NS_PER_S
 
 WARN_AT: Final = 0.5  # of the time that is allowed
 
@@ -17,6 +17,6 @@ def late(rules: Sequence[SiteRule], lags: Iterable[tuple[str, str, float]]) -> I
     allowed = {rule.match: rule.rpo_ns for rule in rules if rule.rpo_ns}
     for match, site, lag_s in lags:
         most_ns = allowed.get(match)
-        if most_ns and lag_s * SECOND_NS > WARN_AT * most_ns:
-            since, most = duration_text(int(lag_s) * SECOND_NS), duration_text(most_ns)
+        if most_ns and lag_s * NS_PER_S > WARN_AT * most_ns:
+            since, most = duration_text(int(lag_s) * NS_PER_S), duration_text(most_ns)
             yield f"{match}: {site} lacks changes of the last {since}, and may lack those of {most} at most"

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-NS_PER_S: Final = 1_000_000_000
+from gateway.core.clock import NS_PER_S
 
 
 class KeepAlive:

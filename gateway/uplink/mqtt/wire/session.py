@@ -8,6 +8,7 @@ from typing import Final
 
 import msgspec
 
+from gateway.core.clock import NS_PER_S
 from gateway.core.errors import LocalProtocolError
 from gateway.core.session import Address
 from gateway.uplink.mqtt.wire import encode, handshake
@@ -25,7 +26,7 @@ from gateway.uplink.mqtt.wire.events import (
 )
 from gateway.uplink.mqtt.wire.fields import Violation, protocol_error
 from gateway.uplink.mqtt.wire.incoming import Incoming
-from gateway.uplink.mqtt.wire.keepalive import NS_PER_S, KeepAlive
+from gateway.uplink.mqtt.wire.keepalive import KeepAlive
 from gateway.uplink.mqtt.wire.outgoing import REPEATED, Entry, Outgoing
 from gateway.uplink.mqtt.wire.packets import (
     Acknowledgement,
@@ -420,9 +421,10 @@ class ClientSession:
                     step = 5  # with a reason, such as No matching subscribers
                 else:
                     step = 0
-                entry = in_flight.get(data[position + 2] << 8 | data[position + 3]) if step else None
+                packet_id = data[position + 2] << 8 | data[position + 3]
+                entry = in_flight.get(packet_id) if step else None
                 if entry is not None and entry[1] < _QOS_2:
-                    del in_flight[data[position + 2] << 8 | data[position + 3]]
+                    del in_flight[packet_id]
                     done.append(entry)
                     position += step
                     continue

@@ -6,11 +6,13 @@ import contextlib
 import socket
 import ssl
 import struct
+import time
 from pathlib import Path
 from typing import Any
 
 from tests.certificates import Authority
 from tests.drivers.dicom.peers import (
+    ARCHIVE,
     PORT,
     Archive,
     children_of,
@@ -162,6 +164,34 @@ def open_associations(folder: Path) -> None:
     until(lambda: silent.is_aborted, "an end of one who says nothing", within_s=30)
     assert echo() == ""
     assert gateway.stop()[0] == 0
+
+
+def kept_association(folder: Path) -> None:
+    """That to an archive sleeps between objects, and leaves nothing, however it ends."""
+    from drivers.dicom.child.sending import Sending
+
+    def entries(kind: str) -> list[Path]:
+        return list(Path("/proc/self", kind).iterdir())
+
+    def wake_ups() -> int:
+        texts = [(thread / "status").read_text() for thread in entries("task")]
+        return sum(int(text.partition("\nvoluntary_ctxt_switches:")[2].split()[0]) for text in texts)
+
+    archive, message = Archive(folder / "archive"), {"path": str(images()[0]), "transaction": ""}
+    settings = {"calling": "GATEWAY", "called": "ARCHIVE", "host": "127.0.0.1", "port": ARCHIVE, "tls": None}
+    sending = Sending(
+        settings | {"timeout_s": 600, "idle_s": 600, "commit": False, "deidentify": False}, print
+    )
+    files = len(entries("fd"))
+    assert "no association" in sending.send(message)["error"]
+    archive.start()
+    until(lambda: sending.send(message) == {"status": 0}, "an object at the archive")
+    before, began = wake_ups(), time.monotonic()
+    time.sleep(1)
+    assert (wake_ups() - before) / (time.monotonic() - began) < 100, "the library's wake 1,800 times a second"
+    assert sending.send(message) == {"status": 0}
+    archive.stop()
+    until(lambda: len(entries("fd")) == files, "the end of its sockets")
 
 
 def as_the_conformance_statement_says(folder: Path) -> None:

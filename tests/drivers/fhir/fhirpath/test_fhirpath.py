@@ -13,9 +13,10 @@ from hypothesis import strategies as st
 from drivers.fhir.definitions.definitions import Definitions
 from drivers.fhir.fhirpath.context import Context
 from drivers.fhir.fhirpath.errors import EvaluationError, ExpressionError, Undecidable
-from drivers.fhir.fhirpath.expressions import compile_invariant, compile_path
+from drivers.fhir.fhirpath.expressions import compile_invariant
 from drivers.fhir.fhirpath.quantity import Quantity
 from drivers.fhir.fhirpath.temporal import Temporal
+from tests.drivers.fhir.fhirpath.paths import compile_path
 from tests.patience import patience
 
 DEFINITIONS = Definitions()
@@ -279,6 +280,7 @@ def test_patterns_of_strangers_take_no_time() -> None:
     assert time.process_time() - started < patience(1)
 
 
+@pytest.mark.long
 def test_work_has_an_end() -> None:
     deep: dict[str, Any] = {"resourceType": "Questionnaire"}
     deep["item"] = [{"linkId": str(number), "item": [{"linkId": "x"}] * 10} for number in range(10_000)]

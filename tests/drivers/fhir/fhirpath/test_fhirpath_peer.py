@@ -14,7 +14,8 @@ from drivers.fhir.definitions.definitions import CORE, Definitions
 from drivers.fhir.definitions.resource import read_json
 from drivers.fhir.definitions.structure import Element
 from drivers.fhir.fhirpath.context import Context
-from drivers.fhir.fhirpath.expressions import compile_invariant, compile_path
+from drivers.fhir.fhirpath.expressions import compile_invariant
+from tests.drivers.fhir.fhirpath.paths import compile_path
 from tests.patience import patience
 from tests.peers import require
 
@@ -81,11 +82,9 @@ def as_rule(type_name: str, key: str, resource: Any, context: Context) -> list[s
     return ["true" if is_met(resource, context) else "empty"]
 
 
+@pytest.mark.long
 @pytest.mark.interop
-@pytest.mark.parametrize(
-    "share",
-    [0, *(pytest.param(share, marks=pytest.mark.long) for share in range(1, 8))],
-)
+@pytest.mark.parametrize("share", range(8))
 @pytest.mark.timeout(300)
 def test_each_invariant_has_the_answer_of_the_peer(share: int) -> None:
     if not EXAMPLES.is_dir():

@@ -24,6 +24,7 @@ from tests.drivers.fhir.rest.fhir_servers import (
     outgoing,
     serving,
 )
+from tests.patience import within
 
 
 def test_a_resource_arrives_as_it_is_over_one_connection() -> None:
@@ -76,7 +77,7 @@ def test_each_of_several_connections_has_a_resource_under_way() -> None:
     async def work() -> None:
         async with serving(delay=wait) as server, destination(server.port, connections=2) as one:
             sent = [one.send(outgoing(observation(number), number)) for number in (1, 2)]
-            assert await asyncio.wait_for(asyncio.gather(*sent), 5) == [None, None]
+            assert await within(5, asyncio.gather(*sent)) == [None, None]
             assert server.connections == 2
 
     async def wait(count: int) -> None:

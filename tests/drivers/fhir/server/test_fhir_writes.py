@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from drivers.fhir.server.queries import read_query
-from drivers.fhir.server.store import Held, ResourceStore
+from drivers.fhir.server.store import ResourceStore, StoredResource
 from drivers.fhir.server.writes import Creation, ResourceWrites
 from gateway.aio.clock import SystemClock
 from gateway.aio.patient_thread import PatientThread
@@ -30,7 +30,7 @@ class FullStore(ResourceStore):
 
     full = 0
 
-    def settle(self, number: int, resource: Any, now_ns: int) -> Held | None:
+    def settle(self, number: int, resource: Any, now_ns: int) -> StoredResource | None:
         if self.full:
             self.full -= 1
             raise StorageFull("resources.sqlite: database or disk is full")

@@ -128,6 +128,7 @@ MANY: Mapping[str, Callable[[int], bytes]] = {
 }
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", MANY)
 def test_time_and_memory_grow_with_the_input_and_not_faster(name: str) -> None:
     """Sixteen times as much takes sixteen times as long. Work for each pair would take 256 times."""
@@ -165,6 +166,7 @@ def with_unknown_names(number: int) -> bytes:
     return json.dumps(resource).encode()
 
 
+@pytest.mark.long
 def test_names_that_nobody_knows_are_not_remembered() -> None:
     """A gateway judges resources for years."""
     for number in range(300):

@@ -13,11 +13,11 @@ import pytest
 from drivers.fhir.definitions.definitions import Definitions
 from drivers.fhir.definitions.resource import read_json, write_json
 from drivers.fhir.fhirpath.context import Context
-from drivers.fhir.fhirpath.expressions import compile_path
 from drivers.fhir.rest.outcomes import outcome_of
 from drivers.fhir.validation.files import standard_validator, validate, validate_file
 from drivers.fhir.validation.validator import Validator
 from drivers.fhir.xml.writing import write_xml
+from tests.drivers.fhir.fhirpath.paths import compile_path
 from tests.drivers.fhir.validation.own_profiles import URL, part, profile, sliced
 
 EXAMPLES = Path(__file__).parents[5] / "shared" / "medical" / "fhir" / "examples"

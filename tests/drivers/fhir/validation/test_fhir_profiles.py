@@ -313,6 +313,7 @@ def test_resources_for_us_core_good_and_with_one_fault_each() -> None:
             assert planted.startswith(one) or one.startswith(planted)
 
 
+@pytest.mark.long
 @pytest.mark.skipif(not US_CORE.is_file(), reason="the package US Core is not there")
 def test_by_a_package_on_the_command_line(tmp_path: Path) -> None:
     profile_url = "http://hl7.org/fhir/us/core/StructureDefinition/us-core-patient"

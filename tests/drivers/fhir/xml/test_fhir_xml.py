@@ -51,6 +51,7 @@ def sorted_json(resource: Any) -> bytes:
     return write_json(resource)
 
 
+@pytest.mark.long
 def test_every_example_comes_back_the_same() -> None:
     resources = examples()
     assert len(resources) == 400
@@ -77,6 +78,7 @@ def loosely(value: Any) -> Any:
     )
 
 
+@pytest.mark.long
 @pytest.mark.interop
 def test_a_peer_reads_what_is_written_and_writes_what_is_read() -> None:
     resources = examples()

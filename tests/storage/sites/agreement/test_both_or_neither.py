@@ -8,6 +8,7 @@ from contextlib import aclosing, asynccontextmanager
 import msgspec
 import pytest
 
+from gateway.cluster.guards import GUARDS, GUARDS_END
 from gateway.cluster.wire.changes import end_of
 from gateway.cluster.wire.commands import Check, Delete, Grant, Put, Transaction
 from gateway.config.sites import SiteRule
@@ -248,5 +249,25 @@ def test_steps_are_undone_in_reverse_order_where_a_later_one_fails() -> None:
             await writer(west).change(Put(b"steps/1", b"c"))
             await asyncio.sleep(20)
             assert held(north) == held(south) == held(west)
+
+    run(main())
+
+
+def test_what_was_changed_since_a_step_is_not_undone() -> None:
+    """Only where the guards of its keys are gone: no agent writes them while the step is open."""
+
+    async def main() -> None:
+        async with Plant(1, lambda site: parts_with(STEPS, site)) as plant:
+            await asyncio.sleep(1)
+            north, south, _ = plant.sites.values()
+            plant.cut("north", "west")
+            change = Transaction((), (Put(b"steps/1", b"a"), Put(b"steps/2", b"a")))
+            with pytest.raises(GatewayError, match="west does not answer"):
+                await writer(north).change(change)
+            await south.engine.change(Delete(GUARDS, GUARDS_END))
+            await south.engine.change(Put(b"steps/1", b"by hand"))
+            plant.heal()
+            await asyncio.sleep(60)
+            assert held(south) == {b"steps/1": b"by hand"}
 
     run(main())

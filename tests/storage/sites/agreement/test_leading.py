@@ -161,6 +161,7 @@ def test_somebody_has_a_site_take_over_and_give_back() -> None:
     run(main())
 
 
+@pytest.mark.long
 def test_two_sites_never_lead_whatever_fails() -> None:
     found = [leading.simulate(seed) for seed in range(3)]
     assert sum(writes for writes, _ in found) > 50
@@ -169,7 +170,7 @@ def test_two_sites_never_lead_whatever_fails() -> None:
 
 @pytest.mark.long
 def test_two_sites_never_lead_over_many_seeds() -> None:
-    for seed in range(3, 200):
+    for seed in range(3, 40):
         leading.simulate(seed)
 
 

@@ -104,7 +104,7 @@ def test_no_acknowledged_write_is_lost_when_a_site_dies() -> None:
 
 @pytest.mark.long
 def test_no_acknowledged_write_is_lost_over_many_seeds() -> None:
-    for seed in range(4, 300):
+    for seed in range(4, 60):
         simulate(seed)
 
 

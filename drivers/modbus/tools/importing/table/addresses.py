@@ -15,7 +15,7 @@ from typing import Final
 import msgspec
 
 from drivers.modbus.address import Address, parse
-from drivers.modbus.tools.importing.basket import at
+from drivers.modbus.tools.importing.draft_builder import at
 from drivers.modbus.wire.pdu import ADDRESS_COUNT, Table
 
 _FOOTNOTES: Final = str.maketrans("", "", "⁰¹²³⁴⁵⁶⁷⁸⁹*†‡")
@@ -37,7 +37,7 @@ _POWER: Final = re.compile(r"\d(?:[.,]\d+)?e\+?\d+", re.IGNORECASE)
 _TEXT_MAX: Final = 60  # characters
 
 
-class Counting(Enum):
+class AddressBase(Enum):
     """How the addresses of a column count."""
 
     AUTO = "auto"
@@ -46,7 +46,7 @@ class Counting(Enum):
     FROM_1 = "from-1"
 
 
-class Found(msgspec.Struct):
+class AddressCell(msgspec.Struct):
     """What one cell says: an address of ours, or a number that the column has to explain."""
 
     text: str
@@ -76,7 +76,7 @@ def is_address(text: str) -> bool:
         return False
 
 
-def find(text: str, *, is_hex: bool) -> Found | None:
+def find(text: str, *, is_hex: bool) -> AddressCell | None:
     """What a cell says; None for no address. `is_hex`: numbers without a mark are hexadecimal.
 
     Raises ValueError, for people, for a number that a spreadsheet has shortened.
@@ -105,21 +105,21 @@ def find(text: str, *, is_hex: bool) -> Found | None:
     return None
 
 
-def _single(text: str, *, is_hex: bool) -> Found | None:
+def _single(text: str, *, is_hex: bool) -> AddressCell | None:
     if _OURS.fullmatch(text):
-        return Found(text, address=parse(text.lower().replace(" ", "")))
+        return AddressCell(text, address=parse(text.lower().replace(" ", "")))
     if match := _PREFIXED.fullmatch(text):  # 4x0001 and 4:0001 count from 1
         digits = match[2] or match[3]
         number = match[1] + digits.rjust(4 if len(digits) < 5 else 5, "0")
-        return Found(number, address=parse(number))
+        return AddressCell(number, address=parse(number))
     if match := _HEX.fullmatch(text):
-        return Found(text, int(match[1] or match[2], 16), is_hex=True)
+        return AddressCell(text, int(match[1] or match[2], 16), is_hex=True)
     if is_hex and _BARE_HEX.fullmatch(text):
-        return Found(text, int(text, 16), is_hex=True)
-    return Found(text, int(text)) if _DIGITS.fullmatch(text) else None
+        return AddressCell(text, int(text, 16), is_hex=True)
+    return AddressCell(text, int(text)) if _DIGITS.fullmatch(text) else None
 
 
-def _range(first: Found, last: Found) -> Found | None:
+def _range(first: AddressCell, last: AddressCell) -> AddressCell | None:
     """Both ends of a range, or the same address in two notations: 40001 (0x0000)."""
     begin, end = (one.number if one.address is None else one.address.offset for one in (first, last))
     if first.address is None and first.is_hex is not last.is_hex:
@@ -145,12 +145,12 @@ def uses_hex(cells: Sequence[str], title: str) -> bool:
 class Cell(msgspec.Struct):
     """An address with what stands beside it."""
 
-    found: Found
+    found: AddressCell
     table: Table | None
     type: str  # ours; empty where there is none
 
 
-def counting_of(cells: Sequence[Cell]) -> tuple[Counting, str]:
+def counting_of(cells: Sequence[Cell]) -> tuple[AddressBase, str]:
     """How a column counts, and what says so; AUTO where nothing speaks against Modicon numbers."""
     known = [
         (cell, cell.found.modicon) for cell in cells if cell.found.address is None and not cell.found.is_hex
@@ -161,19 +161,19 @@ def counting_of(cells: Sequence[Cell]) -> tuple[Counting, str]:
         if len(text) < 5 or (modicon is None and cell.found.number >= ADDRESS_COUNT):
             continue
         if modicon is None:
-            return Counting.FROM_0, f"{text} is no Modicon number"
+            return AddressBase.FROM_0, f"{text} is no Modicon number"
         if cell.table is not None and cell.table is not modicon.table:
-            return Counting.FROM_0, f"{text} is in another table than as a Modicon number"
+            return AddressBase.FROM_0, f"{text} is in another table than as a Modicon number"
         if (
             modicon.table.has_bits
             and cell.found.bit is None
             and _is_no_bit(cell.type, begins_at_1=modicon.table in first)
         ):
             return (
-                Counting.FROM_0,
+                AddressBase.FROM_0,
                 f"no {cell.type} fits into {modicon}, which is {text} as a Modicon number",
             )
-    return Counting.AUTO, ""
+    return AddressBase.AUTO, ""
 
 
 def _is_no_bit(kind: str, *, begins_at_1: bool) -> bool:
@@ -183,15 +183,15 @@ def _is_no_bit(kind: str, *, begins_at_1: bool) -> bool:
     return not begins_at_1 or kind not in {"int16", "uint16"}
 
 
-def resolve(found: Found, table: Table | None, counting: Counting) -> Address:
+def resolve(found: AddressCell, table: Table | None, counting: AddressBase) -> Address:
     """The address that a cell means. Raises ValueError, for people, where there is none."""
     if found.address is not None:
         return found.address
-    if counting in {Counting.AUTO, Counting.MODICON} and (modicon := found.modicon) is not None:
+    if counting in {AddressBase.AUTO, AddressBase.MODICON} and (modicon := found.modicon) is not None:
         return modicon
     if found.number >= ADDRESS_COUNT:
         return parse(found.text)  # 400001, whatever the rest of the column is
-    offset = found.number - (counting is Counting.FROM_1)
+    offset = found.number - (counting is AddressBase.FROM_1)
     return parse(at(table or Table.HOLDING_REGISTERS, offset))
 
 
@@ -199,11 +199,11 @@ class Choice(msgspec.Struct):
     """Which of several columns with addresses is taken, and how it counts."""
 
     column: int
-    counting: Counting
+    counting: AddressBase
     remark: str = ""
 
 
-def choose(titles: Sequence[str], cells: Sequence[Sequence[Found | None]]) -> Choice:
+def choose(titles: Sequence[str], cells: Sequence[Sequence[AddressCell | None]]) -> Choice:
     """Of columns that all give the address of a row, the one that says most: makers print several."""
     chosen = Choice(0, said_by(titles[0]))
     for other in range(1, len(titles)):
@@ -221,11 +221,11 @@ def choose(titles: Sequence[str], cells: Sequence[Sequence[Found | None]]) -> Ch
         if steps in ({1}, {-1}):  # a register's number is its address plus one
             lower, upper = (one_title, two_title) if steps == {1} else (two_title, one_title)
             remark = f"'{upper}' is one more than '{lower}', which is taken as it goes over the wire"
-            chosen = Choice(chosen.column if steps == {1} else other, Counting.FROM_0, remark)
+            chosen = Choice(chosen.column if steps == {1} else other, AddressBase.FROM_0, remark)
         elif all(_is_modicon_of(two, one) for one, two in pairs):
-            chosen = Choice(other, Counting.MODICON)
+            chosen = Choice(other, AddressBase.MODICON)
         elif all(_is_modicon_of(one, two) for one, two in pairs):
-            chosen = Choice(chosen.column, Counting.MODICON)
+            chosen = Choice(chosen.column, AddressBase.MODICON)
         elif steps != {0}:
             chosen.remark = (
                 f"the columns '{one_title}' and '{two_title}' give different addresses: "
@@ -234,16 +234,16 @@ def choose(titles: Sequence[str], cells: Sequence[Sequence[Found | None]]) -> Ch
     return chosen
 
 
-def _is_modicon_of(one: Found, other: Found) -> bool:
+def _is_modicon_of(one: AddressCell, other: AddressCell) -> bool:
     modicon = one.modicon
     return modicon is not None and other.number - modicon.offset in {0, 1}
 
 
-def said_by(title: str) -> Counting:
+def said_by(title: str) -> AddressBase:
     """How a column counts by its title."""
     text = title.lower()
     if re.search(r"1[- ]based|base[- ]1|(?:from|at|ab|with) 1\b", text):
-        return Counting.FROM_1
+        return AddressBase.FROM_1
     if re.search(r"0[- ]based|base[- ]0|(?:from|at|ab|with) 0\b|zero|protocol|physical|pdu|wire", text):
-        return Counting.FROM_0
-    return Counting.MODICON if re.search(r"modicon|\bplc", text) else Counting.AUTO
+        return AddressBase.FROM_0
+    return AddressBase.MODICON if re.search(r"modicon|\bplc", text) else AddressBase.AUTO

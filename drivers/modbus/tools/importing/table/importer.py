@@ -9,14 +9,14 @@ from __future__ import annotations
 
 import msgspec
 
-from drivers.modbus.tools.importing.basket import Basket
+from drivers.modbus.tools.importing.draft_builder import DraftBuilder
 from drivers.modbus.tools.importing.table.header import headers_of, refusal
 from drivers.modbus.tools.importing.table.options import Options
 from drivers.modbus.tools.importing.table.reader import TableReader
 from drivers.modbus.tools.importing.table.text_file import read_text
 from drivers.modbus.tools.importing.table.workbook import is_workbook, read_workbook
 from gateway.config.draft import Draft
-from gateway.config.tree import Place
+from gateway.config.tree import FilePosition
 from gateway.core.errors import ConfigError
 
 
@@ -26,22 +26,22 @@ def read(data: bytes, file: str, **given: str) -> Draft:
     Raises `ConfigError` where no table has a name and an address.
     """
     options = msgspec.convert(given, Options)
-    basket = Basket("the table", file)
+    builder = DraftBuilder("the table", file)
     if is_workbook(data):
         sheets = read_workbook(data, file, options.sheet)
     elif options.sheet is not None:
         raise ConfigError(f"{file}:1:1: found text, expected a workbook, as a sheet is named")
     else:
-        sheets = [read_text(data, file, basket, options.encoding)]
+        sheets = [read_text(data, file, builder, options.encoding)]
     tables = [(sheet, headers_of(sheet)) for sheet in sheets]
     if not any(headers for _, headers in tables):
         raise ConfigError(f"{file}:1:1: {refusal(sheets)}")
     for sheet, headers in tables:
         if not headers:
-            basket.remark(
-                Place(sheet.file, 1, 1),
+            builder.remark(
+                FilePosition(sheet.file, 1, 1),
                 "no row here names columns for a name and an address: nothing is read",
             )
         for header in headers:
-            TableReader(sheet, header, basket, options).carry()
-    return basket.close()
+            TableReader(sheet, header, builder, options).convert()
+    return builder.close()

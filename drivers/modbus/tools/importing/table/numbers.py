@@ -31,7 +31,7 @@ _BRACKETED: Final = re.compile(r"[(\[]([^()\[\]]*)[)\]]")
 _UNIT_MAX: Final = 40  # characters
 
 
-class Mark(Enum):
+class DecimalMark(Enum):
     """What separates the decimals of a table's numbers."""
 
     POINT = "."
@@ -52,7 +52,7 @@ def is_empty(text: str) -> bool:
     return not text or text.lower() in DASHES
 
 
-def parse_number(text: str, mark: Mark = Mark.UNKNOWN) -> float | int | None:
+def parse_number(text: str, mark: DecimalMark = DecimalMark.UNKNOWN) -> float | int | None:
     """A number with a decimal point or comma; None for none.
 
     Raises ValueError, for people, where it can be two numbers: 1,234.
@@ -65,7 +65,7 @@ def parse_number(text: str, mark: Mark = Mark.UNKNOWN) -> float | int | None:
         whole = int(re.sub(r"[^\d-]", "", text))
         if len(found) > 1 or found[0] not in ".,":
             return whole if len(set(found)) == 1 else None
-        if mark is Mark.UNKNOWN:
+        if mark is DecimalMark.UNKNOWN:
             decimal = number_of(text.replace(",", "."))
             raise ValueError(
                 f"found {text}, which may be {whole} or {decimal}; write it without a separator of thousands"
@@ -78,7 +78,7 @@ def parse_number(text: str, mark: Mark = Mark.UNKNOWN) -> float | int | None:
     return None if "_" in text or text.count(",") > 1 else number_of(text.replace(",", "."))
 
 
-def parse_factor(text: str, mark: Mark = Mark.UNKNOWN) -> float | int | None:
+def parse_factor(text: str, mark: DecimalMark = DecimalMark.UNKNOWN) -> float | int | None:
     """What a raw value is multiplied by: 0.1, 0,1, 1/10, x0.1, /10, 10^-1; None where it is no factor."""
     text = text.strip().strip("()[]").strip()
     raised = text.translate(_SUPERSCRIPTS)
@@ -95,7 +95,7 @@ def parse_factor(text: str, mark: Mark = Mark.UNKNOWN) -> float | int | None:
     return parse_number(text, mark)
 
 
-def parse_unit(text: str, mark: Mark = Mark.UNKNOWN) -> Scaled:
+def parse_unit(text: str, mark: DecimalMark = DecimalMark.UNKNOWN) -> Scaled:
     """A unit, also with a factor before or behind it: 0.1kW, 10 mA, 1/10 V, V*0.1, °C/10."""
     text = text.strip()
     if (match := _BRACKETED.fullmatch(text)) is not None:
@@ -133,7 +133,7 @@ def short(value: float) -> float | int:
     return int(value) if value == int(value) else value
 
 
-def _quotient(above: str, below: str, mark: Mark) -> float | int | None:
+def _quotient(above: str, below: str, mark: DecimalMark) -> float | int | None:
     one, two = parse_number(above, mark), parse_number(below, mark)
     if one is None or not two:
         return None

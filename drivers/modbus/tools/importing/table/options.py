@@ -6,14 +6,14 @@ from typing import Literal
 
 import msgspec
 
-from drivers.modbus.tools.importing.table.addresses import Counting
+from drivers.modbus.tools.importing.table.addresses import AddressBase
 
 
 class Options(msgspec.Struct, frozen=True, kw_only=True):
     """Options of `gateway import csv`."""
 
     sheet: str | None = None  # of a workbook; None: all
-    addresses: Counting = Counting.AUTO
+    addresses: AddressBase = AddressBase.AUTO
     scale: Literal["multiply", "divide"] | None = (
         None  # what a factor does to the raw value; None: as its column is called
     )

@@ -10,12 +10,12 @@ from typing import Final, Literal
 import msgspec
 
 from drivers.modbus.address import Address, parse
-from drivers.modbus.tools.importing.basket import Basket
+from drivers.modbus.tools.importing.draft_builder import DraftBuilder
 from drivers.modbus.tools.importing.table.addresses import (
+    AddressBase,
+    AddressCell,
     Cell,
     Choice,
-    Counting,
-    Found,
     choose,
     counting_of,
     find,
@@ -33,7 +33,7 @@ from drivers.modbus.tools.importing.table.sheet import Row, Sheet
 from drivers.modbus.tools.importing.table.tables import table_in, table_of
 from drivers.modbus.tools.importing.table.types import registers_of, type_of
 from drivers.modbus.wire.pdu import Table
-from gateway.config.tree import Place
+from gateway.config.tree import FilePosition
 
 _SMA: Final = re.compile(r"fix\s?\d|enum|raw|temp|dt|fw|duration|utf8|ip4|tm|rev", re.IGNORECASE)
 """How SMA's lists write a value's format, beside its type."""
@@ -46,9 +46,9 @@ _WEIGHT: Final = re.compile(r"(?:value )?weight:?\s*(\S+)", re.IGNORECASE)
 class Line(msgspec.Struct):
     """One row on its way to a tag."""
 
-    place: Place
+    place: FilePosition
     cells: dict[str, str]
-    found: Found | None = None
+    found: AddressCell | None = None
     table: Table | None = None
     fault: str = ""
 
@@ -56,19 +56,19 @@ class Line(msgspec.Struct):
 class TableReader:
     """The rows below one header."""
 
-    def __init__(self, sheet: Sheet, header: Header, basket: Basket, options: Options) -> None:
+    def __init__(self, sheet: Sheet, header: Header, builder: DraftBuilder, options: Options) -> None:
         self._sheet = sheet
         self._header = header
-        self._basket = basket
+        self._builder = builder
         self._options = options
         self._where = sheet.place(header.row)
         self._titles = {one.meaning: one.title for one in reversed(header.columns)}
         self._is_hex = False
 
-    def carry(self) -> None:
+    def convert(self) -> None:
         """Make tags of all rows, with a remark for each that is left out."""
         for title in self._header.unknown:
-            self._basket.remark(self._where, f"the column '{title}' is not known and not carried over")
+            self._builder.remark(self._where, f"the column '{title}' is not known and not carried over")
         rows = [row for row in self._header.rows if not row.cells[0].startswith("#")]
         choice = self._choose_addresses(rows)
         lines = [self._line(row, choice.column) for row in rows]
@@ -76,7 +76,7 @@ class TableReader:
         self._find_tables(lines)
         counting = self._counting(lines, choice)
         reader = RowReader(
-            self._basket,
+            self._builder,
             self._titles,
             Scales(self._columns(lines), self._titles, self._sheet.mark, self._scale_action()),
             Quantities(self._titles.get("quantity", ""), [line.cells for line in lines]),
@@ -89,9 +89,9 @@ class TableReader:
         reader.is_site = any(line.cells.get("host") or line.cells.get("slave") for line in lines)
         reader.registers_with_bits = frozenset(one.number for one in found if one.bit)
         for line in lines:
-            self._carry(line, reader, counting)
+            self._convert(line, reader, counting)
 
-    def _carry(self, line: Line, reader: RowReader, counting: Counting) -> None:
+    def _convert(self, line: Line, reader: RowReader, counting: AddressBase) -> None:
         name, texts = line.cells.get("name", ""), set(line.cells.values())
         if line.found is None and not line.fault:
             line.fault = _no_address(line.cells)
@@ -106,9 +106,9 @@ class TableReader:
                 line.fault = str(error)
             else:
                 self._say_default(line, counting)
-                reader.carry(line.cells, line.place, address, line.found)
+                reader.convert(line.cells, line.place, address, line.found)
                 return
-        self._basket.remark(line.place, f"'{name}' is left out: {line.fault}")
+        self._builder.remark(line.place, f"'{name}' is left out: {line.fault}")
 
     def _line(self, row: Row, address_at: int) -> Line:
         cells: dict[str, str] = {}
@@ -139,18 +139,18 @@ class TableReader:
         listed = [self._found_in(column, rows) for column in columns]
         choice = choose([one.title for one in columns], listed)
         if choice.remark:
-            self._basket.remark(self._where, choice.remark)
+            self._builder.remark(self._where, choice.remark)
         column = columns[choice.column]
         self._titles["address"] = column.title
         self._is_hex = uses_hex(_texts(column, rows), column.title)
         if self._is_hex and "hex" not in column.title.lower():
-            self._basket.remark(self._where, f"the column '{column.title}' is read as hexadecimal numbers")
+            self._builder.remark(self._where, f"the column '{column.title}' is read as hexadecimal numbers")
         choice.column = column.at
         return choice
 
-    def _found_in(self, column: Column, rows: list[Row]) -> list[Found | None]:
+    def _found_in(self, column: Column, rows: list[Row]) -> list[AddressCell | None]:
         is_hex = uses_hex(_texts(column, rows), column.title)
-        found: list[Found | None] = []
+        found: list[AddressCell | None] = []
         for row in rows:
             try:
                 found.append(find(row.cells[column.at] if column.at < len(row.cells) else "", is_hex=is_hex))
@@ -161,7 +161,7 @@ class TableReader:
     def _scale_action(self) -> Literal["multiply", "divide"] | None:
         """What factors do to raw values: as the user says, else as those lists mean it that are known."""
         if self._options.scale is None and any(title.startswith("dbus") for title in self._header.unknown):
-            self._basket.remark(
+            self._builder.remark(
                 self._where,
                 "the columns are those of Victron: raw values are divided by their factors, so 10 is 0.1",
             )
@@ -181,7 +181,7 @@ class TableReader:
                 texts = set(line.cells.values())
                 heading = (table_in(texts.pop()) if len(texts) == 1 else None) or heading
                 continue
-            merged.fill(line.cells, line.found.number, partial(self._basket.remark_once, line.place))
+            merged.fill(line.cells, line.found.number, partial(self._builder.remark_once, line.place))
             text = line.cells.get("table", "")
             line.table = heading if is_empty(text) else table_of(text)
             if line.table is None and is_empty(text):
@@ -194,7 +194,7 @@ class TableReader:
             elif heading is not None and is_empty(text) and line.found.address is None:
                 name = heading.name.lower().replace("_", " ")
                 said = f"no column names a table: {name} are taken, as the heading says"
-                self._basket.remark_once(line.place, said)
+                self._builder.remark_once(line.place, said)
 
     def _drop_areas(self, lines: list[Line]) -> None:
         """Forget a column with 3 and 4 for 30001 and 40001: those are areas, no function codes."""
@@ -207,7 +207,7 @@ class TableReader:
         if begins and all(modicon and text[0] == digit for digit, modicon, text in pairs):
             title = self._titles["table"]
             said = f"the column '{title}' repeats the first digits of the addresses, read as no function code"
-            self._basket.remark(self._where, said)
+            self._builder.remark(self._where, said)
             for line in lines:
                 line.cells.pop("table", None)
 
@@ -218,11 +218,11 @@ class TableReader:
                 return table
         return None
 
-    def _counting(self, lines: list[Line], choice: Choice) -> Counting:
+    def _counting(self, lines: list[Line], choice: Choice) -> AddressBase:
         """How the addresses count, with a remark where that is not certain."""
-        if self._options.addresses is not Counting.AUTO:
+        if self._options.addresses is not AddressBase.AUTO:
             return self._options.addresses
-        if choice.counting is not Counting.AUTO:
+        if choice.counting is not AddressBase.AUTO:
             return choice.counting
         cells = [
             Cell(line.found, line.table if line.cells.get("table") else None, _type_name(line.cells))
@@ -231,11 +231,11 @@ class TableReader:
         ]
         counting, reason = counting_of(cells)
         if any(_SMA.fullmatch(line.cells.get("format", "")) for line in lines):
-            counting, reason = Counting.FROM_0, "the formats are those of SMA"
+            counting, reason = AddressBase.FROM_0, "the formats are those of SMA"
         title = self._titles["address"]
-        if counting is Counting.FROM_0:
+        if counting is AddressBase.FROM_0:
             if any(cell.table is None for cell in cells):
-                self._basket.remark(
+                self._builder.remark(
                     self._where,
                     f"the column '{title}' is read as addresses from 0, as they go over the wire: {reason}. "
                     "To read it otherwise: --addresses modicon, or from-1",
@@ -250,7 +250,7 @@ class TableReader:
         )
         if first is not None and (first[0] or self._is_sunspec(lines)):
             text = first[1].text
-            self._basket.remark(
+            self._builder.remark(
                 self._where,
                 f"the column '{title}' is read as Modicon numbers: {text} is {first[1].modicon}. "
                 f"Where {text} itself goes over the wire, import with --addresses from-0",
@@ -267,7 +267,7 @@ class TableReader:
         long = [number for number, registers in plain if registers > 1]
         begins_at_1 = len(plain) > 2 and min(plain)[0] == 1
         if (begins_at_1 or len(long) > 1) and all(number % 2 for number in long):
-            self._basket.remark(
+            self._builder.remark(
                 self._where,
                 f"the column '{self._titles['address']}' is read as addresses from 0, though it may count "
                 "from 1: compare values; --addresses from-1 takes one off each",
@@ -277,7 +277,7 @@ class TableReader:
         texts = [*self._header.above, *(line.cells.get("name", "") for line in lines[:5])]
         return any("sunspec" in text.lower().replace("_", "") for text in texts)
 
-    def _addresses(self, lines: list[Line], counting: Counting) -> dict[str, Address]:
+    def _addresses(self, lines: list[Line], counting: AddressBase) -> dict[str, Address]:
         """Where each name is: a scale may name the register with the power of ten."""
         found: dict[str, Address] = {}
         for line in lines:
@@ -288,13 +288,13 @@ class TableReader:
                     continue
         return found
 
-    def _say_default(self, line: Line, counting: Counting) -> None:
+    def _say_default(self, line: Line, counting: AddressBase) -> None:
         found = line.found
         if found is None or found.address is not None or line.table is not None:
             return
-        if counting is Counting.AUTO and found.modicon is None:
+        if counting is AddressBase.AUTO and found.modicon is None:
             said = "addresses without a table are taken for holding registers, counted from 0"
-            self._basket.remark_once(line.place, said)
+            self._builder.remark_once(line.place, said)
 
 
 def _table_of_type(text: str) -> Table | None:

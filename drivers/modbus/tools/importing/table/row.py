@@ -9,17 +9,17 @@ from functools import partial
 from typing import Any, Final
 
 from drivers.modbus.address import Address
-from drivers.modbus.tools.importing.basket import Basket
+from drivers.modbus.tools.importing.draft_builder import DraftBuilder
 from drivers.modbus.tools.importing.fields import number_of
-from drivers.modbus.tools.importing.table.addresses import Found
-from drivers.modbus.tools.importing.table.numbers import Mark, is_empty, parse_number
+from drivers.modbus.tools.importing.table.addresses import AddressCell
+from drivers.modbus.tools.importing.table.numbers import DecimalMark, is_empty, parse_number
 from drivers.modbus.tools.importing.table.quantities import Quantities
 from drivers.modbus.tools.importing.table.scales import Scales
 from drivers.modbus.tools.importing.table.tables import ORDERS, WRITE_CODES, function_codes, is_writable
 from drivers.modbus.tools.importing.table.types import Type, type_of, with_registers
 from drivers.modbus.tools.importing.table.words import letters, word_of
 from gateway.config.draft import DraftDevice
-from gateway.config.tree import Place
+from gateway.config.tree import FilePosition
 
 _BITS: Final = re.compile(
     r"(?:bits?|b)?\s*(\d{1,2})(?:\s*(?:-|–|…|\.{2,3}|to|bis|~|:)\s*(?:bit|b)?\s*(\d{1,2}))?", re.IGNORECASE
@@ -36,12 +36,17 @@ class RowReader:
     """What the rows of one table share."""
 
     def __init__(
-        self, basket: Basket, titles: Mapping[str, str], scales: Scales, quantities: Quantities, mark: Mark
+        self,
+        builder: DraftBuilder,
+        titles: Mapping[str, str],
+        scales: Scales,
+        quantities: Quantities,
+        mark: DecimalMark,
     ) -> None:
         self.addresses: dict[str, Address] = {}
         self.is_site = False  # whether rows name hosts or slaves
         self.rooms: dict[int, int] = {}  # numbers of addresses → registers up to the next one
-        self._basket = basket
+        self._builder = builder
         self._titles = titles
         self._scales = scales
         self._quantities = quantities
@@ -51,41 +56,45 @@ class RowReader:
             frozenset()
         )  # numbers of addresses with a point, as they stand
 
-    def carry(self, row: Mapping[str, str], place: Place, address: Address, found: Found) -> None:
+    def convert(
+        self, row: Mapping[str, str], place: FilePosition, address: Address, found: AddressCell
+    ) -> None:
         """Make a tag of a row, or say why not."""
         name = " ".join(row["name"].split())
         try:
             keys = self._keys(row, place, address, found)
             device = self._device(row, place)
         except ValueError as error:
-            self._basket.remark(place, f"'{name}' is left out: {error}")
+            self._builder.remark(place, f"'{name}' is left out: {error}")
             return
-        self._basket.tag(device, name, keys, place, " ".join(row.get("description", "").split()))
+        self._builder.tag(device, name, keys, place, " ".join(row.get("description", "").split()))
 
-    def _device(self, row: Mapping[str, str], place: Place) -> DraftDevice:
+    def _device(self, row: Mapping[str, str], place: FilePosition) -> DraftDevice:
         """The device of the row; without host and slave the table describes a kind of device."""
         wanted, host = row.get("device", ""), row.get("host", "")
         slave = self._number(row, "slave")
         if slave is not None and slave != int(slave):
             raise ValueError(f"found slave {slave}, expected a whole number")
-        draft = self._basket.draft
+        draft = self._builder.draft
         if not host and slave is None and self.is_site:
             raise ValueError("its slave is not known")
         if not host and slave is None:
             name = wanted or "imported"
             return next((one for one in draft.templates.values() if one.comment == name), None) or (
-                self._basket.template(name, comment=name)
+                self._builder.template(name, comment=name)
             )
         if not host:
-            self._basket.remark_once(place, "no column host: put the address of the device into links")
+            self._builder.remark_once(place, "no column host: put the address of the device into links")
         if slave is None:
-            self._basket.remark_once(place, "no slave: 1 is taken, which suits devices alone on their wire")
+            self._builder.remark_once(place, "no slave: 1 is taken, which suits devices alone on their wire")
         if host and (port := self._number(row, "port")) is not None:
             host = f"{host}:{int(port)}"
-        link = self._basket.link(host or "link", {"driver": "modbus", "host": host or "127.0.0.1"})
-        return self._basket.device(wanted or host, link=link, unit=int(slave if slave is not None else 1))
+        link = self._builder.link(host or "link", {"driver": "modbus", "host": host or "127.0.0.1"})
+        return self._builder.device(wanted or host, link=link, unit=int(slave if slave is not None else 1))
 
-    def _keys(self, row: Mapping[str, str], place: Place, address: Address, found: Found) -> dict[str, Any]:
+    def _keys(
+        self, row: Mapping[str, str], place: FilePosition, address: Address, found: AddressCell
+    ) -> dict[str, Any]:
         keys: dict[str, Any] = {"at": str(address)}
         kind = self._type(row, found)
         ours = kind.name if kind is not None else word_of(row.get("type", ""))
@@ -100,16 +109,16 @@ class RowReader:
                 keys["enum"], unit = texts, None  # "0=Open;1=Closed"
         elif ours not in _BIT_TYPES | {""}:
             said = f"{address} is a single bit: the type '{row['type']}' is not used"
-            self._basket.remark_once(place, said, about="types of bits")
+            self._builder.remark_once(place, said, about="types of bits")
         if unit is not None and len(unit) > _UNIT_MAX:
-            self._basket.remark(
+            self._builder.remark(
                 place, f"the unit '{unit}' is not carried over: it is longer than {_UNIT_MAX}"
             )
             unit = None
         keys["unit"] = unit
         scan = number_of(row.get("scan", ""))
         is_site = "host" in row or "slave" in row  # a map names no scan classes
-        keys["scan"] = self._basket.scan(int(scan * 10**6)) if scan and is_site else None
+        keys["scan"] = self._builder.scan(int(scan * 10**6)) if scan and is_site else None
         if self._is_written(row, place) and address.table.is_writable:
             limits = (
                 {key: self._number(row, key) for key in ("min", "max")}
@@ -122,9 +131,9 @@ class RowReader:
     def _register_keys(
         self,
         row: Mapping[str, str],
-        place: Place,
+        place: FilePosition,
         address: Address,
-        found: Found,
+        found: AddressCell,
         kind: Type | None,
         ours: str,
     ) -> dict[str, Any]:
@@ -137,7 +146,7 @@ class RowReader:
             said = (
                 f"'{row['type']}' in a whole register is read as {ours}, 0 or 1; for one bit add a column Bit"
             )
-            self._basket.remark_once(place, said)
+            self._builder.remark_once(place, said)
             return {"type": ours}
         keys: dict[str, Any] = {"type": ours or None, "bits": bits}
         if ours in _NO_NUMBERS:
@@ -146,7 +155,7 @@ class RowReader:
         keys["scale"], keys["unit"] = self._scale(row, place, ours)
         return keys | {"invalid": _invalid(row)}
 
-    def _type(self, row: Mapping[str, str], found: Found) -> Type | None:
+    def _type(self, row: Mapping[str, str], found: AddressCell) -> Type | None:
         """The type of a row, with the sign and the length that other columns tell. Raises ValueError."""
         text = row.get("type", "")
         kind = type_of(text) if text else None
@@ -167,7 +176,7 @@ class RowReader:
         return fitting if registers else kind
 
     def _bits(
-        self, row: Mapping[str, str], place: Place, address: Address, found: Found, ours: str
+        self, row: Mapping[str, str], place: FilePosition, address: Address, found: AddressCell, ours: str
     ) -> int | str | None:
         """A single bit as a number, several as text, None for the whole register."""
         text = row.get("bit", "")
@@ -180,14 +189,14 @@ class RowReader:
             return int(match[1])
         if found.bit is None and ours == "bool" and found.number in self.registers_with_bits:
             said = f"bit 0 is taken, as spreadsheets save {found.text}.0 as {found.text}"
-            self._basket.remark_once(place, said, about="bit 0")
+            self._builder.remark_once(place, said, about="bit 0")
             return 0
         if found.bit is None or (found.has_point_zero and ours not in {"", "bool"}):
             return None
         if ours and ours not in _BIT_TYPES:
             raise ValueError(f"found bit {found.bit} behind the point of the address, and the type {ours}")
         said = "the number behind the point of an address is taken for a bit, 0 the least significant"
-        self._basket.remark_once(place, said)
+        self._builder.remark_once(place, said)
         if found.bit == 1 and self._last_bits.get(address) == 9:
             raise ValueError(
                 f"found bit 1 after bit 9: spreadsheets save {address.modicon}.10 as {address.modicon}.1; "
@@ -197,7 +206,7 @@ class RowReader:
         return found.bit
 
     def _length(
-        self, row: Mapping[str, str], place: Place, ours: str, kind: Type | None, found: Found
+        self, row: Mapping[str, str], place: FilePosition, ours: str, kind: Type | None, found: AddressCell
     ) -> int | None:
         """Characters of a string, or how many bits of type bits."""
         if ours not in {"string", "bits"}:
@@ -210,24 +219,24 @@ class RowReader:
         if kind is not None and kind.length is not None:
             if self.rooms.get(found.number) == kind.length:  # the next value begins so many registers further
                 return 2 * kind.length
-            self._basket.remark_once(
+            self._builder.remark_once(
                 place,
                 f"the length of '{row['type']}' is taken for characters; where it means registers, double it",
             )
             return kind.length
         return None
 
-    def _order(self, row: Mapping[str, str], place: Place, ours: str, kind: Type | None) -> str | None:
+    def _order(self, row: Mapping[str, str], place: FilePosition, ours: str, kind: Type | None) -> str | None:
         text = row.get("order", "")
         order = kind.order if kind is not None else None
         if not is_empty(text):
             order = ORDERS.get(word_of(text), text.upper().replace(" ", "").replace("-", ""))
         if order is None and ours.endswith(("32", "48", "64")):
             said = "no order of bytes for values of several registers: ABCD is taken; compare values"
-            self._basket.remark_once(place, said)
+            self._builder.remark_once(place, said)
         return order if order not in {None, "ABCD"} and ours not in {"int8", "uint8"} else None
 
-    def _scale(self, row: Mapping[str, str], place: Place, ours: str) -> tuple[Any, str | None]:
+    def _scale(self, row: Mapping[str, str], place: FilePosition, ours: str) -> tuple[Any, str | None]:
         """Scale and unit; the scale may be the name of the register that has the power of ten (SunSpec)."""
         ends = [self._number(row, key) for key in ("raw_low", "raw_high", "scaled_low", "scaled_high")]
         scaling = row.get("scaling", "").lower()
@@ -235,21 +244,21 @@ class RowReader:
             raise ValueError(f"found the scaling '{row['scaling']}', expected Linear or none")
         if scaling == "linear" and None not in ends:
             return {"raw": ends[:2], "eu": ends[2:]}, None if is_empty(row.get("unit", "")) else row["unit"]
-        say = partial(self._basket.remark_once, place)
+        say = partial(self._builder.remark_once, place)
         power = self.addresses.get(row.get("scale", ""))
         if power is None:
             return self._scales.read(row, say, is_whole=not ours.startswith("float"))
         _, unit = self._scales.read({**row, "scale": ""}, say, is_whole=False)
         return {"power": str(power)}, unit
 
-    def _is_written(self, row: Mapping[str, str], place: Place) -> bool:
+    def _is_written(self, row: Mapping[str, str], place: FilePosition) -> bool:
         text = row.get("access", "")
         if is_empty(text):
             return bool(function_codes(row.get("table", "")) & WRITE_CODES)
         writable = is_writable(text)
         if writable is None:
             title = self._titles["access"]
-            self._basket.remark_once(
+            self._builder.remark_once(
                 place, f"the column '{title}' has '{text}', which is taken for read-only"
             )
         return writable or False

@@ -6,9 +6,9 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import Any, Final, Literal, Protocol
 
-from drivers.modbus.tools.importing.basket import scale_of
+from drivers.modbus.tools.importing.draft_builder import scale_of
 from drivers.modbus.tools.importing.table.numbers import (
-    Mark,
+    DecimalMark,
     inverse,
     is_empty,
     parse_factor,
@@ -24,7 +24,7 @@ _FIXED: Final = re.compile(r"fix\s?(\d)", re.IGNORECASE)
 Scale = float | int | dict[str, Any] | None
 
 
-class Say(Protocol):
+class AddRemark(Protocol):
     """A remark, made once for all that it is `about`."""
 
     def __call__(self, text: str, *, about: str = "") -> None: ...
@@ -37,7 +37,7 @@ class Scales:
         self,
         cells: Mapping[str, Sequence[str]],
         titles: Mapping[str, str],
-        mark: Mark,
+        mark: DecimalMark,
         action: Literal["multiply", "divide"] | None,
     ) -> None:
         self._titles = titles
@@ -53,7 +53,7 @@ class Scales:
         }
         self._is_exponent = small and any(one < -1 for one in numbers)
 
-    def read(self, row: Mapping[str, str], say: Say, *, is_whole: bool) -> tuple[Scale, str | None]:
+    def read(self, row: Mapping[str, str], say: AddRemark, *, is_whole: bool) -> tuple[Scale, str | None]:
         """Scale and unit of a row: "0.1kW" as its unit is a factor, too, and so is "0.1 V" as its scale.
 
         Raises ValueError, for people, for what is no factor, and for factors that contradict each other.
@@ -72,7 +72,7 @@ class Scales:
             say(said, about="no factor")
         return scale_of(factor or 1, self._number(row, "offset") or 0), unit or unit_of_scale
 
-    def _unit(self, row: Mapping[str, str], say: Say) -> tuple[float | int | None, str | None]:
+    def _unit(self, row: Mapping[str, str], say: AddRemark) -> tuple[float | int | None, str | None]:
         text = row.get("unit", "")
         if is_empty(text):
             return None, None
@@ -83,7 +83,7 @@ class Scales:
             say(f"the unit '{text}' is read as: raw value times {found.factor} in {found.unit}")
         return found.factor, found.unit or None
 
-    def _factor(self, row: Mapping[str, str], say: Say) -> tuple[float | int | None, str | None]:
+    def _factor(self, row: Mapping[str, str], say: AddRemark) -> tuple[float | int | None, str | None]:
         factor, unit = self._scale_column(row, say)
         factor = self._gain(row, factor, say)
         if (divider := self._number(row, "divider")) is not None and divider:
@@ -96,7 +96,7 @@ class Scales:
             factor = short((factor or 1) * power_of_ten(-int(match[1])))
         return factor, unit
 
-    def _scale_column(self, row: Mapping[str, str], say: Say) -> tuple[float | int | None, str | None]:
+    def _scale_column(self, row: Mapping[str, str], say: AddRemark) -> tuple[float | int | None, str | None]:
         text = row.get("scale", "")
         if is_empty(text):
             return None, None
@@ -120,7 +120,7 @@ class Scales:
             say(f"{said}. Where the maker means raw / {text}, import with --scale divide", about=about)
         return factor, unit or None
 
-    def _gain(self, row: Mapping[str, str], factor: float | None, say: Say) -> float | int | None:
+    def _gain(self, row: Mapping[str, str], factor: float | None, say: AddRemark) -> float | int | None:
         text = row.get("gain", "")
         if is_empty(text):
             return factor
@@ -146,11 +146,11 @@ class Scales:
         return number
 
 
-def _number(text: str, mark: Mark) -> float | int | None:
+def _number(text: str, mark: DecimalMark) -> float | int | None:
     return None if is_empty(text) else parse_factor(text, mark)
 
 
-def _sure_numbers(cells: Sequence[str], mark: Mark) -> list[float | int]:
+def _sure_numbers(cells: Sequence[str], mark: DecimalMark) -> list[float | int]:
     found = []
     for cell in cells:
         try:

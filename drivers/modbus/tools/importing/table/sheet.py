@@ -7,8 +7,8 @@ from typing import Final
 
 import msgspec
 
-from drivers.modbus.tools.importing.table.numbers import Mark
-from gateway.config.tree import Place
+from drivers.modbus.tools.importing.table.numbers import DecimalMark
+from gateway.config.tree import FilePosition
 
 ROWS_MAX: Final = 100_000
 _COMMA: Final = re.compile(r"[-+]?(?:0,\d+|\d+,\d{1,2})")
@@ -29,14 +29,14 @@ class Sheet(msgspec.Struct):
     rows: list[Row]
     name: str = ""
     is_workbook: bool = False
-    mark: Mark = Mark.POINT
+    mark: DecimalMark = DecimalMark.POINT
 
-    def place(self, row: Row) -> Place:
+    def place(self, row: Row) -> FilePosition:
         """Where a row stands."""
-        return Place(self.file, row.number, 1)
+        return FilePosition(self.file, row.number, 1)
 
 
-def decimal_mark(rows: list[Row], otherwise: Mark) -> Mark:
+def decimal_mark(rows: list[Row], otherwise: DecimalMark) -> DecimalMark:
     """What separates decimals, by the numbers that leave no doubt; `otherwise` where there is none."""
     commas = points = 0
     for row in rows:
@@ -45,4 +45,4 @@ def decimal_mark(rows: list[Row], otherwise: Mark) -> Mark:
             points += _POINT.fullmatch(cell) is not None
     if bool(commas) is bool(points):
         return otherwise
-    return Mark.COMMA if commas else Mark.POINT
+    return DecimalMark.COMMA if commas else DecimalMark.POINT

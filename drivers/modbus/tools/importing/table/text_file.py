@@ -12,12 +12,12 @@ import re
 from collections.abc import Iterator
 from typing import Final
 
-from drivers.modbus.tools.importing.basket import Basket
+from drivers.modbus.tools.importing.draft_builder import DraftBuilder
 from drivers.modbus.tools.importing.table.header import headers_of
-from drivers.modbus.tools.importing.table.numbers import Mark
+from drivers.modbus.tools.importing.table.numbers import DecimalMark
 from drivers.modbus.tools.importing.table.sheet import ROWS_MAX, Row, Sheet, decimal_mark
 from gateway.config.reader import FILE_BYTES_MAX
-from gateway.config.tree import Place
+from gateway.config.tree import FilePosition
 from gateway.core.errors import ConfigError
 
 _SEPARATORS: Final = (",", ";", "\t", "|")
@@ -39,7 +39,7 @@ _FIRST_LINES: Final = 50
 _SAMPLE: Final = 64 * 1024  # characters by which separators and encodings are compared
 
 
-def read_text(data: bytes, file: str, basket: Basket, encoding: str | None) -> Sheet:
+def read_text(data: bytes, file: str, builder: DraftBuilder, encoding: str | None) -> Sheet:
     """The table of a CSV file. Raises `ConfigError` for what is no text."""
     if len(data) > FILE_BYTES_MAX:
         raise ConfigError(f"{file}:1:1: found {len(data)} bytes, expected at most {FILE_BYTES_MAX}")
@@ -47,12 +47,12 @@ def read_text(data: bytes, file: str, basket: Basket, encoding: str | None) -> S
         (text, name, separator) for text, name in _texts(data, file, encoding) for separator in _SEPARATORS
     ]
     text, name, separator = max(found, key=lambda one: _known_columns(one[0], one[2], file))
-    place = Place(file, 1, 1)
+    place = FilePosition(file, 1, 1)
     if name == "latin-1":
-        basket.remark(place, "the text is no UTF-8; it is read as Latin-1: look at units and names")
+        builder.remark(place, "the text is no UTF-8; it is read as Latin-1: look at units and names")
     elif name:
         said = f"the text is no UTF-8; it is read as {name}: look at units and names"
-        basket.remark(place, f"{said}. For another: --encoding NAME")
+        builder.remark(place, f"{said}. For another: --encoding NAME")
     return _sheet(text, separator, file)
 
 
@@ -122,7 +122,7 @@ def _sheet(text: str, separator: str, file: str) -> Sheet:
                 rows.append(Row(number, cells))
     except csv.Error as error:
         raise ConfigError(f"{file}:1:1: found what is no table: {error}") from None
-    usual = Mark.UNKNOWN if separator == ";" else Mark.POINT
+    usual = DecimalMark.UNKNOWN if separator == ";" else DecimalMark.POINT
     return Sheet(file, rows, mark=decimal_mark(rows, usual))
 
 

@@ -14,7 +14,7 @@ from typing import Final
 
 import msgspec
 
-from drivers.modbus.tools.importing.table.numbers import Mark
+from drivers.modbus.tools.importing.table.numbers import DecimalMark
 from drivers.modbus.tools.importing.table.sheet import ROWS_MAX, Row, Sheet, decimal_mark
 from gateway.config.reader import FILE_BYTES_MAX
 from gateway.core.errors import ConfigError
@@ -58,7 +58,7 @@ def read_workbook(data: bytes, file: str, wanted: str | None) -> list[Sheet]:
             rows,
             name=name,
             is_workbook=True,
-            mark=decimal_mark(rows, Mark.UNKNOWN),
+            mark=decimal_mark(rows, DecimalMark.UNKNOWN),
         )
         for name, rows in answer.sheets
     ]

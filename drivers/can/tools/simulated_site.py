@@ -1,0 +1,87 @@
+"""The J1939 devices of a simulated site, behind a serial adapter (slcan) that is reached over TCP."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections import defaultdict
+from functools import partial
+from typing import NamedTuple
+from urllib.parse import urlsplit
+
+from drivers.can.database.model import Message, Signal
+from drivers.can.j1939.address import ParameterAddress
+from drivers.can.j1939.parameters import common_parameters
+from drivers.can.models import CanDevice, CanLink, CanTag
+from drivers.can.signals.encoding import compose
+from drivers.can.wire.frame import EXTENDED_MASK
+from drivers.can.wire.j1939.identifier import join
+from gateway.client.simulated_values import Motion, ValueLimits, motion_of
+from gateway.config.site import DeviceSpec
+from gateway.simulate.site import SimulatedSite
+
+
+class _Parameter(NamedTuple):
+    tag: str
+    signal: Signal
+    motion: Motion
+
+
+async def simulate_site(plant: SimulatedSite) -> None:
+    """A `SiteSimulator`, for tags with `at: "spn:…"` on links with `channel: socket://…`."""
+    async with asyncio.TaskGroup() as group:
+        for link, model in plant.links(CanLink):
+            group.create_task(_serve(plant, urlsplit(model.channel).netloc, plant.site.devices_of(link.name)))
+
+
+async def _serve(plant: SimulatedSite, address: str, devices: list[DeviceSpec]) -> None:
+    """Each message is sent once a step."""
+    messages = [(device, *one) for device in devices for one in _messages(device).items()]
+    listeners: set[asyncio.StreamWriter] = set()
+    host, _, port = address.rpartition(":")
+    server = await asyncio.start_server(partial(_adapter, listeners), host, int(port))
+    try:
+        while True:
+            lines = b"".join([_line(plant, *one) for one in messages])
+            for listener in listeners:
+                listener.write(lines)
+            await asyncio.sleep(plant.step_ns / 1e9)
+    finally:
+        server.close()
+        for listener in listeners:
+            listener.transport.abort()
+
+
+async def _adapter(
+    listeners: set[asyncio.StreamWriter], reader: asyncio.StreamReader, writer: asyncio.StreamWriter
+) -> None:
+    """Commands such as the bit rate change nothing here."""
+    listeners.add(writer)
+    try:
+        with contextlib.suppress(ConnectionError):
+            while await reader.read(4096):
+                pass
+    finally:
+        listeners.discard(writer)
+        writer.close()
+
+
+def _messages(device: DeviceSpec) -> dict[Message, list[_Parameter]]:
+    found: defaultdict[Message, list[_Parameter]] = defaultdict(list)
+    for tag in device.tags.values():
+        if isinstance(tag.model, CanTag) and isinstance(place := tag.model.at.place, ParameterAddress):
+            message, signal = common_parameters().by_spn[place.spn]
+            motion = motion_of(tag.point, ValueLimits(), seed=0, start_ns=0)
+            found[message].append(_Parameter(tag.point.name, signal, motion))
+    return found
+
+
+def _line(plant: SimulatedSite, device: DeviceSpec, message: Message, parameters: list[_Parameter]) -> bytes:
+    """The message as it is now, as the adapter writes a frame with 29 bits."""
+    assert isinstance(device.model, CanDevice)
+    values = {one.signal.name: one.motion(plant.second()) for one in parameters}
+    for one in parameters:
+        plant.witness.shows(one.tag, values[one.signal.name], resolution=one.signal.scale)
+    identifier = join(message.pgn, source=device.model.source or 0) & EXTENDED_MASK
+    data = compose(message, values, None)
+    return f"T{identifier:08X}{len(data):X}{data.hex().upper()}\r".encode()

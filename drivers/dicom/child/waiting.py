@@ -1,0 +1,148 @@
+"""Threads of an association that wait for work.
+
+pynetdicom has two for each association, which look for work a thousand times a second. Here one waits at
+the socket, and the other one at its checkpoint.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import select
+import socket
+import ssl
+import threading
+from typing import Any, Final, cast
+
+from pynetdicom import AE
+from pynetdicom.association import Association
+from pynetdicom.dul import DULServiceProvider
+from pynetdicom.transport import AddressInformation, AssociationSocket
+
+WAIT_S: Final = 0.1  # then a thread looks whether the association is over
+PDU_BYTES_MAX: Final = 4 << 20  # much more than we ask for
+
+
+class Checkpoint(threading.Event):
+    """Where the association's thread stops while another one sends, and waits for what is to be done."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self._news: Final = threading.Event()
+
+    def tell(self) -> None:
+        """Something is to be done."""
+        if not self._news.is_set():
+            self._news.set()
+
+    def set(self) -> None:
+        """It may go on."""
+        super().set()
+        self._news.set()
+
+    def wait(self, timeout: float | None = None) -> bool:
+        """As of an event."""
+        self._news.wait(WAIT_S)
+        self._news.clear()
+        return super().wait(timeout)
+
+
+class WaitingSocket(AssociationSocket):
+    """Waits for data instead of looking for it, and reads more at once than the library does."""
+
+    def __init__(self, association: Association, **where: Any) -> None:
+        """`where`: `client_socket` of a caller, or the `address` from which we call."""
+        super().__init__(association, **where)
+        self._waker, self._woken = socket.socketpair()
+        for one in (self._waker, self._woken):
+            one.setblocking(False)
+
+    def wake(self) -> None:
+        """We want to send something."""
+        with contextlib.suppress(OSError):  # it is over, or has been told often enough
+            self._waker.send(b"w")
+
+    @property
+    def ready(self) -> bool:
+        """Whether there is something to read; waits for a while, or until `wake`."""
+        near = self.socket
+        if near is None or not self._is_connected:
+            return False
+        if isinstance(near, ssl.SSLSocket) and near.pending():
+            return True
+        wait_s = WAIT_S if self.event_queue.empty() else 0.0
+        try:
+            found, _, _ = select.select([near, self._woken], [], [], wait_s)
+            if self._woken in found:
+                self._woken.recv(64)
+        except (OSError, ValueError):
+            self.event_queue.put("Evt17")  # the connection was closed
+            return False
+        return near in found
+
+    def recv(self, nr_bytes: int) -> bytearray:
+        """As the library's: less than that if the peer has hung up. Raises `OSError`."""
+        if nr_bytes > PDU_BYTES_MAX:
+            raise ConnectionAbortedError(f"found a PDU of {nr_bytes} bytes, expected at most {PDU_BYTES_MAX}")
+        found, size, near = bytearray(nr_bytes), 0, cast("socket.socket", self.socket)
+        near.setsockopt(socket.IPPROTO_TCP, socket.TCP_QUICKACK, 1)  # some send the rest only then
+        with memoryview(found) as room:
+            while size < nr_bytes and (more := near.recv_into(room[size:])):
+                size += more
+        del found[size:]
+        return found
+
+    def end(self) -> None:
+        """Give everything back."""
+        for one in (self.socket, self._waker, self._woken):
+            if one is not None:
+                with contextlib.suppress(OSError):
+                    one.shutdown(socket.SHUT_RDWR)
+                one.close()
+
+
+class WaitingUpperLayer(DULServiceProvider):
+    """Reads and writes the PDUs of an association, and wakes whoever has something to do then."""
+
+    def __init__(self, association: Association) -> None:
+        """It takes the place of the library's."""
+        super().__init__(association)
+        self._checkpoint: Final = Checkpoint()
+        self._checkpoint.set()
+        association.dul, association._reactor_checkpoint = self, self._checkpoint  # noqa: SLF001
+        association.acse_timeout = association.ae.acse_timeout  # these set its timers
+        association.network_timeout = association.ae.network_timeout
+
+    def send_pdu(self, primitive: Any) -> None:
+        """As the library's."""
+        super().send_pdu(primitive)
+        cast("WaitingSocket", self.socket).wake()
+
+    def kill_dul(self) -> None:
+        """The association is over."""
+        super().kill_dul()
+        self._checkpoint.tell()
+
+    def _is_transport_event(self) -> bool:
+        if not (self.to_user_queue.empty() and self.assoc.dimse.msg_queue.empty()):
+            self._checkpoint.tell()
+        return super()._is_transport_event()
+
+
+class _RequestorUpperLayer(WaitingUpperLayer):
+    def run_reactor(self) -> None:
+        try:
+            super().run_reactor()
+        finally:
+            cast("WaitingSocket", self.socket).end()
+
+
+class WaitingAE(AE):
+    """Associations that it asks for cost little while nothing is sent."""
+
+    def _create_socket(
+        self, assoc: Association, address: AddressInformation, tls_args: tuple[ssl.SSLContext, str] | None
+    ) -> AssociationSocket:
+        _RequestorUpperLayer(assoc)  # `associate` has just made the association, and started nothing yet
+        near = WaitingSocket(assoc, address=address)
+        near.tls_args = tls_args
+        return near

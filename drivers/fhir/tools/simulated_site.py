@@ -1,0 +1,51 @@
+"""The FHIR servers of a simulated site."""
+
+from __future__ import annotations
+
+import asyncio
+from functools import partial
+from typing import Final
+
+from drivers.fhir.config import FhirDestination
+from drivers.fhir.definitions.resource import Resource
+from drivers.fhir.server.caller import Caller
+from drivers.fhir.tools.simulation import SimulatedServer
+from gateway.aio.listener import Listener
+from gateway.config.values import HostPort
+from gateway.simulate.site import SimulatedSite, Witness
+
+KEPT_MAX: Final = 200  # resources; each search looks at all of them
+
+
+async def simulate_site(plant: SimulatedSite) -> None:
+    """A `SiteSimulator`. The witness is told of Observations, and of the images that studies list."""
+    async with asyncio.TaskGroup() as group:
+        for name, destination in plant.destinations(FhirDestination).items():
+            group.create_task(_listener(plant, name, destination.url.host, group).serve())
+
+
+def _listener(plant: SimulatedSite, name: str, host: HostPort, tasks: asyncio.TaskGroup) -> Listener:
+    address = (host.host, host.port)
+    server = SimulatedServer(
+        status=None,
+        delay_s=0,
+        say=lambda _line: None,
+        stored=partial(_tell, plant.witness, name),
+        kept_max=KEPT_MAX,
+    )
+    return Listener(
+        name,
+        *address,
+        accept=lambda connection: Caller(connection, server, tasks, lambda: address),
+        clock=plant.clock,
+    )
+
+
+def _tell(witness: Witness, destination: str, resource: Resource) -> None:
+    if resource["resourceType"] == "Observation":
+        item = f"{resource['code']['coding'][0]['code']} at {resource['effectiveDateTime']}"
+        witness.arrived(destination, item, str(resource["valueQuantity"]["value"]))
+    elif resource["resourceType"] == "ImagingStudy":
+        for series in resource["series"]:
+            for instance in series["instance"]:
+                witness.arrived(destination, instance["uid"], None)

@@ -1,0 +1,31 @@
+"""The bedside monitors of a simulated site."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from datetime import UTC, datetime
+
+from drivers.hl7.config import Hl7Source
+from drivers.hl7.tools.simulation import deliver, destination_at, measured, vital_signs
+from gateway.config.values import HostPort
+from gateway.simulate.site import SimulatedSite
+
+
+async def simulate_site(plant: SimulatedSite) -> None:
+    """A `SiteSimulator`: one monitor for each source. An item is `CODE at TIME`, its content the value."""
+    async with asyncio.TaskGroup() as group:
+        for name, source in plant.sources(Hl7Source).items():
+            group.create_task(_monitor(plant, name, source.listen))
+
+
+async def _monitor(plant: SimulatedSite, source: str, address: HostPort) -> None:
+    with contextlib.closing(destination_at(address, plant.clock)) as destination:
+        while True:
+            number, seconds = plant.clock.wall_ns() // 10**9, plant.second()
+            at = datetime.fromtimestamp(number, UTC)
+            for code, value in measured(seconds).items():
+                plant.witness.sent(source, f"{code} at {at.isoformat()}", value)
+            message = vital_signs(number, patient="SIM-1", at=at, seconds=seconds)
+            await deliver(destination, number, message, say=lambda _line: None)
+            await asyncio.sleep(plant.message_every_ns / 1e9)

@@ -1,0 +1,109 @@
+"""`gateway probe iec104 file` and `send`: a file from a station, or to it."""
+
+from __future__ import annotations
+
+import ssl
+from collections.abc import Callable
+from pathlib import Path
+from typing import Final
+
+import click
+
+from drivers.iec104.link import Iec104Link
+from drivers.iec104.one_shot_client import OneShotClient
+from drivers.iec104.timestamps import Zone
+from drivers.iec104.wire.asdu import Asdu
+from drivers.iec104.wire.describe import describe_asdu
+from drivers.iec104.wire.file_transfer import FileSender
+from drivers.iec104.wire.files import AcknowledgeQualifier, Fetch
+from drivers.iec104.wire.terms import Cause, TypeId
+from gateway.aio.clock import SystemClock
+from gateway.aio.loop import run as run_loop
+from gateway.probe.links import is_meant
+
+
+def fetch(
+    link: Iec104Link,
+    tls: ssl.SSLContext | None,
+    *,
+    station: int,
+    name: int,
+    out: Path,
+    within_s: float,
+    span: tuple[int, int] | None = None,
+    echo: Callable[[str], None] = click.echo,
+) -> int:
+    """Fetch a file of the station, or with `span` (ns since 1970) what its archive has of that time.
+
+    Raises `LinkError`, `RemoteProtocolError` where the station errs, `ValueError` for times without a tag.
+    """
+    zone = Zone(link.time_zone)
+    tags = None if span is None else (zone.write(span[0]), zone.write(span[1]))
+    transfer = Fetch(common_address=station, address=0, name=name)
+
+    async def run() -> None:
+        async with OneShotClient(link, clock=SystemClock(), tls=tls, tell=echo) as client:
+            client.send(transfer.begin(tags))
+            async for asdu in client.heard(within_s):
+                for answer in transfer.take(asdu):
+                    client.send(answer)
+                if transfer.is_done:
+                    return
+
+    run_loop(run())
+    if not transfer.is_done:
+        echo(f"file {name}: nothing more within {within_s:g} s, {len(transfer.data)} octets so far")
+        return 1
+    try:
+        out.write_bytes(transfer.data)
+    except OSError as error:
+        echo(f"{out}: cannot be written: {error.strerror}")
+        return 1
+    echo(f"{out}: {len(transfer.data)} octets, file {name} of station {station}")
+    return 0
+
+
+def deliver(
+    link: Iec104Link,
+    tls: ssl.SSLContext | None,
+    *,
+    station: int,
+    name: int,
+    data: bytes,
+    within_s: float,
+    is_sure: bool,
+    echo: Callable[[str], None] = click.echo,
+) -> int:
+    """Send a file to the station; 0 once it confirmed it. Raises `LinkError`, `click.UsageError`."""
+    what = f"station at {link.host}: file {name} of station {station}, {len(data)} octets"
+    if not is_meant(what, is_sure=is_sure):
+        return 1
+    offer = FileSender(data, segment_size=link.codec().segment_room())
+    size = len(data).to_bytes(3, "little")
+    ready = Asdu(TypeId.F_FR_NA_1, Cause.FILE_TRANSFER, station, (0,), ((name,), (size,), (0,)))
+
+    async def run() -> str:
+        async with OneShotClient(link, clock=SystemClock(), tls=tls, tell=echo) as client:
+            client.send(ready)
+            async for asdu in client.heard(within_s):
+                if asdu.type_id not in _OF_FILES or asdu.common_address != station:
+                    continue
+                if asdu.type_id not in _CALLS or asdu.negative:
+                    return f"refused: {describe_asdu(asdu)}"
+                for answer in offer.take(asdu) or ():
+                    client.send(answer)
+                if offer.is_done:
+                    is_taken = (
+                        asdu.type_id == TypeId.F_AF_NA_1
+                        and asdu.column("afq")[0] == AcknowledgeQualifier.FILE
+                    )
+                    return "" if is_taken else f"refused: {describe_asdu(asdu)}"
+        return f"no answer within {within_s:g} s"
+
+    fault = run_loop(run())
+    echo(f"file {name} of station {station}: {fault or f'{len(data)} octets, confirmed'}")
+    return 1 if fault else 0
+
+
+_CALLS: Final = frozenset({TypeId.F_SC_NA_1, TypeId.F_AF_NA_1})
+_OF_FILES: Final = _CALLS | {TypeId.F_FR_NA_1}

@@ -1,0 +1,42 @@
+"""The Modbus devices of a simulated site."""
+
+from __future__ import annotations
+
+import asyncio
+
+from drivers.modbus.link import ModbusLink
+from drivers.modbus.scale import Scale
+from drivers.modbus.tools.simulator.faults import Faults
+from drivers.modbus.tools.simulator.serve import Place, Server
+from drivers.modbus.tools.simulator.units import make_units
+from gateway.config.site import LinkSpec
+from gateway.simulate.site import SimulatedSite
+from gateway.simulate.stations import address_of
+
+
+async def simulate_site(plant: SimulatedSite) -> None:
+    """A `SiteSimulator`, for links over TCP."""
+    async with asyncio.TaskGroup() as group:
+        for link, _ in plant.links(ModbusLink):
+            group.create_task(_server(plant, link).serve(lambda: None))
+
+
+def _server(plant: SimulatedSite, link: LinkSpec) -> Server:
+    clock, address = plant.clock, address_of(link)
+    units = make_units(
+        plant.site.devices_of(link.name), seed=0, start_ns=clock.wall_ns(), second=plant.second
+    )
+
+    def tell(unit: int, _request: bytes, _answer: bytes | None) -> None:
+        """Values move when they are read."""
+        registers = units.units[unit]
+        for name, item in registers.items.items():
+            if item.moved < 0 and not item.is_held:
+                continue
+            scale = item.field.scale
+            resolution = abs(scale.numerator / scale.denominator) if isinstance(scale, Scale) else 0.0
+            plant.witness.shows(name, registers.shown(name), resolution=resolution)
+
+    place = Place(transport="tcp", host=address.host, port=address.port)
+    faults = Faults((), seed=0, now_ns=clock.monotonic_ns)
+    return Server(link.name, units, place, faults=faults, clock=clock, seen=tell)

@@ -1,0 +1,34 @@
+"""The boards of a simulated site."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+
+from drivers.rtos.assemble import compile_link
+from drivers.rtos.config import RtosLink
+from drivers.rtos.simulated_board import board_of
+from drivers.rtos.tools.simulate import BoardPeer
+from gateway.config.site import LinkSpec
+from gateway.simulate.site import SimulatedSite
+from gateway.simulate.stations import address_of
+
+
+async def simulate_site(plant: SimulatedSite) -> None:
+    """A `SiteSimulator`, for links over UDP. The witness is told of tags with `at: "point:…"`."""
+    loop = asyncio.get_running_loop()
+    with contextlib.ExitStack() as ending:
+        for link, _ in plant.links(RtosLink):
+            address, peer = address_of(link), _peer(plant, link)
+            transport, _ = await loop.create_datagram_endpoint(
+                lambda peer=peer: peer,  # type: ignore[misc]  # bound now
+                (address.host, address.port),
+            )
+            ending.callback(transport.close)
+        await loop.create_future()
+
+
+def _peer(plant: SimulatedSite, link: LinkSpec) -> BoardPeer:
+    parts = compile_link(link, plant.site.devices_of(link.name), plant.site.scans)
+    board, began_ns = board_of(parts, shows=plant.witness.shows), plant.clock.monotonic_ns()
+    return BoardPeer(board, lambda: (plant.clock.monotonic_ns() - began_ns) // 1000)

@@ -1,0 +1,29 @@
+"""The S7 controllers of a simulated site."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+
+from drivers.s7.assemble import LinkParts
+from drivers.s7.models import S7Link
+from drivers.s7.tools.simulate import SimulatedController
+from gateway.simulate.site import SimulatedSite
+
+
+async def simulate_site(plant: SimulatedSite) -> None:
+    """A `SiteSimulator`. The witness is told of the tags that cannot be written."""
+    controllers = []
+    async with contextlib.AsyncExitStack() as ending:
+        for link, model in plant.links(S7Link):
+            controller = SimulatedController(
+                LinkParts(link, plant.site.devices_of(link.name), plant.site.scans)
+            )
+            controller.start_to(model.host.host, model.host.port)
+            ending.push_async_callback(asyncio.to_thread, controller.stop)
+            controllers.append(controller)
+        while True:
+            for controller in controllers:
+                for name, value in controller.move(plant.second()).items():
+                    plant.witness.shows(name, value)
+            await asyncio.sleep(plant.step_ns / 1e9)

@@ -1,0 +1,62 @@
+"""A connection that is opened when it is needed: by tools, and by who sends documents.
+
+What is kept open, and opened again by itself, is an `Endpoint`.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Final
+
+from gateway.aio.endpoint import Opener
+from gateway.aio.pump import Owner, Pump, Traffic, explain
+from gateway.aio.tcp import TcpOpener
+from gateway.aio.tls import TlsFault, TlsFiles, client_context
+from gateway.config.values import HostPort
+from gateway.core.clock import Clock
+from gateway.core.errors import LinkError
+
+CONNECT_S: Final = 10.0
+CLOSE_S: Final = 1.0
+
+
+async def open_once(
+    opener: Opener,
+    owner: Owner,
+    *,
+    clock: Clock,
+    within_s: float,
+    traffic: Traffic | None = None,
+    awaited: str = "",
+) -> Pump:
+    """One attempt. Raises `LinkError` with the address and what is wrong.
+
+    `awaited`: what did not come in time, for that message; by default what the opener says.
+    """
+    loop = asyncio.get_running_loop()
+    try:
+        async with asyncio.timeout(within_s):
+            return await opener.open(
+                lambda: Pump(owner, clock=clock, loop=loop, traffic=traffic or Traffic())
+            )
+    except TimeoutError:
+        raise LinkError(f"{opener.address}: no {awaited or opener.awaited} within {within_s:g} s") from None
+    except OSError as error:
+        raise LinkError(f"{opener.address}: {explain(error)}") from error
+
+
+async def close_once(opener: Opener, pump: Pump | None) -> None:
+    """End what `open_once` gave, if it gave anything, and whatever the opener still holds."""
+    if pump is not None:
+        await pump.close("done", timeout_s=CLOSE_S)
+    opener.release()
+
+
+async def connect(host: HostPort, tls: TlsFiles | None, owner: Owner, *, clock: Clock) -> Pump:
+    """Over TCP, with TLS by what the files say at this moment. Raises `LinkError`."""
+    try:
+        context = None if tls is None else client_context(tls)
+    except TlsFault as fault:
+        raise LinkError(f"{fault.key}: {fault}") from None
+    opener = TcpOpener(host.host, host.port, tls=context)
+    return await open_once(opener, owner, clock=clock, within_s=CONNECT_S, awaited="connection")

@@ -1,0 +1,53 @@
+"""The keys `ca`, `cert` and `key_file`, whichever section has them: their files, and which go together."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final, Protocol
+
+from gateway.core.errors import Problem
+
+CERTIFICATE_KEYS: Final = ("ca", "cert", "key_file")
+
+
+class KeyPair(Protocol):
+    """A section that may name the gateway's certificate and its private key."""
+
+    @property
+    def cert(self) -> str | None: ...
+    @property
+    def key_file(self) -> str | None: ...
+
+
+class CertificateKeys(KeyPair, Protocol):
+    """A section that may also name the certificates that verify the other end."""
+
+    @property
+    def ca(self) -> str | None: ...
+
+
+def certificate_files(section: CertificateKeys) -> tuple[str, ...]:
+    """Those that it names."""
+    return tuple(file for file in (section.ca, section.cert, section.key_file) if file is not None)
+
+
+def pair_problems(section: KeyPair) -> Iterator[Problem]:
+    """A certificate needs its key, and a key its certificate."""
+    if (section.cert is None) != (section.key_file is None):
+        key, other = ("cert", "key_file") if section.key_file is None else ("key_file", "cert")
+        yield Problem((key,), f"{key} without {other}", "both or none of them")
+
+
+def server_problems(section: CertificateKeys) -> Iterator[Problem]:
+    """A server with TLS needs all three."""
+    for key in CERTIFICATE_KEYS:
+        if getattr(section, key) is None:
+            yield Problem((), f"no '{key}'", f"{key}: both sides show certificates")
+
+
+def all_or_none_problems(section: CertificateKeys) -> Iterator[Problem]:
+    """Where one of them turns TLS on, it needs the other two."""
+    if certificate_files(section):
+        for key in CERTIFICATE_KEYS:
+            if getattr(section, key) is None:
+                yield Problem((), f"no '{key}'", f"{key}: ca, cert and key_file go together")

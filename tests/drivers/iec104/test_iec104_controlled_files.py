@@ -1,0 +1,162 @@
+"""The controlled station: files that control centres list, fetch and send, through the whole gateway."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from pathlib import Path
+
+from drivers.iec104.file_server import OPEN_MAX
+from drivers.iec104.timestamps import Zone
+from drivers.iec104.wire.asdu import Asdu
+from drivers.iec104.wire.file_transfer import FileSender
+from drivers.iec104.wire.files import AcknowledgeQualifier, Call, Fetch
+from drivers.iec104.wire.terms import Cause, TypeId
+from tests.drivers.iec104.controlled import EXPOSED, STATION, ControlledSite, Master
+from tests.drivers.iec104.test_iec104_controlled import served, spontaneous
+from tests.patience import patience
+from tests.virtual_time import now_ns
+
+
+def test_a_file_is_fetched_while_events_go_on(tmp_path: Path) -> None:
+    (tmp_path / "record").write_bytes(bytes(range(256)) * 200)
+    exposed = EXPOSED.replace(
+        "address: 47\n", f"address: 47\n    files: {{7: {tmp_path}/record, 8: /none}}\n", 1
+    )
+
+    async def work(site: ControlledSite, master: Master) -> None:
+        fetch = Fetch(common_address=STATION, address=0, name=7)
+        master.send(fetch.begin())
+        master.delay_s = lambda: 0.2
+        events = 0
+        while not fetch.is_done:
+            await master.until(lambda: master.told)
+            events += len(spontaneous(master))
+            told, master.told = master.told, []
+            for answer in [answer for asdu in told for answer in fetch.take(asdu)]:
+                master.send(answer)
+        assert fetch.data == bytes(range(256)) * 200
+        assert events > 3
+        master.delay_s = lambda: 0.001
+        for name in (8, 9):
+            master.told.clear()
+            await master.until(lambda: spontaneous(master))
+            asked_ns = now_ns()
+            master.send(Fetch(common_address=STATION, address=0, name=name).begin())
+            (back,) = await master.answer(TypeId.F_FR_NA_1, Cause.FILE_TRANSFER)
+            assert back.column("frq") == (0x80,), "not ready"
+            assert now_ns() - asked_ns < 300_000_000, "it does not wait for the next event"
+
+    served(tmp_path, work, exposed=exposed)
+
+
+def test_a_directory_has_the_files_that_can_be_fetched(tmp_path: Path) -> None:
+    files = []
+    for number in range(1, 31):
+        (tmp_path / f"{number}").write_bytes(bytes(number))
+        os.utime(tmp_path / f"{number}", (1_771_000_000, 1_771_000_000))
+        files.append(f"{number}: {tmp_path}/{number}")
+    exposed = EXPOSED.replace(
+        "address: 47\n", f"address: 47\n    files: {{{', '.join(files)}, 99: /none}}\n", 1
+    )
+
+    async def work(site: ControlledSite, master: Master) -> None:
+        master.ask(TypeId.F_SC_NA_1, 0, 0, Call.DIRECTORY, cause=Cause.REQUEST)
+        await master.until(lambda: sum(len(one.addresses) for one in entries(master)) == 30)
+        found = [row for one in entries(master) for row in zip(*one.columns, strict=True)]
+        time = Zone().write(1_771_000_000 * 10**9)
+        assert found == [(n, bytes([n, 0, 0]), 0x20 if n == 30 else 0, time) for n in range(1, 31)]
+        for number in range(1, 31):
+            (tmp_path / f"{number}").unlink()
+        master.ask(TypeId.F_SC_NA_1, 0, 0, Call.DIRECTORY, cause=Cause.REQUEST)
+        (back,) = await master.answer(TypeId.F_SC_NA_1, Cause.REQUEST)
+        assert back.negative, "there is none"
+
+    def entries(master: Master) -> list[Asdu]:
+        return [one for one in master.told if one.type_id == TypeId.F_DR_TA_1]
+
+    served(tmp_path, work, exposed=exposed)
+
+
+def test_a_query_log_gets_what_its_archive_has_of_a_time(tmp_path: Path) -> None:
+    folder = tmp_path / "events"
+    folder.mkdir()
+    for day in range(1, 6):
+        (folder / f"{9 - day}.csv").write_text(f"day {day}\n")
+        os.utime(folder / f"{9 - day}.csv", (day * 86_400, 1_771_000_000 + day * 86_400))
+    single = range(10, 11 + OPEN_MAX)
+    files = ", ".join([f"3: {folder}, 4: /none", *[f"{name}: {folder}/8.csv" for name in single]])
+    exposed = EXPOSED.replace("address: 47\n", f"address: 47\n    files: {{{files}}}\n", 1)
+    zone = Zone()
+
+    async def work(site: ControlledSite, master: Master) -> None:
+        async def fetched(name: int, *days: float) -> bytes | None:
+            """None where it is not ready."""
+            begin, end = (zone.write((1_771_000_000 + int(day * 86_400)) * 10**9) for day in days)
+            fetch = Fetch(common_address=STATION, address=0, name=name)
+            master.told.clear()
+            master.send(fetch.begin((begin, end)))
+            async with asyncio.timeout(patience(60)):  # events go on, also where the file does not
+                while not fetch.is_done:
+                    await master.until(lambda: master.told)
+                    told, master.told = master.told, []
+                    for asdu in told:
+                        if asdu.type_id == TypeId.F_FR_NA_1 and asdu.column("frq")[0]:
+                            return None
+                        for answer in fetch.take(asdu):
+                            master.send(answer)
+            return bytes(fetch.data)
+
+        assert await fetched(3, 2, 4.5) == b"day 2\nday 3\nday 4\n"
+        for name in single:  # selected and never called: that keeps nobody out
+            master.send(Fetch(common_address=STATION, address=0, name=name).begin())
+            await master.answer(TypeId.F_FR_NA_1, Cause.FILE_TRANSFER)
+        assert await fetched(3, 4.5, 6) == b"day 5\n"
+        assert await fetched(3, 6, 7) is None
+        assert await fetched(4, 1, 7) is None
+        master.ask(TypeId.F_SC_NA_1, 0, 0, Call.DIRECTORY, cause=Cause.REQUEST)
+        (entries,) = await master.answer(TypeId.F_DR_TA_1, Cause.REQUEST)
+        assert entries.column("nof") == tuple(single), "a folder is no file"
+
+    served(tmp_path, work, exposed=exposed)
+
+
+def test_a_file_of_a_client_is_confirmed_once_it_is_there(tmp_path: Path) -> None:
+    folder = tmp_path / "inbox"
+    folder.mkdir()
+
+    async def work(site: ControlledSite, master: Master) -> None:
+        async def sent(name: int, data: bytes, *, announced: int | None = None) -> int:
+            """How it ended: AFQ, or FRQ where it was not called."""
+            master.told.clear()
+            size = (len(data) if announced is None else announced).to_bytes(3, "little")
+            offer = FileSender(data, segment_size=200)
+            master.ask(TypeId.F_FR_NA_1, name, size, 0, cause=Cause.FILE_TRANSFER)
+            while True:
+                await master.until(lambda: any(one.cause == Cause.FILE_TRANSFER for one in master.told))
+                told, master.told = master.told, []
+                for asked in [one for one in told if one.cause == Cause.FILE_TRANSFER]:
+                    last = int(asked.columns[2][0])
+                    if asked.type_id == TypeId.F_FR_NA_1 or (asked.type_id, last) in ENDS:
+                        return last
+                    for asdu in offer.take(asked) or ():
+                        master.send(asdu)
+
+        data = bytes(range(256)) * 70
+        assert await sent(7, data) == AcknowledgeQualifier.FILE
+        assert (folder / "47-7").read_bytes() == data
+        assert await sent(7, b"new") == AcknowledgeQualifier.FILE
+        assert (folder / "47-7").read_bytes() == b"new"
+        assert await sent(8, bytes(20_001)) == 0x80, "larger than all may be"
+        assert await sent(8, bytes(300), announced=100) == AcknowledgeQualifier.FILE_REFUSED
+        assert await sent(8, bytes(19_998)) == AcknowledgeQualifier.FILE_REFUSED, (
+            "no room beside the other one"
+        )
+        assert [one.name for one in folder.iterdir()] == ["47-7"]
+        folder.rename(tmp_path / "away")
+        assert await sent(7, b"newer") == AcknowledgeQualifier.FILE_REFUSED, "nowhere to put it"
+
+    served(tmp_path, work, server=f"inbox: {folder}, inbox_max: 20kB")
+
+
+ENDS = {(TypeId.F_AF_NA_1, AcknowledgeQualifier.FILE), (TypeId.F_AF_NA_1, AcknowledgeQualifier.FILE_REFUSED)}

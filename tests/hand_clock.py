@@ -1,0 +1,20 @@
+"""A clock that a test moves."""
+
+
+class HandClock:
+    """Both times go on only when they are told to."""
+
+    def __init__(self) -> None:
+        self.now_ns = 1_700_000_000_000_000_000
+
+    def wall_ns(self) -> int:
+        return self.now_ns
+
+    def monotonic_ns(self) -> int:
+        return self.now_ns
+
+    def is_synchronised(self) -> bool:
+        return True
+
+    def go_on(self, seconds: float) -> None:
+        self.now_ns += int(seconds * 1e9)

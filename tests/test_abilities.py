@@ -1,0 +1,32 @@
+"""`implements` says what `isinstance` says."""
+
+from __future__ import annotations
+
+import pytest
+
+from gateway.core.abilities import implements
+from gateway.core.ports import JudgingTarget, SelectTarget
+
+
+class Judging:
+    def value_objection(self, command):
+        return ""
+
+
+class HalfSelecting(Judging):
+    async def select(self, command): ...
+
+
+class Selecting(HalfSelecting):
+    async def cancel(self, selection): ...
+
+
+class Delegating:
+    def __init__(self):
+        self.value_objection = Judging().value_objection
+
+
+@pytest.mark.parametrize("thing", [None, object(), Judging(), HalfSelecting(), Selecting(), Delegating()])
+@pytest.mark.parametrize("interface", [JudgingTarget, SelectTarget])
+def test_it_agrees_with_isinstance(thing, interface) -> None:
+    assert implements(thing, interface) == isinstance(thing, interface)

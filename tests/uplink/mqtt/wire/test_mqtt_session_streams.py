@@ -1,0 +1,153 @@
+"""A `ClientSession` takes any bytes, cut anywhere, in bounded memory."""
+
+from __future__ import annotations
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from gateway.core.errors import RemoteProtocolError
+from gateway.uplink.mqtt.wire.encode import encode
+from gateway.uplink.mqtt.wire.events import (
+    Acknowledged,
+    Message,
+    Rejected,
+    TooLarge,
+)
+from gateway.uplink.mqtt.wire.packets import (
+    Packet,
+    Pingresp,
+    Publish,
+    Suback,
+    Subscription,
+)
+from gateway.uplink.mqtt.wire.properties import Properties
+from gateway.uplink.mqtt.wire.session import ClientSession, State
+from gateway.uplink.mqtt.wire.settings import Settings
+from gateway.uplink.mqtt.wire.terms import Version
+from tests.uplink.mqtt.wire.script import Script, ack, feed, flat
+from tests.uplink.mqtt.wire.test_mqtt_session import BOTH, PUBCOMP, PUBREC, relaxed
+
+
+def a_day_of_packets(version: Version) -> bytes:
+    """What a server may send to a session with ten QoS 1 and two QoS 2 publishes in flight."""
+    v5 = version is Version.V5
+    some = Properties(content_type="json", user_properties=(("a", "b" * 200),)) if v5 else Properties()
+    packets: list[Packet] = [
+        *(ack(i) for i in range(1, 6)),
+        Publish(topic="cmd/a", payload=b"x" * 300, qos=1, packet_id=1, properties=some),
+        ack(6, reason=0x10 if v5 else 0),
+        ack(11, PUBREC),
+        Pingresp(),
+        Suback(packet_id=13, reasons=(1,)),
+        *(ack(i) for i in range(7, 11)),
+        Publish(topic="cmd/b", payload=b"", qos=2, packet_id=2, dup=True),
+        ack(12, PUBREC),
+        ack(12, PUBCOMP),
+        Publish(topic="cmd/c", payload=b"y"),
+        ack(11, PUBCOMP),
+    ]
+    return b"".join(encode(packet, version) for packet in packets)
+
+
+def busy(version: Version) -> ClientSession:
+    script = Script(version)
+    script.connect()
+    for token in range(12):
+        script.publish(token, qos=1 if token < 10 else 2)
+    script.session.subscribe([Subscription(filter="cmd/#", qos=1)], 0)
+    script.out()
+    return script.session
+
+
+@BOTH
+@relaxed
+@given(sizes=st.lists(st.integers(1, 40), min_size=1, max_size=5))
+def test_the_same_events_however_the_stream_is_cut(version: Version, sizes: list[int]) -> None:
+    stream = a_day_of_packets(version)
+    whole, _ = feed(busy(version), stream, [len(stream)])
+
+    def key(event: object) -> str:
+        return repr(event)
+
+    for cut in ([1], sizes):
+        session = busy(version)
+        pieces, error = feed(session, stream, cut)
+        assert error == ""
+        assert sorted(flat(pieces), key=key) == sorted(flat(whole), key=key)
+        order = [one for one in flat(pieces) if isinstance(one, tuple)]
+        assert order == [one for one in flat(whole) if isinstance(one, tuple)]
+        assert session.in_flight == 0
+    assert len(flat(whole)) == 12 + 3 + 1
+
+
+@BOTH
+@relaxed
+@given(stream=st.binary(max_size=200), sizes=st.lists(st.integers(1, 30), min_size=1, max_size=4))
+def test_any_bytes_give_events_or_a_remote_error(version: Version, stream: bytes, sizes: list[int]) -> None:
+    for session in (busy(version), ClientSession(Settings(client_id="a", version=version))):
+        if session.state is State.DOWN:
+            session.connect(0)
+        feed(session, stream, sizes)
+        session.to_send(0)
+        session.on_deadline(1)
+        session.lost(1)
+
+
+@BOTH
+@relaxed
+@given(data=st.data())
+def test_a_damaged_stream_loses_no_token_and_gives_none_twice(version: Version, data: st.DataObject) -> None:
+    stream = bytearray(a_day_of_packets(version))
+    for _ in range(data.draw(st.integers(1, 4))):
+        stream[data.draw(st.integers(0, len(stream) - 1))] = data.draw(st.integers(0, 255))
+    session = busy(version)
+    events, _ = feed(session, bytes(stream), [data.draw(st.integers(1, 50))])
+    tokens = [token for event in events if isinstance(event, Acknowledged) for token in event.tokens]
+    tokens += [event.token for event in events if isinstance(event, Rejected)]
+    assert len(tokens) == len(set(map(repr, tokens)))
+    assert len(tokens) + session.in_flight == 12
+
+
+def test_the_inbound_buffer_is_bounded_by_our_maximum_packet_size() -> None:
+    script = Script(maximum_packet_size=1000)
+    script.connect()
+    assert script.session.receive(b"\x30\xe5\x07" + b"\0" * 500, 0) == []
+    script = Script(maximum_packet_size=1000)
+    script.connect()
+    with pytest.raises(
+        RemoteProtocolError, match="found 1001 bytes, expected at most our Maximum Packet Size 1000"
+    ):
+        script.session.receive(b"\x30\xe6\x07", 0)
+
+
+@pytest.mark.parametrize("piece", [1, 7, 5000])
+@pytest.mark.parametrize("qos", [0, 1])
+def test_a_payload_of_any_size_is_skipped_where_a_limit_cannot_be_announced(piece: int, qos: int) -> None:
+    """MQTT 3.1.1 has no Maximum Packet Size: the broker did nothing wrong, and what comes next is heard."""
+    script = Script(Version.V311, maximum_packet_size=1000)
+    script.connect()
+    payload = b"\x30\x03\x00\x01x" * 800  # publishes, where the rest of it were read as packets
+    long = [Publish(topic="a/b", payload=payload, qos=qos, packet_id=qos * number) for number in (1, 2)]
+    short = Publish(topic="c", payload=b"yes")
+    stream = b"".join(encode(packet, Version.V311) for packet in (long[0], short, long[1], short))
+    heard: list[Message] = []
+    for at in range(0, len(stream), piece):
+        heard += [
+            one for one in script.session.receive(stream[at : at + piece], 0) if isinstance(one, Message)
+        ]
+    assert [(one.topic, one.payload, one.skipped_bytes) for one in heard] == [
+        ("a/b", b"", 4000), ("c", b"yes", 0), ("a/b", b"", 4000), ("c", b"yes", 0),
+    ]  # fmt: skip
+
+
+@BOTH
+def test_our_own_limit_holds_where_the_server_announces_none(version: Version) -> None:
+    script = Script(version, outgoing_packet_size_max=100)
+    script.connect()
+    assert script.publish("large", payload=b"x" * 100)
+    assert script.publish("good")
+    (refused,) = script.session.on_deadline(0)
+    assert isinstance(refused, TooLarge)
+    assert (refused.token, refused.limit_bytes) == ("large", 100)
+    assert len(script.out()) == 1
