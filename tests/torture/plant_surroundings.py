@@ -1,0 +1,234 @@
+"""What the whole plant needs in virtual time: a broker, a network that fails, and stand-ins for threads.
+
+Gateway, simulators and broker share one loop, and speak over real sockets of 127.0.0.1. The DICOM processes
+and the simulated S7 controller are real too: while one of them works, the clock runs at the real pace.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import functools
+import socket
+import struct
+import sys
+import time
+import weakref
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from typing import Any, Final
+from unittest.mock import patch
+from urllib.parse import urlsplit
+
+from drivers.can.bus.adapter_readers import parse_line
+from drivers.can.bus.interface import BusReport, TakeFrames
+from drivers.can.models import CanLink
+from drivers.dicom.process import DicomProcess
+from drivers.s7.client import S7Client
+from gateway.aio.clock import SystemClock
+from gateway.aio.patient_thread import PatientThread
+from gateway.core.clock import Clock
+from gateway.core.errors import LinkError
+from tests.torture.virtual import LoopJournal, LoopWorker, SmallDisk, in_the_loop, packet_size, varint_size
+from tests.virtual_time import START_NS
+
+HOUSEKEEPING_S: Final = 120.0
+HOUSEKEEPING: Final = frozenset({
+    "drivers.dnp3.server._look_at_clock",
+    "drivers.hl7.receiver._watch",
+    "drivers.opcua.client.monitoring._poll",
+    "drivers.opcua.client.monitoring._try_missing",
+    "drivers.opcua.client.monitoring.room",
+    "drivers.opcua.client.unread_history.run",
+    "gateway.documents.service.run",
+    "gateway.edge.lane._run",
+    "gateway.runtime.document_trail.run",
+    "gateway.runtime.runtime._maintain",
+    "gateway.runtime.systemd.run",
+})  # fmt: skip
+"""Loops that look around once a second or so. At that pace they would take nine tenths of the time."""
+HOUSEKEEPING_TIMERS: Final = (
+    "drivers.can.j1939.bus.RENEWED_NS",
+    "drivers.iec104.server.LOOK_NS",
+    "gateway.flow.virtual.LOOK_EVERY_NS",
+    "gateway.uplink.mqtt.uplink.LOOK_EVERY_NS",
+    "gateway.windows.engine.LOOK_NS",
+)
+_sleep: Final = asyncio.sleep
+
+
+class VirtualClock:
+    """The time of `loop`, also for other threads. It begins at the real time, which libraries see."""
+
+    def __init__(self) -> None:
+        self.loop: Any = None
+        self.offset_ns = time.time_ns() - START_NS
+
+    def monotonic_ns(self) -> int:
+        return self.loop.now_ns
+
+    def wall_ns(self) -> int:
+        return self.loop.now_ns + self.offset_ns
+
+    def is_synchronised(self) -> bool:
+        return True
+
+
+class Broker(asyncio.Protocol):
+    """One connection to a broker of MQTT 5 that hands every message to `take`."""
+
+    def __init__(self, take: Callable[[str, bytes], None]) -> None:
+        self._take = take
+        self._early = b""
+
+    def connection_made(self, transport: Any) -> None:
+        self._write = transport.write
+
+    def data_received(self, data: bytes) -> None:
+        data, answers = self._early + data, []
+        while (size := packet_size(data[:5])) is not None and size <= len(data):
+            answers.append(self._answer(data[0], data[1 + varint_size(data) : size]))
+            data = data[size:]
+        self._early = data
+        self._write(b"".join(answers))
+
+    def _answer(self, first: int, body: bytes) -> bytes:
+        """MQTT 5.0 §2.1.2: CONNECT, SUBSCRIBE, PINGREQ and PUBLISH are answered."""
+        if first >> 4 != 3:
+            return {1: b"\x20\x03\0\0\0", 8: b"\x90\x04" + body[:2] + b"\0\x01", 12: b"\xd0\0"}.get(
+                first >> 4, b""
+            )
+        end = 2 + struct.unpack_from(">H", body)[0]
+        topic, packet_id = body[2:end].decode(), body[end : end + 2] if first & 6 else b""
+        rest = b"\0" + body[end + len(packet_id) :]  # properties have a length as a packet has
+        if topic.startswith(("plant/", "alarms/")):
+            self._take(topic, rest[packet_size(rest[:5]) :])
+        return b"\x40\x02" + packet_id if packet_id else b""
+
+
+class FailingNetwork:
+    """The TCP connections that are opened in the running loop, by the port that they go to."""
+
+    def __init__(self) -> None:
+        loop = asyncio.get_running_loop()
+        self._connect: Final = loop.create_connection
+        self._open: Final[weakref.WeakKeyDictionary[Any, int]] = weakref.WeakKeyDictionary()
+        self._refusing: Final[set[int]] = set()
+        self._silent: Final[set[int]] = set()
+        loop.create_connection = self._create_connection
+        self._accept: Final = loop.connect_accepted_socket
+        loop.connect_accepted_socket = self._connect_accepted_socket
+
+    async def _connect_accepted_socket(self, factory: Any, sock: socket.socket, **more: Any) -> Any:
+        """As uvloop does. Bytes that wait 40 ms for an acknowledgement would come minutes late here."""
+        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        return await self._accept(factory, sock, **more)
+
+    async def _create_connection(self, factory: Any, host: str, port: int, **more: Any) -> Any:
+        if port in self._silent:
+            await asyncio.sleep(127)  # tcp(7), tcp_syn_retries
+            raise TimeoutError(110, "Connection timed out")
+        if port in self._refusing:
+            raise ConnectionRefusedError(111, "Connect call failed")
+        transport, protocol = await self._connect(factory, host, port, **more)
+        self._open[transport] = port
+        return transport, protocol
+
+    async def refuse(self, port: int, for_s: float) -> None:
+        """Connections break, and new ones are refused."""
+        self._refusing.add(port)
+        self._cut(port)
+        await asyncio.sleep(for_s)
+        self._refusing.discard(port)
+
+    async def silence(self, port: int, for_s: float) -> None:
+        """What is sent still arrives, but no answer does, and no new connection is made."""
+        self._silent.add(port)
+        for transport in self._to(port):
+            transport.pause_reading()
+        await asyncio.sleep(for_s)
+        self._silent.discard(port)
+        self._cut(port)
+
+    def _cut(self, port: int) -> None:
+        for transport in self._to(port):
+            transport.abort()
+
+    def _to(self, port: int) -> list[Any]:
+        return [one for one, its in self._open.items() if its == port and not one.is_closing()]
+
+
+class _LoopBus:
+    """A CAN adapter behind TCP, read without python-can and its thread."""
+
+    def __init__(self, reader: asyncio.StreamReader, clock: Clock) -> None:
+        self._reader, self._clock = reader, clock
+
+    async def receive(self, take: TakeFrames) -> None:
+        try:
+            while True:
+                line = await self._reader.readuntil(b"\r")
+                take([parse_line(line[:-1], self._clock.wall_ns())])
+        except (EOFError, OSError) as error:
+            raise LinkError("the adapter is gone") from error
+
+    def levels(self) -> tuple[()]:
+        return ()
+
+    def report(self) -> BusReport:
+        return BusReport()
+
+
+@contextlib.asynccontextmanager
+async def _open_bus(clock: Clock, model: CanLink, *_: object, **__: object) -> AsyncIterator[_LoopBus]:
+    address = urlsplit(model.channel)
+    try:
+        reader, writer = await asyncio.open_connection(address.hostname, address.port)
+    except OSError as error:
+        raise LinkError(str(error)) from error
+    with contextlib.closing(writer):
+        yield _LoopBus(reader, clock)
+
+
+def _at_the_real_pace(method: Callable[..., Awaitable[Any]]) -> Callable[..., Awaitable[Any]]:
+    async def paced(*args: Any, **options: Any) -> Any:
+        loop: Any = asyncio.get_running_loop()
+        loop.jobs_in_threads += 1
+        try:
+            return await method(*args, **options)
+        finally:
+            loop.jobs_in_threads -= 1
+
+    return paced
+
+
+def _sleep_longer(delay_s: float, *result: object) -> Awaitable[object]:
+    caller = sys._getframe(1)
+    is_housekeeping = f"{caller.f_globals['__name__']}.{caller.f_code.co_name}" in HOUSEKEEPING
+    return _sleep(max(delay_s, HOUSEKEEPING_S) if is_housekeeping else delay_s, *result)
+
+
+def _document_journal(*args: Any, writing: object, **options: Any) -> LoopJournal:
+    return LoopJournal(*args, **options)
+
+
+@contextlib.contextmanager
+def stand_ins(disk: SmallDisk, clock: Clock) -> Iterator[None]:
+    """Journals and workers do their work in the loop, on this disk."""
+    real = ((DicomProcess, "start"), (DicomProcess, "ask"), (S7Client, "connect"), (S7Client, "_ask"))
+    with contextlib.ExitStack() as stack:
+        for change in (
+            in_the_loop(disk),
+            patch("gateway.documents.service.RealFileSystem", lambda: disk),
+            patch("gateway.documents.service.Worker", LoopWorker),
+            patch("gateway.documents.store.Journal", _document_journal),
+            patch("gateway.runtime.document_trail.Worker", LoopWorker),
+            patch("drivers.can.driver.open_bus", functools.partial(_open_bus, clock)),
+            patch("asyncio.sleep", _sleep_longer),
+            *(patch(name, round(HOUSEKEEPING_S * 1e9)) for name in HOUSEKEEPING_TIMERS),
+            patch("drivers.opcua.client.session.SESSION_TIMEOUT_MS", 240_000),  # shorter than a scan
+            patch.multiple(SystemClock, wall_ns=clock.wall_ns, monotonic_ns=clock.monotonic_ns),
+            patch.object(PatientThread, "run", LoopWorker.run),
+            *(patch.object(owner, name, _at_the_real_pace(getattr(owner, name))) for owner, name in real),
+        ):
+            stack.enter_context(change)
+        yield
