@@ -118,15 +118,19 @@ class Appliance:
         show = self.machine.show
         return int(show("MainPID")) if show("ActiveState") in {"active", "reloading"} else 0
 
-    def is_well(self, gateway: str) -> None:
-        """Whether `service status` says that nothing is wrong."""
+    def is_up(self, gateway: str) -> None:
+        """Wait until `service status` says that link and uplink are up."""
         until(
             lambda: self.machine.run(gateway, "service", "status", check=False).startswith(
                 "edge-gateway runs: links 1 of 1 up, uplinks 1 of 1 up"
             ),
-            "`service status` finds nothing wrong",
+            "`service status` finds link and uplink up",
             within_s=WAIT_S,
         )
+
+    def is_well(self, gateway: str) -> None:
+        """The same, and it warns of nothing."""
+        self.is_up(gateway)
         self.machine.run(gateway, "service", "status")
 
     def flows(self) -> bool:

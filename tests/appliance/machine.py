@@ -51,17 +51,23 @@ def until(true: Callable[[], T], what: str, *, within_s: float) -> T:
         time.sleep(LOOK_S)
 
 
+def cache_directory() -> Path:
+    """For what takes minutes to make and never changes."""
+    cache = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "edge-gateway"
+    cache.mkdir(parents=True, exist_ok=True)
+    return cache
+
+
 def cached_root() -> tuple[Path, float]:
     """A fresh Debian root, made once, and the seconds that took."""
     suite = SUITES.get(sys.version_info[:2])
     if suite is None:
         raise AssertionError(f"no Debian release has Python {sys.version_info[0]}.{sys.version_info[1]}")
-    cache = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "edge-gateway"
+    cache = cache_directory()
     root = cache / f"{suite}-appliance-{zlib.crc32(PACKAGES.encode()):08x}"
     if root.is_dir():
         return root, 0.0
     began = time.monotonic()
-    cache.mkdir(parents=True, exist_ok=True)
     partial = Path(tempfile.mkdtemp(prefix=f"{root.name}.", dir=cache))
     partial.chmod(0o755)
     command = ["debootstrap", "--variant=minbase", f"--include={PACKAGES}", suite, str(partial)]
@@ -156,6 +162,10 @@ class Machine:
         if check and done.returncode:
             raise AssertionError(f"{' '.join(command)}: exit {done.returncode}\n{done.stdout}{done.stderr}")
         return done.stdout + done.stderr
+
+    def apt(self, *words: str) -> None:
+        """Nobody answers questions. The machine has no network, so it gets nothing that is recommended."""
+        self.run("sh", "-c", 'exec apt-get -y --no-install-recommends "$@" </dev/null', "sh", *words)
 
     def show(self, name: str, unit: str = "edge-gateway") -> str:
         """One property of a unit."""

@@ -26,12 +26,15 @@ class Unit(asyncio.Protocol):
             transaction, _, length, unit, function = HEAD.unpack_from(self.buffer)
             request, self.buffer = self.buffer[: 6 + length], self.buffer[6 + length :]
             start, registers = struct.unpack_from(">HH", request, 8)
+            if function == 6:  # a write is confirmed and changes nothing
+                self.transport.write(request)
+                continue
             if function != 3:
                 self.transport.write(HEAD.pack(transaction, 0, 3, unit, function | 0x80) + b"\x01")
                 continue
             if start == 0:
                 Unit.count += 1
-            values = [Unit.count >> 16, Unit.count & 0xFFFF, *([7] * registers)]
+            values = [Unit.count >> 16, Unit.count & 0xFFFF, *([7] * (start + registers))]
             body = struct.pack(f">{registers}H", *values[start : start + registers])
             self.transport.write(
                 HEAD.pack(transaction, 0, 3 + len(body), unit, function) + bytes([len(body)]) + body

@@ -387,6 +387,16 @@ def check_all(machine: Machine, table: Table, packages: list[Path]) -> None:
         table.check("the disk hangs", it.survives_a_hanging_disk)
     else:
         table.skip("the disk hangs", machine.disk_reason)
+    if len(packages) == 1:
+        table.check("all of this lost nothing", it.loses_nothing)
+    else:
+        check_later_life(it, table)
+    if table.failed:
+        print(machine.log("-n", "80", unit="edge-gateway*"))
+
+
+def check_later_life(it: Life, table: Table) -> None:
+    """From the first upgrade to the purge."""
     table.check("upgrade with a backlog", it.upgrades)
     table.check("pairing with a fleet", it.pairs)
     table.check("an update from the fleet", it.takes_maps)
@@ -395,8 +405,6 @@ def check_all(machine: Machine, table: Table, packages: list[Path]) -> None:
     table.check("remove", it.removes)
     table.check("purge", it.purges)
     table.check("a service from a venv", it.serves_from_a_venv)
-    if table.failed:
-        print(machine.log("-n", "80", unit="edge-gateway*"))
 
 
 def left(machine: Machine) -> str:
@@ -412,7 +420,7 @@ def left(machine: Machine) -> str:
 
 
 def main(packages: list[str]) -> int:
-    """`packages`: the version to install and the one to upgrade to."""
+    """`packages`: the version to install and, for the whole life, the one to upgrade to."""
     began = time.monotonic()
     root, made_s = cached_root()
     print(f"  root {root}" + (f" made in {made_s:.0f} s" if made_s else " (cached)"), flush=True)

@@ -52,15 +52,11 @@ class Site(FleetMember):
 
     def install(self) -> str:
         shutil.copy(self.package, self.machine.root / "srv/1.deb")
-        self.apt("install", "/srv/1.deb")
+        self.machine.apt("install", "/srv/1.deb")
         self.configure()
         self.machine.run("systemctl", "restart", "edge-gateway")
         self.flows()
         return "values flow"
-
-    def apt(self, *words: str) -> None:
-        """The machine has no network, so it gets nothing that is only recommended."""
-        self.machine.run("apt-get", "-y", "--no-install-recommends", *words)
 
     def cut_power(self) -> None:
         """The machine stays off, and its disk can be looked at."""

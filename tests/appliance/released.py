@@ -1,0 +1,269 @@
+"""From the last release's Debian package to today's, back, and forward again: `script/test all appliance`.
+
+At each change values wait for the broker, and the history and the audit have grown.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import shutil
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+from typing import Any, Final
+
+from tests.appliance.appliance import PASSWORD, WAIT_S, Appliance, Table, judge
+from tests.appliance.machine import Machine, cache_directory, cached_root, until
+from tests.appliance.run import left
+
+ROOT: Final = Path(__file__).parents[2]
+RELEASED: Final = "d5359e1"
+BACKLOG: Final = 30
+LOGIN: Final = ("-h", "127.0.0.1", "-u", "gw", "-P", PASSWORD, "-q", "1")
+OLD_CONFIG: Final = """\
+version: 1
+gateway: {name: gw1, site: lab}
+http: {listen: "127.0.0.1:80"}
+journal: {commit: 20ms, history: {keep: 1d}}
+scan: {fast: 100ms}
+uplinks:
+  broker:
+    kind: mqtt
+    url: "mqtt://127.0.0.1"
+    username: gw
+    password_file: credential:mqtt-password
+    backoff: {min: 100ms, max: 300ms}
+publish:
+  - {match: pump/count, uplink: broker, topic: "plant/{device}/{tag}"}
+  - {match: ["*/*", "!pump/count"], uplink: broker, topic: "more/{device}/{tag}"}
+commands:
+  - {uplink: broker, topic: "do/{device}/{tag}", reply: "more/done/{device}/{tag}"}
+devices:
+  pump:
+    host: "127.0.0.1:5020"
+    unit: 1
+    tags:
+      count: {at: "hr:0", type: uint32, scan: fast}
+      sp: {at: "hr:2", type: uint16, write: {}}
+      run: {at: "hr:3", type: uint16, write: {}}
+"""
+# With what the release does not know: an alarm, aggregates over time, documents.
+NEW_CONFIG: Final = f"""{OLD_CONFIG}\
+      level: {{at: "hr:4", type: uint16, alarm: {{high: 5}}}}
+      peak: {{expr: max(count), over: 10s}}
+alarms: {{publish: [{{uplink: broker, topic: "more/alarm"}}]}}
+documents:
+  sources: {{ward: {{driver: folder, path: /var/lib/edge-gateway/in}}}}
+  destinations: {{lab: {{driver: folder, path: /var/lib/edge-gateway/out}}}}
+  routes: [{{to: lab}}]
+"""
+
+
+def released_package() -> Path:
+    """Built once, by that commit's own scripts."""
+    kept = cache_directory() / f"released-{RELEASED}-python3.{sys.version_info[1]}.deb"
+    if not kept.exists():
+        with tempfile.TemporaryDirectory() as work:
+            archive = subprocess.run(
+                ["git", "archive", RELEASED], cwd=ROOT, stdout=subprocess.PIPE, check=True
+            )
+            subprocess.run(["tar", "-xC", work], input=archive.stdout, check=True)
+            environment = os.environ | {"PYTHON": sys.executable}
+            subprocess.run([f"{work}/script/package", "--fast"], env=environment, check=True)
+            (built,) = Path(work, "dist").glob("*.deb")
+            Path(shutil.move(built, kept.with_suffix(".partial"))).rename(kept)
+    return kept
+
+
+def without_new_reasons(row: dict[str, Any]) -> dict[str, Any]:
+    """A row of the history as the release shows it."""
+    return row | {"quality": row["quality"].removesuffix("/partial")}
+
+
+class Versions(Appliance):
+    """What is checked, in this order. Each returns the fact that shows it."""
+
+    def __init__(self, machine: Machine) -> None:
+        super().__init__(machine)
+        self.state: Final = machine.root / "var/lib/edge-gateway"
+        self.commands: list[str] = []
+
+    def released_runs(self) -> str:
+        self.surround()
+        self.machine.run("systemd-run", "--unit=more", "-pRestart=always", "-pRestartSec=200ms",
+                         "-pStartLimitIntervalSec=0", "-pStandardOutput=append:/srv/more",
+                         "-pStandardError=journal", "mosquitto_sub", *LOGIN, "-i", "more", "-c", "-v",
+                         "-t", "more/#")  # fmt: skip
+        self.machine.apt("install", "/srv/old.deb")
+        self.configure(OLD_CONFIG)
+        self.machine.run("systemctl", "restart", "edge-gateway")
+        self.flows()
+        self.machine.run("gateway", "inhibit", "pump/run", "--why", "valve 7 is open")
+        self.takes_commands()
+        return f"version {self.status()['version']}, with history, a command and an inhibited control"
+
+    def upgrades(self) -> str:
+        fact = self.change_to("/srv/new.deb")
+        assert self.machine.show("ActiveState", "edge-gateway-console") == "active"
+        return fact
+
+    def uses_what_is_new(self) -> str:
+        """Leaves an alarm, aggregates and a document waiting."""
+        run = self.machine.run
+        run("systemctl", "stop", "mosquitto")
+        run("install", "-d", "-o", "edge-gateway", "/var/lib/edge-gateway/in", "/var/lib/edge-gateway/out")
+        self.configure(NEW_CONFIG)
+        run("systemctl", "restart", "edge-gateway")
+        run("sh", "-c", "echo 'long enough 1' | gateway user add erik --role engineer")
+        run("gateway", "documents", "hold", "lab")
+        (self.state / "in/report.txt").write_text("a report")
+        until(lambda: not (self.state / "in/report.txt").exists(), "the document is taken", within_s=WAIT_S)
+        until(
+            lambda: "pump/level:high" in run("gateway", "alarms", check=False), "the alarm", within_s=WAIT_S
+        )
+        until(lambda: len(self.history("pump/peak")) > 2, "aggregates", within_s=WAIT_S)
+        return "an alarm, aggregates and a document wait; there is a user"
+
+    def goes_back(self) -> str:
+        peaks = self.history("pump/peak")
+        self.configure(OLD_CONFIG)
+        fact = self.change_to("/srv/old.deb")
+        units = self.machine.run("systemctl", "list-units", "--all", "--no-legend", "edge-gateway-*")
+        assert units == "", units
+        links = self.machine.run("find", "/etc/systemd/system", "-name", "edge-gateway-*")
+        assert links == "", links
+        expected = [without_new_reasons(row) for row in peaks]
+        assert expected != peaks, "no aggregate was partial"
+        shown = self.history("pump/peak")[: len(peaks)]
+        assert shown == expected, f"the history shows {shown}, expected {expected}"
+        delivered = {(one["n"], one["v"], one["q"]) for one in self.more("more/pump/peak")}
+        lost = {(row["n"], row["value"], row["quality"]) for row in expected} - delivered
+        assert not lost, f"{lost} are not among {delivered}"
+        assert self.more("more/alarm") == [], "the release has sent an alarm"
+        assert "a rule that is no longer configured" in self.machine.log(), "no word of the alarm that waits"
+        return f"{fact}; {len(peaks)} aggregates delivered"
+
+    def returns(self) -> str:
+        returned = self.status()["time"]
+        fact = self.change_to("/srv/new.deb")
+        self.configure(NEW_CONFIG)
+        self.machine.run("systemctl", "restart", "edge-gateway")
+        assert self.machine.show("ActiveState", "edge-gateway-console") == "active"
+        assert "erik" in self.machine.run("gateway", "user", "list")
+        self.machine.run("gateway", "documents", "release", "lab")
+        delivered = until(lambda: [*self.state.glob("out/*.txt")], "the document", within_s=WAIT_S)
+        assert [file.read_text() for file in delivered] == ["a report"]
+        alarms = until(lambda: self.more("more/alarm"), "the alarm at the broker", within_s=WAIT_S)
+        assert alarms[0]["name"] == "pump/level:high"
+        assert alarms[0]["changed"] < returned, "the message that waited did not come"
+        return f"{fact}; user, document and alarm are there"
+
+    def loses_nothing(self) -> str:
+        self.killed_at.append(self.committed())
+        self.flows()
+        last = self.killed_at[-1]
+        until(lambda: any((m["e"], m["n"]) >= last for m in self.heard()), "the end", within_s=WAIT_S)
+        return judge(self.heard(), self.killed_at)
+
+    def purges(self) -> str:
+        self.machine.apt("purge", "edge-gateway")
+        assert left(self.machine) == "", left(self.machine)
+        return "nothing is left of either version"
+
+    def change_to(self, package: str) -> str:
+        """Install it over the running version, as the manual says, and compare the state before and after."""
+        run = self.machine.run
+        run("systemctl", "stop", "mosquitto")
+        until(lambda: self.backlog() >= BACKLOG, "a backlog", within_s=WAIT_S)
+        history, audit, waiting, before = (
+            self.history("pump/count"),
+            self.audit(),
+            self.backlog(),
+            self.status(),
+        )
+        self.killed_at.append(self.committed())
+        self.machine.apt("install", "--allow-downgrades", package)
+        after = until(self.status, "it answers", within_s=WAIT_S)
+        assert after["version"] != before["version"], f"version {before['version']} still runs"
+        assert after["epoch"] == before["epoch"] + 1, f"epoch {before['epoch']}, then {after['epoch']}"
+        assert (self.machine.root / "etc/edge-gateway/gateway.yaml").read_text() == OLD_CONFIG
+        assert len(history) >= BACKLOG
+        assert self.history("pump/count")[: len(history)] == history, "the history has changed"
+        assert "valve 7 is open" in run("gateway", "release"), "the control is no longer inhibited"
+        run("systemctl", "start", "mosquitto")
+        until(lambda: self.backlog() == 0, "the backlog is delivered", within_s=WAIT_S)
+        self.takes_commands()
+        now = self.audit()
+        assert all(now[name].startswith(lines) for name, lines in audit.items()), "the audit has changed"
+        return f"to {after['version']}: {waiting} waiting values, {len(history)} in the history, audit kept"
+
+    def takes_commands(self) -> None:
+        """A new one is carried out. Those of earlier versions are answered, and not sent again."""
+        self.is_well("gateway")
+        self.commands.append(f"command-{len(self.commands)}")
+        for name in self.commands:
+            seen = len(self.more("more/done/pump/sp"))
+            self.machine.run(
+                "mosquitto_pub", *LOGIN, "-t", "do/pump/sp", "-m", json.dumps({"id": name, "v": 7})
+            )
+            until(
+                lambda seen=seen, name=name: any(
+                    one["id"] == name and one["outcome"] in {"sent", "verified"}
+                    for one in self.more("more/done/pump/sp")[seen:]
+                ),
+                f"the answer to {name}",
+                within_s=WAIT_S,
+            )
+        lines = [
+            line for name, text in self.audit().items() if "commands-" in name for line in text.splitlines()
+        ]
+        accepted = [one["id"] for one in map(json.loads, lines) if one["outcome"] == "accepted"]
+        assert accepted == self.commands, accepted
+
+    def history(self, tag: str) -> list[dict[str, Any]]:
+        """Its values, without the gaps between runs."""
+        said = self.machine.run("gateway", "history", tag, "--format", "jsonl", "--url", "http://127.0.0.1")
+        return [row for row in map(json.loads, said.splitlines()) if row["kind"] != "gap"]
+
+    def audit(self) -> dict[str, str]:
+        return {file.name: file.read_text() for file in sorted(self.state.glob("audit/*.jsonl"))}
+
+    def more(self, topic: str) -> list[dict[str, Any]]:
+        """What has arrived beside the plant's values."""
+        lines = [line.split(" ", 1) for line in (self.machine.root / "srv/more").read_text().split("\n")[:-1]]
+        return [json.loads(payload) for name, payload in lines if name == topic]
+
+
+def main(package: str) -> int:
+    """`package`: today's."""
+    old, table = released_package(), Table()
+    with tempfile.TemporaryDirectory(prefix="edge-gateway-released-") as work:
+        machine = Machine(cached_root()[0], Path(work))
+        shutil.copy(old, machine.root / "srv/old.deb")
+        shutil.copy(package, machine.root / "srv/new.deb")
+        it = Versions(machine)
+        try:
+            machine.boot()
+            for what, step in {
+                f"the package of {RELEASED}": it.released_runs,
+                "upgrade": it.upgrades,
+                "new features": it.uses_what_is_new,
+                "back": it.goes_back,
+                "upgrade again": it.returns,
+                "all of this lost nothing": it.loses_nothing,
+                "purge": it.purges,
+            }.items():
+                table.check(what, step)
+                if table.failed:
+                    print(machine.log("-n", "40", unit="edge-gateway*"))
+                    break
+        finally:
+            machine.end()
+    print(f"test-appliance, from {RELEASED}: {'FAILED' if table.failed else 'passed'}")
+    return 1 if table.failed else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1]))

@@ -1,0 +1,105 @@
+"""Extras: what needs a missing one says how to install it, and the lists of them agree."""
+
+from __future__ import annotations
+
+import re
+import sys
+import tomllib
+from importlib.metadata import distribution
+from pathlib import Path
+
+import pytest
+from packaging.requirements import Requirement
+
+from drivers.kinds import DRIVER_LIBRARIES
+from gateway.cli.main import main
+from gateway.config import installing
+from gateway.config.installing import how_to_install, what_to_install
+
+ROOT = Path(__file__).parents[2]
+PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
+EXTRAS = {name: needs for name, needs in PROJECT["optional-dependencies"].items() if name != "all"}
+LIBRARIES = installing.LIBRARIES | DRIVER_LIBRARIES
+CLUSTER = 'cluster: {name: lab, member: 1, members: {1: "127.0.0.1:7400"}}\n'
+NEEDS = [  # a module, and a configuration that needs it
+    ("asyncua", 'links: {press: {driver: opcua, url: "opc.tcp://127.0.0.1:4840"}}'),
+    ("can", "links: {bus: {driver: can, interface: slcan, channel: /dev/ttyACM0}}"),
+    ("snap7", "links: {plc: {driver: s7, host: 127.0.0.1}}"),
+    ("joserfc", 'console: {openid: {issuer: "https://a", client: g, url: "https://b", groups: {a: viewer}}}'),
+    ("pynetdicom", 'documents: {sources: {ct: {driver: dicom, listen: "127.0.0.1:11112", title: GW}}}'),
+    ("pynetdicom", "documents: {destinations: {pacs: {driver: dicom, host: 127.0.0.1, title: PACS}}}"),
+    ("grpc", CLUSTER + "storage: {}"),
+    ("nats", CLUSTER + "storage: {engine: nats, nats: {addresses: [a], monitoring: ['http://a:8222']}}"),
+]  # fmt: skip
+
+
+def uninstall(monkeypatch: pytest.MonkeyPatch, *modules: str) -> None:
+    """As if these had never been there, with what is below them."""
+    for name in [name for name in sys.modules if name.startswith(tuple(f"{one}." for one in modules))]:
+        monkeypatch.delitem(sys.modules, name)
+    for module in modules:
+        monkeypatch.setitem(sys.modules, module, None)
+
+
+@pytest.fixture
+def gateway(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], tmp_path: Path):
+    """Runs the command in an empty directory, and returns its exit code and all that it said."""
+
+    def run(*words: str) -> tuple[int, str]:
+        monkeypatch.chdir(tmp_path)
+        monkeypatch.setattr(sys, "argv", ["gateway", *words])
+        monkeypatch.setattr("logging.lastResort", None)  # the command sets its own
+        with pytest.raises(SystemExit) as ended:
+            main()
+        return ended.value.code, "".join(capsys.readouterr())
+
+    return run
+
+
+@pytest.mark.parametrize(("module", "text"), NEEDS, ids=[module for module, _ in NEEDS])
+def test_a_configuration_is_told_which_extra_it_needs(module, text, gateway, tmp_path, monkeypatch):
+    package, extra = LIBRARIES[module]
+    (tmp_path / "gateway.yaml").write_text(f"version: 1\ngateway: {{name: gw1}}\n{text}\n")
+    uninstall(monkeypatch, module)
+    _, said = gateway("check", ".")
+    assert re.search(
+        rf"gateway.yaml:\d+:\d+: found no package {package}, expected the extra {extra}: pip ", said
+    )
+    assert f"install 'edge-gateway[{extra}]'" in said
+
+
+@pytest.mark.parametrize(
+    ("module", "words"),
+    [("pydicom", "dicom conformance"), ("grpc", "storage"), ("tuf", "fleet init repository")],
+)
+def test_a_command_is_told_which_extra_it_needs(module, words, gateway, monkeypatch):
+    monkeypatch.delitem(sys.modules, "drivers.dicom.tools.conformance", raising=False)
+    uninstall(monkeypatch, module)
+    package, extra = LIBRARIES[module]
+    advice = f"found no package {package}, expected the extra {extra}: {how_to_install(extra)}"
+    assert gateway(*words.split()) == (1, f"gateway: {advice}\n")
+
+
+@pytest.mark.parametrize("module", ["can.no_such_part", "no_such_module", None])
+def test_other_missing_modules_are_not_blamed_on_an_extra(module):
+    assert what_to_install(module, LIBRARIES) is None
+
+
+def test_the_debian_package_is_not_told_to_use_pip(tmp_path, monkeypatch):
+    (tmp_path / "launcher.py").touch()
+    monkeypatch.setattr(sys, "prefix", str(tmp_path))
+    assert how_to_install("s7", "can").startswith("install a Debian package that has s7,can ")
+
+
+def test_the_table_of_libraries_is_that_of_the_project():
+    always = {Requirement(need).name for need in PROJECT["dependencies"]}
+    declared = {(Requirement(need).name, extra) for extra, needs in EXTRAS.items() for need in needs}
+    assert set(LIBRARIES.values()) == {(name, extra) for name, extra in declared if name not in always}
+    for module, (package, _) in LIBRARIES.items():
+        assert f"\n{module}/" in "\n" + distribution(package).read_text("RECORD"), module
+
+
+def test_all_has_every_extra_and_the_manual_lists_them():
+    (everything,) = PROJECT["optional-dependencies"]["all"]
+    assert Requirement(everything).extras == set(EXTRAS)
+    assert re.findall(r"(?m)^\| extra `(\w+)`", (ROOT / "docs/appliance.md").read_text()) == list(EXTRAS)
