@@ -26,6 +26,7 @@ from bench.formula import MODULUS, PLACE, RESIDUES, SERIES, Mode, read_of, versi
 
 SNAPSHOT_NS = 100_000_000
 MISSING_MAX = 2_000_000  # reads not seen yet that are remembered; more are only counted
+TELEGRAF_VALUES = b'{"fields":'  # its name for `v`
 TOLD_MAX = 5  # wrong messages shown in full
 
 
@@ -86,6 +87,8 @@ class Checker:
         """One PUBLISH."""
         counters = self.counters
         counters.messages += 1
+        if payload.startswith(TELEGRAF_VALUES):
+            payload = b'{"v":' + payload.removeprefix(TELEGRAF_VALUES)
         unit, tag = self._units.get(topic) or self._where(topic)
         if tag < 0 and self.mode is Mode.ALL and self._whole(unit, payload, t_ns):
             return

@@ -28,7 +28,7 @@ from typing import Final, Protocol
 import msgspec
 
 from bench.etcd import EtcdClient
-from bench.rig import ROOT, TICKS_PER_S, Proc, RigError, running
+from bench.rig import ROOT, Proc, RigError, running, usage_of
 from gateway.aio.loop import run
 from gateway.aio.tls import TlsFiles, client_context
 from gateway.cluster.client import ClusterClient
@@ -107,7 +107,7 @@ class Ours:
 
     def cpu_s(self) -> float:
         """As `Side.cpu_s`."""
-        return sum(_cpu_s(gateway.running.pid) for gateway in self.members.gateways.values())
+        return sum(usage_of(gateway.running.pid).cpu_s for gateway in self.members.gateways.values())
 
 
 class Etcd:
@@ -301,11 +301,6 @@ async def _write_all(ours: Ours, writes: int) -> None:
                 await client.put(b"key%05d" % (number % 10_000), VALUE)
 
         await asyncio.gather(*(ask() for _ in range(ASKERS)))
-
-
-def _cpu_s(pid: int) -> float:
-    fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
-    return (int(fields[11]) + int(fields[12])) / TICKS_PER_S  # utime and stime, proc(5)
 
 
 def _rss_mb(pid: int) -> float:

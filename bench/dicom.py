@@ -20,7 +20,7 @@ from pynetdicom import AE
 from bench.dicom_peer import TITLE
 from bench.formula import Mode
 from bench.iec104_server import REGISTERS, site_of
-from bench.rig import ROOT, TICKS_PER_S, Proc, Programs, RigError, plant, running, wait_for
+from bench.rig import ROOT, Proc, Programs, RigError, plant, running, wait_for
 from bench.rows import GATEWAY, Figures, Plan
 from bench.scan_periods import Span, scan_periods
 from gateway.demo.ports import free_port
@@ -203,11 +203,7 @@ def _family(subject: Proc) -> list[Path]:
 
 
 def _cpu_s(subject: Proc) -> float:
-    ticks = 0
-    for process in _family(subject):
-        fields = (process / "stat").read_text().rpartition(")")[2].split()
-        ticks += int(fields[11]) + int(fields[12])  # utime and stime, proc(5)
-    return ticks / TICKS_PER_S
+    return sum(usage.cpu_s for usage in subject.usage_with_children())
 
 
 def _threads(subject: Proc) -> int:

@@ -18,10 +18,11 @@ import msgspec
 from drivers.dnp3.wire import fragment as fragments
 from drivers.dnp3.wire import objects as codec
 from drivers.dnp3.wire.fragment import Fragment
-from drivers.dnp3.wire.link import DIR, PRM, Deframer, Frame, data_frame, encode
+from drivers.dnp3.wire.link import DIR, PRM, Deframer, Frame, encode
 from drivers.dnp3.wire.terms import Function, Primary, Secondary
 from drivers.dnp3.wire.transport import segments
 from gateway.aio.loop import run
+from tests.drivers.dnp3.link_frames import data_frame
 
 MASTER: Final = 1
 STATION: Final = 10

@@ -31,7 +31,7 @@ from gateway.disk.filesystem import RealFileSystem
 from gateway.disk.record import Entry
 from gateway.flow.outbox import Outbox, Replay
 from gateway.journal import codec
-from gateway.journal.cursor import Cursor, Full
+from gateway.journal.cursor import Cursor, OverflowPolicy
 from gateway.journal.journal import Journal
 from gateway.journal.settings import JournalSettings
 from gateway.plan.compiled import Compiled, compile_site
@@ -136,7 +136,7 @@ def opened(folder: Path, **settings: Any) -> Iterator[tuple[Journal, Cursor, Cal
     made.open()
     name = stream_name(rule)
     cursor = made.cursor(
-        name, lane=N, streams=frozenset({name}), keep_ns=1 << 62, max_bytes=1 << 40, full=Full.BLOCK
+        name, lane=N, streams=frozenset({name}), keep_ns=1 << 62, max_bytes=1 << 40, full=OverflowPolicy.BLOCK
     )
     try:
         yield made, cursor, calls, compiled
@@ -298,7 +298,7 @@ def fill(config: Path, state: Path, *, size_bytes: int) -> tuple[int, int]:
     for lane in LANES:
         store.journal.cursor(
             name, lane=lane, streams=frozenset({name}), keep_ns=1 << 62,
-            max_bytes=buffer_bytes(compiled.site, rule.model.buffer, lane), full=Full.DROP_OLDEST,
+            max_bytes=buffer_bytes(compiled.site, rule.model.buffer, lane), full=OverflowPolicy.DROP_OLDEST,
         )  # fmt: skip
     count = 0
     for batch in scans(compiled.layouts, store.epoch, 1 << 40):

@@ -16,7 +16,7 @@ from typing import Final
 from bench.rig import RigError
 from bench.rows import Figures
 from gateway.aio.clock import SystemClock
-from gateway.aio.listener import Listener, Over
+from gateway.aio.listener import Listener, Medium
 from gateway.aio.tls import TlsFiles, client_context, server_context
 from gateway.cluster.wire.commands import Put, Transaction
 from gateway.config.sites import SiteRule
@@ -171,7 +171,7 @@ class _Site:
         """The port."""
         listener = Listener(
             "sites", LOOPBACK, 0, accept=lambda one: self.lines.accept(one) if self.lines else "it starts",
-            clock=SystemClock(), over=Over.TLS, tls=self.server,
+            clock=SystemClock(), over=Medium.TLS, tls=self.server,
         )  # fmt: skip
         asyncio.create_task(self.copy.run())  # noqa: RUF006 - until the loop ends
         asyncio.create_task(listener.serve())  # noqa: RUF006 - as above

@@ -61,6 +61,10 @@ def _cpu_percent(figures: Figures) -> float | None:
     return figures.cpu_percent
 
 
+def _memory(figures: Figures) -> float | None:
+    return figures.rss_mb
+
+
 def _p99(figures: Figures) -> float | None:
     return (figures.latency_ms or {}).get("p99")
 
@@ -97,11 +101,23 @@ RULES = (
           _ratio("device all", "floor", _cpu), 1.5, "x"),
     _Rule("CPU, 10,000 tags at 1 s, vs the floor in C", "10k tags 1s",
           _ratio("10k tags 1s", "floor 1s", _cpu_percent), 2.0, "x"),
+    _Rule("memory, 10,000 tags at 1 s, vs the floor in C", "10k tags 1s",
+          _ratio("10k tags 1s", "floor 1s", _memory), float("inf"), "x"),
+    _Rule("CPU per point, all change, vs Telegraf", "device all",
+          _ratio("device all", "telegraf", _cpu), 1.0, "x", is_gate=True),
+    _Rule("CPU, 10,000 tags at 1 s, vs Telegraf", "10k tags 1s",
+          _ratio("10k tags 1s", "telegraf 1s", _cpu_percent), 1.0, "x"),
+    _Rule("memory, 10,000 tags at 1 s, vs Telegraf", "10k tags 1s",
+          _ratio("10k tags 1s", "telegraf 1s", _memory), 1.0, "x"),
+    _Rule("a Modbus site, memory vs the first release", "first release",
+          _of("first release", _extra("memory x")), 1.05, "x", is_gate=True),
+    _Rule("the same, start", "first release", _of("first release", _extra("start x")), 1.05, "x"),
+    _Rule("the same, CPU", "first release", _of("first release", _extra("CPU x")), 1.05, "x"),
     _Rule("CPU per point, all change", "device all", _of("device all", _cpu), 1.5, "us"),
     _Rule("CPU per point, tenth changes", "device tenth", _of("device tenth", _cpu), 0.6, "us"),
     _Rule("CPU per message, tag topics", "tag topics", _of("tag topics", _cpu_message), 15.0, "us"),
     _Rule("CPU, 10,000 tags at 1 s", "10k tags 1s", _of("10k tags 1s", _cpu_percent), 3.0, "%"),
-    _Rule("RSS, 10,000 tags at 1 s", "10k tags 1s", _of("10k tags 1s", lambda row: row.rss_mb), 65.0, "MB"),
+    _Rule("RSS, 10,000 tags at 1 s", "10k tags 1s", _of("10k tags 1s", _memory), 65.0, "MB"),
     _Rule("end to end p99, 10,000 tags at 1 s", "10k tags 1s", _of("10k tags 1s", _p99), 5.0, "ms"),
     _Rule("command to write p99, less one fdatasync", "commands", _of("commands", _command_p99), 4.0, "ms"),
     _Rule("the same, set-points that were refused", "commands", _of("commands", _refused), 0.0, ""),
@@ -164,7 +180,7 @@ RULES = (
     _Rule("DNP3 master, the same, vs dnp3py", "dnp3 master",
           _of("dnp3 master", _extra("dnp3py x")), 5.0, "x", is_at_most=False),
     _Rule("DNP3 outstation, events/s, vs opendnp3 (C++)", "dnp3 outstation",
-          _of("dnp3 outstation", _extra("server x")), 0.5, "x", is_at_most=False),
+          _of("dnp3 outstation", _extra("server x")), 1.0, "x", is_at_most=False),
     _Rule("OPC UA client, CPU per value, vs asyncua's handler", "opcua client",
           _of("opcua client", _extra("notification x")), 0.5, "x"),
     _Rule("OPC UA server, CPU per notification, vs asyncua", "opcua notifications",

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ctypes
 import json
 import os
 import shutil
@@ -23,7 +24,6 @@ from bench.formula import Mode
 from tests.peers import PEERS, Broker
 
 ROOT = Path(__file__).resolve().parent.parent
-TICKS_PER_S = os.sysconf("SC_CLK_TCK")
 READY_S = 60.0
 FLOOR_LIBRARIES = ("-lmodbus", "-lmosquitto", "-lpthread")
 STOP_S = 15.0
@@ -36,12 +36,26 @@ class RigError(Exception):
 
 
 class Usage(msgspec.Struct, frozen=True):
-    """What /proc says of one process."""
+    """What the kernel says of one process."""
 
     t_ns: int
     cpu_s: float
     rss_mb: float
     peak_mb: float
+
+
+def usage_of(pid: int) -> Usage:
+    """Of a running process. Its own clock counts nanoseconds, where /proc counts hundredths of a second."""
+    clock = ctypes.c_int()
+    if error := ctypes.CDLL(None).clock_getcpuclockid(pid, ctypes.byref(clock)):
+        raise RigError(f"process {pid}: {os.strerror(error)}")
+    status = dict(line.split(":", 1) for line in Path(f"/proc/{pid}/status").read_text().splitlines())
+    return Usage(
+        t_ns=time.monotonic_ns(),
+        cpu_s=time.clock_gettime(clock.value),
+        rss_mb=int(status["VmRSS"].split()[0]) / 1024,
+        peak_mb=int(status["VmHWM"].split()[0]) / 1024,
+    )
 
 
 class Proc:
@@ -96,17 +110,12 @@ class Proc:
     def usage(self) -> Usage:
         """CPU and memory so far."""
         self.check()
-        proc = Path(f"/proc/{self._popen.pid}")
-        fields = (proc / "stat").read_text().rpartition(")")[2].split()
-        status = dict(
-            line.split(":", 1) for line in (proc / "status").read_text().splitlines() if ":" in line
-        )
-        return Usage(
-            t_ns=time.monotonic_ns(),
-            cpu_s=(int(fields[11]) + int(fields[12])) / TICKS_PER_S,  # utime and stime, proc(5)
-            rss_mb=int(status["VmRSS"].split()[0]) / 1024,
-            peak_mb=int(status["VmHWM"].split()[0]) / 1024,
-        )
+        return usage_of(self._popen.pid)
+
+    def usage_with_children(self) -> list[Usage]:
+        """Its own, and that of each process that it has started."""
+        lists = Path(f"/proc/{self.pid}/task").glob("*/children")
+        return [self.usage(), *(usage_of(int(pid)) for one in lists for pid in one.read_text().split())]
 
     def signal(self, number: int) -> None:
         """Send a signal."""
@@ -245,7 +254,9 @@ def checker(
         yield CheckerProc(proc, arrivals)
 
 
-def wait_for(what: str, is_there: Callable[[], bool], *procs: Proc, within_s: float = READY_S) -> None:
+def wait_for(
+    what: str, is_there: Callable[[], bool], *procs: Proc, within_s: float = READY_S, every_s: float = 0.05
+) -> None:
     """Look again until it is there. Raises `RigError` after that time, or when one of the processes ends."""
     give_up = time.monotonic() + within_s
     while not is_there():
@@ -254,4 +265,4 @@ def wait_for(what: str, is_there: Callable[[], bool], *procs: Proc, within_s: fl
         if time.monotonic() > give_up:
             said = "; ".join(f"{proc.name}: {proc.errors}" for proc in procs)
             raise RigError(f"waited {within_s:g} s in vain for {what}: {said}")
-        time.sleep(0.05)
+        time.sleep(every_s)

@@ -22,6 +22,7 @@ from bench import (
     can_signals,
     console,
     console_pages,
+    costs,
     dicom,
     dnp3,
     dnp3_server,
@@ -41,6 +42,7 @@ from bench import (
     opcua_server,
     outages,
     queries,
+    released,
     reloading,
     rtos,
     serial_line,
@@ -56,6 +58,7 @@ from bench.report import NEURON, Goal, judge, table
 from bench.rig import ROOT, Programs, RigError, build
 from bench.rows import Figures, Plan, ceiling, floor, gateway, measure, naive, raw
 from bench.sites import SiteSpec, Topics
+from bench.telegraf import telegraf
 from bench.translation import translation
 
 FULL = Plan(window_s=15.0, settle_s=3.0)
@@ -85,6 +88,9 @@ def rows(programs: Programs, folder: Path, plan: Plan) -> dict[str, Callable[[],
         "floor 1s": lambda: row(
             "floor 1s", floor(programs, plan, period_ms=1000), mode=Mode.ALL, is_timed=True
         ),
+        "telegraf": lambda: row("telegraf", telegraf(folder, plan, interval="20ms"), mode=Mode.ALL),
+        "telegraf 1s": lambda: row("telegraf 1s", telegraf(folder, plan, interval="1s"), mode=Mode.ALL),
+        "as shipped": lambda: row("as shipped", gateway(replace(flat, in_flight=1)), mode=Mode.ALL),
         "device all": lambda: row("device all", gateway(flat), mode=Mode.ALL),
         "device tenth": lambda: row("device tenth", gateway(flat), mode=Mode.TENTH),
         "tag topics": lambda: row("tag topics", gateway(per_tag), mode=Mode.ALL, topics=Topics.TAG),
@@ -98,6 +104,8 @@ def rows(programs: Programs, folder: Path, plan: Plan) -> dict[str, Callable[[],
             mode=Mode.ALL,
             commands=plan.commands,
         ),
+        "costs": lambda: costs.costs(folder / "costs", plan),
+        "first release": lambda: released.beside_release(programs, folder / "first-release", plan),
         "serial line": lambda: serial_line.serial_line(folder / "serial-line", plan),
         "modbus client": lambda: modbus.client(programs, folder, plan),
         "modbus decode": lambda: modbus.decoding(folder, plan),

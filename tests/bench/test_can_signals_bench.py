@@ -10,6 +10,7 @@ pytest.importorskip("cantools")
 PLAN = Plan(window_s=1.0, settle_s=0.0)
 
 
+@pytest.mark.long
 def test_both_parts_are_measured_and_right():
     figures = can_signals.decoding(PLAN)
     assert figures.wrong == 0
@@ -17,6 +18,7 @@ def test_both_parts_are_measured_and_right():
     assert all(found > 0 for found in figures.extra.values())
 
 
+@pytest.mark.long
 def test_a_wrong_value_is_counted(monkeypatch):
     def read(text, file):
         return read_dbc(text.replace("(0.125,0)", "(0.25,0)"), file)

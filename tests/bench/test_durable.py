@@ -14,6 +14,7 @@ from gateway.disk.filesystem import RealFileSystem
 from gateway.journal.inspection import journal_directory, look
 
 
+@pytest.mark.long
 def test_replay_delivers_all_and_counts_what_is_wrong(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

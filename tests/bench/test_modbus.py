@@ -79,4 +79,4 @@ def test_the_site_that_serves_shows_all_its_registers(tmp_path: Path) -> None:
     spec = SiteSpec(devices=1, registers=120, scan="1h", topics=Topics.DEVICE, serve_port=1502)
     site = load(write_site(tmp_path, spec, modbus_ports=[1], mqtt_port=1), kinds())
     (server,) = compile_site(site).servers.values()
-    assert sum(len(sheet) for unit in server.units.values() for sheet in unit.sheets.values()) == 120
+    assert sum(len(sheet) for unit in server.units.values() for sheet in unit.maps.values()) == 120

@@ -56,6 +56,7 @@ def values(reply: bytes) -> list[int]:
     return list(struct.unpack(f">{reply[1] // 2}H", reply[2:]))
 
 
+@pytest.mark.long
 def test_each_read_shows_what_the_formula_says(running: tuple[Plant, Mode]) -> None:
     load, mode = running
     with socket.create_connection(("127.0.0.1", load.ports[1]), timeout=patience(5)) as link:

@@ -11,6 +11,7 @@ from bench.serial_line import serial_line
 from tests.patience import patience
 
 
+@pytest.mark.long
 @pytest.mark.kills
 def test_the_living_keep_their_pace_and_a_write_goes_first(tmp_path: Path) -> None:
     figures = serial_line(tmp_path, Plan(window_s=3, settle_s=0))

@@ -8,6 +8,7 @@ from bench.rows import Plan
 PLAN = Plan(window_s=0.4, settle_s=0.0)
 
 
+@pytest.mark.long
 def test_both_ways_are_measured_and_give_the_same():
     figures = windows.windows(PLAN)
     assert figures.wrong == 0

@@ -1,0 +1,181 @@
+"""What each driver, uplink and service costs: memory, start and CPU, alone and all together.
+
+Each part of `parts.yaml` gets a gateway. They start one after the other, and then run side by side.
+"""
+
+from __future__ import annotations
+
+import functools
+import re
+import shutil
+import socket
+import subprocess
+import sys
+import time
+from collections.abc import Collection
+from contextlib import ExitStack, closing
+from pathlib import Path
+from typing import Any
+
+import msgspec
+import yaml
+
+from bench.rig import ROOT, Proc, RigError, broker, running, wait_for
+from bench.rows import GATEWAY, Figures, Plan
+from gateway.config.load import load
+from gateway.core.errors import LinkError
+from gateway.plan.kinds import kinds
+from gateway.terminal.watch import GatewayClient
+from tests.peers import free_port
+
+PLANT = ROOT / "configs" / "plant"
+BROKER_PORT = 18830  # as the files name it
+ALL = "all of these"
+THE_PLANT = "the plant"
+WINDOWS = 4  # of the plan's length: most parts take less than a hundredth of a core
+
+
+class Part(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """An entry of `parts.yaml`."""
+
+    beside: str = ""
+    area: str = ""
+    adds: dict[str, Any] = {}
+    command: str = ""
+    is_apart: bool = False
+
+
+PARTS = msgspec.convert(yaml.safe_load((ROOT / "bench" / "parts.yaml").read_text()), dict[str, Part])
+
+
+def merged(one: Any, other: Any) -> Any:
+    """Keys of both, and items of both."""
+    if isinstance(one, dict):
+        return one | {key: merged(one.get(key), value) for key, value in other.items()}
+    return one + [item for item in other if item not in one] if isinstance(one, list) else other
+
+
+def _without(keys: Collection[str], tree: Any) -> Any:
+    if not isinstance(tree, dict):
+        return tree
+    return {key: _without(keys, value) for key, value in tree.items() if key not in keys}
+
+
+def parts_of(name: str) -> list[Part]:
+    """What the gateway of this name runs."""
+    if name == ALL:
+        return [part for part in PARTS.values() if not part.is_apart]
+    part = PARTS[name]
+    return [*(parts_of(part.beside) if part.beside else ()), part]
+
+
+def write_site(name: str, folder: Path, *, broker_port: int) -> Path:
+    """Its configuration, with free ports."""
+    site = folder / "site"
+    if name == THE_PLANT:
+        shutil.copytree(PLANT, site)
+    else:
+        config: dict[str, Any] = {"gateway": {"name": folder.name}}
+        for part in parts_of(name):
+            if part.area:
+                area = yaml.safe_load((PLANT / "areas" / f"{part.area}.yaml").read_text())
+                config = merged(config, _without({"alarm", "bridge"}, area))
+            config = merged(config, part.adds)
+        site.mkdir(parents=True)
+        (site / "gateway.yaml").write_text(yaml.safe_dump(config, sort_keys=False))
+    port = functools.cache(lambda named: broker_port if named == BROKER_PORT else free_port())
+    for path in site.rglob("*.yaml"):
+        text = re.sub(r"(?<=127\.0\.0\.1:)\d+", lambda found: str(port(int(found[0]))), path.read_text())
+        for own in re.findall(r"\$FOLDER/([\w-]+)", text):
+            (folder / own).mkdir(exist_ok=True)
+        path.write_text(text.replace("$FOLDER", str(folder)))
+    return site
+
+
+class RunningSite:
+    """A gateway with its simulators, and the processes of its services."""
+
+    def __init__(self, name: str, folder: Path, stack: ExitStack, *, broker_port: int) -> None:
+        self.name, self._folder = name, folder
+        site, state = write_site(name, folder, broker_port=broker_port), folder / "state"
+        loaded = load(site, kinds())
+        self._client = stack.enter_context(closing(GatewayClient(f"http://{loaded.http}", timeout_s=30)))
+        simulate = [sys.executable, "-m", "bench.simulated_site", folder]
+        self._devices = stack.enter_context(running("simulators", simulate, folder=folder))
+        self._devices.json_line()
+        tags = [tag.model for device in loaded.devices.values() for tag in device.tags.values()]
+        self._read = sum(hasattr(tag, "at") for tag in tags)
+        self._sends = loaded.documents is not None and any(
+            one.driver != "uplink" for one in loaded.documents.sources.values()
+        )
+        if loaded.cluster is not None:
+            subprocess.run(
+                [GATEWAY, "cluster", "init", site, "--state", state], check=True, capture_output=True
+            )
+        run = [GATEWAY, "run", site, "--state", state]
+        self.processes: list[Proc] = [stack.enter_context(running("gateway", run, folder=folder))]
+        self._said = "no answer"
+        try:
+            wait_for("good values", self._works, *self.processes, self._devices, every_s=0.25)
+        except RigError as error:
+            raise RigError(f"{name}: {self._said}; {error}") from error
+        commands = ["console"] if name == THE_PLANT else [one.command for one in parts_of(name)]
+        for command in filter(None, commands):
+            own = stack.enter_context(running(command, [GATEWAY, command, "--state", state], folder=folder))
+            wait_for(
+                f"{command} to listen", functools.partial(_listens, getattr(loaded, command).listen.port), own
+            )
+            self.processes.append(own)
+        self.start_s = self.usage()[0]
+
+    def _works(self) -> bool:
+        try:
+            status = self._client.status()
+        except LinkError:
+            return False
+        self._said = f"{status.points} of {self._read}, {status.health}"
+        return status.points.good >= self._read and status.health.ok
+
+    def usage(self) -> tuple[float, float]:
+        """CPU time so far and memory, of all its processes and their children."""
+        found = [usage for process in self.processes for usage in process.usage_with_children()]
+        return sum(one.cpu_s for one in found), sum(one.rss_mb for one in found)
+
+    def check(self) -> None:
+        """A gateway that does nothing costs little: raise `RigError` unless it does its work."""
+        self._devices.check()
+        status = self._client.status()
+        if not self._works() or any(uplink.state != "up" for uplink in status.uplinks):
+            raise RigError(f"{self.name} does not work: {self._said}, {status.uplinks}")
+        if self._sends and not (self._devices.json_line()["arrived"] or any(self._folder.glob("files/*"))):
+            raise RigError(f"{self.name} has delivered no document")
+
+
+def _listens(port: int) -> bool:
+    with socket.socket() as probe:
+        return probe.connect_ex(("127.0.0.1", port)) == 0
+
+
+def costs(folder: Path, plan: Plan, names: Collection[str] = (*PARTS, ALL, THE_PLANT)) -> Figures:
+    """A line for each."""
+    folder.mkdir(parents=True)
+    figures = Figures(row="costs", seconds=WINDOWS * plan.window_s)
+    with ExitStack() as stack:
+        port = stack.enter_context(broker(folder)).port
+        sites = [
+            RunningSite(name, folder / f"part{number}", stack, broker_port=port)
+            for number, name in enumerate(names)
+        ]
+        time.sleep(WINDOWS * plan.settle_s)
+        before = [site.usage()[0] for site in sites]
+        time.sleep(figures.seconds)
+        after = [site.usage() for site in sites]
+        for site, before_s, (after_s, memory_mb) in zip(sites, before, after, strict=True):
+            site.check()
+            percent = 100 * (after_s - before_s) / figures.seconds
+            figures.extra |= {f"{site.name} mb": memory_mb, f"{site.name} percent": percent}
+            figures.lines.append(
+                f"{site.name:<24}{memory_mb:6.1f} MB, start {site.start_s:5.2f} s of CPU, "
+                f"{percent:5.2f} % of a core"
+            )
+    return figures

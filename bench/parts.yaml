@@ -1,0 +1,146 @@
+# The smallest site with each driver, uplink and service: what `script/bench --only costs` runs.
+# `beside`: the part that it is added to. `area`: a file of configs/plant/areas, without its alarms and bridges.
+# `adds`: further configuration. `command`: of `gateway`, a process of its own. Each port of 127.0.0.1 becomes a free one.
+
+no device:
+  adds:
+    version: 1
+    http: {listen: "127.0.0.1:18080"}
+    scan: {normal: 1s}
+    journal: {unsynchronised: trust}
+MQTT:
+  beside: no device
+  adds:
+    uplinks: {broker: {kind: mqtt, url: "mqtt://127.0.0.1:18830"}}
+
+# Drivers
+Modbus:
+  beside: MQTT
+  area: boiler-house
+  adds: &publish
+    publish: [{uplink: broker, topic: "{gateway}/{device}"}]
+DNP3: {beside: MQTT, area: water, adds: *publish}
+IEC 104: {beside: MQTT, area: substation, adds: *publish}
+CAN with J1939: {beside: MQTT, area: generator, adds: *publish}
+OPC UA: {beside: MQTT, area: sterile-services, adds: *publish}
+S7: {beside: MQTT, area: medical-gases, adds: *publish}
+RTOS board: {beside: MQTT, area: pharmacy, adds: *publish}
+HL7 to a folder:
+  beside: no device
+  adds:
+    documents:
+      sources: {monitors: &monitors {driver: hl7, listen: "127.0.0.1:12575"}}
+      destinations: {files: {driver: folder, path: "$FOLDER/files"}}
+      routes: [{from: monitors, to: files}]
+HL7 to FHIR:
+  beside: no device
+  adds:
+    documents:
+      sources: {monitors: *monitors}
+      destinations: {records: {driver: fhir, url: "http://127.0.0.1:18090/r4"}}
+      routes: [{from: monitors, to: records, map: oru-to-fhir}]
+DICOM:
+  beside: no device
+  adds:
+    documents:
+      sources: {ct: {driver: dicom, listen: "127.0.0.1:11112", title: GATEWAY, callers: {CT1: [127.0.0.1]}}}
+      destinations: {pacs: {driver: dicom, host: "127.0.0.1:11113", title: PACS}}
+      routes: [{from: ct, to: pacs}]
+
+# Further uplinks, and servers without a client
+Sparkplug:
+  beside: Modbus
+  adds:
+    uplinks: {host: {kind: sparkplug, url: "mqtt://127.0.0.1:18830", group: costs}}
+    publish: [{match: "boiler-*/*", uplink: host}]
+values as documents:
+  beside: Modbus
+  adds:
+    uplinks: {results: {kind: documents}}
+    publish: [{match: "boiler-1/*", uplink: results, topic: "{device}", report: {"on": scan, min: 5s}}]
+    documents:
+      destinations: {results-folder: {driver: folder, path: "$FOLDER/results"}}
+      routes: [{from: results, to: results-folder}]
+Modbus server:
+  beside: Modbus
+  adds:
+    links: {hmi: {driver: modbus, role: server, listen: "127.0.0.1:15021"}}
+    expose: [{link: hmi, unit: 1, points: {"boiler-*/flow_temp": {at: "ir:0", type: float32, stride: 2}}}]
+DNP3 outstation:
+  beside: Modbus
+  adds:
+    links: {master: {driver: dnp3, role: outstation, listen: "127.0.0.1:20001", local: 10, masters: {main: 1}}}
+    expose: [{link: master, points: {"boiler-*/flow_temp": {at: "ai:0", stride: 1}}}]
+IEC 104 server:
+  beside: Modbus
+  adds:
+    links: {centre: {driver: iec104, role: server, listen: "127.0.0.1:12405"}}
+    expose: [{link: centre, common_address: 1, points: {"boiler-*/flow_temp": {at: 1000, stride: 100, type: float}}}]
+OPC UA server:
+  beside: Modbus
+  adds:
+    links: {mes: {driver: opcua, role: server, listen: "127.0.0.1:14841"}}
+    expose: [{link: mes, points: {"boiler-*/*": {}}}]
+
+# Services
+commands:
+  beside: Modbus
+  adds:
+    commands: [{uplink: broker, topic: "set/{gateway}/{device}/{tag}", reply: "ack/{gateway}/{device}/{tag}"}]
+history:
+  beside: Modbus
+  adds:
+    journal: {history: {keep: 1d, max: 500MB}}
+alarms:
+  beside: Modbus
+  adds:
+    templates: {boiler: {tags: {flow_temp: {alarm: {high: 88, deadband: 1}}}}}
+    alarms: {publish: [{uplink: broker, topic: "alarms/{gateway}/{device}"}]}
+notifications:
+  beside: alarms
+  adds:
+    notify: {to: {board: {mqtt: {uplink: broker, topic: "board/{gateway}"}}}}
+windows and a detector:
+  beside: Modbus
+  adds:
+    templates:
+      boiler:
+        tags:
+          mean_temp: {expr: mean(flow_temp), every: 10s}
+          unusual: {expr: outlier(pressure), learn: 1h}
+bridge:
+  beside: Modbus
+  adds:
+    links: {building: {driver: modbus, role: server, listen: "127.0.0.1:15022"}}
+    bridge: [{from: boiler-1/flow_temp, to: {point: "building/ir:0", unit: 1, type: float32}}]
+shadows:
+  beside: Modbus
+  adds:
+    sync: [{match: "boiler-*/setpoint", uplink: broker, topic: "shadow/{gateway}/{device}"}]
+forecasts:
+  beside: history
+  adds:
+    analyze: {within: 30s}
+console:
+  beside: Modbus
+  command: console
+  adds:
+    console: {listen: "127.0.0.1:18081"}
+cluster member:
+  beside: Modbus
+  adds:
+    cluster: {name: costs, member: 1, members: {1: "127.0.0.1:17400"}}
+storage platform:
+  beside: cluster member
+  command: storage
+  adds:
+    storage: {listen: "127.0.0.1:17410"}
+cache, store not reached:
+  beside: Modbus
+  is_apart: true                    # a member of a cluster has none
+  adds:
+    cache: {cluster: costs, members: {1: "127.0.0.1:17401"}}
+fleet, not yet paired:
+  beside: Modbus
+  adds:
+    fleet: {speed: 50kB}

@@ -1,0 +1,68 @@
+"""The devices of FOLDER/site, simulated by a process: `python -m bench.simulated_site FOLDER`.
+
+They behave as in `gateway demo plant`. Five times a second it prints how many documents it sent and got.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import sys
+from pathlib import Path
+
+from msgspec.structs import replace
+
+from gateway.aio.clock import SystemClock
+from gateway.config.load import load
+from gateway.core.clock import TrustedClock
+from gateway.core.point import Value
+from gateway.demo.whole_plant.run import IMAGE_EVERY_NS, MESSAGE_EVERY_NS, STEP_NS
+from gateway.demo.whole_plant.simulators import simulators_of
+from gateway.plan.kinds import kinds
+from gateway.simulate.site import SimulatedSite
+
+
+class DocumentCount:
+    """A `Witness` that only counts."""
+
+    def __init__(self) -> None:
+        self.counts = {"sent": 0, "arrived": 0}
+
+    def shows(self, _name: str, _value: Value, **_how: float | None) -> None:
+        """The gateway's status says whether values are good."""
+
+    def sent(self, *_what: str) -> None:
+        """One more."""
+        self.counts["sent"] += 1
+
+    def arrived(self, *_what: str | None) -> None:
+        """One more."""
+        self.counts["arrived"] += 1
+
+
+async def simulate(folder: Path) -> None:
+    """Until the process is ended."""
+    site, count = load(folder / "site", kinds()), DocumentCount()
+    if (documents := site.documents) is not None:  # folders and uplinks have no peer
+        sources = {name: end for name, end in documents.sources.items() if end.driver != "uplink"}
+        destinations = {name: end for name, end in documents.destinations.items() if end.driver != "folder"}
+        site = replace(site, documents=replace(documents, sources=sources, destinations=destinations))
+    simulated = SimulatedSite(
+        site=site,
+        clock=TrustedClock(SystemClock()),
+        witness=count,
+        directory=folder,
+        step_ns=STEP_NS,
+        message_every_ns=MESSAGE_EVERY_NS,
+        image_every_ns=IMAGE_EVERY_NS,
+    )
+    async with asyncio.TaskGroup() as group:
+        for simulator in simulators_of(site).values():
+            group.create_task(simulator(simulated))
+        while True:
+            await asyncio.sleep(0.2)
+            print(json.dumps(count.counts), flush=True)
+
+
+if __name__ == "__main__":
+    asyncio.run(simulate(Path(sys.argv[1])))

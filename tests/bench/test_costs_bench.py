@@ -1,0 +1,39 @@
+"""The table of costs leaves no driver or service out, and has no figure of a gateway that does not work."""
+
+import pytest
+
+from bench import costs
+from bench.rig import RigError
+from bench.rows import Plan
+from gateway.config.load import load
+from gateway.plan.compiled import compile_site
+from gateway.plan.kinds import kinds
+from gateway.runtime.service_list import SERVICES
+
+PLAN = Plan(window_s=1.0, settle_s=0.5)
+
+
+def test_all_parts_together_have_every_driver_and_service(tmp_path):
+    site = load(costs.write_site(costs.ALL, tmp_path / "gw", broker_port=1), kinds())
+    ends = (*site.links.values(), *site.documents.sources.values(), *site.documents.destinations.values())
+    drivers = {path.parent.name for path in (costs.ROOT / "drivers").glob("*/plugin.py")}
+    assert drivers - {end.driver for end in ends} == set()
+    compiled = compile_site(site)
+    missing = [kind.name for kind in SERVICES if kind.section(compiled) is None]
+    assert missing == ["cache"]  # which is measured apart: a member of a cluster has none
+
+
+@pytest.mark.long
+@pytest.mark.kills
+def test_a_service_in_a_process_of_its_own_is_counted(tmp_path):
+    found = costs.costs(tmp_path / "costs", PLAN, ["Modbus", "console"]).extra
+    assert 0 < found["Modbus percent"] < 100
+    assert found["console mb"] > found["Modbus mb"] + 20
+
+
+@pytest.mark.long
+@pytest.mark.kills
+def test_a_gateway_without_its_broker_is_no_figure(tmp_path, monkeypatch):
+    monkeypatch.setattr(costs, "BROKER_PORT", 0)
+    with pytest.raises(RigError, match="MQTT does not work"):
+        costs.costs(tmp_path / "costs", PLAN, ["MQTT"])
