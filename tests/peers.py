@@ -260,6 +260,7 @@ class Broker:
         user = getpass.getuser()  # without it root becomes user mosquitto, who may not write in this folder
         path.write_text(
             f"user {user}\npersistence_location {self.folder}/\nlog_dest stderr\n"
+            "max_queued_messages 0\n"  # else it drops silently for a subscriber that is 1,000 behind
             f"listener {port} {self.host}\nallow_anonymous true\n{self._config}\n"
         )
         with self._log_path.open("ab") as log:

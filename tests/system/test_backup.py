@@ -43,7 +43,7 @@ def test_all_that_was_committed_is_delivered_from_a_backup(
     require("paho")
     plant = Plant(background, units=UNITS)
     plant.start()
-    with mosquitto(tmp_path, "max_queued_messages 0") as broker:
+    with mosquitto(tmp_path) as broker:
         first = PahoListener(broker.port, "plant/#", name="first")
         background.at_end.append(first.close)
         wire = Wire(background, broker.port)

@@ -20,7 +20,7 @@ from tests.system.wire import Wire, seeded_cuts
 DEVICES = 12
 MESSAGES_MIN = 10_000
 # The broker keeps the listener's session over a SIGKILL, and never drops for a listener that is behind.
-BROKER = "persistence true\nautosave_interval 3600\nmax_queued_messages 0\nmax_inflight_messages 200"
+BROKER = "persistence true\nautosave_interval 3600\nmax_inflight_messages 200"
 
 
 def site(plant: Plant, broker_port: int, **changes: Any) -> dict[str, Any]:

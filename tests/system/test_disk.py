@@ -92,7 +92,7 @@ def test_a_full_disk_pauses_and_loses_nothing(
     plant.start()
     ballast = small_disk / "ballast"
     ballast.write_bytes(bytes(2_300_000))
-    with mosquitto(tmp_path, "max_queued_messages 0") as broker:
+    with mosquitto(tmp_path) as broker:
         listener = PahoListener(broker.port, "plant/#")
         background.at_end.append(listener.close)
         wire = Wire(background, broker.port)

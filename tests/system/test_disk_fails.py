@@ -90,7 +90,7 @@ def test_a_disk_that_fails_stops_it_or_leaves_it_live(
     require("paho")
     plant = Plant(background, units=4)
     plant.start()
-    with mosquitto(tmp_path, "max_queued_messages 0") as broker:
+    with mosquitto(tmp_path) as broker:
         listener = PahoListener(broker.port, "plant/#")
         background.at_end.append(listener.close)
         wire = Wire(background, broker.port)

@@ -420,7 +420,7 @@ def test_a_reload_keeps_the_backlog_also_of_what_was_on_its_way(
     tmp_path: Path, background: Background, plant: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:
     require("paho")
-    with mosquitto(tmp_path, "max_queued_messages 0") as broker:
+    with mosquitto(tmp_path) as broker:
         listener = PahoListener(broker.port, "plant/#")
         background.at_end.append(listener.close)
         wire = Wire(background, broker.port)
@@ -462,7 +462,7 @@ def test_a_topic_that_changes_leaves_nothing_behind(
     tmp_path: Path, background: Background, plant: Plant, make_gateway: Callable[..., Gateway]
 ) -> None:
     require("paho")
-    with mosquitto(tmp_path, "max_queued_messages 0") as broker:
+    with mosquitto(tmp_path) as broker:
         listener = PahoListener(broker.port, "plant/#", "changed/#")
         background.at_end.append(listener.close)
         wire = Wire(background, broker.port)

@@ -143,7 +143,7 @@ def test_a_full_buffer_drops_the_oldest_and_counts_them(
     """eclipse-mosquitto/mosquitto#1593: a full queue drops the newest, silently. #2256: it stays stuck."""
     require("paho")
     plant = wide(background)
-    with mosquitto(tmp_path, "max_queued_messages 0") as broker:
+    with mosquitto(tmp_path) as broker:
         listener = PahoListener(broker.port, "plant/#")
         background.at_end.append(listener.close)
         wire = Wire(background, broker.port)
@@ -193,7 +193,7 @@ def test_a_full_buffer_that_is_thinned_covers_the_outage_and_says_what_is_missin
 ) -> None:
     require("paho")
     plant = wide(background)
-    with mosquitto(tmp_path, "max_queued_messages 0") as broker:
+    with mosquitto(tmp_path) as broker:
         listener = PahoListener(broker.port, "plant/#")
         background.at_end.append(listener.close)
         wire = Wire(background, broker.port)
@@ -298,7 +298,7 @@ def test_a_full_buffer_that_blocks_pauses_reading_and_goes_on_by_itself(
 ) -> None:
     require("paho")
     plant = wide(background)
-    with mosquitto(tmp_path, "max_queued_messages 0") as broker:
+    with mosquitto(tmp_path) as broker:
         listener = PahoListener(broker.port, "plant/#")
         background.at_end.append(listener.close)
         wire = Wire(background, broker.port)
@@ -424,7 +424,7 @@ def test_refused_credentials_are_said_once_and_nothing_is_lost(
     require("paho")
     passwords = tmp_path / "passwords"
     set_password(passwords, "gw", "old")
-    with mosquitto(tmp_path, "max_queued_messages 0") as broker:
+    with mosquitto(tmp_path) as broker:
         listener = PahoListener(broker.port, "plant/#", version=4)  # it stays in while the rules change
         background.at_end.append(listener.close)
         with_password = broker.folder / "mosquitto.conf"

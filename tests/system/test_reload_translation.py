@@ -29,7 +29,7 @@ AT_LEAST = 60  # values that wait behind a broker that is away
 def rig(tmp_path: Path, background: Background, plant: Plant, make_gateway: Callable[..., Gateway]) -> Any:
     """A gateway under load between a plant whose every value can be counted and a real broker."""
     require("paho")
-    with mosquitto(tmp_path, "max_queued_messages 0") as broker:
+    with mosquitto(tmp_path) as broker:
         listener = PahoListener(broker.port, "#")
         background.at_end.append(listener.close)
         wire = Wire(background, broker.port)
@@ -114,7 +114,7 @@ def test_ten_corrections_under_load_lose_no_value_and_no_link(
     require("paho")
     plant = Plant(background, units=DEVICES)
     plant.start()
-    with mosquitto(tmp_path, "max_queued_messages 0") as broker:
+    with mosquitto(tmp_path) as broker:
         listener = PahoListener(broker.port, "t0/#", "t1/#")
         background.at_end.append(listener.close)
         config = site({"plc": plant}, broker.port, scan={"fast": "10ms"})

@@ -36,7 +36,7 @@ def test_ten_minutes_of_slow_lines_without_a_drop_or_a_message_sent_twice(
     require("paho")
     plant = Plant(background, units=4)
     plant.start()
-    with mosquitto(tmp_path, "max_queued_messages 0\nmax_inflight_messages 0") as broker:
+    with mosquitto(tmp_path, "max_inflight_messages 0") as broker:
         listener = PahoListener(broker.port, "plant/#")
         background.at_end.append(listener.close)
         wires = {

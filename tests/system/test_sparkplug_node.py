@@ -24,7 +24,7 @@ from tests.uplink.sparkplug.node_peer import NodePeer, node_peer
 
 pytestmark = [pytest.mark.interop, pytest.mark.kills, pytest.mark.timeout(120)]
 
-BROKER: Final = "max_queued_messages 0\nmax_inflight_messages 0"  # never drops for a host that is behind
+BROKER: Final = "max_inflight_messages 0"
 STATE: Final = "spBv1.0/STATE/scada"
 REBIRTH: Final = {"name": "Node Control/Rebirth", "type": "Boolean", "value": True}
 

@@ -38,7 +38,7 @@ LANE: Final = Priority.NORMAL
 AIM_S: Final = 3.0  # how long an aim waits for its moment
 DRAIN_S: Final = 120.0  # at the end: for the backlog to go
 # The broker keeps the judge's session over a restart, and never drops for a judge that is behind.
-BROKER: Final = "persistence true\nautosave_interval 3600\nmax_queued_messages 0\nmax_inflight_messages 200"
+BROKER: Final = "persistence true\nautosave_interval 3600\nmax_inflight_messages 200"
 
 
 class Point(enum.Enum):
