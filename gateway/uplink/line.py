@@ -11,6 +11,7 @@ from typing import Final
 
 import msgspec
 
+from gateway.core.clock import NS_PER_S
 from gateway.uplink.bandwidth import BandwidthEstimate
 
 BEGIN_BYTES: Final = 4_096  # 4 s of a line of 8 kbit/s
@@ -106,17 +107,28 @@ class Line:
         read, self._read = mark.sent - self._read, mark.sent
         self.bandwidth.read(mark.sent, now_ns)
         took_ns = max(1, now_ns - mark.at_ns)
-        if took_ns < self._latency_ns or (
-            mark.under_way <= LEAST_BYTES and took_ns > self._latency_ns + QUEUE_NS
-        ):  # nothing was queued, and it took so long
-            self._latency_ns = self.bandwidth.latency_ns = took_ns
+        self._learn_latency(mark, took_ns)
         queue_ns = min(QUEUE_NS, max(QUEUE_NS_MIN, QUEUED_BYTES * took_ns // max(1, mark.under_way)))
+        fits = mark.under_way * (self._latency_ns + queue_ns) // took_ns
         if took_ns > self._latency_ns + queue_ns:
             if mark.at_ns >= self._narrowed_ns:
-                fits = mark.under_way * (self._latency_ns + queue_ns) // took_ns
                 self.window_bytes = max(LEAST_BYTES, min(self.window_bytes, fits))
                 self._narrowed_ns = now_ns
         elif took_ns < QUICK_NS or (self._was_full and took_ns < self._latency_ns + queue_ns // 2):
             self.window_bytes = min(MOST_BYTES, self.window_bytes + read)
+        elif self._was_full and queue_ns == QUEUE_NS:
+            # A line that got slow may also have got longer: then no round trip is ever that quick again.
+            self.window_bytes = max(self.window_bytes, min(fits, self.window_bytes + read))
         self._was_full = False
         return mark.at_ns
+
+    def _learn_latency(self, mark: _Mark, took_ns: int) -> None:
+        """Any round trip can show that it is shorter; only one with nothing queued that it is longer."""
+        latency_ns = min(self._latency_ns, took_ns)
+        if mark.under_way <= LEAST_BYTES:
+            known = self.bandwidth.now()
+            if took_ns > latency_ns + QUEUE_NS:
+                latency_ns = took_ns
+            elif known.is_exact:
+                latency_ns = max(latency_ns, took_ns - int(mark.under_way * NS_PER_S / known.bytes_per_s))
+        self._latency_ns = self.bandwidth.latency_ns = latency_ns

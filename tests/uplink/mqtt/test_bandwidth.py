@@ -76,6 +76,20 @@ def test_it_is_what_a_full_backlog_gets_ten_seconds_after_each_step(broker, qos,
     run(main())
 
 
+@pytest.mark.parametrize("latency_s", [0.1, 0.3, 0.35, 0.45, 0.5, 0.6, 1.0])
+def test_a_line_that_got_slower_and_longer_is_used_in_full(latency_s):
+    async def main():
+        async with Rig(Broker(), bits_per_s=UMTS[0], latency_s=LTE[1]) as rig:
+            task = asyncio.create_task(offer(rig))
+            await asyncio.sleep(2)
+            rig.line.bytes_per_s, rig.line.latency_s = 2_500, latency_s
+            await asyncio.sleep(90)
+            assert await carried(rig, 30) > 0.85 * 2_500
+            task.cancel()
+
+    run(main())
+
+
 def test_of_a_line_that_never_fills_it_is_said_what_it_carried_at_least():
     async def main():
         async with Rig(Broker(), bits_per_s=2_000_000, latency_s=0.05) as rig:
