@@ -108,7 +108,7 @@ class Lane:
         self._is_over = False  # a blocking cursor is at its limit
         self._is_save_due = False  # before the next batch
         self._is_changed = False  # cursors, since they were saved
-        self._is_precise = False  # whether they are saved with what is written anyway
+        self._is_precise = False  # whether one of them is saved more often
         self._saved_ns = 0  # monotonic
         self._saved_low: dict[str, Position] = {}
         self._data_end: Position = (0, 0)  # of the last data record
@@ -212,12 +212,12 @@ class Lane:
 
         The group is that of the last one: what came before is on disk no later.
         """
-        rest = batches
+        rest, along_ms = batches, self._settings.cursor_with_values_ms
         while rest:
             if self.log.is_roll_due():
                 self._roll(self.log.end)
                 self._delete_passed()
-            if self._is_save_due or (self._is_changed and self._is_precise and self._is_save_old()):
+            if self._is_save_due or (self._is_changed and self._is_save_old(along_ms)):
                 self._save()
             rest = rest[self._append_some(rest) :]
             offset = self._offset
@@ -328,7 +328,7 @@ class Lane:
         self.thinning.look_again()
         self._enforce()
         age_ns = now_ns - self._saved_ns
-        is_old = age_ns >= self._settings.cursor_save_ms * 1_000_000
+        is_old = self._is_save_old(self._settings.cursor_save_ms)
         is_sign_due = self.keeps_history and age_ns >= self._settings.mark_ms * 1_000_000
         if self._is_save_due or (self._is_changed and is_old and self._is_worth_saving()) or is_sign_due:
             self._save()
@@ -492,9 +492,10 @@ class Lane:
         body = codec.encode_note(BootsNote(self._boots.known))
         self.log.append(RecordType.BOOTS, self.log.end, 0, 0, body)
 
-    def _is_save_old(self) -> bool:
-        age_ns = self._clock.monotonic_ns() - self._saved_ns
-        return age_ns >= self._settings.precise_save_ms * 1_000_000
+    def _is_save_old(self, every_ms: int) -> bool:
+        if self._is_precise:
+            every_ms = self._settings.precise_save_ms
+        return self._clock.monotonic_ns() - self._saved_ns >= every_ms * 1_000_000
 
     def _save(self) -> None:
         """Cursors go into the log behind everything they speak of, so they never outlive it."""

@@ -18,8 +18,9 @@ class JournalSettings(msgspec.Struct, frozen=True, kw_only=True):
     segment_age_ms: int = 3_600_000  # a segment with data is sealed after this running time at the latest
     buffer_bytes_max: int = 8 << 20  # accepted and not yet on disk: above it the journal pushes back
     full_retry_ms: int = 1000  # how often a full disk is tried again
-    cursor_save_ms: int = 1000  # changed cursors are saved this often; a crash delivers so much again
-    precise_save_ms: int = 200  # the same of precise ones, while values are written that they go with
+    cursor_with_values_ms: int = 900  # changed cursors go to disk with values this often: no sync more
+    cursor_save_ms: int = 1000  # and by themselves after this time; a crash delivers so much again
+    precise_save_ms: int = 200  # instead of both, where a cursor is precise
     cursor_ranges_max: int = RANGES_MAX  # acknowledged ranges kept above a cursor's low mark
     mark_ms: int = 60_000  # how exact ages are
     compression: Compression = Compression.NONE

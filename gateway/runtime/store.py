@@ -35,7 +35,7 @@ _log = logging.getLogger("gateway.journal")
 
 HISTORY_SEGMENTS_MIN: Final = 32  # what is deleted at once is a small part of what may be kept
 LOW_MEMORY_BYTES: Final = 64 << 20  # of the machine: with less, nothing is held that can go to disk
-CURSOR_SAVE_MS: Final = 500  # below a second, so that each call of `maintain` saves: what a crash repeats
+CURSOR_SAVE_MS: Final = 1500  # above a second, so that scans of each second take cursors along
 
 
 class _NotKept:

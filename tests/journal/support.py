@@ -143,3 +143,11 @@ def numbers(records: list[Record]) -> list[tuple[int, int]]:
         assert record.batch.values == (record.position[1], record.position[0])
         assert (record.batch.epoch, record.batch.seq) == record.position
     return [record.position for record in records]
+
+
+def again(bench: Bench, **more: object) -> Bench:
+    return Bench(bench.disk, **({"clock": bench.clock} | more))  # type: ignore[arg-type]  # settings under test, mixed by name
+
+
+def up_to(epoch: int, count: int, first: int = 1) -> list[tuple[int, int]]:
+    return [(epoch, seq) for seq in range(first, count + 1)]
