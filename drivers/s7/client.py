@@ -10,6 +10,7 @@ import asyncio
 import contextlib
 import logging
 import struct
+from collections import Counter
 from collections.abc import AsyncIterator, Callable
 from typing import Any, Final
 
@@ -56,10 +57,12 @@ class _Protocol(S7Protocol):
 class S7Client(AsyncClient):
     """One request at a time, in the order of their coming. Each raises `Refusal` or `LinkError`."""
 
-    def __init__(self, timeout_s: float) -> None:
+    def __init__(self, timeout_s: float, counts: Counter[str]) -> None:
+        """`counts`: of requests, errors and timeouts, over all connections."""
         super().__init__()
         self.protocol = _Protocol()
         self._timeout_s: Final = timeout_s
+        self._counts: Final = counts
         self._turn: Final = asyncio.Lock()
         self._is_broken = False
 
@@ -97,19 +100,23 @@ class S7Client(AsyncClient):
             if self._is_broken:
                 raise LinkError("the connection was lost")
             sending()
+            self._counts["requests"] += 1
             self._is_broken = True  # also where this task is cancelled: half an answer may have been read
             try:
                 async with asyncio.timeout(self._timeout_s):
                     answer = await self._send_receive(request)
             except TimeoutError:
+                self._counts["timeouts"] += 1
                 raise LinkError(f"no answer within {self._timeout_s:g} s") from None
             except (S7Error, struct.error, LookupError, ValueError) as error:
+                self._counts["errors"] += 1
                 if not isinstance(error, S7ProtocolError) or not error.error_code:
                     raise LinkError(str(error)) from error
                 self._is_broken = False
                 advice = "allow PUT/GET access in the protection settings of the CPU"
                 raise Refusal(advice if error.error_code == _NOT_PERMITTED else str(error)) from error
             code = (answer["data"] or {}).get("return_code")
+            self._counts["errors"] += code != _SUCCESS
             if code is None:
                 raise LinkError("found an answer without a return code, expected one")
             self._is_broken = False
@@ -119,9 +126,9 @@ class S7Client(AsyncClient):
 
 
 @contextlib.asynccontextmanager
-async def connected(link: S7Link) -> AsyncIterator[S7Client]:
+async def connected(link: S7Link, counts: Counter[str]) -> AsyncIterator[S7Client]:
     """Raises `LinkError`."""
-    client = S7Client(link.timeout_ns / 1e9)
+    client = S7Client(link.timeout_ns / 1e9, counts)
     try:
         try:
             await client.connect(link.host.host, link.rack, link.slot, link.host.port)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections import Counter
 from itertools import count, repeat
 from typing import Final
 
@@ -25,6 +26,7 @@ from gateway.core.errors import LinkError
 from gateway.core.limit import judged
 from gateway.core.point import Layout, Value
 from gateway.core.ports import Sink
+from gateway.core.wire_counts import WireCounts
 
 COMMANDS, SELECTIONS = command_bounds("s7", "controllers")
 COMMANDS_AT_ONCE: Final = 16
@@ -46,10 +48,11 @@ class S7Driver(DeviceCommands[Target, None]):
         assert isinstance(link, S7Link)
         self._parts: Final = parts
         self._clock: Final = clock
+        self._counts: Final = Counter[str]()
         self._connection: Final = ClientConnection(
             parts.link.name,
             link.peer(),
-            lambda: connected(link),
+            lambda: connected(link, self._counts),
             clock=clock,
             backoff=backoff_of(link.reconnect),
         )
@@ -86,7 +89,9 @@ class S7Driver(DeviceCommands[Target, None]):
 
     def report(self, now_ns: int) -> LinkReport:  # noqa: ARG002 - as the contract has it
         """As `LinkDriver.report`."""
-        return self._polling.report(self._connection)
+        counts = self._counts
+        wire = WireCounts(requests=counts["requests"], errors=counts["errors"], timeouts=counts["timeouts"])
+        return self._polling.report(self._connection, wire)
 
     def offline_reason(self, device: str) -> str:  # noqa: ARG002 - all are one controller
         """As `LinkDriver.offline_reason`."""

@@ -118,4 +118,4 @@ def test_the_trial_shows_what_its_page_prints(kind: str, tmp_path: Path) -> None
 def test_the_readme_leads_to_the_trial_and_it_names_the_extra_that_it_needs(kind: str) -> None:
     assert f"(drivers/{kind}/README.md#try-it)" in (ROOT / "README.md").read_text()
     extras = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["optional-dependencies"]
-    assert (f"pip install 'edge-gateway[{kind}]'" in Trial(kind).text) is (kind in extras)
+    assert (f"pip install -e '.[{kind}]'" in Trial(kind).text) is (kind in extras)

@@ -33,7 +33,6 @@ from gateway.core.errors import LocalProtocolError
 from gateway.core.frames import FrameLog
 from gateway.core.session import Address
 
-OWED_MAX: Final = 256  # slaves that owe an answer at once: one for each address
 _WRITES: Final = frozenset({5, 6, 8, 15, 16, 21, 22})
 _PROBABLE_PDU_SIZE: Final = 64  # of an answer whose length the slave chooses, for the time it takes
 
@@ -99,7 +98,7 @@ class LineClientSession:
         self._framer: Final[Framer] = framer(mode, Hears.RESPONSES, self.counters)
         self._echo: Final = Echo(self.counters, is_expected=has_echo)
         self._pending: _Pending | None = None
-        self._owed: dict[int, _Owed] = {}  # at most OWED_MAX, by address
+        self._owed: dict[int, _Owed] = {}  # by address, so 256 at most
         self._clear_ns = 0  # nothing is sent before
         self._heard_ns = 0
         self._is_draining = False  # after a time-out: until the line was silent

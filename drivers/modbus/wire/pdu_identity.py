@@ -28,7 +28,6 @@ _INDIVIDUAL_FLAG: Final = 0x80  # of the conformity level
 _CONFORMITIES: Final = frozenset({0x01, 0x02, 0x03, 0x81, 0x82, 0x83})
 _HEAD_SIZE: Final = 7
 _ANSWER_HEAD_SIZE: Final = 4  # conformity level, more follows, next object id, number of objects
-_RUN: Final = 0xFF
 
 
 class ReadDeviceId(enum.IntEnum):

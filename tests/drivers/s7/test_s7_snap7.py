@@ -142,6 +142,8 @@ async def test_a_missing_address_costs_only_its_tag_and_comes_when_it_is_loaded(
         assert (await site.write("beyond", 1, within_s=-1)).startswith("expired")
         plc.ask("add DB11 2")
         await site.shows(later=0)
+        wire = site.driver.report(0).wire
+        assert wire.requests > wire.errors >= 3, "two addresses and a write were refused"
 
 
 @in_a_loop

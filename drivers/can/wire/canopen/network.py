@@ -8,7 +8,6 @@ from typing import Final
 NODE_MAX: Final = 127
 
 NMT: Final = 0x000  # identifiers; most of them are for one node, whose number is added
-SYNC: Final = 0x080
 EMERGENCY: Final = 0x080
 PDO_FIRST: Final = 0x180
 SDO_ANSWER: Final = 0x580
