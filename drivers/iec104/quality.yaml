@@ -103,10 +103,10 @@ controlled station:
   read, test command, end of initialisation: {status: done, proof: *served}
   clock synchronisation: {status: done, how: "refused, or confirmed without setting the gateway's clock", proof: *served}
   reset process: {status: done, how: "refused, or accepted with qualifier 1", proof: *served}
-  direct and selected commands of every type, confirmed with the result at the device: {status: done, proof: [tests/system/test_iec104_server.py, tests/drivers/iec104/test_iec104_controlled.py]}
-  time-out of a selection, deactivation, selections end with their connection: {status: done, proof: *served}
+  direct and selected commands of every type, confirmed with the result at the device: {status: done, proof: [tests/system/test_iec104_server.py, tests/drivers/iec104/test_iec104_controlled_commands.py]}
+  time-out of a selection, deactivation, selections end with their connection: {status: done, proof: &commands [tests/drivers/iec104/test_iec104_controlled_commands.py]}
   length of a pulse (QU), QL: {status: todo, why: "accepted and ignored: the configuration of the device decides"}
-  commands with an old time tag: {status: done, how: "refused; while the gateway's clock is not synchronised, all of them are", proof: *served}
+  commands with an old time tag: {status: done, how: "refused; while the gateway's clock is not synchronised, all of them are", proof: *commands}
   unknown type, cause, common address and object address: {status: done, proof: *served}
   floods, half-open connections, repeated reconnects, commands while data transfer is stopped: {status: done, proof: *served}
   which connection ends when two of a group are started: {status: todo, why: "the older one is closed. The text of the standard was not seen; lib60870 stops it and keeps it open"}

@@ -52,14 +52,14 @@ maps:
 reading:
   few requests, holes allowed or forbidden: {status: done, proof: [tests/drivers/modbus/test_planner.py]}
   values and atomic groups are never split: {status: done, proof: [tests/drivers/modbus/test_planner.py]}
-  refused addresses are found, remembered, and tried again later: {status: done, proof: [tests/drivers/modbus/test_scan.py, tests/drivers/modbus/test_driver.py]}
-  requests become shorter if a device refuses their length: {status: done, proof: [tests/drivers/modbus/test_driver.py]}
-  a quality for each exception: {status: done, proof: [tests/drivers/modbus/test_driver.py]}
+  refused addresses are found, remembered, and tried again later: {status: done, proof: [tests/drivers/modbus/test_scan.py, tests/drivers/modbus/test_driver_refusals.py]}
+  requests become shorter if a device refuses their length: {status: done, proof: [tests/drivers/modbus/test_driver_refusals.py]}
+  a quality for each exception: {status: done, proof: [tests/drivers/modbus/test_driver_refusals.py]}
   one connection to a host, more only if configured: {status: done, proof: [tests/config/test_cases_config.py, tests/drivers/modbus/test_transport.py]}
   several requests in flight: {status: done, proof: [tests/drivers/modbus/test_driver_schedule.py]}
   "`max_in_flight: auto`": {status: done, how: "with simulated devices that accept some requests at once, refuse them, or mix up their answers; no real device was tested", proof: [tests/drivers/modbus/test_parallel.py]}
   schedule without drift, overruns counted: {status: done, proof: [tests/drivers/modbus/test_driver_schedule.py]}
-  coils as bits of one number, in one request: {status: done, proof: [tests/drivers/modbus/test_values.py]}
+  coils as bits of one number, in one request: {status: done, proof: [tests/drivers/modbus/test_values.py, tests/drivers/modbus/test_values_in_blocks.py]}
 
 faults:
   strict matching, late answers counted: {status: done, proof: [tests/drivers/modbus/test_wire_client.py, tests/drivers/modbus/test_driver.py]}

@@ -38,10 +38,10 @@ node:
   devices that are lost and come back: {status: done, proof: [tests/uplink/sparkplug/test_sparkplug_uplink.py, tests/system/test_sparkplug_node.py]}
   seq and bdSeq wrap at 255: {status: done, proof: [tests/uplink/sparkplug/wire/test_sparkplug_node.py, tests/uplink/sparkplug/test_sparkplug_interop.py]}
   aliases stay the same: {status: done, proof: [tests/uplink/sparkplug/wire/test_sparkplug_node.py, tests/uplink/sparkplug/test_sparkplug_interop.py]}
-  rebirth on request: {status: done, proof: [tests/uplink/sparkplug/wire/test_sparkplug_node.py, tests/uplink/sparkplug/test_sparkplug_interop.py, tests/system/test_sparkplug_node.py]}
+  rebirth on request: {status: done, proof: [tests/uplink/sparkplug/wire/test_sparkplug_node_commands.py, tests/uplink/sparkplug/test_sparkplug_interop.py, tests/system/test_sparkplug_node.py]}
   STATE of the primary host: {status: done, proof: [tests/uplink/sparkplug/wire/test_sparkplug_node.py, tests/uplink/sparkplug/test_sparkplug_interop.py, tests/system/test_sparkplug_node.py]}
   STATE in the form of Sparkplug 2.2: {status: exempt, why: "its ONLINE has no timestamp, so an old message cannot be recognised"}
   metrics of the node itself (NDATA): {status: done, proof: [tests/uplink/sparkplug/wire/test_sparkplug_node.py, tests/uplink/sparkplug/test_sparkplug_uplink.py]}
-  DCMD sets tags that a rule allows, with all checks: {status: done, proof: [tests/uplink/sparkplug/wire/test_sparkplug_node.py, tests/system/test_sparkplug_node.py]}
+  DCMD sets tags that a rule allows, with all checks: {status: done, proof: [tests/uplink/sparkplug/wire/test_sparkplug_node_commands.py, tests/system/test_sparkplug_node.py]}
   renamed metrics, metrics in folders: {status: done, proof: [tests/uplink/sparkplug/wire/test_sparkplug_node.py, tests/system/test_sparkplug_node.py]}
   renamed devices: {status: todo, why: "in rules of this uplink, `rename` accepts only tags"}

@@ -25,6 +25,15 @@ devices:
       b: {at: "hr:1", type: int32}
       s: {at: "hr:10", type: uint16, scan: slow}
 """
+MAP = """
+links: {plc: {driver: modbus, host: 10.0.0.1, timeout: 200ms, attempts: 3, max_in_flight: %d}}
+scan: {normal: 1s}
+devices:
+  d:
+    link: plc
+    unit: 1
+    tags: {%s}
+"""
 LOST = (None, "bad/comm-lost")
 
 
@@ -382,198 +391,6 @@ def test_a_slow_scan_that_failed_is_tried_again_after_retry_and_not_at_its_next_
         assert rig.shown.points["d2/s"] == (7, "good")
 
     driven(SEVERAL, script, plc=plc)
-
-
-# --- refusals -----------------------------------------------------------------------------------------------
-
-MAP = """
-links: {plc: {driver: modbus, host: 10.0.0.1, timeout: 200ms, attempts: 3, max_in_flight: %d}}
-scan: {normal: 1s}
-devices:
-  d:
-    link: plc
-    unit: 1
-    tags: {%s}
-"""
-
-
-@pytest.mark.long
-def test_a_register_that_vanished_makes_that_tag_bad_in_the_same_scan_and_the_plan_remembers() -> None:
-    tags = ", ".join(f"t{n}: {{at: 'hr:{n}', type: uint16}}" for n in range(20))
-    plc = Plc()
-
-    async def script(rig: Rig) -> None:
-        await asyncio.sleep(3.5)
-        del plc.registers[1][13]
-        await asyncio.sleep(1)
-        bad = {point: shown for point, shown in rig.shown.points.items() if shown != (7, "good")}
-        assert bad == {"d/t13": (None, "bad/no-such-address")}
-        # In the very scan that met the refusal, and nothing else ever was bad:
-        assert {(p, t) for _at, p, _v, t in rig.shown.history if t != "good"} == {
-            ("d/t13", "bad/no-such-address")
-        }
-        assert rig.driver.devices["d"].reason == "d/t13: the device has no such address"
-        assert rig.driver.devices["d"].state == "degraded"
-        before = len(plc.asked)
-        await asyncio.sleep(3)
-        assert len(plc.asked) - before == 6  # two requests a scan, none of them refused
-        refused = rig.driver.session.counters.exceptions[2]
-        await asyncio.sleep(3600)
-        # It was good before: asked for again soon, then less and less often, and once a minute in the end.
-        assert 60 <= rig.driver.session.counters.exceptions[2] - refused <= 66
-        plc.registers[1][13] = 99
-        await asyncio.sleep(61)
-        assert rig.shown.points["d/t13"] == (99, "good")
-        assert rig.driver.devices["d"].state == "ok"
-        before = len(plc.asked)
-        await asyncio.sleep(10)
-        assert len(plc.asked) - before == 10  # one request a scan again
-
-    driven(MAP % (1, tags), script, plc=plc)
-
-
-def test_what_was_refused_is_asked_again_after_a_reconnect() -> None:
-    tags = ", ".join(f"t{n}: {{at: 'hr:{n}', type: uint16}}" for n in range(4))
-    plc = Plc()
-    del plc.registers[1][2]
-
-    async def script(rig: Rig) -> None:
-        await asyncio.sleep(3.5)
-        assert rig.shown.points["d/t2"] == (None, "bad/no-such-address")
-        plc.registers[1][2] = 5
-        plc.network.wire.reset()
-        await asyncio.sleep(5)
-        assert rig.shown.points["d/t2"] == (5, "good")
-
-    driven(MAP % (1, tags), script, plc=plc)
-
-
-@pytest.mark.parametrize("code", [1, 3])
-def test_exceptions_1_and_3_are_faults_of_the_map(code: int) -> None:
-    assert refused_with(code) == ("bad/config-fault", 1)
-
-
-@pytest.mark.parametrize("limit", [7, 16])
-def test_a_device_that_calls_too_many_registers_an_illegal_value_is_read_in_parts(limit: int) -> None:
-    tags = ", ".join(f"t{n}: {{at: 'hr:{n}', type: uint16}}" for n in range(40))
-    plc = Plc()
-
-    def few(device: Plc, request: Request) -> bytes:
-        if request[2][4] > limit:
-            return frame(request[0], 1, b"\x83\x03")
-        return Plc.answer(device, request)
-
-    plc.reply = few
-
-    async def script(rig: Rig) -> None:
-        await asyncio.sleep(9.5)
-        assert {text for _at, _p, _v, text in rig.shown.history} == {"good"}, "from the first scan on"
-        before = rig.driver.session.counters.exceptions[3]
-        asked = len(plc.asked)
-        await asyncio.sleep(10)
-        assert rig.driver.session.counters.exceptions[3] == before, "learned"
-        assert (len(plc.asked) - asked) // 10 <= 2 * -(-40 // limit)
-        assert rig.driver.devices["d"].state == "ok"
-
-    driven(MAP % (1, tags), script, plc=plc)
-
-
-@pytest.mark.long
-@pytest.mark.parametrize("code", [2, 3])
-def test_refusals_of_a_moment_do_not_cut_the_reads_of_a_device_for_ever(code: int) -> None:
-    tags = ", ".join(f"t{n}: {{at: 'hr:{n}', type: uint16}}" for n in range(40))
-    plc = Plc()
-    is_starting = [True]
-
-    def starting(device: Plc, request: Request) -> bytes:
-        if is_starting[0]:
-            return frame(request[0], 1, bytes((0x83, code)))
-        return Plc.answer(device, request)
-
-    plc.reply = starting
-
-    async def script(rig: Rig) -> None:
-        await asyncio.sleep(3.5)
-        is_starting[0] = False
-        await asyncio.sleep(3700)
-        assert set(rig.shown.points.values()) == {(7, "good")}
-        asked = len(plc.asked)
-        await asyncio.sleep(10)
-        assert len(plc.asked) - asked == 10, "one request a scan, as on the first day"
-
-    driven(MAP % (1, tags), script, plc=plc)
-
-
-def test_exception_4_is_a_failure_of_the_device() -> None:
-    assert refused_with(4) == ("bad/device-failure", 1)
-
-
-@pytest.mark.parametrize("code", [8, 99])
-def test_other_exceptions_too(code: int) -> None:
-    assert refused_with(code) == ("bad/device-failure", 1)
-
-
-@pytest.mark.parametrize("code", [5, 6])
-def test_exceptions_5_and_6_are_asked_again_within_the_attempts(code: int) -> None:
-    assert refused_with(code) == ("bad/device-failure", 3)
-
-
-@pytest.mark.parametrize("code", [10, 11])
-def test_exceptions_10_and_11_say_that_the_unit_behind_the_gateway_is_gone(code: int) -> None:
-    """As silence does: after all attempts, and for all its tags."""
-    assert refused_with(code, others=LOST) == ("bad/comm-lost", 3)
-
-
-def refused_with(code: int, *, others: tuple[int | None, str] = (7, "good")) -> tuple[str, int]:
-    """The quality of a tag whose block is refused, and how often it is asked for in a scan.
-
-    `others`: what the other block of the device shows meanwhile. After that all is well.
-    """
-    tags = "a: {at: 'hr:100', type: uint16}, b: {at: 'ir:0', type: uint16}"
-    plc = Plc()
-
-    def refuse(device: Plc, request: Request) -> bytes:
-        if request[2][0] == 4:
-            return frame(request[0], 1, bytes((0x84, code)))
-        return Plc.answer(device, request)
-
-    plc.reply = refuse
-
-    async def script(rig: Rig) -> None:
-        await asyncio.sleep(0.95)
-        asked.append(len(plc.requests(4)))
-        quality.append(rig.shown.points["d/b"][1])
-        assert rig.shown.points["d/a"] == others
-        device = rig.driver.devices["d"]
-        assert f"exception {code} (" in device.reason
-        plc.reply = Plc.answer
-        await asyncio.sleep(31)
-        assert rig.shown.points["d/b"] == (7, "good")
-        assert (device.reason, device.state) == ("", "ok")
-
-    asked: list[int] = []
-    quality: list[str] = []
-    driven(MAP % (1, tags), script, plc=plc)
-    return quality[0], asked[0]
-
-
-def test_busy_for_a_moment_costs_no_value() -> None:
-    plc = Plc()
-
-    def busy(device: Plc, request: Request) -> bytes:
-        if len(device.asked) % 3:
-            return frame(request[0], 1, bytes((request[2][0] | 0x80, 6)))
-        return Plc.answer(device, request)
-
-    plc.reply = busy
-
-    async def script(rig: Rig) -> None:
-        await asyncio.sleep(10)
-        assert {text for _at, _p, _v, text in rig.shown.history} == {"good"}
-        first = plc.times()[:3]
-        assert [at - first[0] for at in first] == [0, 100, 200]
-
-    driven(MAP % (1, "a: {at: 'hr:0', type: uint16}"), script, plc=plc)
 
 
 # --- faults of our own --------------------------------------------------------------------------------------

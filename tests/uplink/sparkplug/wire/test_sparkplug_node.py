@@ -2,134 +2,47 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-from zlib import crc32
-
 import msgspec
 import pytest
-from hypothesis import given, settings
-from hypothesis import strategies as st
 
 from gateway.core.batch import Batch
 from gateway.core.errors import LocalProtocolError
-from gateway.core.point import Layout, Point, ValueType
+from gateway.core.point import Layout, ValueType
 from gateway.uplink.sparkplug.wire import catalogue
-from gateway.uplink.sparkplug.wire.catalogue import ALIASES
-from gateway.uplink.sparkplug.wire.columns import BirthRow
 from gateway.uplink.sparkplug.wire.commands import (
-    FIELDS_MAX,
-    METRICS_MAX,
     PAYLOAD_BYTES_MAX,
     MetricCommand,
     MetricRefused,
 )
 from gateway.uplink.sparkplug.wire.node import (
-    REBIRTH_EVERY_NS,
     EdgeNode,
     HostOffline,
     Ignored,
-    Outgoing,
 )
 from gateway.uplink.sparkplug.wire.payload import (
-    DataSet,
     DataType,
     Metric,
-    Payload,
-    Template,
     decode_payload,
     encode_payload,
     value_of,
 )
 from gateway.uplink.sparkplug.wire.topics import Address, name_fault
-
-S = 1_000_000_000
-START_NS = 100 * S  # monotonic
-START_MS = 1_700_000_000_000
-NCMD = "spBv1.0/north/NCMD/gw1"
-DCMD = "spBv1.0/north/DCMD/gw1/"
-STATE = "spBv1.0/STATE/h1"
-SPEED, RUNNING, HOURS, NAME, RAW = (
-    crc32(name) % ALIASES
-    for name in (b"pump/speed", b"pump/running", b"pump/hours", b"valve/name", b"valve/raw")
+from tests.uplink.sparkplug.wire.node_life import (
+    DCMD,
+    HOURS,
+    LAYOUTS,
+    NCMD,
+    PUMP_FAST,
+    PUMP_SLOW,
+    SPEED,
+    START_MS,
+    STATE,
+    VALVE,
+    Life,
+    command,
+    known,
+    layout,
 )
-
-
-def layout(device: str, scan: str, *points: tuple[str, ValueType]) -> Layout:
-    made = [Point(device=device, tag=tag, type=kind) for tag, kind in points]
-    return Layout(device=device, scan=scan, points=made)
-
-
-PUMP_FAST = layout("pump", "fast", ("speed", ValueType.FLOAT), ("running", ValueType.BOOL))
-PUMP_SLOW = layout("pump", "slow", ("hours", ValueType.INT))
-VALVE = layout("valve", "fast", ("name", ValueType.STRING), ("raw", ValueType.BYTES))
-LAYOUTS = {PUMP_FAST: (0, 1), PUMP_SLOW: (0,), VALVE: (0, 1)}
-VALUES = {PUMP_FAST: (1.5, True), PUMP_SLOW: (7,), VALVE: ("v1", b"\x01")}
-
-
-def known(of: Layout) -> Iterable[BirthRow]:
-    return [BirthRow(column, value, 0, START_MS * 10**6) for column, value in enumerate(VALUES[of])]
-
-
-class Life:
-    """One node with a clock, and everything it sent."""
-
-    def __init__(self, *, primary_host: str | None = None) -> None:
-        self.node = EdgeNode(Address("north", "gw1"), primary_host=primary_host, layouts=LAYOUTS)
-        self.now_ns = START_NS
-        self.sent: list[tuple[str, Payload]] = []
-
-    @property
-    def now_ms(self) -> int:
-        return START_MS + (self.now_ns - START_NS) // 10**6
-
-    def connect(self, bd_seq: int = 0) -> Payload:
-        """Up to the answer to SUBSCRIBE; the will."""
-        topic, will = self.node.begin(bd_seq, self.now_ms)
-        assert topic == b"spBv1.0/north/NDEATH/gw1"
-        self.node.subscribed()
-        return decode_payload(will)
-
-    def be_born(self) -> list[tuple[str, Payload]]:
-        return self.take(*self.node.births(known, now_ns=self.now_ns, now_ms=self.now_ms))
-
-    def take(self, *outgoing: Outgoing | None) -> list[tuple[str, Payload]]:
-        taken = [(topic.decode(), decode_payload(data)) for topic, data in filter(None, outgoing)]
-        self.sent += taken
-        return taken
-
-    def data(self, of: Layout = PUMP_FAST, *, historical: bool = False) -> list[tuple[str, Payload]]:
-        batch = Batch(layout=of, values=VALUES[of], received_ns=START_MS * 10**6)
-        metrics = self.node.metrics(batch, historical=historical)
-        return self.take(self.node.data(of.device, metrics, now_ms=self.now_ms))
-
-    def hear(self, topic: str, payload: bytes, *, retained: bool = False) -> list[object]:
-        return list(self.node.receive(topic, payload, retained=retained, now_ns=self.now_ns))
-
-    def state(self, online: object, timestamp: object = START_MS) -> list[object]:
-        said = msgspec.json.encode({"online": online, "timestamp": timestamp})
-        return self.hear(STATE, said, retained=True)
-
-    def wait(self, ns: int) -> bool:
-        """Whether births are due then."""
-        self.now_ns += ns
-        self.node.on_deadline(self.now_ns)
-        return self.node.births_due
-
-
-def command(*metrics: Metric, timestamp: int | None = START_MS) -> bytes:
-    return encode_payload(Payload(timestamp=timestamp, metrics=list(metrics)))
-
-
-REBIRTH = command(Metric(name="Node Control/Rebirth", datatype=11, boolean_value=True))
-
-
-@pytest.fixture
-def alive() -> Life:
-    life = Life()
-    life.connect()
-    life.be_born()
-    return life
-
 
 # Births and deaths
 
@@ -384,167 +297,6 @@ def test_what_is_no_state_changes_nothing(payload: bytes) -> None:
     assert isinstance(event, Ignored)
     assert "expected" in event.reason
     assert life.node.waits_for
-
-
-# Commands
-
-
-def test_a_rebirth_starts_anew_with_the_same_bdseq(alive: Life) -> None:
-    """tck-id-operational-behavior-data-commands-rebirth-action-1, -2, -3"""
-    alive.data()
-    alive.now_ns += REBIRTH_EVERY_NS
-    assert alive.hear(NCMD, REBIRTH) == []
-    assert alive.node.births_due
-    with pytest.raises(LocalProtocolError, match="births that are due"):
-        alive.data()
-    (_, nbirth), *devices = alive.be_born()
-    assert (nbirth.seq, value_of(nbirth.metrics[0]), len(devices)) == (0, 0, 2)
-    assert alive.data()[0][1].seq == 3
-
-
-def test_rebirths_are_answered_once_a_second(alive: Life) -> None:
-    for _ in range(50):
-        assert alive.hear(NCMD, REBIRTH) == []
-    assert alive.node.deadline_ns() == START_NS + REBIRTH_EVERY_NS
-    assert not alive.wait(REBIRTH_EVERY_NS - 1)
-    assert alive.data()
-    assert alive.wait(1)
-    alive.be_born()
-    assert alive.node.deadline_ns() is None
-    assert not alive.wait(10 * REBIRTH_EVERY_NS)
-
-
-def test_a_host_that_goes_offline_while_a_rebirth_is_due_ends_the_connection() -> None:
-    life = Life(primary_host="h1")
-    life.connect()
-    life.state(True)
-    life.be_born()
-    life.now_ns += REBIRTH_EVERY_NS
-    life.hear(NCMD, REBIRTH)
-    assert life.state(False) == [HostOffline()]
-    assert not life.node.births_due
-
-
-def test_a_rebirth_before_the_birth_asks_for_nothing_new() -> None:
-    life = Life(primary_host="h1")
-    life.connect()
-    (event,) = life.hear(NCMD, REBIRTH)
-    assert isinstance(event, Ignored)
-    assert life.node.deadline_ns() is None
-
-
-@pytest.mark.parametrize(
-    "metric",
-    [
-        Metric(name="Node Control/Rebirth", datatype=11, boolean_value=False),
-        Metric(name="Node Control/Reboot", datatype=11, boolean_value=True),
-        Metric(name="Node Control/Rebirth", datatype=3, int_value=1),
-        Metric(alias=SPEED, datatype=11, boolean_value=True),
-    ],
-)
-def test_other_commands_to_the_node_are_refused(alive: Life, metric: Metric) -> None:
-    alive.now_ns += REBIRTH_EVERY_NS
-    (event,) = alive.hear(NCMD, command(metric))
-    assert isinstance(event, Ignored | MetricRefused)
-    assert "expected" in event.reason
-
-
-def test_a_retained_command_is_refused(alive: Life) -> None:
-    """tck-id-payloads-ncmd-retain, -dcmd-retain"""
-    alive.now_ns += REBIRTH_EVERY_NS
-    for topic in (NCMD, f"{DCMD}pump"):
-        (event,) = alive.hear(topic, REBIRTH, retained=True)
-        assert isinstance(event, Ignored)
-        assert "retained" in event.reason
-
-
-@pytest.mark.parametrize(
-    ("device", "metric", "tag", "value"),
-    [
-        ("pump", Metric(name="speed", datatype=10, double_value=2.5), "speed", 2.5),
-        ("pump", Metric(alias=SPEED, double_value=2.5), "speed", 2.5),
-        ("pump", Metric(alias=SPEED, datatype=9, float_value=0.5), "speed", 0.5),
-        ("pump", Metric(alias=SPEED, datatype=3, int_value=2**32 - 1), "speed", -1.0),
-        ("pump", Metric(name="running", alias=RUNNING, boolean_value=False), "running", False),
-        ("pump", Metric(name="hours", datatype=2, int_value=0), "hours", 0),
-        ("valve", Metric(name="name", datatype=14, string_value=""), "name", ""),
-        ("valve", Metric(alias=RAW, bytes_value=b"x"), "raw", b"x"),
-    ],
-)
-def test_a_command_sets_a_point(alive: Life, device: str, metric: Metric, tag: str, value: object) -> None:
-    (event,) = alive.hear(DCMD + device, command(metric))
-    assert event == MetricCommand(device, tag, value, START_MS)  # type: ignore[arg-type]  # a value, by the case
-    assert type(event.value) is type(value)  # type: ignore[attr-defined]  # compared right above
-
-
-@pytest.mark.parametrize(
-    ("metric", "reason"),
-    [
-        (Metric(name="sped", datatype=10, double_value=1.0), "found 'sped', expected a metric of pump"),
-        (Metric(alias=NAME, string_value="x"), f"found alias {NAME}, expected one of the birth of pump"),
-        (Metric(alias=99, double_value=1.0), "found alias 99"),
-        (Metric(name="hours", alias=SPEED, double_value=1.0), f"found alias {SPEED} of speed for hours"),
-        (Metric(datatype=10, double_value=1.0), "found a metric without name, expected a metric of pump"),
-        (Metric(name="hours", datatype=10, double_value=1.0), "found float (DOUBLE), expected int"),
-        (Metric(name="hours", datatype=11, boolean_value=True), "found bool (BOOLEAN), expected int"),
-        (Metric(name="running", datatype=3, int_value=1), "found int (INT32), expected bool"),
-        (Metric(name="speed", datatype=12, string_value="1"), "found str (STRING), expected float"),
-        (Metric(name="speed", datatype=8, long_value=2**53 + 1), "found int (UINT64), expected float"),
-        (Metric(name="speed", is_null=True), "found no value (DOUBLE), expected float"),
-        (Metric(name="speed", datatype=16, dataset_value=DataSet()), "found DataSet (DATA_SET)"),
-        (Metric(name="speed", datatype=19, template_value=Template()), "found Template (TEMPLATE)"),
-        (Metric(name="speed", datatype=10, int_value=1), "found int_value, expected double_value"),
-        (Metric(name="speed", datatype=77, int_value=1), "datatype 77"),
-    ],
-)
-def test_a_metric_that_sets_nothing_says_why(alive: Life, metric: Metric, reason: str) -> None:
-    (event,) = alive.hear(f"{DCMD}pump", command(metric))
-    assert isinstance(event, MetricRefused)
-    assert reason in event.reason
-
-
-def test_metrics_of_one_command_are_judged_one_by_one(alive: Life) -> None:
-    later = Metric(name="hours", datatype=4, long_value=1, timestamp=START_MS + 9)
-    events = alive.hear(f"{DCMD}pump", command(Metric(name="x"), later))
-    assert isinstance(events[0], MetricRefused)
-    assert events[1:] == [MetricCommand("pump", "hours", 1, START_MS + 9)]
-    (event,) = alive.hear(f"{DCMD}pump", command(Metric(alias=HOURS, long_value=1), timestamp=None))
-    assert event == MetricCommand("pump", "hours", 1, None)
-
-
-def test_a_command_has_bounds(alive: Life) -> None:
-    one = Metric(alias=HOURS, long_value=1)
-    assert len(alive.hear(f"{DCMD}pump", command(*[one] * METRICS_MAX))) == METRICS_MAX
-    for payload in (
-        command(*[one] * (METRICS_MAX + 1)),
-        command(),
-        b"\0" * (PAYLOAD_BYTES_MAX + 1),
-        b"\xff",
-        command(one) + b"\x38\x01" * FIELDS_MAX,
-    ):
-        (event,) = alive.hear(f"{DCMD}pump", payload)
-        assert isinstance(event, MetricRefused)
-
-
-TOPICS = [NCMD, STATE, f"{DCMD}pump", f"{DCMD}no", DCMD, "spBv1.0/north/DCMD/gw1", "x"]
-
-
-@settings(max_examples=200, deadline=None)
-@given(st.sampled_from(TOPICS), st.binary(max_size=80), st.booleans())
-def test_any_message_is_an_event_or_nothing(topic: str, payload: bytes, retained: bool) -> None:
-    life = Life(primary_host="h1")
-    life.connect()
-    life.state(True)
-    life.be_born()
-    for event in life.hear(topic, payload, retained=retained):
-        assert isinstance(event, Ignored | MetricRefused | MetricCommand)
-
-
-def test_commands_before_the_birth_they_refer_to_are_refused() -> None:
-    life = Life()
-    life.connect()
-    (event,) = life.hear(f"{DCMD}pump", command(Metric(alias=SPEED, double_value=1.0)))
-    assert event == MetricRefused("", "found it before the birth of pump, expected it after")
 
 
 # Other tags, and the node itself

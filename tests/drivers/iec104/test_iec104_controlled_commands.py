@@ -1,0 +1,128 @@
+"""The controlled station: what control centres command, through the whole gateway."""
+
+from __future__ import annotations
+
+import asyncio
+from pathlib import Path
+
+import pytest
+
+from drivers.iec104.timestamps import Zone
+from drivers.iec104.wire.elements import command
+from drivers.iec104.wire.terms import Cause, TypeId
+from tests.drivers.iec104.controlled import ControlledSite, Master
+from tests.drivers.iec104.test_iec104_controlled import CON, TERM, served
+
+
+def test_a_command_is_confirmed_once_the_device_has_it(tmp_path: Path) -> None:
+    async def work(site: ControlledSite, master: Master) -> None:
+        registers = site.plant.registers[1]
+        registers[20] = 0
+        master.switch(5001, 1)
+        await master.answer(TypeId.C_SC_NA_1, CON, TERM)
+        assert registers[20] & 1, "written before it was confirmed"
+        await master.rest(2.5)
+        master.switch(5001, 0)
+        await master.answer(TypeId.C_SC_NA_1, CON, TERM)
+        await master.rest(2.5)
+        registers[20] = 1
+        await master.rest(2.5)
+        causes = [one.cause for one in master.told if one.addresses == (1,)]
+        assert causes == [Cause.RETURN_REMOTE, Cause.SPONTANEOUS], "off by command, on by itself"
+        master.ask(TypeId.C_SE_NC_1, 12.5, 0, address=3)
+        await master.answer(TypeId.C_SE_NC_1, CON, TERM)
+        assert registers[22] == 125
+        master.ask(TypeId.C_SE_NC_1, 100.5, 0, address=3)
+        (refused,) = await master.answer(TypeId.C_SE_NC_1, CON)
+        assert refused.negative, "above the tag's max"
+        master.ask(TypeId.C_SE_NC_1, 1.5, 0, address=3, test=True)
+        (tested,) = await master.answer(TypeId.C_SE_NC_1, CON)
+        assert (tested.test, tested.negative, registers[22]) == (True, False, 125), "a test does nothing"
+        site.plant.silent.add(1)
+        master.switch(5001, 0)
+        (refused,) = await master.answer(TypeId.C_SC_NA_1, CON)
+        assert refused.negative, "nobody knows whether the device took it"
+        await master.rest(5)
+        assert not [one for one in master.told if one.cause == TERM]
+
+    served(tmp_path, work)
+
+
+def test_select_before_operate(tmp_path: Path) -> None:
+    async def work(site: ControlledSite, master: Master) -> None:
+        registers = site.plant.registers[1]
+
+        async def is_done(state: int, *, select: bool = False, cause: int = Cause.ACTIVATION) -> bool:
+            master.switch(2, state, select=select, double=True, cause=cause)
+            (back,) = await master.answer(TypeId.C_DC_NA_1, cause + 1)
+            return not back.negative
+
+        registers[21] = 0
+        assert not await is_done(2), "this one has to be selected"
+        assert await is_done(2, select=True)
+        assert registers[21] == 0
+        assert await is_done(2)
+        assert registers[21] == 2
+        assert not await is_done(1), "a selection is good for one execution"
+        assert await is_done(1, select=True)
+        assert not await is_done(2), "another value than was selected"
+        assert not await is_done(1), "which ended the selection"
+        assert await is_done(1, select=True)
+        assert await is_done(1, cause=Cause.DEACTIVATION)
+        assert not await is_done(1, cause=Cause.DEACTIVATION)
+        assert not await is_done(1)
+        assert await is_done(1, select=True)
+        await master.rest(6.5)
+        assert not await is_done(1), "too late"
+        assert registers[21] == 2
+        other = Master(site, "10.0.0.6")
+        await other.start()
+        other.switch(2, 1, select=True, double=True)
+        await other.answer(TypeId.C_DC_NA_1, CON)
+        await master.start_again()
+        assert not await is_done(1, select=True), "another client has selected it"
+        other.cut()
+        await master.rest(1)
+        assert await is_done(1, select=True), "its selection went with it"
+        assert await is_done(1)
+        assert registers[21] == 1
+        assert await is_done(2, select=True), "the gateway ends with a point selected"
+
+    served(tmp_path, work, server="select_timeout: 5s, clients: {one: 10.0.0.5, two: [10.0.0.6, 10.0.0.7]}")
+
+
+def test_commands_with_a_time_are_taken_where_our_clock_is_trusted(tmp_path: Path) -> None:
+    async def work(site: ControlledSite, master: Master) -> None:
+        site.clock.synchronised = False
+        master.ask(TypeId.C_SC_TA_1, command(1), Zone().write(site.clock.wall_ns()), address=5001)
+        (back,) = await master.answer(TypeId.C_SC_TA_1, CON)
+        assert not back.negative
+
+    served(tmp_path, work, server="command_age: 10s", unsynchronised="trust")
+
+
+def test_old_commands_are_refused(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+    async def work(site: ControlledSite, master: Master) -> None:
+        async def is_done(age_s: float, *, invalid: bool = False) -> bool:
+            time = bytearray(Zone().write(site.clock.wall_ns() - int(age_s * 1e9)))
+            time[2] |= 0x80 if invalid else 0
+            master.ask(TypeId.C_SC_TA_1, command(1), bytes(time), address=5001)
+            (back,) = await master.answer(TypeId.C_SC_TA_1, CON)
+            return not back.negative
+
+        assert await is_done(1)
+        assert not await is_done(11)
+        assert not await is_done(-11), "from the future"
+        assert not await is_done(1, invalid=True)
+        site.clock.synchronised = False
+        assert not await is_done(1), "nobody can tell how old it is"
+        reasons = [record.reason for record in caplog.records if "time is refused" in record.message]
+        assert reasons == ["it is 11 s old, `command_age` allows 10 s"], "once a minute"
+        site.clock.synchronised = True
+        await asyncio.sleep(61)
+        site.clock.synchronised = False
+        assert not await is_done(1)
+        reason = caplog.records[-1].reason
+        assert "unsynchronised: trust" in reason
+
+    served(tmp_path, work, server="command_age: 10s")

@@ -1,0 +1,104 @@
+"""An edge node with two devices in virtual time, and what hosts say to it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from zlib import crc32
+
+import msgspec
+
+from gateway.core.batch import Batch
+from gateway.core.point import Layout, Point, ValueType
+from gateway.uplink.sparkplug.wire.catalogue import ALIASES
+from gateway.uplink.sparkplug.wire.columns import BirthRow
+from gateway.uplink.sparkplug.wire.node import (
+    EdgeNode,
+    Outgoing,
+)
+from gateway.uplink.sparkplug.wire.payload import (
+    Metric,
+    Payload,
+    decode_payload,
+    encode_payload,
+)
+from gateway.uplink.sparkplug.wire.topics import Address
+
+S = 1_000_000_000
+START_NS = 100 * S  # monotonic
+START_MS = 1_700_000_000_000
+NCMD = "spBv1.0/north/NCMD/gw1"
+DCMD = "spBv1.0/north/DCMD/gw1/"
+STATE = "spBv1.0/STATE/h1"
+SPEED, RUNNING, HOURS, NAME, RAW = (
+    crc32(name) % ALIASES
+    for name in (b"pump/speed", b"pump/running", b"pump/hours", b"valve/name", b"valve/raw")
+)
+
+
+def layout(device: str, scan: str, *points: tuple[str, ValueType]) -> Layout:
+    made = [Point(device=device, tag=tag, type=kind) for tag, kind in points]
+    return Layout(device=device, scan=scan, points=made)
+
+
+PUMP_FAST = layout("pump", "fast", ("speed", ValueType.FLOAT), ("running", ValueType.BOOL))
+PUMP_SLOW = layout("pump", "slow", ("hours", ValueType.INT))
+VALVE = layout("valve", "fast", ("name", ValueType.STRING), ("raw", ValueType.BYTES))
+LAYOUTS = {PUMP_FAST: (0, 1), PUMP_SLOW: (0,), VALVE: (0, 1)}
+VALUES = {PUMP_FAST: (1.5, True), PUMP_SLOW: (7,), VALVE: ("v1", b"\x01")}
+
+
+def known(of: Layout) -> Iterable[BirthRow]:
+    return [BirthRow(column, value, 0, START_MS * 10**6) for column, value in enumerate(VALUES[of])]
+
+
+class Life:
+    """One node with a clock, and everything it sent."""
+
+    def __init__(self, *, primary_host: str | None = None) -> None:
+        self.node = EdgeNode(Address("north", "gw1"), primary_host=primary_host, layouts=LAYOUTS)
+        self.now_ns = START_NS
+        self.sent: list[tuple[str, Payload]] = []
+
+    @property
+    def now_ms(self) -> int:
+        return START_MS + (self.now_ns - START_NS) // 10**6
+
+    def connect(self, bd_seq: int = 0) -> Payload:
+        """Up to the answer to SUBSCRIBE; the will."""
+        topic, will = self.node.begin(bd_seq, self.now_ms)
+        assert topic == b"spBv1.0/north/NDEATH/gw1"
+        self.node.subscribed()
+        return decode_payload(will)
+
+    def be_born(self) -> list[tuple[str, Payload]]:
+        return self.take(*self.node.births(known, now_ns=self.now_ns, now_ms=self.now_ms))
+
+    def take(self, *outgoing: Outgoing | None) -> list[tuple[str, Payload]]:
+        taken = [(topic.decode(), decode_payload(data)) for topic, data in filter(None, outgoing)]
+        self.sent += taken
+        return taken
+
+    def data(self, of: Layout = PUMP_FAST, *, historical: bool = False) -> list[tuple[str, Payload]]:
+        batch = Batch(layout=of, values=VALUES[of], received_ns=START_MS * 10**6)
+        metrics = self.node.metrics(batch, historical=historical)
+        return self.take(self.node.data(of.device, metrics, now_ms=self.now_ms))
+
+    def hear(self, topic: str, payload: bytes, *, retained: bool = False) -> list[object]:
+        return list(self.node.receive(topic, payload, retained=retained, now_ns=self.now_ns))
+
+    def state(self, online: object, timestamp: object = START_MS) -> list[object]:
+        said = msgspec.json.encode({"online": online, "timestamp": timestamp})
+        return self.hear(STATE, said, retained=True)
+
+    def wait(self, ns: int) -> bool:
+        """Whether births are due then."""
+        self.now_ns += ns
+        self.node.on_deadline(self.now_ns)
+        return self.node.births_due
+
+
+def command(*metrics: Metric, timestamp: int | None = START_MS) -> bytes:
+    return encode_payload(Payload(timestamp=timestamp, metrics=list(metrics)))
+
+
+REBIRTH = command(Metric(name="Node Control/Rebirth", datatype=11, boolean_value=True))

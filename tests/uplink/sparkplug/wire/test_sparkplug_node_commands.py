@@ -1,0 +1,200 @@
+"""Commands to an edge node and its devices, by the numbered statements of Sparkplug 3.0."""
+
+from __future__ import annotations
+
+import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from gateway.core.errors import LocalProtocolError
+from gateway.uplink.sparkplug.wire.commands import (
+    FIELDS_MAX,
+    METRICS_MAX,
+    PAYLOAD_BYTES_MAX,
+    MetricCommand,
+    MetricRefused,
+)
+from gateway.uplink.sparkplug.wire.node import (
+    REBIRTH_EVERY_NS,
+    HostOffline,
+    Ignored,
+)
+from gateway.uplink.sparkplug.wire.payload import (
+    DataSet,
+    Metric,
+    Template,
+    value_of,
+)
+from tests.uplink.sparkplug.wire.node_life import (
+    DCMD,
+    HOURS,
+    NAME,
+    NCMD,
+    RAW,
+    REBIRTH,
+    RUNNING,
+    SPEED,
+    START_MS,
+    START_NS,
+    STATE,
+    Life,
+    command,
+)
+
+
+def test_a_rebirth_starts_anew_with_the_same_bdseq(alive: Life) -> None:
+    """tck-id-operational-behavior-data-commands-rebirth-action-1, -2, -3"""
+    alive.data()
+    alive.now_ns += REBIRTH_EVERY_NS
+    assert alive.hear(NCMD, REBIRTH) == []
+    assert alive.node.births_due
+    with pytest.raises(LocalProtocolError, match="births that are due"):
+        alive.data()
+    (_, nbirth), *devices = alive.be_born()
+    assert (nbirth.seq, value_of(nbirth.metrics[0]), len(devices)) == (0, 0, 2)
+    assert alive.data()[0][1].seq == 3
+
+
+def test_rebirths_are_answered_once_a_second(alive: Life) -> None:
+    for _ in range(50):
+        assert alive.hear(NCMD, REBIRTH) == []
+    assert alive.node.deadline_ns() == START_NS + REBIRTH_EVERY_NS
+    assert not alive.wait(REBIRTH_EVERY_NS - 1)
+    assert alive.data()
+    assert alive.wait(1)
+    alive.be_born()
+    assert alive.node.deadline_ns() is None
+    assert not alive.wait(10 * REBIRTH_EVERY_NS)
+
+
+def test_a_host_that_goes_offline_while_a_rebirth_is_due_ends_the_connection() -> None:
+    life = Life(primary_host="h1")
+    life.connect()
+    life.state(True)
+    life.be_born()
+    life.now_ns += REBIRTH_EVERY_NS
+    life.hear(NCMD, REBIRTH)
+    assert life.state(False) == [HostOffline()]
+    assert not life.node.births_due
+
+
+def test_a_rebirth_before_the_birth_asks_for_nothing_new() -> None:
+    life = Life(primary_host="h1")
+    life.connect()
+    (event,) = life.hear(NCMD, REBIRTH)
+    assert isinstance(event, Ignored)
+    assert life.node.deadline_ns() is None
+
+
+@pytest.mark.parametrize(
+    "metric",
+    [
+        Metric(name="Node Control/Rebirth", datatype=11, boolean_value=False),
+        Metric(name="Node Control/Reboot", datatype=11, boolean_value=True),
+        Metric(name="Node Control/Rebirth", datatype=3, int_value=1),
+        Metric(alias=SPEED, datatype=11, boolean_value=True),
+    ],
+)
+def test_other_commands_to_the_node_are_refused(alive: Life, metric: Metric) -> None:
+    alive.now_ns += REBIRTH_EVERY_NS
+    (event,) = alive.hear(NCMD, command(metric))
+    assert isinstance(event, Ignored | MetricRefused)
+    assert "expected" in event.reason
+
+
+def test_a_retained_command_is_refused(alive: Life) -> None:
+    """tck-id-payloads-ncmd-retain, -dcmd-retain"""
+    alive.now_ns += REBIRTH_EVERY_NS
+    for topic in (NCMD, f"{DCMD}pump"):
+        (event,) = alive.hear(topic, REBIRTH, retained=True)
+        assert isinstance(event, Ignored)
+        assert "retained" in event.reason
+
+
+@pytest.mark.parametrize(
+    ("device", "metric", "tag", "value"),
+    [
+        ("pump", Metric(name="speed", datatype=10, double_value=2.5), "speed", 2.5),
+        ("pump", Metric(alias=SPEED, double_value=2.5), "speed", 2.5),
+        ("pump", Metric(alias=SPEED, datatype=9, float_value=0.5), "speed", 0.5),
+        ("pump", Metric(alias=SPEED, datatype=3, int_value=2**32 - 1), "speed", -1.0),
+        ("pump", Metric(name="running", alias=RUNNING, boolean_value=False), "running", False),
+        ("pump", Metric(name="hours", datatype=2, int_value=0), "hours", 0),
+        ("valve", Metric(name="name", datatype=14, string_value=""), "name", ""),
+        ("valve", Metric(alias=RAW, bytes_value=b"x"), "raw", b"x"),
+    ],
+)
+def test_a_command_sets_a_point(alive: Life, device: str, metric: Metric, tag: str, value: object) -> None:
+    (event,) = alive.hear(DCMD + device, command(metric))
+    assert event == MetricCommand(device, tag, value, START_MS)  # type: ignore[arg-type]  # a value, by the case
+    assert type(event.value) is type(value)  # type: ignore[attr-defined]  # compared right above
+
+
+@pytest.mark.parametrize(
+    ("metric", "reason"),
+    [
+        (Metric(name="sped", datatype=10, double_value=1.0), "found 'sped', expected a metric of pump"),
+        (Metric(alias=NAME, string_value="x"), f"found alias {NAME}, expected one of the birth of pump"),
+        (Metric(alias=99, double_value=1.0), "found alias 99"),
+        (Metric(name="hours", alias=SPEED, double_value=1.0), f"found alias {SPEED} of speed for hours"),
+        (Metric(datatype=10, double_value=1.0), "found a metric without name, expected a metric of pump"),
+        (Metric(name="hours", datatype=10, double_value=1.0), "found float (DOUBLE), expected int"),
+        (Metric(name="hours", datatype=11, boolean_value=True), "found bool (BOOLEAN), expected int"),
+        (Metric(name="running", datatype=3, int_value=1), "found int (INT32), expected bool"),
+        (Metric(name="speed", datatype=12, string_value="1"), "found str (STRING), expected float"),
+        (Metric(name="speed", datatype=8, long_value=2**53 + 1), "found int (UINT64), expected float"),
+        (Metric(name="speed", is_null=True), "found no value (DOUBLE), expected float"),
+        (Metric(name="speed", datatype=16, dataset_value=DataSet()), "found DataSet (DATA_SET)"),
+        (Metric(name="speed", datatype=19, template_value=Template()), "found Template (TEMPLATE)"),
+        (Metric(name="speed", datatype=10, int_value=1), "found int_value, expected double_value"),
+        (Metric(name="speed", datatype=77, int_value=1), "datatype 77"),
+    ],
+)
+def test_a_metric_that_sets_nothing_says_why(alive: Life, metric: Metric, reason: str) -> None:
+    (event,) = alive.hear(f"{DCMD}pump", command(metric))
+    assert isinstance(event, MetricRefused)
+    assert reason in event.reason
+
+
+def test_metrics_of_one_command_are_judged_one_by_one(alive: Life) -> None:
+    later = Metric(name="hours", datatype=4, long_value=1, timestamp=START_MS + 9)
+    events = alive.hear(f"{DCMD}pump", command(Metric(name="x"), later))
+    assert isinstance(events[0], MetricRefused)
+    assert events[1:] == [MetricCommand("pump", "hours", 1, START_MS + 9)]
+    (event,) = alive.hear(f"{DCMD}pump", command(Metric(alias=HOURS, long_value=1), timestamp=None))
+    assert event == MetricCommand("pump", "hours", 1, None)
+
+
+def test_a_command_has_bounds(alive: Life) -> None:
+    one = Metric(alias=HOURS, long_value=1)
+    assert len(alive.hear(f"{DCMD}pump", command(*[one] * METRICS_MAX))) == METRICS_MAX
+    for payload in (
+        command(*[one] * (METRICS_MAX + 1)),
+        command(),
+        b"\0" * (PAYLOAD_BYTES_MAX + 1),
+        b"\xff",
+        command(one) + b"\x38\x01" * FIELDS_MAX,
+    ):
+        (event,) = alive.hear(f"{DCMD}pump", payload)
+        assert isinstance(event, MetricRefused)
+
+
+TOPICS = [NCMD, STATE, f"{DCMD}pump", f"{DCMD}no", DCMD, "spBv1.0/north/DCMD/gw1", "x"]
+
+
+@settings(max_examples=200, deadline=None)
+@given(st.sampled_from(TOPICS), st.binary(max_size=80), st.booleans())
+def test_any_message_is_an_event_or_nothing(topic: str, payload: bytes, retained: bool) -> None:
+    life = Life(primary_host="h1")
+    life.connect()
+    life.state(True)
+    life.be_born()
+    for event in life.hear(topic, payload, retained=retained):
+        assert isinstance(event, Ignored | MetricRefused | MetricCommand)
+
+
+def test_commands_before_the_birth_they_refer_to_are_refused() -> None:
+    life = Life()
+    life.connect()
+    (event,) = life.hear(f"{DCMD}pump", command(Metric(alias=SPEED, double_value=1.0)))
+    assert event == MetricRefused("", "found it before the birth of pump, expected it after")
