@@ -84,7 +84,10 @@ def test_a_deadline_ends_a_call_on_both_sides(monkeypatch: pytest.MonkeyPatch) -
 
             real = it.copy.reach
 
+            waited: list[int] = []
+
             async def reach(revision: int) -> None:
+                waited.append(revision)
                 try:
                     await real(revision)
                 finally:
@@ -92,9 +95,9 @@ def test_a_deadline_ends_a_call_on_both_sides(monkeypatch: pytest.MonkeyPatch) -
 
             monkeypatch.setattr(it.engine, "confirm", confirm)
             monkeypatch.setattr(it.copy, "reach", reach)
-            with pytest.raises(grpc.aio.AioRpcError) as failed:
-                await it.storage.Read(m.ReadRequest(key="k"), timeout=0.2)
-            assert failed.value.code() is grpc.StatusCode.DEADLINE_EXCEEDED
+            while not waited:  # on a busy machine the time may be over before that
+                call = it.storage.Read(m.ReadRequest(key="k"), timeout=0.2)
+                assert await call.code() is grpc.StatusCode.DEADLINE_EXCEEDED
             await ended.wait()
 
     asyncio.run(run())

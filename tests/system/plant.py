@@ -9,6 +9,7 @@ from typing import Any, Final
 from drivers.modbus.wire.pdu import ExceptionCode, Table
 from drivers.modbus.wire.respond import Responder
 from drivers.modbus.wire.server import ServerSession
+from gateway.demo.ports import free_port
 from tests.system.waiting import LOOPBACK, Background
 
 VALUES: Final = 6  # derived registers beside the counter
@@ -43,7 +44,7 @@ class Plant:
         self.accepted = 0
         self._background = background
         self._server: asyncio.Server | None = None
-        self.port = 0
+        self.port = free_port()  # nobody else's while it is stopped
         background.at_end.append(self.stop)
 
     @property
@@ -52,13 +53,12 @@ class Plant:
         return self._server is None
 
     def start(self) -> None:
-        """Listen, on the same port as before where there was one."""
+        """Listen, on the same port each time."""
 
         async def listen() -> None:
             self._server = await self._background.loop.create_server(
                 lambda: _PlantConnection(self), LOOPBACK, self.port
             )
-            self.port = self._server.sockets[0].getsockname()[1]
 
         self._background.call(listen())
 

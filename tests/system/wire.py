@@ -8,6 +8,7 @@ from collections import deque
 from collections.abc import Callable
 from typing import Any, Final
 
+from gateway.demo.ports import free_port
 from tests.system.waiting import LOOPBACK, Background
 
 
@@ -18,7 +19,7 @@ class Wire:
     """
 
     def __init__(self, background: Background, target: int) -> None:
-        self.port = 0
+        self.port = free_port()  # nobody else's while it is stopped
         self.cut_after: Callable[[], int | None] = lambda: None
         self.cuts = 0
         self.connections: Final[set[_Side]] = set()
@@ -32,13 +33,12 @@ class Wire:
         background.at_end.append(self.stop)
 
     def start(self) -> None:
-        """Listen, on the same port as before where there was one."""
+        """Listen, on the same port each time."""
 
         async def listen() -> None:
             self._server = await self._background.loop.create_server(
                 lambda: _Side(self, None), LOOPBACK, self.port
             )
-            self.port = self._server.sockets[0].getsockname()[1]
 
         self._background.call(listen())
 

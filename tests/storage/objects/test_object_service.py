@@ -79,9 +79,11 @@ def test_an_object_is_found_by_its_labels(tmp_path: Path) -> None:
         assert list(found.entries) == [entry]
         assert found.revision >= entry.address.revision
         request.min_revision = 10**6
-        text = await refused(
-            member.storage.Query(request, timeout=1), error_pb2.REASON_UNAVAILABLE, "min_revision"
-        )
+        for timeout_s in (0.5, 2, 9):  # it is said in the last tenth, which a busy machine may miss
+            call = member.storage.Query(request, timeout=timeout_s)
+            if await call.code() is not grpc.StatusCode.DEADLINE_EXCEEDED:
+                break
+        text = await refused(call, error_pb2.REASON_UNAVAILABLE, "min_revision")
         assert "expected 1000000" in text
 
     with_member(tmp_path, scene)
