@@ -353,10 +353,8 @@ def test_a_refused_topic_is_set_aside_and_the_rest_flows(
         gateway = make_gateway(site(plant, broker.port))
         gateway.start()
         until(lambda: len(listener.on("plant/d2")) > 20, "values of the other device")
-        status = until(
-            lambda: gateway.uplink() if gateway.uplink()["quarantined_total"] > 5 else None, "refusals"
-        )
-        assert status["backlog"] < 50
+        until(lambda: gateway.uplink()["quarantined_total"] > 20, "refusals")
+        until(lambda: gateway.uplink()["backlog"] < 10, "what is refused to leave the backlog")
         assert not listener.on("plant/d1")
         check_rows(rows(listener, "plant/d2"), unit=2, plant=plant)
         assert gateway.stop()[0] == 0
