@@ -167,7 +167,10 @@ class DicomDestination(TlsKeys, DestinationModel):
     )
     calling: Title = Field("GATEWAY", description="AE title of the gateway, as the archive knows it.")
     timeout_ns: Annotated[int, Duration("1s", "1h")] = Field(
-        "60s", validate_default=True, alias="timeout", description="Longest wait for an answer."
+        "60s",
+        validate_default=True,
+        alias="timeout",
+        description="Longest wait for an answer, or for the archive to read on.",
     )
     commit: bool = Field(
         False,

@@ -17,6 +17,7 @@ as a server:
 
 as a caller:
   C-STORE, with each object in its own transfer syntax: {status: done, proof: *peers}
+  large objects to an archive that reads slowly, or no more: {status: done, proof: [tests/drivers/dicom/test_dicom_slow_archive.py]}
   storage commitment, reported on the same association or a new one: {status: done, proof: *peers}
   storage commitment hours later, while the next objects are sent: {status: done, proof: *peers}
   C-MOVE and C-GET with C-CANCEL, for orders, requests and by hand: {status: done, proof: *peers}

@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from pydicom.dataset import Dataset
 from pydicom.filereader import dcmread, read_file_meta_info
-from pynetdicom import AE, evt
+from pynetdicom import evt
 from pynetdicom.association import Association
 from pynetdicom.dimse_primitives import C_MOVE
 from pynetdicom.presentation import build_context
@@ -18,6 +18,7 @@ from drivers.dicom.child.associating import SENDS_AT_ONCE, tls_arguments
 from drivers.dicom.child.callers import caller_of
 from drivers.dicom.child.channel import Channel, Message
 from drivers.dicom.child.sending import is_accepted
+from drivers.dicom.child.waiting import WaitingAE
 from drivers.dicom.index import INDEXED, LEVELS, ObjectIndex, missing
 from drivers.dicom.rights import Rights
 from drivers.dicom.wire.terms import (
@@ -159,7 +160,7 @@ class StoredObject(Dataset):
         self.SOPInstanceUID = instance  # by which the library names what failed
 
 
-class ArchiveAE(AE):
+class ArchiveAE(WaitingAE):
     """Its associations send `StoredObject` from the disk, and are encrypted where those of callers are."""
 
     def __init__(self, ae_title: str, tls: dict[str, str] | None) -> None:

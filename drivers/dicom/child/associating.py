@@ -21,6 +21,7 @@ def send_at_once(connection: socket.socket) -> None:
 def _connected(event: evt.Event) -> None:
     transport: Any = event.assoc.dul.socket
     send_at_once(transport.socket)
+    transport.socket.settimeout(event.assoc.network_timeout)  # else for ever, where the peer reads no more
 
 
 SENDS_AT_ONCE: Final[tuple[Any, Any]] = (evt.EVT_CONN_OPEN, _connected)

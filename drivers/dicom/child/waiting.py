@@ -15,11 +15,14 @@ from typing import Any, Final, cast
 
 from pynetdicom import AE
 from pynetdicom.association import Association
+from pynetdicom.dimse import DIMSEServiceProvider
 from pynetdicom.dul import DULServiceProvider
+from pynetdicom.pdu_primitives import P_DATA
 from pynetdicom.transport import AddressInformation, AssociationSocket
 
 WAIT_S: Final = 0.1  # then a thread looks whether the association is over
 PDU_BYTES_MAX: Final = 4 << 20  # much more than we ask for
+QUEUED_BYTES_MAX: Final = 1 << 20  # of an object that is sent; the library would read all of it ahead
 
 
 class Checkpoint(threading.Event):
@@ -100,6 +103,13 @@ class WaitingSocket(AssociationSocket):
                 one.close()
 
 
+class _ShortPdus(DIMSEServiceProvider):
+    @property
+    def maximum_pdu_size(self) -> int:
+        """For a peer that takes any length (0), the library would make one of the whole object."""
+        return min(super().maximum_pdu_size or QUEUED_BYTES_MAX, QUEUED_BYTES_MAX)
+
+
 class WaitingUpperLayer(DULServiceProvider):
     """Reads and writes the PDUs of an association, and wakes whoever has something to do then."""
 
@@ -109,11 +119,20 @@ class WaitingUpperLayer(DULServiceProvider):
         self._checkpoint: Final = Checkpoint()
         self._checkpoint.set()
         association.dul, association._reactor_checkpoint = self, self._checkpoint  # noqa: SLF001
+        association.dimse = _ShortPdus(association)
         association.acse_timeout = association.ae.acse_timeout  # these set its timers
         association.network_timeout = association.ae.network_timeout
 
     def send_pdu(self, primitive: Any) -> None:
-        """As the library's."""
+        """As the library's. Data waits until the peer has taken what went before."""
+        if isinstance(primitive, P_DATA):
+            size = sum(len(value) for _, value in primitive.presentation_data_value_list)
+            waiting = self.to_provider_queue
+            with waiting.not_full:
+                while len(waiting.queue) * size > QUEUED_BYTES_MAX:
+                    if not self.is_alive():
+                        return  # the association is lost, which the sender hears instead of an answer
+                    waiting.not_full.wait(WAIT_S)
         super().send_pdu(primitive)
         cast("WaitingSocket", self.socket).wake()
 

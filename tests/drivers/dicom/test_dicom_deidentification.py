@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import random
 import tracemalloc
 import warnings
 from pathlib import Path
@@ -31,6 +32,13 @@ PLANTED: dict[str, Any] = {
     "OB": b"PLANTED!", "UN": b"PLANTED!", "US": 0x7777,
 }  # fmt: skip
 TRACES = (b"planted", b"paula", b"197707", b"070707", b"77777", b"7777.7", b"077y", b"\x77\x77")
+
+
+@pytest.fixture(autouse=True)
+def seeded_secrets(monkeypatch: pytest.MonkeyPatch) -> None:
+    """With any other, a new UID may have the digits of a trace by chance."""
+    seeded = random.Random(1)
+    monkeypatch.setattr("secrets.token_hex", lambda size: seeded.randbytes(size).hex())
 
 
 def clean(source: Path, folder: Path) -> Dataset:

@@ -1,0 +1,75 @@
+"""A large object and an archive that reads slowly, or no more."""
+
+from __future__ import annotations
+
+import contextlib
+import threading
+import time
+import tracemalloc
+
+import pytest
+from pynetdicom import AE, _config, evt
+from pynetdicom.sop_class import CTImageStorage
+
+from drivers.dicom.child.sending import Sending
+from tests.drivers.dicom.peers import enlarge, images
+from tests.patience import patience
+
+pytestmark = pytest.mark.filterwarnings("ignore")
+SIZE = 40_000_000
+
+
+@pytest.fixture
+def large(tmp_path, monkeypatch):
+    monkeypatch.setattr(_config, "STORE_RECV_CHUNKED_DATASET", True)
+    monkeypatch.setattr(_config, "STORE_SEND_CHUNKED_DATASET", False)  # to be put back
+    enlarge(next(one for one in images() if one.name == "CT_small.dcm"), tmp_path / "large.dcm", SIZE)
+    return {"path": str(tmp_path / "large.dcm"), "transaction": ""}
+
+
+@contextlib.contextmanager
+def sending_to_archive(after_each_pdu, *, timeout_s, pdu_bytes=131_072):
+    archive = AE()
+    archive.add_supported_context(CTImageStorage)
+    archive.maximum_pdu_size = pdu_bytes
+    handlers = [(evt.EVT_C_STORE, lambda _: 0), (evt.EVT_DATA_RECV, lambda event: after_each_pdu(event.data))]
+    server = archive.start_server(("127.0.0.1", 0), block=False, evt_handlers=handlers)
+    settings = {"host": "127.0.0.1", "port": server.server_address[1], "called": "ARCHIVE", "calling": "GW"}
+    settings |= {"timeout_s": timeout_s, "idle_s": 0.01, "tls": None, "commit": False, "deidentify": False}
+    try:
+        yield Sending(settings, lambda _: None)
+    finally:
+        archive.shutdown()
+
+
+@pytest.mark.parametrize("pdu_bytes", [131_072, 0])  # 0: of any length (PS3.8, D.1)
+def test_it_is_read_from_the_disk_as_fast_as_the_archive_takes_it(large, pdu_bytes):
+    def slowly(pdu):
+        time.sleep(len(pdu) / SIZE)
+
+    with sending_to_archive(slowly, timeout_s=patience(20), pdu_bytes=pdu_bytes) as sending:
+        tracemalloc.start()
+        try:
+            assert sending.send(large) == {"status": 0}
+            assert tracemalloc.get_traced_memory()[1] < SIZE / 3
+        finally:
+            tracemalloc.stop()
+
+
+@pytest.mark.long
+def test_it_may_take_longer_than_the_timeout(large):
+    timeout_s = patience(1)
+    with sending_to_archive(
+        lambda pdu: time.sleep(2 * timeout_s * len(pdu) / SIZE), timeout_s=timeout_s
+    ) as one:
+        assert one.send(large) == {"status": 0}
+
+
+@pytest.mark.long
+def test_an_archive_that_reads_no_more_is_given_up(large):
+    over = threading.Event()
+    with sending_to_archive(lambda pdu: len(pdu) > 100_000 and over.wait(), timeout_s=patience(1)) as sending:
+        try:
+            assert sending.send(large) == {"lost": "the association was lost before the archive answered"}
+        finally:
+            over.set()
