@@ -33,6 +33,7 @@ ROOT: Final = Path(__file__).resolve().parent.parent
 LOOPBACK: Final = "127.0.0.1"
 READY_S: Final = 10.0  # real seconds a peer gets to answer its first handshake
 STOP_S: Final = 10.0  # and to end after SIGTERM
+QUEUED_MAX: Final = 10_000_000  # for a subscriber that lags: beyond its 1,000 mosquitto drops silently
 PORT_TRIES: Final = 5  # another process may take a port between the kernel naming it and the peer binding it
 
 
@@ -260,7 +261,7 @@ class Broker:
         user = getpass.getuser()  # without it root becomes user mosquitto, who may not write in this folder
         path.write_text(
             f"user {user}\npersistence_location {self.folder}/\nlog_dest stderr\n"
-            "max_queued_messages 0\n"  # else it drops silently for a subscriber that is 1,000 behind
+            f"max_queued_messages {QUEUED_MAX}\n"
             f"listener {port} {self.host}\nallow_anonymous true\n{self._config}\n"
         )
         with self._log_path.open("ab") as log:

@@ -190,7 +190,7 @@ async def test_a_controller_that_answers_wrongly_is_lost_and_comes_back(plc, tmp
     def change(request, answer):
         return spoil(answer) if is_spoiled and function_of(request) == 4 else answer
 
-    tags, timeout = {"step": {"at": "MB0"}}, f"{patience(0.2):.1f}s"
+    tags, timeout = {"step": {"at": "MB0"}}, f"{min(patience(0.2), 10):.1f}s"
     async with proxy(plc.port, change) as port, running(parts_of(tmp_path, tags, port, timeout)) as site:
         await site.shows(step=5)
         is_spoiled = True
@@ -207,7 +207,7 @@ async def test_a_write_without_an_answer_is_unknown_and_is_not_repeated(plc, tmp
         return writes.append(request) or b"" if function_of(request) == 5 else answer
 
     plc.ask("set M 1 00")
-    tags, timeout = {"step": {"at": "MB1", **WRITE}}, f"{patience(0.5):.1f}s"
+    tags, timeout = {"step": {"at": "MB1", **WRITE}}, f"{min(patience(0.5), 10):.1f}s"
     async with proxy(plc.port, swallow) as port, running(parts_of(tmp_path, tags, port, timeout)) as site:
         await site.shows(step=0)
         assert (await site.write("step", 9)).startswith("unknown no answer within")

@@ -318,7 +318,7 @@ def test_a_publish_above_the_brokers_maximum_packet_size_holds_up_nothing(start:
 @BOTH
 def test_publishes_survive_links_that_are_cut_in_mid_flight(start: Start, version: Version) -> None:
     """QoS 1 at least once, QoS 2 exactly once wherever the broker kept the session."""
-    bench = start()
+    bench = start("")
     reader = bench.paho(version=version)
     reader.subscribe("t/#", 2)
     pump = bench.pump(version)
