@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import http.client
+import logging
 import os
 import signal
 import socket
 import subprocess
+import time
 from collections.abc import Sequence
 from typing import Final, TypeVar
 from urllib.parse import urlencode
@@ -24,10 +26,14 @@ from gateway.fleet.local_socket import Question
 from gateway.fleet.locations import Locations
 from gateway.terminal.http_client import SocketConnection
 
+_log = logging.getLogger("gateway.fleet")
+
 RESTART_SERVICE: Final = ("systemctl", "restart", "--no-block", "edge-gateway.service")
 ANSWER_S: Final = 10.0
 ANSWER_BYTES_MAX: Final = 256_000_000  # a million tags
 COMMAND_S: Final = 60.0
+SYSTEMD_TRIES: Final = 5  # while the machine boots, systemd may drop the connection of `systemctl`
+AGAIN_S: Final = 2.0
 
 T = TypeVar("T")
 
@@ -156,7 +162,7 @@ class RunningGateway:
         Raises `FleetError` where the command for it fails.
         """
         if self.restart_command:
-            _run(self.restart_command)
+            _run(self.restart_command, tries=SYSTEMD_TRIES if self.restart_command is RESTART_SERVICE else 1)
             return
         try:
             self._ask("POST", RESTART_PATH, dict)
@@ -195,7 +201,17 @@ def _trouble_of(cluster: _Cluster) -> str:
     return f"members of the cluster {cluster.name} are away: {', '.join(away)}" if away else ""
 
 
-def _run(command: Sequence[str]) -> None:
+def _run(command: Sequence[str], *, tries: int) -> None:
+    for _ in range(tries - 1):
+        try:
+            return _run_once(command)
+        except FleetError as error:
+            _log.warning("the gateway is not restarted, trying again", extra={"reason": str(error)})
+            time.sleep(AGAIN_S)
+    return _run_once(command)
+
+
+def _run_once(command: Sequence[str]) -> None:
     try:
         done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=COMMAND_S)  # noqa: S603 - root's own
     except (OSError, subprocess.TimeoutExpired) as error:
