@@ -17,6 +17,7 @@ Resource: TypeAlias = dict[str, Any]
 
 BYTES_MAX: Final = 64 * 1024 * 1024
 LEVELS_MAX: Final = 100
+_NESTING_MAX: Final = 4 * LEVELS_MAX  # of objects and lists; up to here the validator names the place
 ID: Final = re.compile(r"[A-Za-z0-9.-]{1,64}", re.ASCII)  # of a resource
 _BYTE_ORDER_MARK: Final = b"\xef\xbb\xbf"
 _decode: Final = msgspec.json.Decoder(float_hook=Decimal).decode
@@ -52,9 +53,7 @@ def read_json(data: bytes) -> Resource:
     try:
         resource = _decode(data)
     except RecursionError:
-        raise UnreadableResource(
-            "no JSON that can be read: too many levels", f"{LEVELS_MAX} at most"
-        ) from None
+        raise _too_deep() from None
     except ArithmeticError:
         raise UnreadableResource(
             "a number whose exponent has no end", "one that can be worked with"
@@ -63,9 +62,30 @@ def read_json(data: bytes) -> Resource:
         raise _explained(data) from None
     if not isinstance(resource, dict):
         raise UnreadableResource("other JSON", "an object with a resourceType")
+    if data.count(b"{") + data.count(b"[") > _NESTING_MAX and _is_too_deep(resource):
+        raise _too_deep()
     if _may_repeat(data, resource):
         _check_names(data, resource)
     return resource
+
+
+def _too_deep() -> UnreadableResource:
+    return UnreadableResource("no JSON that can be read: too many levels", f"{LEVELS_MAX} at most")
+
+
+def _is_too_deep(resource: Resource) -> bool:
+    """From Python 3.12 on, the decoder goes deeper than the code that gets its result."""
+    level: list[Any] = [resource]
+    for _ in range(_NESTING_MAX):
+        level = [
+            inner
+            for outer in level
+            for inner in (outer.values() if outer.__class__ is dict else outer)
+            if inner.__class__ is dict or inner.__class__ is list
+        ]
+        if not level:
+            return False
+    return True
 
 
 def write_json(resource: Mapping[str, Any]) -> bytes:
