@@ -372,6 +372,12 @@ def test_every_ignored_type_error_has_its_reason() -> None:
     assert lines_with(bare, python) == []
 
 
+def test_every_tls_client_trusts_the_same_certificates_on_each_python() -> None:
+    """The library's own context refuses more from Python 3.13 on: `gateway.aio.tls.trusting` does not."""
+    source = [path for path in python_files("gateway", "drivers") if module_name(path) != "gateway.aio.tls"]
+    assert lines_with(re.compile(r"create_default_context"), source) == []
+
+
 def test_every_test_that_needs_a_peer_is_marked() -> None:
     """A test that calls `require` or `mosquitto` of `tests.peers` without the mark is not counted in CI."""
     faults = []

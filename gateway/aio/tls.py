@@ -45,13 +45,21 @@ class TlsFiles(msgspec.Struct, frozen=True, kw_only=True):
         return (("ca", self.ca), ("cert", self.cert), ("key_file", self.key_file))
 
 
+def trusting(*, file: Path | str | None = None, pem: bytes = b"") -> ssl.SSLContext:
+    """Verifies a server and its name by these authorities, or else by the system's. Raises `OSError`."""
+    context = ssl.create_default_context(cafile=file, cadata=pem.decode() or None)
+    # Python 3.13 began to refuse certificates without key identifiers, which plants' own authorities make.
+    context.verify_flags &= ~ssl.VERIFY_X509_STRICT
+    return context
+
+
 def client_context(files: TlsFiles) -> ssl.SSLContext:
     """Verifies the server and its name, and shows our certificate where there is one. TLS 1.2 or later.
 
     Raises `TlsFault`.
     """
     try:
-        context = ssl.create_default_context(cafile=files.ca)
+        context = trusting(file=files.ca)
     except (OSError, ssl.SSLError) as error:
         raise _no_certificates(files, error) from None
     _set_up(context, files)
@@ -91,8 +99,6 @@ def digest(contents: Iterable[tuple[str, bytes]]) -> str:
 
 def _set_up(context: ssl.SSLContext, files: TlsFiles) -> None:
     context.minimum_version = ssl.TLSVersion.TLSv1_2
-    # Python 3.13 began to refuse certificates without key identifiers, which plants' own authorities make.
-    context.verify_flags &= ~ssl.VERIFY_X509_STRICT
     if files.cert is None or files.key_file is None:
         return
     try:

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import http.client
-import ssl
 from collections.abc import Mapping
 from typing import NamedTuple
 from urllib.parse import urlsplit
+
+from gateway.aio.tls import trusting
 
 
 class Reply(NamedTuple):
@@ -31,9 +32,7 @@ def send(
     parts = urlsplit(url)
     host, query = parts.hostname or "", f"?{parts.query}" if parts.query else ""
     link = (
-        http.client.HTTPSConnection(
-            host, parts.port, timeout=timeout_s, context=ssl.create_default_context(cafile=ca)
-        )
+        http.client.HTTPSConnection(host, parts.port, timeout=timeout_s, context=trusting(file=ca))
         if parts.scheme == "https"
         else http.client.HTTPConnection(host, parts.port, timeout=timeout_s)
     )

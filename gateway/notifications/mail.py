@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import datetime
 import smtplib
-import ssl
 from collections.abc import Sequence
 from email.message import EmailMessage
 from email.utils import format_datetime, make_msgid
 from pathlib import Path
 from typing import Final
 
+from gateway.aio.tls import trusting
 from gateway.config.notify import MailServer
 from gateway.config.whole_file import SECRET_BYTES_MAX, read_whole
 from gateway.core.errors import GatewayError
@@ -32,7 +32,7 @@ def send_mail(server: MailServer, to: Sequence[str], subject: str, text: str) ->
     message.set_content(text)
     host, port = server.server.host, server.server.port
     try:
-        context = ssl.create_default_context(cafile=server.ca)
+        context = trusting(file=server.ca)
         is_whole = server.tls == "always"
         link = (
             smtplib.SMTP_SSL(host, port, timeout=TIMEOUT_S, context=context)

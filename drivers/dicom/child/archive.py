@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from pydicom.dataset import Dataset
 from pydicom.filereader import dcmread, read_file_meta_info
-from pynetdicom import evt
+from pynetdicom import AE, evt
 from pynetdicom.association import Association
 from pynetdicom.dimse_primitives import C_MOVE
 from pynetdicom.presentation import build_context

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Final
 from urllib.parse import urlsplit
 
+from gateway.aio.tls import trusting
 from gateway.fleet.errors import FleetError, SourceUnavailable
 from gateway.fleet.locations import Locations
 from gateway.fleet.pairing.connection import connection_to, reason_of
@@ -35,8 +36,7 @@ def roots_in_folder(stick: Path) -> list[bytes]:
 
 def roots_at_url(url: str, authority: bytes, locations: Locations) -> list[bytes]:
     """As `roots_in_folder`. `authority`: PEM; empty for those of the system."""
-    context = ssl.create_default_context(cadata=authority.decode() or None)
-    context.verify_flags &= ~ssl.VERIFY_X509_STRICT  # as in `client_context`
+    context = trusting(pem=authority)
     roots: list[bytes] = []
     with contextlib.closing(connection_to(url, context, locations)) as connection:
         while len(roots) < ROOTS_MAX:

@@ -7,6 +7,7 @@ import http.client
 import ssl
 from typing import Final
 
+from gateway.aio.tls import trusting
 from gateway.fleet.errors import FleetError, SourceUnavailable
 from gateway.fleet.joining import read_identity, write_certificate
 from gateway.fleet.locations import Locations
@@ -26,9 +27,7 @@ def client_context(locations: Locations) -> ssl.SSLContext:
     try:
         if identity is None or not identity.is_paired:
             authority = locations.authority if locations.authority.exists() else None
-            context = ssl.create_default_context(cafile=authority)
-            context.verify_flags &= ~ssl.VERIFY_X509_STRICT  # as in `gateway.aio.tls`
-            return context
+            return trusting(file=authority)
         context = fleet_context(ssl.PROTOCOL_TLS_CLIENT, locations.authority.read_text())
         context.load_cert_chain(locations.certificate, locations.signing_key, password=b"")
     except (OSError, ValueError) as error:

@@ -13,6 +13,7 @@ import msgspec
 from nats import errors
 from nats.aio.client import Client
 
+from gateway.aio.tls import trusting
 from gateway.core.errors import GatewayError
 from gateway.management.wire import NatsSettings
 from gateway.storage.engine import NoAnswer
@@ -202,7 +203,7 @@ def tls_of(settings: NatsSettings) -> ssl.SSLContext | None:
     """For connections to the servers; None: without TLS."""
     if not settings.ca:
         return None
-    context = ssl.create_default_context(cadata=settings.ca.decode())
+    context = trusting(pem=settings.ca)
     if settings.certificate:
         with open(os.memfd_create("certificate"), "w+b") as file:  # Python takes it from files alone
             file.write(settings.certificate_key + b"\n" + settings.certificate)

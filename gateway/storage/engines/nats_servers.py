@@ -11,6 +11,7 @@ from urllib.parse import urlsplit
 
 import msgspec
 
+from gateway.aio.tls import trusting
 from gateway.aio.waiting import wait_at_most
 from gateway.core.errors import GatewayError
 from gateway.storage.engine import NoAnswer
@@ -112,7 +113,7 @@ class ServerCheck:
         parts = urlsplit(url)
         try:
             if parts.scheme == "https":
-                context = self._tls or ssl.create_default_context()
+                context = self._tls or trusting()
                 connection: http.client.HTTPConnection = http.client.HTTPSConnection(
                     parts.netloc, timeout=TIMEOUT_S, context=context
                 )

@@ -6,7 +6,6 @@ import hashlib
 import hmac
 import http.client
 import re
-import ssl
 import threading
 import time
 from collections.abc import Iterator, Mapping
@@ -14,6 +13,7 @@ from html import unescape
 from typing import Final
 from urllib.parse import quote, urlsplit
 
+from gateway.aio.tls import trusting
 from gateway.core.clock import Clock
 from gateway.core.errors import StorageError, StorageFull
 from gateway.management.wire import S3Settings
@@ -34,11 +34,7 @@ class S3Bucket:
         self._settings: Final = settings
         self._clock: Final = clock
         self._host: Final = parts.netloc
-        self._tls: Final = (
-            ssl.create_default_context(cadata=settings.ca.decode() or None)
-            if parts.scheme == "https"
-            else None
-        )
+        self._tls: Final = trusting(pem=settings.ca) if parts.scheme == "https" else None
         self._connections: Final[dict[int, http.client.HTTPConnection]] = {}  # one for each thread
 
     def close(self) -> None:

@@ -10,6 +10,7 @@ import pytest
 
 from drivers.hl7.config import Hl7Source
 from drivers.hl7.receiver import Hl7Receiver
+from gateway.aio.tls import trusting
 from gateway.core.errors import LinkError
 from gateway.demo.ports import free_port
 from tests.certificates import Authority
@@ -31,6 +32,7 @@ def keys(authority: Authority, name: str) -> dict[str, str]:
 def context(files: dict[str, str], *, is_server: bool) -> ssl.SSLContext:
     purpose = ssl.Purpose.CLIENT_AUTH if is_server else ssl.Purpose.SERVER_AUTH
     made = ssl.create_default_context(purpose, cafile=files["ca"])
+    made.verify_flags &= ~ssl.VERIFY_X509_STRICT
     made.verify_mode = ssl.CERT_REQUIRED
     made.load_cert_chain(files["cert"], files["key_file"])
     return made
@@ -73,7 +75,7 @@ def test_a_receiver_of_others_sees_our_certificate(tmp_path: Path) -> None:
 
 
 async def ask_without_certificate(port: int, authority: Authority) -> None:
-    unknown = ssl.create_default_context(cafile=str(authority.file))
+    unknown = trusting(file=authority.file)
     reader, writer = await asyncio.open_connection("localhost", port, ssl=unknown)
     try:
         writer.write(b"\x0b" + message(2) + b"\x1c\r")

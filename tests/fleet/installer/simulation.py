@@ -197,7 +197,7 @@ class _CheckerHere(Checker):
     """Saves the start of a process."""
 
     def _ask(self, python: Path, question: Question, secrets: Path) -> CheckResult:
-        assert python.exists()
+        assert python.is_symlink()  # to the system's, which need not be the one of the tests
         with mock.patch.dict(os.environ, CREDENTIALS_DIRECTORY=str(secrets)):
             key = (
                 _content_of(Path(question.configuration).parent),

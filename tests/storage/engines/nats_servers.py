@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import signal
 import subprocess
+import time
 from pathlib import Path
 from typing import Any, Final, Self
 
 from gateway.demo.ports import free_port
 from gateway.management.wire import NatsSettings
 from tests.certificates import Authority
-from tests.patience import patience
+from tests.patience import Limit, patience
 from tests.peers import require
 
 HOST: Final = "127.0.0.1"
@@ -39,6 +40,10 @@ class NatsServers:
     def __enter__(self) -> Self:
         for number in range(len(self._ports)):
             self.start(number)
+        limit = Limit(20)
+        for log in self._folder.glob("nats?.log"):
+            while b"Server is ready" not in log.read_bytes() and not limit.passed():
+                time.sleep(0.02)
         return self
 
     def __exit__(self, *_: object) -> None:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import http.client
 import json
-import ssl
 import time
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager
@@ -17,6 +16,7 @@ from joserfc.jwk import ECKey, KeySet
 
 from drivers.fhir.config import FhirSource
 from drivers.fhir.server.source import FhirServer
+from gateway.aio.tls import trusting
 from gateway.core.errors import StorageError
 from tests.certificates import Authority
 
@@ -100,7 +100,7 @@ class Site(NamedTuple):
         return await asyncio.to_thread(self._ask, method, path, data, fields)
 
     def _ask(self, method: str, path: str, body: bytes | None, headers: dict[str, str]) -> Answered:
-        context = ssl.create_default_context(cafile=self.ca)
+        context = trusting(file=self.ca)
         link = http.client.HTTPSConnection("127.0.0.1", self.port, context=context, timeout=10)
         try:
             link.request(method, path if path.startswith("/") else f"/fhir/{path}", body, headers)

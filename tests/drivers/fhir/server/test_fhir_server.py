@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import json
-import ssl
 import time
 from pathlib import Path
 
@@ -14,6 +13,7 @@ from joserfc.jwk import ECKey
 from drivers.fhir.server.http_session import Response, ServerSession
 from drivers.fhir.server.store import ResourceStore
 from drivers.fhir.validation import validate
+from gateway.aio.tls import trusting
 from gateway.core.errors import StorageError
 from tests.drivers.fhir.server.fhir_callers import Answered, Site, serving, token
 
@@ -250,7 +250,7 @@ def test_without_tls_and_on_a_connection_that_trickles_nobody_is_served(tmp_path
             writer.write(b"GET /fhir/metadata HTTP/1.1\r\nHost: x\r\n\r\n")
             assert b"HTTP" not in await reader.read()
             writer.close()
-            tls = ssl.create_default_context(cafile=site.ca)
+            tls = trusting(file=site.ca)
             reader, writer = await asyncio.open_connection("127.0.0.1", site.port, ssl=tls)
             writer.write(
                 b"GET /fhir/metadata HTTP/1.1\r\nHost: x\r\n\r\nGET /nothing HTTP/1.1\r\nHost: x\r\n\r\n"
@@ -313,7 +313,7 @@ def test_half_a_question_for_the_head_alone_ends_no_other_connection(tmp_path: P
 
     async def work() -> None:
         async with serving(tmp_path) as site:
-            context = ssl.create_default_context(cafile=site.ca)
+            context = trusting(file=site.ca)
             reader, writer = await asyncio.open_connection("127.0.0.1", site.port, ssl=context)
             writer.write(
                 b"HEAD /fhir/Patient HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\nZZ\r\n"

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import json
-import ssl
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -16,6 +15,7 @@ from drivers.fhir.server.store import ResourceStore, StoredResource
 from drivers.fhir.server.writes import Creation, ResourceWrites
 from gateway.aio.clock import SystemClock
 from gateway.aio.patient_thread import PatientThread
+from gateway.aio.tls import trusting
 from gateway.core.errors import StorageError, StorageFull
 from tests.drivers.fhir.server.fhir_callers import Intake, Site, serving, token, until
 
@@ -123,7 +123,7 @@ class SlowIntake(Intake):
 
 async def post(site: Site, resource: dict[str, Any]) -> asyncio.StreamWriter:
     """A request whose answer nobody reads."""
-    tls, body = ssl.create_default_context(cafile=site.ca), json.dumps(resource)
+    tls, body = trusting(file=site.ca), json.dumps(resource)
     _, writer = await asyncio.open_connection("127.0.0.1", site.port, ssl=tls)
     head = f"POST /fhir/Observation HTTP/1.1\r\nHost: x\r\nAuthorization: Bearer {token('system/*.*')}\r\n"
     head += f"Content-Type: application/fhir+json\r\nContent-Length: {len(body)}\r\n\r\n"
