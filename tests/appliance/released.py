@@ -131,7 +131,8 @@ class Versions(Appliance):
         self.configure(OLD_CONFIG)
         fact = self.change_to("/srv/old.deb")
         units = self.machine.run("systemctl", "list-units", "--all", "--no-legend", "edge-gateway-*")
-        assert units == "", units
+        left = [line for line in units.splitlines() if "not-found inactive dead" not in line]
+        assert not left, units  # systemd may remember the name of one that is gone
         links = self.machine.run("find", "/etc/systemd/system", "-name", "edge-gateway-*")
         assert links == "", links
         expected = [without_new_reasons(row) for row in peaks]
