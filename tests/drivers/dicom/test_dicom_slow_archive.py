@@ -36,9 +36,11 @@ def sending_to_archive(after_each_pdu, *, timeout_s, pdu_bytes=131_072):
     server = archive.start_server(("127.0.0.1", 0), block=False, evt_handlers=handlers)
     settings = {"host": "127.0.0.1", "port": server.server_address[1], "called": "ARCHIVE", "calling": "GW"}
     settings |= {"timeout_s": timeout_s, "idle_s": 0.01, "tls": None, "commit": False, "deidentify": False}
+    sending = Sending(settings, lambda _: None)
     try:
-        yield Sending(settings, lambda _: None)
+        yield sending
     finally:
+        sending._release()
         archive.shutdown()
 
 
