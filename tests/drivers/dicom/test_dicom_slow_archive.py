@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import contextlib
+import tempfile
 import threading
 import time
 import tracemalloc
 
 import pytest
-from pynetdicom import AE, _config, evt
+from pynetdicom import AE, _config, dimse_messages, evt
 from pynetdicom.sop_class import CTImageStorage
 
 from drivers.dicom.child.sending import Sending
@@ -24,7 +25,13 @@ def large(tmp_path, monkeypatch):
     monkeypatch.setattr(_config, "STORE_RECV_CHUNKED_DATASET", True)
     monkeypatch.setattr(_config, "STORE_SEND_CHUNKED_DATASET", False)  # to be put back
     enlarge(next(one for one in images() if one.name == "CT_small.dcm"), tmp_path / "large.dcm", SIZE)
-    return {"path": str(tmp_path / "large.dcm"), "transaction": ""}
+    with contextlib.ExitStack() as received:  # the archive would leave the file of half an object open
+
+        def temporary(**options):
+            return received.enter_context(tempfile.NamedTemporaryFile(dir=tmp_path, **options))
+
+        monkeypatch.setattr(dimse_messages, "NamedTemporaryFile", temporary)
+        yield {"path": str(tmp_path / "large.dcm"), "transaction": ""}
 
 
 @contextlib.contextmanager
