@@ -5,11 +5,13 @@ are real ones here, for c104 compares them.
 
 import datetime
 import json
+import os
 import sys
 import threading
 import time
 from collections.abc import Callable
 from functools import partial
+from pathlib import Path
 from typing import Any
 
 import c104
@@ -168,8 +170,17 @@ def on_new_point(client: c104.Client, station: c104.Station, io_address: int, po
     point.on_receive(callable=on_value)
 
 
+def hold_confirmation(connection: c104.Connection, data: bytes) -> None:
+    """c104 misses one that comes back before it waits for it: so it is held while the main thread runs."""
+    if len(data) > 8 and data[8] & 0x3F == 7:
+        state = Path(f"/proc/self/task/{os.getpid()}/stat")
+        time.sleep(0.002)
+        while state.read_text().rpartition(") ")[2][0] == "R":
+            time.sleep(0.002)
+
+
 def went_well(order: Callable[[], bool]) -> bool:
-    """c104 misses an answer now and then that comes back before it waits for it: then it is asked again."""
+    """Where c104 has missed the answer all the same, it asks again."""
     began = time.monotonic()
     return order() or (time.monotonic() - began >= PATIENCE_S and order())
 
@@ -180,6 +191,7 @@ def ask(port: int, t3_s: str = "60") -> None:
     client.on_new_point(callable=on_new_point)
     connection = client.add_connection(ip="127.0.0.1", port=port, init=c104.Init.NONE)
     connection.protocol_parameters.keep_alive_interval = int(t3_s)
+    connection.on_receive_raw(callable=hold_confirmation)
     station = connection.add_station(common_address=STATION)
     when = WHEN
     orders = {
