@@ -79,7 +79,11 @@ class ClusterClient:
         self.trouble = ""  # why it was not answered last
 
     async def __aenter__(self) -> Self:
-        self._session = (await self._ask(Open(), 0)).revision
+        try:
+            self._session = (await self._ask(Open(), 0)).revision
+        except BaseException:
+            await self.close()
+            raise
         return self
 
     async def __aexit__(

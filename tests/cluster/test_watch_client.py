@@ -31,6 +31,26 @@ def values(update: Update) -> dict[bytes, bytes | None]:
     return {one.key: one.item and one.item.value for one in update.changes}
 
 
+def test_a_client_that_is_given_up_while_it_opens_leaves_no_connection(
+    tmp_path: Path, certificates: Certificates, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    links = []
+
+    async def give_up(link: link_module.Link, _ask: object) -> None:
+        links.append(link)
+        raise asyncio.CancelledError
+
+    async def go() -> None:
+        async with a_member(tmp_path, certificates) as member:
+            monkeypatch.setattr(link_module.Link, "ask", give_up)
+            with pytest.raises(asyncio.CancelledError):
+                async with client_of(member, certificates, patience_s=PATIENCE_S):
+                    pytest.fail("it is open")
+            assert [link.is_lost for link in links] == [True]
+
+    asyncio.run(go())
+
+
 def test_who_reads_slowly_misses_nothing_and_a_quiet_range_says_a_word(
     tmp_path: Path, certificates: Certificates, monkeypatch: pytest.MonkeyPatch
 ) -> None:
