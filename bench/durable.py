@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import shutil
 import sys
 import threading
@@ -80,7 +81,8 @@ class Listener:
     def close(self) -> None:
         """Leave."""
         self.client.disconnect()
-        self.client.loop_stop()
+        with contextlib.suppress(AttributeError):  # paho's thread may end just then
+            self.client.loop_stop()
 
 
 def start_up(programs: Programs, folder: Path, plan: Plan) -> Figures:

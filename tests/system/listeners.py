@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import threading
 from collections.abc import Callable
 from typing import Any, Final, NamedTuple
@@ -135,7 +136,8 @@ class PahoListener(Listener):
 
     def close(self) -> None:
         self.client.disconnect()
-        self.client.loop_stop()
+        with contextlib.suppress(AttributeError):  # paho's thread may end just then
+            self.client.loop_stop()
 
 
 class WireListener(Listener):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import json
 from pathlib import Path
 
@@ -85,4 +86,5 @@ def test_an_analyst_behind_a_broker_chooses_the_class(tmp_path: Path) -> None:
                 assert "no other site answers" in north.cluster("put", "notes/1", "a")
         finally:
             analyst.disconnect()
-            analyst.loop_stop()
+            with contextlib.suppress(AttributeError):  # paho's thread may end just then
+                analyst.loop_stop()
