@@ -220,11 +220,10 @@ def test_a_repeated_commit_is_done_once(tmp_path: Path) -> None:
 def test_an_upload_that_stands_still_is_ended_and_goes_on(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(object_service, "IDLE_S", 0.05)
-
     async def scene(member: Member) -> None:
         data = chunks_of(CONTENT)
         receipts = await member.put(data[:1])
+        monkeypatch.setattr(object_service, "IDLE_S", 0.05)
         call = member.stub.PutChunks()
         text = await refused(call.read(), error_pb2.REASON_UNAVAILABLE)
         assert "go on with the receipts" in text
