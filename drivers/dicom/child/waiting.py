@@ -103,7 +103,14 @@ class WaitingSocket(AssociationSocket):
                 one.close()
 
 
-class _ShortPdus(DIMSEServiceProvider):
+class _MessageService(DIMSEServiceProvider):
+    """Makes PDUs of messages, and hands out those that came."""
+
+    def get_msg(self, block: bool = False) -> Any:  # noqa: FBT001, FBT002 - as the library's
+        """The association's thread may pass its checkpoint late: it must not take a sender's answer."""
+        is_sending = not self.assoc._reactor_checkpoint.is_set()  # noqa: SLF001
+        return (None, None) if is_sending and not block else super().get_msg(block)
+
     @property
     def maximum_pdu_size(self) -> int:
         """For a peer that takes any length (0), the library would make one of the whole object."""
@@ -119,7 +126,7 @@ class WaitingUpperLayer(DULServiceProvider):
         self._checkpoint: Final = Checkpoint()
         self._checkpoint.set()
         association.dul, association._reactor_checkpoint = self, self._checkpoint  # noqa: SLF001
-        association.dimse = _ShortPdus(association)
+        association.dimse = _MessageService(association)
         association.acse_timeout = association.ae.acse_timeout  # these set its timers
         association.network_timeout = association.ae.network_timeout
 

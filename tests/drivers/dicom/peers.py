@@ -130,14 +130,16 @@ def send_unchanged(
     files: list[Path], *, title: str = "GATEWAY", port: int = PORT, tls: ssl.SSLContext | None = None
 ) -> None:
     """With pynetdicom, which sends what stands in the files; dcmtk writes lengths and padding its own way."""
-    from pynetdicom import AE, _config
+    from pynetdicom import _config
     from pynetdicom.presentation import build_context
+
+    from drivers.dicom.child.waiting import WaitingAE  # the library's own loses an answer now and then
 
     _config.STORE_SEND_CHUNKED_DATASET = True
     kinds = {
         (meta.MediaStorageSOPClassUID, meta.TransferSyntaxUID) for meta in map(read_file_meta_info, files)
     }
-    association = AE().associate(
+    association = WaitingAE().associate(
         "127.0.0.1",
         port,
         contexts=[build_context(*kind) for kind in sorted(kinds)],

@@ -20,10 +20,14 @@ pytestmark = pytest.mark.filterwarnings("ignore")
 SIZE = 40_000_000
 
 
-@pytest.fixture
-def large(tmp_path, monkeypatch):
+@pytest.fixture(autouse=True)
+def library_settings(monkeypatch):
     monkeypatch.setattr(_config, "STORE_RECV_CHUNKED_DATASET", True)
     monkeypatch.setattr(_config, "STORE_SEND_CHUNKED_DATASET", False)  # to be put back
+
+
+@pytest.fixture
+def large(tmp_path, monkeypatch):
     enlarge(next(one for one in images() if one.name == "CT_small.dcm"), tmp_path / "large.dcm", SIZE)
     with contextlib.ExitStack() as received:  # the archive would leave the file of half an object open
 
@@ -63,6 +67,16 @@ def test_it_is_read_from_the_disk_as_fast_as_the_archive_takes_it(large, pdu_byt
             assert tracemalloc.get_traced_memory()[1] < SIZE / 3
         finally:
             tracemalloc.stop()
+
+
+def test_the_thread_of_the_association_takes_no_answer_that_a_sender_waits_for():
+    with sending_to_archive(lambda _: None, timeout_s=patience(20)) as sending:
+        association, _ = sending._associated((CTImageStorage, "1.2.840.10008.1.2"))
+        association._reactor_checkpoint.clear()  # as a sender does
+        association.dimse.msg_queue.put((1, "the answer"))
+        assert association.dimse.get_msg(block=False) == (None, None)
+        assert association.dimse.get_msg(block=True) == (1, "the answer")
+        association._reactor_checkpoint.set()
 
 
 @pytest.mark.long
