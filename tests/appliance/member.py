@@ -101,7 +101,7 @@ class FleetMember(Appliance):
         try:
             run("systemctl", "restart", "edge-gateway", check=False)
             assert self.machine.show("ExecMainStatus") == "77"
-            log = self.machine.log("-n", "8")
+            log = self.machine.log()
             assert "sitecustomize.py was added" in log, log
             assert "other code" not in log + run("gateway", "--version", check=False)
             run("gateway", "fleet", "release", "allow-unsigned", "--for", "5m", "--by", "erik")
