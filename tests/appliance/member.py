@@ -91,6 +91,9 @@ class FleetMember(Appliance):
         assert found == "", found
         return "through fleet server, agent and installer, each in its unit"
 
+    def console_state(self) -> str:
+        return self.machine.show("ActiveState", "edge-gateway-console")
+
     def runs_only_signed_code(self) -> str:
         run = self.machine.run
         added = (
@@ -103,10 +106,13 @@ class FleetMember(Appliance):
             assert self.machine.show("ExecMainStatus") == "77"
             log = self.machine.log()
             assert "sitecustomize.py was added" in log, log
+            run("systemctl", "restart", "edge-gateway-console", check=False)
+            until(lambda: self.console_state() == "failed", "the console is refused", within_s=WAIT_S)
             assert "other code" not in log + run("gateway", "--version", check=False)
             run("gateway", "fleet", "release", "allow-unsigned", "--for", "5m", "--by", "erik")
             run("systemctl", "restart", "edge-gateway")
             assert "code that nobody signed runs, as erik allowed" in self.machine.log("-p", "warning")
+            until(lambda: self.console_state() == "active", "the console runs again", within_s=WAIT_S)
             assert "as erik allowed for a test" in run("gateway", "service", "status", check=False)
             until(lambda: "as erik allowed" in str(self.status()), "the agent tells of it", within_s=WAIT_S)
         finally:

@@ -184,16 +184,19 @@ def run(home: str, release: str, words: list[str]) -> None:
 
 
 def follow(home: str) -> None:
-    """Restart the programs beside the gateway that run another release than the current one."""
+    """Restart the programs beside the gateway that run another release, or were refused as not signed."""
     import subprocess
 
     python = f"{home}/releases/{linked(home, CURRENT)}/bin/python\0"
-    show = ["systemctl", "show", "--value", "-pMainPID"]
+    show = ["systemctl", "show", "-pMainPID", "-pExecMainStatus"]
     for unit in BESIDE:
-        pid = subprocess.run([*show, unit], capture_output=True, text=True, check=True).stdout.strip()  # noqa: S603 - fixed words
-        command = read(f"/proc/{pid}/cmdline")
+        said = subprocess.run([*show, unit], capture_output=True, text=True, check=True).stdout  # noqa: S603 - fixed words
+        state = dict(line.split("=") for line in said.split())
+        command = read(f"/proc/{state['MainPID']}/cmdline")
         if command.startswith(home) and "launcher.py" not in command and not command.startswith(python):
             subprocess.run(["systemctl", "try-restart", "--no-block", unit], check=True)  # noqa: S603, S607 - as above
+        elif state == {"MainPID": "0", "ExecMainStatus": str(EXIT_UNSIGNED)}:
+            subprocess.run(["systemctl", "start", "--no-block", unit], check=True)  # noqa: S603, S607 - as above
 
 
 def _say(priority: int, text: str) -> None:
