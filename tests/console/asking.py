@@ -9,6 +9,8 @@ from urllib.parse import urlsplit
 
 import msgspec
 
+from tests.patience import patience
+
 
 class Said(msgspec.Struct, frozen=True):
     """One answer."""
@@ -27,7 +29,7 @@ def ask(
 ) -> Said:
     """`path` behind the console's address. Content is sent as JSON, unless it is bytes."""
     parts = urlsplit(console)
-    connection = http.client.HTTPConnection(parts.hostname or "", parts.port, timeout=30)
+    connection = http.client.HTTPConnection(parts.hostname or "", parts.port, timeout=patience(10))
     data = content if isinstance(content, bytes | None) else json.dumps(content).encode()
     sent = {name.replace("_", "-"): text for name, text in headers.items()}
     if token:

@@ -60,7 +60,7 @@ def drop(folder: Path, number: int) -> None:
 
 def observations(url: str) -> list[str]:
     """What the server has, as it says it."""
-    with urllib.request.urlopen(f"{url}/Observation?_count=1000", timeout=10) as answer:
+    with urllib.request.urlopen(f"{url}/Observation?_count=1000", timeout=patience(10)) as answer:
         bundle = json.load(answer)
     return sorted(one["resource"]["code"]["text"] for one in bundle.get("entry", ()))
 

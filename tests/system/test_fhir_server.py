@@ -20,6 +20,7 @@ import pytest
 from gateway.demo.ports import free_port
 from tests.dead_port import dead_port
 from tests.drivers.fhir.server.fhir_callers import source_keys, token
+from tests.patience import patience
 from tests.system.process import Gateway
 from tests.system.waiting import until
 
@@ -37,7 +38,7 @@ KILLS = (5, 12)
 
 def ask(port: int, ca: Path, method: str, path: str, body: object = None, **headers: str) -> tuple[int, Any]:
     link = http.client.HTTPSConnection(
-        "127.0.0.1", port, context=ssl.create_default_context(cafile=ca), timeout=10
+        "127.0.0.1", port, context=ssl.create_default_context(cafile=ca), timeout=patience(10)
     )
     fields = {"Authorization": f"Bearer {token('system/*.*')}", "Content-Type": "application/fhir+json"}
     fields |= {name.replace("_", "-"): value for name, value in headers.items()}

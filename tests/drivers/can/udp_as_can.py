@@ -9,6 +9,7 @@ import socket
 import struct
 
 from drivers.can.bus.network_interface import InterfaceState
+from tests.patience import patience
 
 CAN0 = InterfaceState(name="can0", is_up=True, kind="can", mtu=16, bitrate=500_000, state="error active")
 
@@ -21,7 +22,7 @@ class UdpWire:
         self.far = _bound()
         self.near.connect(self.far.getsockname())
         self.far.connect(self.near.getsockname())
-        self.far.settimeout(10)
+        self.far.settimeout(patience(10))
 
     def say(self, identifier: int, data: bytes, *, length: int | None = None) -> None:
         """A frame as linux/can.h has it."""

@@ -19,6 +19,7 @@ from drivers.fhir.server.source import FhirServer
 from gateway.aio.tls import trusting
 from gateway.core.errors import StorageError
 from tests.certificates import Authority
+from tests.patience import patience
 
 ISSUER = "https://login.example"
 AUDIENCE = "https://gw.example/fhir"
@@ -101,7 +102,7 @@ class Site(NamedTuple):
 
     def _ask(self, method: str, path: str, body: bytes | None, headers: dict[str, str]) -> Answered:
         context = trusting(file=self.ca)
-        link = http.client.HTTPSConnection("127.0.0.1", self.port, context=context, timeout=10)
+        link = http.client.HTTPSConnection("127.0.0.1", self.port, context=context, timeout=patience(10))
         try:
             link.request(method, path if path.startswith("/") else f"/fhir/{path}", body, headers)
             found = link.getresponse()
