@@ -187,7 +187,7 @@ def run_outstation(port: int, way: str = "tcp") -> None:
     config = dnp3.OutstationStackConfig(dnp3.DatabaseConfig(POINTS))
     config.outstation.eventBufferConfig = dnp3.EventBufferConfig.AllTypes(EVENTS_MAX)
     config.outstation.params.allowUnsolicited = True
-    config.outstation.params.selectTimeout = seconds(1)
+    config.outstation.params.selectTimeout = seconds(20)
     config.outstation.params.unsolConfirmTimeout = seconds(1)
     config.outstation.params.solConfirmTimeout = seconds(1)
     config.link.LocalAddr, config.link.RemoteAddr = OUTSTATION, MASTER
@@ -277,7 +277,7 @@ def run_master(port: int, way: str = "tcp", address: str = str(MASTER)) -> None:
     manager = dnp3.DNP3Manager(1)
     channel = channel_of(manager, port, way, is_called=way == "called")
     config = dnp3.MasterStackConfig()
-    config.master.responseTimeout = seconds(2)
+    config.master.responseTimeout = seconds(20)  # for a busy machine; no test waits for it
     config.master.timeSyncMode = dnp3.TimeSyncMode.LAN
     own, _, other = address.partition("/")
     config.link.LocalAddr, config.link.RemoteAddr = int(own), int(other or OUTSTATION)

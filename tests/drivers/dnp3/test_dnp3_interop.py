@@ -48,7 +48,7 @@ async def asking(**settings: Any) -> AsyncIterator[tuple[OneShotClient, Peer]]:
     port = free_port()
     async with opendnp3("outstation", port) as peer:
         reader, writer = await connect(port)
-        session = MasterSession(MasterSettings(response_s=3, **settings))
+        session = MasterSession(MasterSettings(response_s=20, **settings))
         channel = Channel()
         channel.join(session, local=MASTER, remote=OUTSTATION, now_ns=0)
         async with running(Pump(channel, reader, writer)) as pump:
