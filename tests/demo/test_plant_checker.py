@@ -102,6 +102,16 @@ def test_a_value_must_be_what_the_device_showed(value, later_ms, fields, is_righ
     assert bool(bench.checker.faults) != is_right
 
 
+@pytest.mark.parametrize(("scan_ms", "is_right"), [(9000, True), (22_000, False)])
+def test_a_value_may_have_the_time_of_the_first_answer_of_its_scan(scan_ms, is_right) -> None:
+    bench = Bench()
+    bench.checker.shows("boiler-1/flow_temp", 80.0, resolution=0.1)
+    bench.now_ms += scan_ms
+    bench.checker.shows("boiler-1/flow_temp", 85.0, resolution=0.1)
+    bench.publish("boiler-1/flow_temp", 85.0, t=bench.now_ms - scan_ms)
+    assert (bench.checker.values.right, bench.checker.values.wrong) == (is_right, not is_right)
+
+
 def test_an_event_that_is_left_out_is_missing_unless_the_link_was_down() -> None:
     bench = Bench()
     bench.event(3.1)

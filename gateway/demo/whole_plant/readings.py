@@ -9,6 +9,7 @@ from typing import Any, Final, NamedTuple
 from gateway.core.point import Value
 
 SHOWN_MAX: Final = 100_000  # values of a tag that wait for their messages: a day of the plant
+SCAN_MS: Final = 15_000  # a scan has the time of its first answer; five more may each take almost 3 s
 LATE_MAX: Final = 100  # values that a device may still deliver as events after a newer one
 _FLOAT32_ERROR: Final = 2**-23
 
@@ -42,7 +43,7 @@ class Readings:
         """The values that a message with this time can have."""
         before = None
         for shown in self._shown:
-            if shown.since_ms > at_ms + self._age_ms:  # a scan has the time of its first answer
+            if shown.since_ms > at_ms + self._age_ms + SCAN_MS:
                 break
             if before is not None and shown.since_ms >= at_ms - self._age_ms:
                 yield before.value
