@@ -32,9 +32,9 @@ func (tried *attempts) succeeded() {
 	tried.failures, tried.hasNewToken = 0, false
 }
 
-// left is at least a little.
+// left is for an attempt. The last one too gets time for its answer: else nobody knows if it happened.
 func (tried *attempts) left() time.Duration {
-	return max(100*time.Millisecond, time.Until(tried.end))
+	return max(min(time.Second, tried.within), time.Until(tried.end))
 }
 
 // begin says whom to ask, with the context for it. It fails at the end.
@@ -77,7 +77,7 @@ func (tried *attempts) failed(ctx context.Context, err error, wasSent bool) erro
 	}
 	tried.failures++
 	if tried.failures%len(tried.site.all) == 0 { // all of them, in a row
-		pause := min(time.Second, time.Duration(tried.failures)*50*time.Millisecond, tried.left())
+		pause := min(time.Second, time.Duration(tried.failures)*50*time.Millisecond, time.Until(tried.end))
 		select {
 		case <-time.After(pause):
 		case <-ctx.Done():

@@ -24,7 +24,7 @@ type Watch struct {
 	tried   *attempts
 	request *schema.WatchRequest
 	heard   *stream[schema.WatchResponse] // nil while there is none
-	parts   []*schema.Change // of a revision with many changes: it is told whole
+	parts   []*schema.Change              // of a revision with many changes: it is told whole
 	waiting []Change
 	told    int64
 	reached int64

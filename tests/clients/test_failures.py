@@ -6,6 +6,7 @@ import asyncio
 import json
 import random
 import sys
+import time
 from collections import Counter
 from pathlib import Path
 from typing import Any
@@ -35,11 +36,13 @@ class Losing(LocalJudge):
         self.lose: dict[str, set[int]] = {}
         self.answers: Counter[str] = Counter()
         self.reason = REASON_UNKNOWN
+        self.takes_s = 0.0  # until the caller hears of the loss
 
     def readmit(self, method: str, request: Any, application: object, answer: Any) -> float:
         name = method.rpartition("/")[2]
         self.answers[name] += 1
         if self.answers[name] in self.lose.get(name, ()):
+            time.sleep(self.takes_s)
             raise Failure(self.reason, "the answer was lost")
         return 0.0
 
@@ -100,7 +103,7 @@ async def test_who_never_hears_is_told_that_it_may_have_happened(tmp_path: Path)
             await client.write("a", "2")
         with pytest.raises(eg.Unavailable):
             await client.read("a")
-        judge.reason = REASON_UNAVAILABLE
+        judge.reason, judge.takes_s = REASON_UNAVAILABLE, 0.15  # the last attempt waits for its refusal too
         with pytest.raises(eg.Unavailable, match="no gateway answered within 3 s"):
             await client.write("a", "3")
 

@@ -215,8 +215,9 @@ export class Attempts {
     return firstMs * 2 ** this.#silences;
   }
 
+  /** For an attempt. The last one too gets time for its answer: else nobody knows if it happened. */
   get leftMs() {
-    return Math.max(100, this.#endMs - performance.now());
+    return Math.max(Math.min(1_000, this.#withinMs), this.#endMs - performance.now());
   }
 
   /** Whom to ask, with the metadata for it. Throws at the end. */
@@ -255,7 +256,8 @@ export class Attempts {
     }
     this.#failures += 1;
     if (this.#failures % this.#gateways.count === 0) {
-      await sleep(Math.min(1_000, 50 * this.#failures, this.leftMs)); // all of them, in a row
+      const leftMs = Math.max(0, this.#endMs - performance.now());
+      await sleep(Math.min(1_000, 50 * this.#failures, leftMs)); // all of them, in a row
     }
   }
 }

@@ -201,8 +201,8 @@ class Attempts:
 
     @property
     def left_s(self) -> float:
-        """At least a little."""
-        return max(0.1, self._end_s - time.monotonic())
+        """For an attempt. The last one too gets time for its answer: else nobody knows if it happened."""
+        return max(min(1.0, self._within_s), self._end_s - time.monotonic())
 
     async def begin(self) -> tuple[Gateway, tuple[tuple[str, str], ...]]:
         """Whom to ask, with the metadata for it. Raises `EdgeGatewayError` at the end."""
@@ -235,7 +235,7 @@ class Attempts:
             raise kind(f"no gateway answered within {self._within_s:g} s; the last one: {error}") from None
         self._failures += 1
         if self._failures % len(self._gateways) == 0:  # all of them, in a row
-            await asyncio.sleep(min(1.0, 0.05 * self._failures, self.left_s))
+            await asyncio.sleep(min(1.0, 0.05 * self._failures, self._end_s - time.monotonic()))
 
 
 def address_of(text: Any) -> str:

@@ -46,9 +46,9 @@ impl Attempts {
         self.has_new_token = false;
     }
 
-    /// At least a little.
+    /// For an attempt. The last one too gets time for its answer: else nobody knows if it happened.
     pub fn left(&self) -> Duration {
-        self.end.saturating_duration_since(Instant::now()).max(Duration::from_millis(100))
+        self.end.saturating_duration_since(Instant::now()).max(self.within.min(Duration::from_secs(1)))
     }
 
     /// Whom to ask. It fails at the end.
@@ -90,7 +90,8 @@ impl Attempts {
         self.failures += 1;
         if self.failures as usize % self.site.count() == 0 {
             let pause = Duration::from_millis(50) * self.failures; // all of them, in a row
-            sleep(pause.min(Duration::from_secs(1)).min(self.left())).await;
+            let left = self.end.saturating_duration_since(Instant::now());
+            sleep(pause.min(Duration::from_secs(1)).min(left)).await;
         }
         Ok(())
     }
