@@ -54,7 +54,7 @@ class StoreCopy:
         self._updates: list[Update] = []
         self._changes = 0
         self._bytes = 0
-        self._waiting: set[RangeWaiter] = set()
+        self._waiting: dict[RangeWaiter, None] = {}  # woken in the order of their coming
         self._arrivals: list[tuple[int, asyncio.Future[None]]] = []  # who waits for a revision
         self._gathering: asyncio.Future[None] | None = None
         self._asking: asyncio.Task[int] | None = None  # the engine, up to where all is confirmed
@@ -177,12 +177,12 @@ class StoreCopy:
                 REASON_FULL, f"found {WATCHES_MAX} watches at this member, expected fewer: ask another"
             )
         waiting = RangeWaiter(first, end, asyncio.get_running_loop().create_future())
-        self._waiting.add(waiting)
+        self._waiting[waiting] = None
         try:
             done, _ = await asyncio.wait([waiting.woken], timeout=WORD_S)
             return bool(done)
         finally:
-            self._waiting.discard(waiting)
+            del self._waiting[waiting]
 
     @property
     def watches(self) -> int:

@@ -34,7 +34,7 @@ class LeadChoice:
         """Writes of each site's clients in the last period. Returns who should lead."""
         costs = {site: waits_s(site, writes, delays) for site in self._sites}
         costs[POLICY] = costs[self._best]
-        for site in {*writes, *self._writes}:
+        for site in {**self._writes, **writes}:
             before = self._writes.get(site, 0.0)
             self._writes[site] = before + NEWEST * (writes.get(site, 0.0) - before)
         expected = {site: waits_s(site, self._writes, delays) for site in self._sites}

@@ -161,7 +161,7 @@ class Agreement:
         there = {key: item.value for key, item in guards if not item.value.startswith(GIVEN_UP)}
         wanted = {guard_of_prefix(prefix_of(rule)): self._guard_text(rule) for rule in self._rules.all}
         wanted = {key: text for key, text in wanted.items() if text}
-        changes: list[Put | Delete] = [Delete(key) for key in there.keys() - wanted.keys()]
+        changes: list[Put | Delete] = [Delete(key) for key in there if key not in wanted]
         changes += [Put(key, text) for key, text in wanted.items() if there.get(key) != text]
         if (self.leads.commanding is None) != (copy.get(COMMANDS) is None):
             changes.append(Delete(COMMANDS) if self.leads.commanding is None else Put(COMMANDS, b""))

@@ -61,7 +61,7 @@ class AskedWrites:
         now_s, copy = asyncio.get_running_loop().time, self._store.copy
         while True:
             await asyncio.sleep(TIDY_S)
-            there = {key for key, _ in copy.range(WRITTEN, end_of(WRITTEN))}
+            there = [key for key, _ in copy.range(WRITTEN, end_of(WRITTEN))]
             for key in self._answered.keys() - there:
                 del self._answered[key]
             for key in there:

@@ -81,6 +81,7 @@ def tells_before_it_has_decided(patch) -> None:
                 await self._lines.ask(site, DecideWrite(write, True), within_s=1)
             except (SiteSilent, SiteRefused):
                 pass
+        await asyncio.sleep(2)  # else hardly a crash falls between the two
         return await decide(self, write, name, plan)
 
     patch.setattr(Coordinator, "_decide", tell_first)
