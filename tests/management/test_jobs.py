@@ -45,7 +45,8 @@ def ended(folder: Path, word: str, *, is_stopped: bool = False) -> tuple[Job, in
     return asyncio.run(work())
 
 
-def test_a_line_without_an_end_does_not_leave_a_job_running(tmp_path: Path) -> None:
+def test_a_line_without_an_end_does_not_leave_a_job_running(tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.delenv("PYTHONUNBUFFERED", raising=False)  # with it, a stopped process writes only a part
     job, _ = ended(tmp_path, "x" * 100_000)
     assert job.state == "failed"
     assert "(a line that is too long to be shown)" in job.lines

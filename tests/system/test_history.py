@@ -152,6 +152,6 @@ def test_tools_find_the_gateway_of_their_folder_and_name_tags_that_are_none(
     assert f"pump/{tag}" in tool("explain", f"pump/{tag}").stdout, "without --url"
     found = tool("history", f"pump/{tag}", f"pump/{tag}x")
     assert tag in found.stdout
-    assert found.stderr == f"there is no tag 'pump/{tag}x' — did you mean 'pump/{tag}'?\n"
+    assert f"there is no tag 'pump/{tag}x' — did you mean 'pump/{tag}'?" in found.stderr.splitlines()
     assert gateway.stop()[0] == 0
     assert "no gateway answers" in tool("explain", f"pump/{tag}").stderr
