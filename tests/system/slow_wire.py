@@ -10,6 +10,7 @@ from typing import Final
 from tests.system.waiting import LOOPBACK, Background
 
 TURN_S: Final = 0.05  # of a rate, what is read at a time
+EMPTY_S: Final = 0.001  # a read that takes longer had to wait for the sender
 SMALL_BYTES: Final = 2_048  # a receive buffer so small that the sender soon sees how slow it is
 
 
@@ -86,17 +87,20 @@ class SlowWire:
 
     async def _carry(self, one: socket.socket, other: socket.socket) -> None:
         loop = asyncio.get_running_loop()
-        free_s = loop.time()  # when what was read before is on its way
+        free_s = woke_s = loop.time()  # when what was read before is on its way
         late: set[asyncio.Task[None]] = set()
         before: asyncio.Task[None] | None = None
         while data := await loop.sock_recv(one, max(1, int(self.bytes_per_s * TURN_S))):
             if other in self._far:
                 self.carried_bytes += len(data)
-            free_s = max(free_s, loop.time()) + len(data) / self.bytes_per_s
+            if loop.time() - woke_s > EMPTY_S:  # else it makes up for waking late on a busy machine
+                free_s = loop.time()
+            free_s += len(data) / self.bytes_per_s
             await asyncio.sleep(free_s - loop.time())
             before = loop.create_task(self._deliver(other, data, free_s + self._delay_s, before))
             late.add(before)
             before.add_done_callback(late.discard)
+            woke_s = loop.time()
 
     @staticmethod
     async def _deliver(

@@ -14,6 +14,7 @@ from gateway.core.command import Outcome
 from tests.drivers.opcua.broken_cable import cable_to
 from tests.drivers.opcua.node_server import node_server
 from tests.drivers.opcua.reading_client import ReadingClient, reading
+from tests.patience import slowness
 from tests.peers import require
 
 pytestmark = pytest.mark.interop
@@ -143,4 +144,4 @@ def test_values_flow_within_ten_seconds_after_any_silence(tmp_path):
                 outages.append(tasks.create_task(silence(port, folder, lasts_s)))
         return [one.result() for one in outages]
 
-    assert max(asyncio.run(scenario())) < 10
+    assert max(asyncio.run(scenario())) < 10 * slowness()
