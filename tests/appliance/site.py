@@ -69,6 +69,9 @@ class Site(FleetMember):
         finally:
             os.close(disk)
         subprocess.run(["umount", self.machine.root], check=True)
+        # While another mount namespace has it, `mount` would return the file system that was shut down.
+        in_use = ["losetup", "--associated", self.work / "root.img"]
+        until(lambda: not subprocess.check_output(in_use), "the disk is free", within_s=WAIT_S)
         _mount(self.work)
 
     def power_on(self) -> None:
