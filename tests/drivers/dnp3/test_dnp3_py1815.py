@@ -95,6 +95,7 @@ def test_a_broadcast_is_done_and_told_in_the_next_response(port: int) -> None:
 
     async def body() -> None:
         async with master(port) as bay:
+            assert (await bay.disable_unsolicited(1, 2, 3)).complete  # else one of them may be the next
             assert not (await bay.request(FunctionCode.READ, FROZEN)).objects
             for address in ("no_confirm", "shall_confirm", "optional_confirm"):
                 await bay.broadcast(FunctionCode.IMMED_FREEZE_NR, COUNTERS, address=address)
