@@ -11,6 +11,7 @@ from click.testing import CliRunner
 from gateway.cli.main import cli
 from gateway.cli.support import without_secrets
 from tests.dead_port import dead_port
+from tests.patience import patience
 
 SITE = """
 version: 1
@@ -21,7 +22,8 @@ uplinks:
 """
 
 
-def test_what_helps_is_in_it_and_no_secret(tmp_path: Path) -> None:
+def test_what_helps_is_in_it_and_no_secret(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("gateway.cli.support.COMMAND_TIMEOUT_S", patience(10))
     (tmp_path / "gateway.yaml").write_text(SITE)
     (tmp_path / "devices.yaml").write_text(
         "devices: {pump: {host: 127.0.0.1, unit: 1, tags: {a: {at: 1}}}}\n"
