@@ -9,6 +9,7 @@ from __future__ import annotations
 import math
 import sqlite3
 from collections.abc import Iterable, Iterator, Mapping
+from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -80,15 +81,14 @@ class EntryIndex:
 
     def _open(self) -> sqlite3.Connection:
         with storage_faults(self.path):
-            try:
+            with suppress(sqlite3.DatabaseError), ExitStack() as unfit:  # damaged: the store has all of it
                 database = open_database(self.path, "", survives_power_cuts=False)
+                unfit.callback(database.close)
                 (version,) = database.execute("PRAGMA user_version").fetchone()
                 (verdict,) = database.execute("PRAGMA quick_check(1)").fetchone()
                 if version == _FORMAT and verdict == "ok":
+                    unfit.pop_all()
                     return database
-                database.close()
-            except sqlite3.DatabaseError:
-                pass  # damaged: the store has all of it
             _unlink(self.path)
             database = open_database(self.path, _TABLES, survives_power_cuts=False)
             database.execute("INSERT INTO state VALUES (0)")

@@ -73,12 +73,17 @@ class Indexer:
         await self._copy.reach(0)
         revision, items = self._copy.revision, dict(self._copy.range(FIRST))
 
-        def begin() -> EntryIndex:
+        def begin() -> None:
             index = self._index or EntryIndex(self._path)
-            index.begin(revision, items)
-            return index
+            try:
+                index.begin(revision, items)
+            except BaseException:
+                if index is not self._index:
+                    index.close()
+                raise
+            self._index = index  # on the thread: `close` finds it, also where `run` has ended meanwhile
 
-        self._index = await self._writer.run(begin)
+        await self._writer.run(begin)
         await self._reached(revision)
 
     async def _follow(self) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import threading
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
@@ -96,3 +97,27 @@ def test_a_full_disk_only_stops_it(tmp_path: Path, monkeypatch: pytest.MonkeyPat
             assert (await count(indexer), indexer.trouble) == (1, "")
 
     asyncio.run(main())
+
+
+@pytest.mark.parametrize("fault", [None, StorageFull("no room")])
+def test_an_end_while_it_begins_closes_the_file(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, fault: StorageError | None
+) -> None:
+    begun: list[EntryIndex] = []
+    ends = threading.Event()
+
+    def begin(index: EntryIndex, *_: object) -> None:
+        begun.append(index)
+        ends.wait(patience(20))
+        if fault:
+            raise fault
+
+    async def main() -> None:
+        async with following(tmp_path / "labels"):
+            await until(lambda: begun)
+            ends.set()
+
+    monkeypatch.setattr(EntryIndex, "begin", begin)
+    asyncio.run(main())
+    with pytest.raises(StorageError, match="closed database"):
+        assert begun[0].revision
