@@ -244,7 +244,8 @@ def test_more_streams_than_fit_the_memory_are_refused(
         call = member.stub.PutChunks()
         await call.write(PutChunksRequest(data=b"1"))
         await call.read()
-        await refused(member.put([b"2"]), error_pb2.REASON_FULL)
+        # Nothing is written: gRPC's client loses the reason of a refusal that crosses a write.
+        await refused(member.stub.PutChunks().read(), error_pb2.REASON_FULL)
         call.cancel()
         await until(lambda: not member.objects.service._streams)
         await member.put([b"2"])
