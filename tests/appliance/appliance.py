@@ -25,6 +25,7 @@ devices:
   pump:
     host: "127.0.0.1:5020"
     unit: 1
+    timeout: 30s                        # a read that is repeated would leave a gap in the count
     tags: {count: {at: "hr:0", type: uint32, scan: fast}}
 uplinks:
   broker:
@@ -174,9 +175,9 @@ def judge(messages: list[dict[str, Any]], killed_at: list[tuple[int, int]]) -> s
         assert known == message["v"], f"number {message['n']} has two values: {known} and {message['v']}"
     values: set[int] = set()
     for epoch, numbers in sorted(epochs.items()):
-        counts = [numbers[n] for n in sorted(numbers)]
-        gaps = [a for a, b in itertools.pairwise(counts) if b != a + 1]
-        assert not gaps, f"epoch {epoch}: the count does not go on by one after {gaps[:3]}"
+        counts = numbers.values()
+        gaps = [(a, b) for a, b in itertools.pairwise(sorted(numbers.items())) if b[1] != a[1] + 1]
+        assert not gaps, f"epoch {epoch}: the count does not go on by one; (number, count): {gaps[:3]}"
         assert not values & set(counts), f"epoch {epoch} has values of an epoch before"
         values |= set(counts)
     for epoch, seq in killed_at:

@@ -192,7 +192,7 @@ class Updates:
         self.has_driver()
         site.is_up("gateway")  # it rightly goes on warning of the roll-out that has failed
         until(
-            lambda: version in self.machine.run("gateway", "fleet", "status"),
+            lambda: version in self.machine.run("gateway", "fleet", "status", check=False),  # 1, likewise
             "the fleet knows",
             within_s=WAIT_S,
         )
