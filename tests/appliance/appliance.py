@@ -21,11 +21,12 @@ gateway: {name: gw1, site: lab}
 http: {listen: "127.0.0.1:80"}          # below 1024: CAP_NET_BIND_SERVICE
 journal: {commit: 20ms}
 scan: {fast: 100ms}
+links:
+  pump: {driver: modbus, host: "127.0.0.1:5020", timeout: 30s}  # a repeated read leaves a gap in the count
 devices:
   pump:
-    host: "127.0.0.1:5020"
+    link: pump
     unit: 1
-    timeout: 30s                        # a read that is repeated would leave a gap in the count
     tags: {count: {at: "hr:0", type: uint32, scan: fast}}
 uplinks:
   broker:

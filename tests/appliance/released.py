@@ -40,9 +40,11 @@ publish:
   - {match: ["*/*", "!pump/count"], uplink: broker, topic: "more/{device}/{tag}"}
 commands:
   - {uplink: broker, topic: "do/{device}/{tag}", reply: "more/done/{device}/{tag}"}
+links:
+  pump: {driver: modbus, host: "127.0.0.1:5020", timeout: 30s}  # a repeated read leaves a gap in the count
 devices:
   pump:
-    host: "127.0.0.1:5020"
+    link: pump
     unit: 1
     tags:
       count: {at: "hr:0", type: uint32, scan: fast}
