@@ -167,6 +167,8 @@ class SiteSender:
         if fork is not None:
             await self._keeper.take_new_name(fork)
             raise Stranger("this site was restored from a backup")
+        async with self._keeper.lock:  # else a change may have its place, and not yet be there to compare
+            newest = self._table.place
         self._origin, self._greeting = greeting.origin, greeting
         self._ahead.clear()
         self._wanted.clear()
@@ -174,7 +176,7 @@ class SiteSender:
             stream.missing.clear()
             stream.confirmed = greeting.streams.get(number)
             stream.is_unsure = stream.confirmed is None
-            stream.place = self._table.place if stream.confirmed is None else stream.confirmed
+            stream.place = newest if stream.confirmed is None else stream.confirmed
         unsure = [number for number, stream in self._streams.items() if stream.confirmed is None]
         if unsure:
             await self._compare(unsure)
