@@ -236,6 +236,13 @@ def _opened_as(descriptor: Path) -> str:
         return ""
 
 
+def _leads_to(descriptor: Path, target: str) -> bool:
+    """A container's pseudo-terminals have the same names as ours, and are others."""
+    if _opened_as(descriptor) != target:
+        return False
+    return not target.startswith("/dev/pts/") or descriptor.samefile(target)
+
+
 def _by_whom(path: str) -> str:
     """The process that has the port open, where we may see it."""
     target = os.path.realpath(path)
@@ -243,7 +250,7 @@ def _by_whom(path: str) -> str:
         if not process.name.isdigit():
             continue
         with contextlib.suppress(OSError):  # not ours to see, or gone
-            if any(_opened_as(fd) == target for fd in (process / "fd").iterdir()):
+            if any(_leads_to(fd, target) for fd in (process / "fd").iterdir()):
                 if int(process.name) == os.getpid():
                     return " by this gateway itself: another link leads to it by another name"
                 name = (process / "comm").read_text().strip()
