@@ -237,7 +237,7 @@ def _opened_as(descriptor: Path) -> str:
 
 
 def _leads_to(descriptor: Path, target: str) -> bool:
-    """A container's pseudo-terminals have the same names as ours, and are others."""
+    """Whether it is that port. A container has pseudo-terminals of its own, under the same names."""
     if _opened_as(descriptor) != target:
         return False
     return not target.startswith("/dev/pts/") or descriptor.samefile(target)

@@ -167,7 +167,8 @@ class SiteSender:
         if fork is not None:
             await self._keeper.take_new_name(fork)
             raise Stranger("this site was restored from a backup")
-        async with self._keeper.lock:  # else a change may have its place, and not yet be there to compare
+        # A change gets its place before it is in the table. The lock waits until it can be compared.
+        async with self._keeper.lock:
             newest = self._table.place
         self._origin, self._greeting = greeting.origin, greeting
         self._ahead.clear()
