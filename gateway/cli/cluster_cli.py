@@ -216,7 +216,7 @@ def restore(file: Path, config: Path, state: Path | None) -> None:
 
 
 @cluster.command("demo", short_help="Run three gateways on this machine, and kill their leader.")
-@click.option("--for", "seconds", metavar="DURATION", help="End after this time, such as 30s.")
+@click.option("--for", "seconds", metavar="DURATION", help="End so long after the first write, such as 30s.")
 @click.option("--doubting", is_flag=True, help="Four gateways that do not trust each other (pbft).")
 def demo(seconds: str | None, *, doubting: bool) -> None:
     """Run three gateways with a shared store on this machine, and kill their leader while you watch."""

@@ -80,7 +80,7 @@ DOUBTING: Final = Cast(
 
 
 def cluster_demo(for_s: float | None = None, *, cast: Cast = TRUSTING, console: Console | None = None) -> int:
-    """Run until Ctrl-C or for `for_s` seconds. 1 where a write that was acknowledged is missing."""
+    """Run until Ctrl-C, or `for_s` seconds from the first write. 1 where an acknowledged write is missing."""
     console = console or Console()
     folder = Path(tempfile.mkdtemp(prefix="gateway-cluster-demo-"))
     shown = _Demo(folder, console, cast)
@@ -126,7 +126,7 @@ class _Demo:
         self._answered_s = 0.0
         self._longest_s = 0.0
         self._pause_s = 0.0  # the longest since the last kill
-        self._is_in_trouble = False
+        self._is_over = False
         self._pace: deque[int] = deque([0] * 60, maxlen=60)  # answers in each look
         self._kills = 0
         self._checks = 0
@@ -175,21 +175,19 @@ class _Demo:
 
     async def go_on(self, for_s: float | None) -> None:
         """Write, kill, look, until the time is over."""
-        ends_s = float("inf") if for_s is None else time.monotonic() + for_s
         client = ClusterClient(self._name, self._places, clock=SystemClock())
         with self._screen() as show:
             try:
-                await asyncio.gather(
-                    self._write(client, ends_s), self._trouble(client, ends_s), self._look(show, ends_s)
-                )
+                await asyncio.gather(self._write(client), self._kill_leaders(client, for_s), self._look(show))
+                show(self.picture(), list(self._events))  # what happened since the last look
             finally:
                 self._ask_to_stop()  # whoever still waits for an answer of theirs has an end
 
-    async def _write(self, client: ClusterClient, ends_s: float) -> None:
+    async def _write(self, client: ClusterClient) -> None:
         async with client:
             self._note("they agree on who leads; writing begins", "green")
             self._answered_s = time.monotonic()
-            while time.monotonic() < ends_s or self._is_in_trouble:
+            while not self._is_over:
                 number = self._count + 1
                 key = b"demo/%03d" % (number % KEYS)
                 await client.put(key, b"%d" % number)
@@ -202,31 +200,36 @@ class _Demo:
                 await asyncio.sleep(WRITE_EVERY_S)
             await self._check(client)
 
-    async def _trouble(self, client: ClusterClient, ends_s: float) -> None:
+    async def _kill_leaders(self, client: ClusterClient, for_s: float | None) -> None:
+        """Only this says when it is over: a kill that comes late still needs who writes and who looks."""
         await self._until(lambda: self._count > 0, START_S)
+        ends_s = time.monotonic() + (float("inf") if for_s is None else for_s)
         while time.monotonic() + KILL_AFTER_S + DOWN_S < ends_s:
             await asyncio.sleep(KILL_AFTER_S)
+            await self._until(lambda: self._leader() is not None, START_S)
             leader = self._leader()
-            if leader is None:
-                continue
-            self._is_in_trouble, self._pause_s = True, 0.0
-            member = self._members[leader]
-            assert member.child is not None
-            before = self._count
-            member.child.kill()
-            killed_s = member.killed_s = time.monotonic()
-            member.child = member.view = None
-            self._kills += 1
-            self._note(f"{member.name}, which leads, is killed: kill -9", "bold red")
-            await self._until(lambda before=before: self._count > before + 1, START_S)  # type: ignore[misc]  # mypy does not infer it
-            await self._until(lambda leader=leader: self._leader() not in {None, leader}, START_S)  # type: ignore[misc]  # as above
-            new = self._members[self._leader() or leader]
-            self._note(f"{new.name} leads, and writes go on: the pause was {self._pause_s:.1f} s", "green")
-            await self._check(client)
-            self._is_in_trouble = False
-            await asyncio.sleep(max(0.0, killed_s + DOWN_S - time.monotonic()))
-            self._launch(member)
-            self._note(f"{member.name} starts again, and gets what it missed", "")
+            assert leader is not None
+            await self._kill(client, leader)
+        await asyncio.sleep(max(0.0, ends_s - time.monotonic()))
+        self._is_over = True
+
+    async def _kill(self, client: ClusterClient, leader: int) -> None:
+        member = self._members[leader]
+        assert member.child is not None
+        before, self._pause_s = self._count, 0.0
+        member.child.kill()
+        member.killed_s = time.monotonic()
+        member.child = member.view = None
+        self._kills += 1
+        self._note(f"{member.name}, which leads, is killed: kill -9", "bold red")
+        await self._until(lambda: self._count > before + 1, START_S)
+        await self._until(lambda: self._leader() not in {None, leader}, START_S)
+        new = self._members[self._leader() or leader]
+        self._note(f"{new.name} leads, and writes go on: the pause was {self._pause_s:.1f} s", "green")
+        await self._check(client)
+        await asyncio.sleep(max(0.0, member.killed_s + DOWN_S - time.monotonic()))
+        self._launch(member)
+        self._note(f"{member.name} starts again, and gets what it missed", "")
 
     async def _check(self, client: ClusterClient) -> None:
         """Everything that was acknowledged is there."""
@@ -263,15 +266,14 @@ class _Demo:
     def _screen(self) -> _Screen:
         return _Screen(self._console)
 
-    async def _look(self, show: Callable[[Group, list[Text]], None], ends_s: float) -> None:
-        while time.monotonic() < ends_s or self._is_in_trouble:
+    async def _look(self, show: Callable[[Group, list[Text]], None]) -> None:
+        while not self._is_over:
             for member in self._members.values():
                 if member.child is not None:
                     member.child.require_running()
-                try:
-                    member.view = msgspec.json.decode(call("GET", PATH, member.state, {}), type=ClusterView)
-                except GatewayError:
-                    member.view = None
+                # One that starts answers late: writing must not pause for that
+                view = await asyncio.to_thread(_view_of, member)
+                member.view = None if member.child is None else view
             show(self.picture(), list(self._events))
             self._pace.append(0)
             await asyncio.sleep(LOOK_S)
@@ -339,6 +341,13 @@ class _Demo:
             f"  leaders    {self._kills} killed; the longest pause between two writes was "
             f"{self._longest_s:.1f} s"
         )
+
+
+def _view_of(member: Member) -> ClusterView | None:
+    try:
+        return msgspec.json.decode(call("GET", PATH, member.state, {}), type=ClusterView)
+    except GatewayError:
+        return None  # it starts, or it is killed
 
 
 class _Screen:

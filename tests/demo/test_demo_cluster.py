@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import io
 import tempfile
+import time
 from pathlib import Path
 
 import pytest
@@ -14,6 +15,7 @@ from gateway.demo.ports import free_port
 from tests.patience import patience
 
 pytestmark = [pytest.mark.kills, pytest.mark.timeout(120)]
+SECONDS = 6
 
 
 @pytest.fixture(autouse=True)
@@ -36,14 +38,11 @@ def test_writes_survive_the_kill_of_the_leader(monkeypatch: pytest.MonkeyPatch) 
     monkeypatch.setattr(running, "KILL_AFTER_S", 2.0)
     monkeypatch.setattr(running, "DOWN_S", 2.0)
     monkeypatch.setattr(running, "START_S", patience(30))
-    for seconds in (10, 40, 160):  # a slow machine may have begun only when the time is over
-        code, text = run_for(seconds)
-        assert code == 0, text
-        if "is killed" in text:
-            break
+    code, text = run_for(SECONDS)
+    assert code == 0, text
     assert "is killed: kill -9" in text
     assert "leads, and writes go on" in text
-    assert text.count("read back: all of") >= 1
+    assert text.count("read back: all of") >= 2, "after the kill, and at the end"
 
 
 @pytest.mark.long
@@ -56,3 +55,27 @@ def test_a_gateway_that_does_not_start_ends_it_with_the_reason(monkeypatch: pyte
     words = " ".join(text.split())
     assert "ended with exit code" in words
     assert f"cannot listen on 127.0.0.1:{last}" in words
+
+
+@pytest.mark.long
+def test_a_machine_that_stands_still_until_the_time_is_over_is_no_failure(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """The kill that was due comes after the time is over: it still needs somebody who writes and looks."""
+    monkeypatch.setattr(running, "KILL_AFTER_S", 2.0)
+    monkeypatch.setattr(running, "DOWN_S", 1.0)
+    monkeypatch.setattr(running, "START_S", patience(30))
+    picture = running._Demo.picture
+    stood_still = []
+
+    def late(demo):
+        if demo._count > 1 and not stood_still:
+            stood_still.append(True)
+            time.sleep(SECONDS)
+        return picture(demo)
+
+    monkeypatch.setattr(running._Demo, "picture", late)
+    code, text = run_for(SECONDS)
+    assert stood_still
+    assert code == 0, text
+    assert "leads, and writes go on" in text
