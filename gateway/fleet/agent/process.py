@@ -8,8 +8,9 @@ import logging
 import os
 import signal
 import sys
+from collections.abc import Callable, Coroutine
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 from gateway.aio.clock import SystemClock
 from gateway.core.clock import Clock
@@ -41,6 +42,8 @@ class AgentProcess:
         self._release: Final = self._current_release()
         self._agent: Agent | None = None
         self._absence = NOT_JOINED  # why there is none
+        self._is_open: Final = asyncio.Event()  # to requests: not while one agent gives way to the next
+        self._requests: Final[set[asyncio.Task[None]]] = set()  # that the agent works on
 
     async def run(self) -> None:
         """Raises `FleetError` where another agent runs, or this user may not write the state."""
@@ -67,10 +70,35 @@ class AgentProcess:
         async with asyncio.TaskGroup() as group:
             agent = self._agent = self._make_agent(is_prompt=is_prompt)
             task = None if agent is None else group.create_task(agent.run())
-            while self._file_marks() == seen and not self._reason_to_end():  # noqa: ASYNC110 - others write them
-                await asyncio.sleep(LOOK_S)
+            self._is_open.set()
+            try:
+                while self._file_marks() == seen and not self._reason_to_end():  # noqa: ASYNC110 - others write them
+                    await asyncio.sleep(LOOK_S)
+            finally:
+                self._is_open.clear()
+                for request in self._requests:
+                    request.cancel()
+            if self._requests:
+                await asyncio.wait(self._requests)
             if task is not None:
                 task.cancel()
+
+    async def _request(self, work: Callable[[Agent], Coroutine[Any, Any, None]]) -> None:
+        """Work ends with its agent, and begins again with the next one. Raises `FleetError`."""
+        while True:
+            while not self._is_open.is_set():
+                await self._is_open.wait()
+            if self._agent is None:
+                raise FleetError(self._absence)
+            request = asyncio.create_task(work(self._agent))
+            self._requests.add(request)
+            request.add_done_callback(self._requests.discard)
+            try:
+                await asyncio.wait([request])
+            finally:
+                request.cancel()
+            if not request.cancelled():
+                return request.result()
 
     def _make_agent(self, *, is_prompt: bool) -> Agent | None:
         try:
@@ -128,18 +156,21 @@ class AgentProcess:
         async def ask_now(question: Question) -> AgentView:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(ASK_NOW_S):
-                    await self._joined().ask_now()
+                    await self._request(Agent.ask_now)
             return await status(question)
 
         async def import_folder(question: Question) -> AgentView:
             folder = question.argument("folder")
             if not os.path.isabs(folder) or "\0" in folder:  # noqa: PTH117 - any text
                 raise FleetError(f"found the folder {folder!r:.200}, expected an absolute path")
-            await self._joined().sticks.import_folder(folder)
+            await self._request(lambda agent: agent.sticks.import_folder(folder))
             return await status(question)
 
         async def install(question: Question) -> AgentView:
-            self._joined().demand(question.argument("rollout"), question.by)
+            async def demand(agent: Agent) -> None:
+                agent.demand(question.argument("rollout"), question.by)
+
+            await self._request(demand)
             return await status(question)
 
         return {
@@ -149,11 +180,6 @@ class AgentProcess:
             "import": import_folder,
             "install": install,
         }
-
-    def _joined(self) -> Agent:
-        if self._agent is None:
-            raise FleetError(self._absence)
-        return self._agent
 
 
 async def run_agent(locations: Locations) -> None:

@@ -17,7 +17,8 @@ from click.testing import CliRunner, Result
 
 from gateway.aio.clock import SystemClock
 from gateway.cli.fleet.group import fleet
-from gateway.fleet.agent import agent, process
+from gateway.fleet.agent import agent, process, supply
+from gateway.fleet.agent.jobs import Import
 from gateway.fleet.agent.reporting import MACHINE, PYTHON, current_view
 from gateway.fleet.content.store import FileStore
 from gateway.fleet.content.unpacking import unpack
@@ -27,6 +28,8 @@ from gateway.fleet.joining import leave
 from gateway.fleet.manifest import Needs
 from gateway.fleet.rollout import Policy, Window
 from gateway.fleet.source import FolderSource
+from gateway.fleet.stick.exporting import export
+from gateway.fleet.stick.folder import update_folder
 from gateway.fleet.stick.reports import read_reports
 from gateway.fleet.trust.verified import Verified
 from gateway.fleet.trust.verify import verify
@@ -119,6 +122,39 @@ def test_it_ends_for_a_new_release_once_the_trial_is_over(
         assert not (await asyncio.wait([task], timeout=0.2))[0]
         gateway.installer_says(release, "kept")
         await within(10, task)
+
+    asyncio.run(main())
+
+
+def test_a_stick_that_is_being_read_when_the_settings_change_is_imported(
+    tmp_path: Path, repository: SignedRepository, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """So it is where an earlier import moves the gateway to another group."""
+    rollout = repository.roll_out("maps", "meters", "1.4", MAPS)
+    gateway, stick = JoinedGateway(tmp_path / "pump-1", repository), tmp_path / "stick"
+    stick.mkdir()
+    export(repository.folder, stick, now_ms=repository.now_ms)
+    monkeypatch.setattr(process, "LOOK_S", 0.01)
+    run_job = supply.run_job
+
+    async def slowly(job, *more):
+        if job.gateway.settings.site == "north" and isinstance(job.task, Import):
+            gateway.configure(site="south")
+            await asyncio.sleep(0.5)
+        return await run_job(job, *more)
+
+    monkeypatch.setattr(supply, "run_job", slowly)
+
+    async def main() -> None:
+        task = asyncio.create_task(process.AgentProcess(gateway.locations, SystemClock()).run())
+        try:
+            await asyncio.to_thread(until, gateway.answers, "the agent answers")
+            view = await asyncio.to_thread(gateway.ask, "import", folder=str(update_folder(stick)))
+            assert [offer.rollout for offer in view.offers] == [rollout.number]
+            assert view.report.site == "south"
+        finally:
+            task.cancel()
+            await asyncio.wait([task])
 
     asyncio.run(main())
 
