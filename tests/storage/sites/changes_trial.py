@@ -107,6 +107,7 @@ class Trial:
     async def play(self):
         async with Plant(self.seed, make_parts) as plant:
             self.plant = plant
+            plant.choose_disks()
             for _ in range(self.steps):
                 await asyncio.sleep(self.chance.choice((0, 0.01, 0.3, 3, 20)))
                 if self.chance.random() < 0.65:

@@ -15,13 +15,14 @@ from __future__ import annotations
 
 import asyncio
 import random
-from collections.abc import Callable, Collection, Sequence
-from contextlib import suppress
+from collections.abc import AsyncGenerator, Callable, Collection, Sequence
+from contextlib import aclosing, suppress
 from typing import Any, Self
 
 import msgspec
 
 from gateway.cluster.wire.commands import Delete, Operation, Outcome, Put
+from gateway.cluster.wire.watch import Update
 from gateway.core.errors import GatewayError
 from gateway.storage.copy import StoreCopy
 from gateway.storage.engine import NoAnswer, WriteIdentity
@@ -30,6 +31,9 @@ from gateway.storage.sites.ports import AGENT, Figures, Part, SiteRefused, SiteR
 from tests.storage.store_engine import StoreEngine
 
 WALL_NS = 1_800_000_000 * 10**9  # when virtual time begins, by all right clocks
+STALLS_ONE_IN = 20
+STALL = 20
+DISKS_S = (0.0, 0.005, 0.05, 0.2)  # none, and from a solid-state disk to a worn card
 
 
 class SiteClock:
@@ -51,7 +55,7 @@ class SiteClock:
 
 
 class ForgetfulEngine(StoreEngine):
-    """Now and then nobody knows whether a change was made."""
+    """Now and then nobody knows whether a change was made. With `disk_s` everything takes its time."""
 
     word_s = 15.0  # most of the time nothing happens: seeds are quicker
 
@@ -59,13 +63,47 @@ class ForgetfulEngine(StoreEngine):
         super().__init__()
         self.chance = chance
         self.loss = 0.0
+        self.disk_s = 0.0  # of a usual write; one in `STALLS_ONE_IN` takes `STALL` times as long
 
     async def change(self, operation: Operation, identity: WriteIdentity | None = None) -> Outcome:
+        if not self.disk_s:
+            return await self._change(operation, identity)
+        writing = asyncio.ensure_future(self._change_slowly(operation, identity))
+        writing.add_done_callback(lambda done: done.cancelled() or done.exception())
+        return await asyncio.shield(writing)  # it is on its way, also if who asked is gone
+
+    async def _change_slowly(self, operation: Operation, identity: WriteIdentity | None) -> Outcome:
+        store = self.store
+        await self._take_time()
+        if store is not self.store:
+            raise NoAnswer("the store was restored meanwhile", may_have_happened=False)
+        outcome = await self._change(operation, identity)
+        await self._take_time()  # watches may tell of it before its answer comes
+        return outcome
+
+    async def _change(self, operation: Operation, identity: WriteIdentity | None) -> Outcome:
         if self.chance.random() < self.loss:
             if self.chance.random() < 0.5:
                 await super().change(operation, identity)
             raise NoAnswer("lost by the seed", may_have_happened=True)
         return await super().change(operation, identity)
+
+    async def confirm(self) -> int:
+        revision = await super().confirm()
+        await self._take_time()
+        return revision
+
+    async def watch(self, first: bytes, end: bytes, **how: Any) -> AsyncGenerator[Update, None]:
+        async with aclosing(super().watch(first, end, **how)) as updates:
+            async for update in updates:
+                if update.changes and self.disk_s and self.chance.random() < 0.2:
+                    await self._take_time()
+                yield update
+
+    async def _take_time(self) -> None:
+        if self.disk_s:
+            stall = STALL if self.chance.randrange(STALLS_ONE_IN) == 0 else 1
+            await asyncio.sleep(self.disk_s * self.chance.random() * stall)
 
 
 class PlantSite:
@@ -196,6 +234,12 @@ class Plant:
     async def __aexit__(self, *_: object) -> None:
         for site in self.sites.values():
             await site.crash()
+
+    def choose_disks(self) -> None:
+        """By the seed. Without this, stores answer in no time."""
+        chance = random.Random(f"disks {self.seed}")
+        for site in self.sites.values():
+            site.engine.disk_s = chance.choice(DISKS_S)
 
     def cut(self, sender: str, to: str, *, one_way: bool = False) -> None:
         """Nothing passes any more."""

@@ -58,6 +58,7 @@ async def _simulate(
     done: list[tuple[bytes, bytes]] = []
     refused: list[tuple[bytes, bytes]] = []
     async with Plant(seed, make_parts) as plant:
+        plant.choose_disks()
         histories = {name: record(site) for name, site in plant.sites.items()}
         async with asyncio.TaskGroup() as tasks:
             members = []  # others than the agents: they live on

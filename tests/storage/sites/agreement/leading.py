@@ -46,6 +46,7 @@ async def _simulate(seed: int) -> tuple[int, int]:
     for site in plant.sites.values():  # before anybody looks: running time does not jump
         site.clock.drift = chance.uniform(-0.01, 0.01)
     async with plant:
+        plant.choose_disks()
         copies = {name: StoreCopy(site.engine) for name, site in plant.sites.items()}
         running = [asyncio.create_task(copy.run()) for copy in copies.values()]
         until_s = now_s() + LASTS_S

@@ -65,6 +65,7 @@ def simulate(seed) -> int:
     async def main() -> int:
         chance, acknowledged, now_s = random.Random(f"waiting {seed}"), 0, asyncio.get_running_loop().time
         async with Plant(seed, parts, names=("north", "south")) as plant:
+            plant.choose_disks()
             north, south = plant.sites.values()
             copy = StoreCopy(north.engine)
             running = asyncio.create_task(copy.run())
