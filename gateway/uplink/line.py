@@ -20,6 +20,11 @@ MOST_BYTES: Final = 4 * 1024 * 1024
 QUEUE_NS: Final = 1_000_000_000  # wanted wait behind what is under way, beyond the line's own latency
 QUEUE_NS_MIN: Final = 200_000_000  # the same on a fast line, where less would leave it idle at times
 QUEUED_BYTES: Final = 32_768  # between the two: a line that suddenly gets slow has this to carry first
+# A broker with Nagle's algorithm on (Mosquitto as it comes) holds an answer back until our TCP has
+# acknowledged the one before: for one more latency, and a delayed ACK (RFC 1122 §4.2.3.2 and §4.2.3.4).
+DELAYED_ACK_NS: Final = 60_000_000  # 40 ms in Linux, and a little
+HELD_NS_MAX: Final = 800_000_000
+HELD_SLACK_NS: Final = 40_000_000  # from where the window stops growing to where it shrinks
 QUICK_NS: Final = QUEUE_NS // 64  # a line that carries a part of the window in this time has room for more
 AT_ONCE_BYTES: Final = 16_384  # that the link has not taken yet: should it become slow, alarms wait behind it
 AT_ONCE_BYTES_MAX: Final = 65_536  # the same where this is a small part of the window
@@ -108,13 +113,17 @@ class Line:
         self.bandwidth.read(mark.sent, now_ns)
         took_ns = max(1, now_ns - mark.at_ns)
         self._learn_latency(mark, took_ns)
-        queue_ns = min(QUEUE_NS, max(QUEUE_NS_MIN, QUEUED_BYTES * took_ns // max(1, mark.under_way)))
+        # No sign of a queue. On a long line, what is sent in one burst adds to it.
+        held_ns = min(HELD_NS_MAX, max(self._latency_ns + DELAYED_ACK_NS, self._latency_ns * 5 // 3))
+        wanted_ns = QUEUED_BYTES * took_ns // max(1, mark.under_way)
+        queue_ns = min(QUEUE_NS, max(QUEUE_NS_MIN, held_ns + HELD_SLACK_NS, wanted_ns))
+        has_room = took_ns < self._latency_ns + max(queue_ns // 2, held_ns)
         fits = mark.under_way * (self._latency_ns + queue_ns) // took_ns
         if took_ns > self._latency_ns + queue_ns:
             if mark.at_ns >= self._narrowed_ns:
                 self.window_bytes = max(LEAST_BYTES, min(self.window_bytes, fits))
                 self._narrowed_ns = now_ns
-        elif took_ns < QUICK_NS or (self._was_full and took_ns < self._latency_ns + queue_ns // 2):
+        elif took_ns < QUICK_NS or (self._was_full and has_room):
             self.window_bytes = min(MOST_BYTES, self.window_bytes + read)
         elif self._was_full and queue_ns == QUEUE_NS:
             # A line that got slow may also have got longer: then no round trip is ever that quick again.

@@ -13,7 +13,7 @@ import pytest
 
 from bench.formula import Mode
 from bench.rig import build, plant
-from tests.patience import patience
+from tests.patience import patience, slowness
 from tests.peers import in_ci, mosquitto, require
 from tests.system.listeners import PahoListener
 from tests.system.packet_line import FAR, NEAR, PacketLine, own_network, running
@@ -27,6 +27,8 @@ UNDER_WAY = 50  # messages of 6 kB: a little more than a round trip of the fast 
 WATCHED_S = 5
 TRIPS_MAX = 4  # through the full modem: it drops packets of alarms too, and TCP sends them again
 FALLS_MAX = 4  # on a busy machine the line is not always full at the moment of a fall
+FILL_S = 30
+SLOWNESS_MAX = 2  # of a machine that must be able to fill the fast line
 
 
 def site(plant_port: int) -> dict[str, Any]:
@@ -90,10 +92,21 @@ def longest_waits_s(listener: PahoListener, from_s: float) -> dict[str, float]:
     return {name: max(own) for name, own in waits.items()}
 
 
-def fall(gateway: Gateway, line: PacketLine, listener: PahoListener) -> dict[str, float]:
-    """Let the line get full, and then slow. As `longest_waits_s`."""
+def fill(gateway: Gateway, line: PacketLine) -> bool:
+    """Make the line fast, and wait until it is full. False where this machine is too slow for that now."""
     line.bytes_per_s, line.queue_bytes = LTE, LTE
-    until(lambda: gateway.uplink("cloud")["in_flight"] > UNDER_WAY, "a full line")
+    give_up_s, slowest = time.monotonic() + FILL_S, 1.0
+    while (uplink := gateway.uplink("cloud"))["in_flight"] <= UNDER_WAY:
+        slowest = max(slowest, slowness())
+        if time.monotonic() > give_up_s:
+            assert slowest > SLOWNESS_MAX, f"the line does not get full: {uplink}"
+            return False
+        time.sleep(0.1)
+    return True
+
+
+def fall(line: PacketLine, listener: PahoListener) -> dict[str, float]:
+    """Make the line slow. As `longest_waits_s`."""
     line.bytes_per_s, line.queue_bytes = EDGE, MODEM_BYTES
     return longest_waits_s(listener, time.time())
 
@@ -115,10 +128,13 @@ def test_on_their_own_connection_they_wait_for_the_modem_only(tmp_path: Path, li
             gateway.start()
             gateway.await_connected("urgent")
             for _ in range(FALLS_MAX):
-                waits_s = fall(gateway, line, listener)
+                is_full = fill(gateway, line)
+                waits_s = fall(line, listener)
                 print(f"with the values {waits_s['cloud']:.1f} s, by themselves {waits_s['urgent']:.1f} s")
                 assert waits_s["urgent"] < TRIPS_MAX * MODEM_BYTES / EDGE + patience(2)
-                if waits_s["cloud"] > 3 * waits_s["urgent"]:
+                if (
+                    waits_s["cloud"] > 3 * waits_s["urgent"] or not is_full
+                ):  # then there is nothing to compare
                     break
             else:
                 pytest.fail("too little was under way to tell the two apart")

@@ -84,3 +84,25 @@ def test_under_way_is_what_keeps_a_line_busy_and_little_more(bytes_per_s: int, w
         line.returned(now_ns)
     assert bytes_per_s * latency_ns / 1e9 < line.window_bytes
     assert line.window_bytes < max(2 * 4_096, bytes_per_s * wait_ms / 1_000)
+
+
+@pytest.mark.parametrize("latency_ms", [20, 100, 300, 600])
+def test_a_broker_that_holds_answers_back_leaves_no_line_idle(latency_ms: int) -> None:
+    """With Nagle's algorithm it sends the next ones when ours has acknowledged the last, 40 ms late."""
+    line, latency_ns, bytes_per_s = Line(), latency_ms * MS, 2_500_000
+    line.begin(latency_ns)
+    now_ns = free_ns = sent_bytes = back_ns = 0
+    coming: deque[int] = deque()  # when round trips are back
+    while now_ns < 300_000 * MS:
+        while (room := line.room_bytes()) > 0:
+            line.sent(room, now_ns, messages=1)
+            sent_bytes += room
+            free_ns = max(free_ns, now_ns) + room * 1_000 * MS // bytes_per_s
+            if line.wants_mark:
+                line.mark(now_ns)
+                if free_ns + latency_ns > back_ns:  # else it comes together with the one before
+                    back_ns = max(free_ns + latency_ns, back_ns + latency_ns + 40 * MS)
+                coming.append(back_ns)
+        now_ns = max(now_ns, coming.popleft())
+        line.returned(now_ns)
+    assert sent_bytes / 300 > 0.7 * bytes_per_s
