@@ -8,6 +8,7 @@ import fcntl
 import logging
 import os
 import subprocess
+import sys
 import termios
 import threading
 import time
@@ -435,3 +436,27 @@ def test_opening_does_not_wait_for_modem_lines_and_reading_does_not_block(port: 
     finally:
         opened.close()
     assert time.monotonic() - before < patience(2)
+
+
+# Has pseudo-terminals of its own, opens the one with this name, and keeps it until its input ends.
+IN_A_CONTAINER = """
+import os, subprocess, sys
+subprocess.run("mount -t devpts -o newinstance devpts /dev/pts".split(), check=True)
+subprocess.run("mount --bind /dev/pts/ptmx /dev/ptmx".split(), check=True)
+while os.ttyname(os.openpty()[1]) != sys.argv[1]:
+    pass
+print("open", flush=True)
+sys.stdin.read()
+"""
+
+
+def test_a_container_with_a_pseudo_terminal_of_the_same_name_does_not_hold_ours() -> None:
+    if subprocess.run(["unshare", "--mount", "true"], capture_output=True, check=False).returncode:
+        pytest.skip("no mount namespace here: it takes root")
+    far, near = os.openpty()
+    name = os.ttyname(near)
+    os.close(near)
+    command = ["unshare", "--mount", sys.executable, "-c", IN_A_CONTAINER, name]
+    with open(far, "rb"), subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as other:
+        assert other.stdout.readline() == b"open\n"
+        assert str(other.pid) not in port_module._by_whom(name)
