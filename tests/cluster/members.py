@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import signal
 import ssl
+import time
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any, Final
@@ -21,7 +22,7 @@ from gateway.demo.ports import free_port
 from gateway.runtime.cluster_begin import begin
 from gateway.terminal.control_client import call
 from tests.certificates import Authority
-from tests.patience import patience
+from tests.patience import Limit, patience
 from tests.simulate.simulator import gateway as say
 from tests.system.process import Gateway
 from tests.system.waiting import LOOPBACK, until
@@ -103,9 +104,16 @@ class Members:
         path.write_text(text)  # keys of JSON are text, those of `members` are numbers
 
     def cluster(self, number: int, *words: str) -> str:
-        """`gateway cluster …` about one; what it said."""
-        done = say("cluster", *words, "--state", str(self.gateways[number].state))
-        return done.stdout + done.stderr
+        """`gateway cluster …` about one; what it said.
+
+        One that has just started, or is in an election, refuses to read and write: it is asked again.
+        """
+        limit = Limit(10)
+        while True:
+            done = say("cluster", *words, "--state", str(self.gateways[number].state))
+            if words[0] not in {"put", "get"} or "nobody leads now" not in done.stderr or limit.passed():
+                return done.stdout + done.stderr
+            time.sleep(0.1)
 
     def begin(self) -> None:
         """`init`, and start all. The command begins one, what it calls the others: that is quicker."""

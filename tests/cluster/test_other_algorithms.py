@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import threading
 from pathlib import Path
 
 import pytest
 
 from tests.cluster.members import Members
+from tests.simulate.simulator import gateway as say
 from tests.system.process import no_tracebacks
 from tests.system.waiting import until
 
@@ -30,6 +32,21 @@ def test_a_write_survives_the_death_of_the_leader(tmp_path: Path, algorithm: str
     finally:
         members.stop()
     no_tracebacks(members.gateways.values())
+
+
+def test_a_write_that_was_refused_for_want_of_a_leader_can_be_asked_again(tmp_path: Path) -> None:
+    members = Members(tmp_path, algorithm="paxos")
+    try:
+        members.begin()
+        for number in (2, 3):
+            members.hold(number)
+        until(lambda: not members.view(1).get("leader"), "nobody leads")
+        refused = say("cluster", "put", "recipe", "1", "--state", str(members.gateways[1].state))
+        assert (refused.returncode, "nobody leads now" in refused.stderr) == (1, True)
+        threading.Timer(2, members.release, [2]).start()
+        assert "done" in members.cluster(1, "put", "recipe", "42")
+    finally:
+        members.stop()
 
 
 def test_a_store_moves_to_another_algorithm_by_a_snapshot(tmp_path: Path) -> None:
