@@ -10,7 +10,7 @@ import asyncio
 import random
 from collections.abc import Callable, Sequence
 
-from gateway.cluster.guards import guard_of
+from gateway.cluster.guards import guard_of, guard_of_prefix
 from gateway.cluster.wire.changes import end_of
 from gateway.cluster.wire.commands import Put, Transaction
 from gateway.config.sites import SiteRule
@@ -59,6 +59,7 @@ async def _simulate(
     refused: list[tuple[bytes, bytes]] = []
     async with Plant(seed, make_parts) as plant:
         plant.choose_disks()
+        await _guarded(plant)
         histories = {name: record(site) for name, site in plant.sites.items()}
         async with asyncio.TaskGroup() as tasks:
             members = []  # others than the agents: they live on
@@ -79,6 +80,16 @@ async def _simulate(
         else:
             _judge(plant, histories, done, refused)
     return len(done)
+
+
+async def _guarded(plant: Plant) -> None:
+    """A new rule holds at a site once its agent has stored the guard: before, a write stays at that site."""
+    async with asyncio.timeout(SETTLES_S):
+        for rule in RULES:
+            guard = guard_of_prefix(rule.match.removesuffix("*").encode())
+            for name in rule.at:
+                while plant[name].engine.store.get(guard) is None:  # noqa: ASYNC110 - time is virtual
+                    await asyncio.sleep(0.1)
 
 
 async def _write(
