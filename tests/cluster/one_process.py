@@ -87,8 +87,7 @@ class Together:
             self._run(number, number, self.home(number), is_joining=is_joining)
 
     def start_twin(self, number: int) -> int:
-        """A second one with a copy of the state of one that runs; its place among `running`."""
-        self.copy(number)
+        """A second one with the `copy` of the state of one that runs; its place among `running`."""
         self._run(-number, number, self.folder / f"copy{number}", is_joining=False)
         return -number
 

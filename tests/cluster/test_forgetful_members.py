@@ -160,14 +160,27 @@ def test_a_number_of_somebody_else_is_not_taken_again(tmp_path: Path) -> None:
 
 
 @pytest.mark.long
-def test_of_two_that_run_as_the_same_member_one_is_refused(tmp_path: Path) -> None:
+@pytest.mark.parametrize("writes", [0, 3], ids=["a new copy", "an old copy"])
+def test_of_two_that_run_as_the_same_member_one_is_refused(tmp_path: Path, writes: int) -> None:
+    """A copy that lacks a record is refused by who heard of it, and waits. Else the first one must end."""
+
     async def go() -> None:
         async with Together(tmp_path) as members:
             members.start()
             leader = await members.led()
             twin = next(number for number in members.numbers if number != leader)
-            both = [members.running[number] for number in (twin, members.start_twin(twin))]
-            await members.until(lambda: any(one.failure for one in both), "one of them is told")
-            assert not all(one.failure for one in both)
+            members.copy(twin)
+            for number in range(writes):
+                await members.put(twin, "key", str(number))
+            first, second = [members.running[number] for number in (twin, members.start_twin(twin))]
+
+            def is_second_refused() -> bool:
+                return "has forgotten" in f"{second.failure}{second.peers.refusals()}"
+
+            await members.until(lambda: first.failure or is_second_refused(), "one of them is told")
+            assert not (first.failure and second.failure)
+            if writes:
+                assert is_second_refused()
+                await members.put(twin, "key", "the first one goes on")
 
     asyncio.run(go())
