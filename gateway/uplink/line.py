@@ -113,7 +113,7 @@ class Line:
         self.bandwidth.read(mark.sent, now_ns)
         took_ns = max(1, now_ns - mark.at_ns)
         self._learn_latency(mark, took_ns)
-        # No sign of a queue. On a long line, what is sent in one burst adds to it.
+        # A broker may hold an answer back so long; on a long line the time to carry a burst adds to it.
         held_ns = min(HELD_NS_MAX, max(self._latency_ns + DELAYED_ACK_NS, self._latency_ns * 5 // 3))
         wanted_ns = QUEUED_BYTES * took_ns // max(1, mark.under_way)
         queue_ns = min(QUEUE_NS, max(QUEUE_NS_MIN, held_ns + HELD_SLACK_NS, wanted_ns))

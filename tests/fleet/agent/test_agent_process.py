@@ -129,7 +129,7 @@ def test_it_ends_for_a_new_release_once_the_trial_is_over(
 def test_a_stick_that_is_being_read_when_the_settings_change_is_imported(
     tmp_path: Path, repository: SignedRepository, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """So it is where an earlier import moves the gateway to another group."""
+    """The same happens when an earlier import moves the gateway to another group."""
     rollout = repository.roll_out("maps", "meters", "1.4", MAPS)
     gateway, stick = JoinedGateway(tmp_path / "pump-1", repository), tmp_path / "stick"
     stick.mkdir()

@@ -19,6 +19,7 @@ from gateway.storage.copy import StoreCopy
 from gateway.storage.engine import NoAnswer
 from gateway.storage.sites.agreement.asking_engine import AskingEngine
 from gateway.storage.sites.agreement.records import AGREEMENT, BEGUN, PROMISES
+from gateway.storage.sites.agreement.rules import prefix_of
 from gateway.storage.sites.ports import Part
 from tests.storage.sites.agreement.agents import parts_with
 from tests.storage.sites.agreement.histories import record
@@ -86,7 +87,7 @@ async def _guarded(plant: Plant) -> None:
     """A new rule holds at a site once its agent has stored the guard: before, a write stays at that site."""
     async with asyncio.timeout(SETTLES_S):
         for rule in RULES:
-            guard = guard_of_prefix(rule.match.removesuffix("*").encode())
+            guard = guard_of_prefix(prefix_of(rule))
             for name in rule.at:
                 while plant[name].engine.store.get(guard) is None:  # noqa: ASYNC110 - time is virtual
                     await asyncio.sleep(0.1)
