@@ -133,7 +133,7 @@ def _assemble(
     cluster = read_section(ClusterSection, "cluster", root, faults) if "cluster" in root.items else None
     cache = read_cache(root, cluster, faults) if "cache" in root.items else None
     storage = read_storage(root, cluster, faults) if "storage" in root.items else None
-    sites = read_sites(root, gateway, faults) if "sites" in root.items else None
+    sites = read_sites(root, gateway, storage, faults) if "sites" in root.items else None
     scans = read_scans(root, faults)
     links = Links(section=root.items.get("links"), kinds=kinds, faults=faults)
     known = KnownDevices(

@@ -68,7 +68,9 @@ def read_storage(root: Mapping, cluster: ClusterSection | None, faults: Collecto
     return with_files(section, node, place, faults)
 
 
-def read_sites(root: Mapping, gateway: GatewaySection | None, faults: Collector) -> SitesSpec | None:
+def read_sites(
+    root: Mapping, gateway: GatewaySection | None, storage: StorageSection | None, faults: Collector
+) -> SitesSpec | None:
     """`sites`, as they are seen from the site of this gateway."""
     from gateway.config.sites import SitesSection, SitesSpec  # for sites that have others
 
@@ -83,6 +85,12 @@ def read_sites(root: Mapping, gateway: GatewaySection | None, faults: Collector)
         return None
     for problem in section.problems_at(gateway.site):
         faults.add((locate(node, problem.path, place), problem.found, problem.expected))
+    for at, rule in enumerate(section.rules):  # commands ask the gateways' own store who leads
+        if rule.commands and gateway.site in rule.at and storage is not None and storage.engine != "embedded":
+            where = locate(node, ("rules", at, "commands"), place)
+            faults.add(
+                (where, f"`commands` at a site whose keys lie in {storage.engine}", "engine: embedded")
+            )
     spare = [rule.match for rule in section.rules if rule.is_spare_at(gateway.site)]
     if spare and "cache" in root.items:
         found = f"a cache at a site that may give up its copy of {spare[0]}"

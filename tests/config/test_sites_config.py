@@ -30,11 +30,11 @@ def faults(directory: Path, rule: str) -> list[str]:
     return faults_of(directory, f"    - {{match: 'a/*', at: [north, south], {rule}}}\n")
 
 
-def faults_of(directory: Path, rules: str) -> list[str]:
+def faults_of(directory: Path, rules: str, sites: str = SITES) -> list[str]:
     for name in ("ca.pem", "cert.pem", "key.pem"):
         written(directory, "-", name)
         (directory / name).chmod(0o600)
-    written(directory, f"{HEAD}{SITES}{rules}")
+    written(directory, f"{HEAD}{sites}{rules}")
     return errors(directory, check(directory, kinds()))
 
 
@@ -121,6 +121,15 @@ def test_a_cache_needs_the_copy_of_its_site(tmp_path: Path) -> None:
     assert not faults_of(tmp_path, rule)
     (found,) = faults_of(tmp_path, rule + "cache: {}\n")
     assert "a cache at a site that may give up its copy of a/*" in found
+
+
+def test_commands_from_the_leading_site_need_the_embedded_store(tmp_path: Path) -> None:
+    """With another one both sites would command the device."""
+    rule = "    - {match: 'a/*', at: [north, south], lead: north, commands: true}\n"
+    assert not faults_of(tmp_path, rule)
+    on_etcd = SITES.replace("storage: {", 'storage: {engine: etcd, etcd: {addresses: ["127.0.0.1"]}, ')
+    (found,) = faults_of(tmp_path, rule, on_etcd)
+    assert "`commands` at a site whose keys lie in etcd, expected engine: embedded" in found
 
 
 def test_the_plan_says_what_two_sites_cannot_do() -> None:
