@@ -36,6 +36,7 @@ refused, and nothing changed:
   wrong cluster, unknown member, expired or foreign certificate: {status: done, proof: &refused [tests/cluster/test_refusals.py]}
   replayed and oversized frames, invalid data, damaged and older snapshots: {status: done, proof: [tests/cluster/test_refusals.py, tests/cluster/test_cluster_frames.py]}
   state of another member: {status: done, proof: [tests/runtime/test_cluster_begin.py]}
+  a second gateway that runs as a member, by all others: {status: todo, why: "a member that has not seen what the copy lacks may accept it, and then refuses the original"}
   revoked certificates: {status: todo, why: "revocation lists are not read; remove the member from `members`"}
 
 in the gateway:
