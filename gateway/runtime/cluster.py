@@ -54,6 +54,7 @@ from gateway.runtime.cluster_status import member_health, member_view
 
 if TYPE_CHECKING:
     from gateway.cluster.keyring import Keyring
+    from gateway.cluster.rule_guards import RuleGuards
 
 _log = logging.getLogger("gateway.cluster")
 
@@ -65,9 +66,17 @@ class EmbeddedMember(Service[ClusterSection]):
     """Implements `ClusterSource` and `Leading`. A fault of the member is shown, and stops nothing else."""
 
     def __init__(
-        self, *, home: Path, state: Path, filesystem: FileSystem, clock: Clock, supervisor: Supervisor
+        self,
+        *,
+        home: Path,
+        state: Path,
+        filesystem: FileSystem,
+        clock: Clock,
+        supervisor: Supervisor,
+        guards: Callable[[], RuleGuards | None] = lambda: None,
     ) -> None:
-        """`home`: the directory of the configuration."""
+        """`home`: the directory of the configuration. `guards`: where other sites share this store."""
+        self._guards: Final = guards
         self._home: Final = home
         self._state: Final = state
         self._filesystem: Final = filesystem
@@ -129,8 +138,11 @@ class EmbeddedMember(Service[ClusterSection]):
         assert self._service is not None
         self._service.wake()
         is_leader = await confirmed and member.leader == member.node
-        if not is_leader or member.store.get(COMMANDS) is None:
-            return is_leader
+        if not is_leader:
+            return False
+        if member.store.get(COMMANDS) is None:  # a new rule may say so, which the agent has not stored yet
+            guards = self._guards()
+            return guards is None or not guards.has_commands
         return await self._site_leads(ClusterRequests(self._service, member, self._clock), now_ns)
 
     async def _site_leads(self, requests: ClusterRequests, asked_ns: int) -> bool:
@@ -251,7 +263,7 @@ class EmbeddedMember(Service[ClusterSection]):
             refused(503, str(error))
             return None
         assert self._service is not None
-        return ClusterRequests(self._service, member, self._clock)
+        return ClusterRequests(self._service, member, self._clock, self._guards())
 
     def _member(self) -> Member:
         if self._service is None:

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable
 from functools import partial
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from gateway.api.cluster import (
     Applied,
@@ -27,8 +28,11 @@ from gateway.consensus import quorum
 from gateway.consensus.strategy import Members, Transfer
 from gateway.core.clock import Clock
 from gateway.runtime.cluster_changes import follow
-from gateway.runtime.cluster_reads import read, why_not_here
+from gateway.runtime.cluster_reads import AGAIN_S, read, why_not_here
 from gateway.runtime.cluster_settings import GROUP
+
+if TYPE_CHECKING:
+    from gateway.cluster.rule_guards import RuleGuards
 
 ANSWER_NS: Final = 10_000_000_000  # for what people ask
 
@@ -36,7 +40,11 @@ ANSWER_NS: Final = 10_000_000_000  # for what people ask
 class ClusterRequests:
     """To a member that runs."""
 
-    def __init__(self, service: ClusterMember, member: Member, clock: Clock) -> None:
+    def __init__(
+        self, service: ClusterMember, member: Member, clock: Clock, guards: RuleGuards | None = None
+    ) -> None:
+        """`guards`: of a site with others."""
+        self._guards: Final = guards
         self._service: Final = service
         self._member: Final = member
         self._clock: Final = clock
@@ -76,11 +84,10 @@ class ClusterRequests:
         elif request.action in {"put", "delete"}:
             key = request.key.encode()
             change = Put(key, request.value.encode()) if request.action == "put" else Delete(key)
-            asked = partial(self._written, change, answered)
             if reason := why_not_here(member, key, now_ns=now_ns):
                 refused(503, reason)
             else:
-                member.ask(change, asked, now_ns, until_ns=until_ns)
+                self._write(change, answered, refused, until_ns=until_ns)
         elif request.action == "snapshot":
             if member.store.applied:
                 member.take_snapshot(
@@ -136,6 +143,29 @@ class ClusterRequests:
             clock=self._clock,
             wake=service.wake,
         ).begin()
+
+    def _write(
+        self, change: Put | Delete, answered: Answered, refused: Callable[[int, str], None], *, until_ns: int
+    ) -> None:
+        """Once the rule of its key holds."""
+        member, now_ns = self._member, self._clock.monotonic_ns()
+        why = "" if self._guards is None else self._guards.why_not_yet([change], member.store.get)
+
+        def again(problem: Refusal | Unknown | None) -> None:
+            if problem is not None:
+                refused(503, problem.reason if isinstance(problem, Unknown) else _why_not(problem)[1])
+                return
+            write = partial(self._write, change, answered, refused, until_ns=until_ns)
+            asyncio.get_running_loop().call_later(AGAIN_S, write)
+
+        if not why:
+            asked = partial(self._written, change, answered)
+            member.ask(change, asked, now_ns, until_ns=now_ns + ANSWER_NS)
+        elif now_ns < until_ns:
+            self._confirm(again)  # a store without a majority says so itself
+        else:
+            refused(503, why)
+        self._service.wake()
 
     def _written(self, change: Put | Delete, answered: Answered, answer: Answer) -> None:
         """Where only the agent of this site may write it, that is asked."""

@@ -15,6 +15,7 @@ from gateway.api.explain import ExplainSource
 from gateway.api.operators import OperatorSource
 from gateway.api.source import StatusSource
 from gateway.commands.dispatcher import CommandDispatcher
+from gateway.config.site import Site
 from gateway.core.alarms import Alarms
 from gateway.core.clock import Clock
 from gateway.core.driver import DeviceReader
@@ -45,6 +46,7 @@ class Ports(msgspec.Struct, frozen=True, kw_only=True):
     state: Path  # directory of what is kept
     journal: Path  # directory of the journal, which may be on another disk
     configuration: Path  # directory of the configuration: files that it names are relative to it
+    site: Callable[[], Site]  # the configuration as it is now
     commands: CommandDispatcher  # one for commands of any source: checked, written down, carried out
     read: Callable[[str, str], Reading | None]  # the last value of device and tag; None where there is none
     history: HistoryService  # past values

@@ -237,6 +237,7 @@ class Gateway:
             state=self._state,
             journal=store.directory,
             configuration=site.directory,
+            site=lambda: self.compiled.site,
             commands=core.commands,
             read=core.read,
             history=history,

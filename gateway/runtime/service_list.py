@@ -22,6 +22,7 @@ from gateway.runtime.services import ServiceKind
 from gateway.runtime.uplinks import Uplinks
 
 if TYPE_CHECKING:
+    from gateway.cluster.rule_guards import RuleGuards
     from gateway.management.configuration_setup import ConfigurationPorts
     from gateway.management.operation import OperationPorts
     from gateway.management.system import SystemPorts
@@ -147,7 +148,16 @@ def _servers(ports: Ports) -> Service[Any]:
 def _cluster(ports: Ports) -> Service[Any]:
     from gateway.runtime.cluster import EmbeddedMember
 
+    def guards() -> RuleGuards | None:
+        site = ports.site()
+        if site.sites is None or site.storage is None or site.storage.engine != "embedded":
+            return None
+        from gateway.cluster.rule_guards import RuleGuards
+
+        return RuleGuards(site.sites.section.rules, site.site)
+
     return EmbeddedMember(
+        guards=guards,
         home=ports.configuration,
         state=ports.state,
         filesystem=ports.filesystem,

@@ -85,7 +85,7 @@ what sites agree on:
   writes at a site that does not lead go on to the one that does: {status: done, proof: [tests/storage/sites/agreement/test_passing_on.py]}
   objects go on to the site that leads too: {status: todo, why: "they are refused with its name"}
   both or neither, and one lead, over 10,000 seeds: {status: done, proof: [tests/storage/sites/agreement/test_agreement_simulated.py]}
-  a new rule holds from the first write after the start: {status: todo, why: "only once the agent has stored its guard; a write before that is confirmed at one site alone"}
+  a new rule holds from the first write after the start: {status: done, proof: [tests/storage/sites/agreement/test_new_rules.py]}
   10,000 seeds with stores that take time to write: {status: todo, why: "a few hundred have run; the 10,000 had stores that answer at once"}
   histories are linearizable, judged by porcupine: {status: done, proof: [tests/storage/sites/agreement/test_judged_histories.py]}
   three real clusters, one on etcd, keep RPO and RTO under load, and drain without a failed call: {status: done, proof: [tests/storage/sites/test_namespaces.py]}

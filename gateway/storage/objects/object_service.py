@@ -8,7 +8,9 @@ from contextlib import contextmanager
 from functools import partial
 from typing import Final, Protocol
 
+from gateway.cluster.rule_guards import RuleGuards
 from gateway.cluster.wire.changes import Item
+from gateway.cluster.wire.commands import Put
 from gateway.cluster.wire.files import PIECE_BYTES_MAX, FileReference
 from gateway.core.clock import Clock
 from gateway.storage.calls import Call
@@ -19,6 +21,7 @@ from gateway.storage.errors import Failure, invalid
 from gateway.storage.generated import object_service_pb2 as messages
 from gateway.storage.generated.error_pb2 import REASON_FULL, REASON_NOT_FOUND, REASON_UNAVAILABLE
 from gateway.storage.given_up_copies import GivenUpCopies
+from gateway.storage.new_rules import wait_for_guards
 from gateway.storage.objects.chunk_files import DIGEST_BYTES
 from gateway.storage.objects.commits import Commits
 from gateway.storage.objects.receipts import ReceiptSigner
@@ -69,6 +72,7 @@ class ObjectService:
         self._files: Final = files
         self._clock: Final = clock
         self._streams = 0
+        self.guards: RuleGuards | None = None  # of a site with others
 
     async def PutChunks(  # noqa: N802
         self, requests: AsyncIterator[messages.PutChunksRequest], call: Call
@@ -99,7 +103,10 @@ class ObjectService:
         """As in the schema."""
         name = call.application.name
         identity = self._sessions.identity(request.identity, name) if request.HasField("identity") else None
-        await self._need(key_of(request.key, "key"))
+        key = key_of(request.key, "key")
+        await self._need(key)
+        if self.guards is not None:
+            await wait_for_guards(self.guards, self._copy, [Put(key, b"")])
         item, details = await self._commits.commit(request, call.application, identity)
         return messages.CommitResponse(entry=entry_of(request.key, item, details))
 

@@ -17,6 +17,7 @@ import msgspec
 from gateway.aio.listener import Connection, Limits, Listener, Medium
 from gateway.aio.pump import Owner
 from gateway.aio.tls import TlsFiles, client_context, server_context
+from gateway.cluster.rule_guards import RuleGuards
 from gateway.config.sites import SitesSection
 from gateway.core.clock import Clock
 from gateway.core.errors import ConfigError, GatewayError
@@ -77,7 +78,11 @@ class SitesService:
         self._lines: Lines | None = None  # while this member speaks for the site
         self._parts: Sequence[Part] = ()
         agreed = AgreementRules(self._section.rules, settings.own)
-        self.programs: Final = AskingEngine(engine, copy, waits=agreed.waits_by_label(), copies=copies)
+        guards = RuleGuards(self._section.rules, settings.own)
+        self.programs: Final = AskingEngine(
+            engine, copy, waits=agreed.waits_by_label(), copies=copies, guards=guards
+        )
+        objects.service.guards = guards
         self.use: Final = UseCounter(
             [rule.match for rule in self._section.rules],
             engine,

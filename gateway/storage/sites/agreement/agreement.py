@@ -7,9 +7,9 @@ import secrets
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from typing import Final
 
-from gateway.cluster.asked_writes import AGENT_WRITES, COMMANDS, AskedWrite
+from gateway.cluster.asked_writes import COMMANDS, AskedWrite
 from gateway.cluster.given_up import GIVEN_UP, PREFIXES, PREFIXES_END
-from gateway.cluster.guards import guard_of_prefix
+from gateway.cluster.rule_guards import RuleGuards
 from gateway.cluster.wire.commands import Delete, Put
 from gateway.config.sites import SiteRule
 from gateway.core.clock import Clock
@@ -26,7 +26,7 @@ from gateway.storage.sites.agreement.passing_on import PassingOn, PassOn
 from gateway.storage.sites.agreement.people import PromisesAnswer
 from gateway.storage.sites.agreement.records import Changes, keys_in, keys_of
 from gateway.storage.sites.agreement.recovery_point import late
-from gateway.storage.sites.agreement.rules import AgreementRules, prefix_of
+from gateway.storage.sites.agreement.rules import AgreementRules
 from gateway.storage.sites.agreement.store_steps import persist
 from gateway.storage.sites.agreement.waiting import WaitingWrites
 from gateway.storage.sites.agreement.witness import Witness
@@ -159,18 +159,10 @@ class Agreement:
         copy = self._store.copy
         guards = copy.range(PREFIXES, PREFIXES_END)
         there = {key: item.value for key, item in guards if not item.value.startswith(GIVEN_UP)}
-        wanted = {guard_of_prefix(prefix_of(rule)): self._guard_text(rule) for rule in self._rules.all}
-        wanted = {key: text for key, text in wanted.items() if text}
+        wanted = RuleGuards(self._rules.all, self._rules.own).wanted(copy.get)
         changes: list[Put | Delete] = [Delete(key) for key in there if key not in wanted]
         changes += [Put(key, text) for key, text in wanted.items() if there.get(key) != text]
         if (self.leads.commanding is None) != (copy.get(COMMANDS) is None):
             changes.append(Delete(COMMANDS) if self.leads.commanding is None else Put(COMMANDS, b""))
         if changes:
             await self._store.change(sorted(changes, key=lambda change: change.key))
-
-    def _guard_text(self, rule: SiteRule) -> bytes:
-        if self._rules.own not in rule.at:
-            return b""
-        if rule.all_or_none:
-            return f"{AGENT_WRITES}, at {' and '.join(sorted(rule.at))} or at none".encode()
-        return self.leads.guard(rule) if rule.lead else self._rules.waiting_text(rule)

@@ -19,11 +19,13 @@ from gateway.cluster.asked_writes import (
     taking_back,
 )
 from gateway.cluster.queries import FOUND_MAX
+from gateway.cluster.rule_guards import RuleGuards
 from gateway.cluster.wire.commands import Check, Delete, Operation, Outcome, Put, Transaction
 from gateway.core.errors import GatewayError
 from gateway.storage.copy import StoreCopy
 from gateway.storage.engine import Compacted, Engine, Found, Gather, NoAnswer, Update, WriteIdentity
 from gateway.storage.given_up_copies import GivenUpCopies
+from gateway.storage.new_rules import wait_for_guards
 from gateway.storage.sites.agreement.records import Changes, keys_in
 
 
@@ -37,12 +39,14 @@ class AskingEngine:
         *,
         waits: Callable[[Changes], bool] = lambda _changes: False,
         copies: GivenUpCopies | None = None,
+        guards: RuleGuards | None = None,
         patience_s: float = ANSWER_S,
         new_name: Callable[[], str] = lambda: secrets.token_hex(8),
     ) -> None:
         """`waits`: whether another site must have some of it. `new_name`: another one for each call."""
         self._waits: Final = waits
         self._copies: Final = copies
+        self._guards: Final = guards
         self._engine: Final = engine
         self._copy: Final = copy
         self._patience_s: Final = patience_s
@@ -52,7 +56,9 @@ class AskingEngine:
         """As `Engine.change`."""
         if self._copies is not None and isinstance(operation, Put | Delete | Transaction):
             await self._copies.need_each(keys_in(operation))
-        if not (isinstance(operation, Transaction) and self._waits((*operation.then, *operation.otherwise))):
+        if self._guards is not None and isinstance(operation, Put | Delete | Transaction):
+            await wait_for_guards(self._guards, self._copy, _changes_of(operation))
+        if not (isinstance(operation, Transaction) and self._waits(_changes_of(operation))):
             try:
                 return await self._engine.change(operation, identity)
             except GatewayError as error:
@@ -121,3 +127,7 @@ class AskingEngine:
     ) -> AsyncGenerator[Update, None]:
         """As `Engine.watch`."""
         return self._engine.watch(first, end, from_revision=from_revision, gather=gather)
+
+
+def _changes_of(operation: Put | Delete | Transaction) -> Changes:
+    return (*operation.then, *operation.otherwise) if isinstance(operation, Transaction) else (operation,)

@@ -11,6 +11,7 @@ from functools import partial
 from itertools import islice
 from typing import Final
 
+from gateway.cluster.rule_guards import LEADS, Lead, decode_lead, prefix_of
 from gateway.cluster.wire.changes import Item, end_of
 from gateway.cluster.wire.commands import Delete, Put
 from gateway.config.sites import SiteRule
@@ -23,21 +24,18 @@ from gateway.storage.sites.agreement.lead_records import (
     BESIDE,
     DEPOSED,
     FOLLOWED,
-    LEADS,
     ComparedLed,
     CompareLed,
     Cursor,
     HandOver,
-    Lead,
     Pull,
     Pulled,
     SentItem,
     decode_cursor,
-    decode_lead,
     encode,
 )
 from gateway.storage.sites.agreement.leads import Leads
-from gateway.storage.sites.agreement.rules import AgreementRules, prefix_of
+from gateway.storage.sites.agreement.rules import AgreementRules
 from gateway.storage.sites.agreement.store_steps import persist, unchanged
 from gateway.storage.sites.ports import SiteLines, SiteRefused, SiteSilent
 

@@ -8,13 +8,14 @@ from typing import Final
 
 import msgspec
 
+from gateway.cluster.rule_guards import Lead
 from gateway.cluster.wire.changes import end_of
 from gateway.config.sites import SiteRule
 from gateway.core.errors import GatewayError
 from gateway.management.agreement import LeadChange, LeadsView, LeadView
 from gateway.storage.sites.agent_store import AgentStore
 from gateway.storage.sites.agreement.following import Following
-from gateway.storage.sites.agreement.lead_records import BESIDE, HandOver, Lead
+from gateway.storage.sites.agreement.lead_records import BESIDE, HandOver
 from gateway.storage.sites.agreement.leads import Leads
 from gateway.storage.sites.ports import AgentAnswer, SiteLines, SiteSilent
 

@@ -10,26 +10,14 @@ from typing import ClassVar, Final
 
 import msgspec
 
+from gateway.cluster.rule_guards import Lead
 from gateway.storage.sites.agreement.records import AGREEMENT
 from gateway.storage.sites.ports import SiteRequest
 
-LEADS: Final = AGREEMENT + b"leads/"  # and what a rule matches: who leads it
 WITNESSED: Final = AGREEMENT + b"witnessed/"  # and a match: to whom this site gave the lead, as the witness
 FOLLOWED: Final = AGREEMENT + b"followed/"  # and a match: how far this site has what the leader has
 DEPOSED: Final = AGREEMENT + b"deposed/"  # and a match: this site led, and has not compared itself since
 BESIDE: Final = AGREEMENT + b"beside/"  # and a key: the value that only this site had when it led last
-
-
-class Lead(msgspec.Struct, frozen=True, array_like=True):
-    """`after`: the revision of the site that led before, up to which this one had everything."""
-
-    epoch: int
-    site: str
-    after: int = 0
-
-    def is_newer(self, other: Lead) -> bool:
-        """Whether it counts, and the other one no longer does."""
-        return (self.epoch, self.site) > (other.epoch, other.site)
 
 
 class Cursor(msgspec.Struct, frozen=True, array_like=True):
@@ -112,5 +100,4 @@ class CompareLed(SiteRequest, frozen=True, array_like=True):
 
 
 encode: Final = msgspec.msgpack.Encoder().encode
-decode_lead: Final = msgspec.msgpack.Decoder(Lead).decode
 decode_cursor: Final = msgspec.msgpack.Decoder(Cursor).decode

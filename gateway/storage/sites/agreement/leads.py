@@ -10,6 +10,7 @@ import msgspec
 
 from gateway.cluster.asked_writes import AGENT_WRITES
 from gateway.cluster.guards import guard_of_prefix
+from gateway.cluster.rule_guards import LEADS, Lead, guard_text, lead_of, prefix_of
 from gateway.cluster.wire.commands import Delete, Put
 from gateway.config.sites import SiteRule
 from gateway.core.clock import Clock
@@ -18,14 +19,11 @@ from gateway.storage.sites.agent_store import AgentStore
 from gateway.storage.sites.agreement.lead_records import (
     DEPOSED,
     FOLLOWED,
-    LEADS,
     Announce,
-    Lead,
     Renew,
-    decode_lead,
     encode,
 )
-from gateway.storage.sites.agreement.rules import AgreementRules, prefix_of
+from gateway.storage.sites.agreement.rules import AgreementRules
 from gateway.storage.sites.agreement.store_steps import persist, unchanged
 from gateway.storage.sites.agreement.witness import DRIFT, LEASE_S
 from gateway.storage.sites.ports import SiteLines, SiteRefused, SiteSilent
@@ -63,8 +61,7 @@ class Leads:
 
     def of(self, rule: SiteRule) -> Lead:
         """Who leads it."""
-        item = self._store.copy.get(LEADS + rule.match.encode())
-        return Lead(1, rule.lead) if item is None else decode_lead(item.value)
+        return lead_of(rule, self._store.copy.get)
 
     def is_own(self, rule: SiteRule) -> bool:
         """Whether this site writes these keys now."""
@@ -109,12 +106,7 @@ class Leads:
 
     def guard(self, rule: SiteRule, lead: Lead | None = None) -> bytes:
         """What the guard of these keys says; empty for none."""
-        lead = lead or self.of(rule)
-        if lead.site != self._rules.own:
-            return f"{AGENT_WRITES}, by way of {lead.site}, which leads these keys".encode()
-        if rule.take_over == "automatic":
-            return f"{AGENT_WRITES}, while {rule.witness} confirms that it leads".encode()
-        return self._rules.waiting_text(rule)
+        return guard_text(rule, self._rules.own, (lead or self.of(rule)).site)
 
     # Changes
 

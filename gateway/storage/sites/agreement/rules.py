@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Final
 
-from gateway.cluster.asked_writes import AGENT_WRITES
 from gateway.cluster.replication.intelligent import WAIT
 from gateway.cluster.replication.rules import RuleFinder
 from gateway.cluster.wire.commands import Put
@@ -65,13 +64,3 @@ class AgreementRules:
         if not any(rule.send_by is not None and rule.send_by.wait for rule in self.all):
             return lambda _changes: False
         return lambda changes: bool(self.waiting(changes))
-
-    def waiting_text(self, rule: SiteRule) -> bytes:
-        """What the guard of its keys says; empty where anybody may write them."""
-        may_wait = self._is_shared(rule) and WAIT in {rule.send, *rule.send_by_analyst}
-        return f"{AGENT_WRITES}, and waits until another site has it".encode() if may_wait else b""
-
-
-def prefix_of(rule: SiteRule) -> bytes:
-    """With which all its keys begin."""
-    return rule.match.removesuffix("*").encode()

@@ -5,10 +5,11 @@ from __future__ import annotations
 import asyncio
 from typing import Final
 
+from gateway.cluster.rule_guards import Lead, decode_lead
 from gateway.cluster.wire.commands import Put
 from gateway.core.clock import Clock
 from gateway.storage.sites.agent_store import AgentStore
-from gateway.storage.sites.agreement.lead_records import WITNESSED, Lead, Renew, decode_lead, encode
+from gateway.storage.sites.agreement.lead_records import WITNESSED, Renew, encode
 from gateway.storage.sites.agreement.store_steps import unchanged
 
 LEASE_S: Final = 15.0

@@ -10,7 +10,8 @@ import asyncio
 import random
 from collections.abc import Callable, Sequence
 
-from gateway.cluster.guards import guard_of, guard_of_prefix
+from gateway.cluster.guards import guard_of
+from gateway.cluster.rule_guards import RuleGuards
 from gateway.cluster.wire.changes import end_of
 from gateway.cluster.wire.commands import Put, Transaction
 from gateway.config.sites import SiteRule
@@ -19,7 +20,6 @@ from gateway.storage.copy import StoreCopy
 from gateway.storage.engine import NoAnswer
 from gateway.storage.sites.agreement.asking_engine import AskingEngine
 from gateway.storage.sites.agreement.records import AGREEMENT, BEGUN, PROMISES
-from gateway.storage.sites.agreement.rules import prefix_of
 from gateway.storage.sites.ports import Part
 from tests.storage.sites.agreement.agents import parts_with
 from tests.storage.sites.agreement.histories import record
@@ -60,7 +60,6 @@ async def _simulate(
     refused: list[tuple[bytes, bytes]] = []
     async with Plant(seed, make_parts) as plant:
         plant.choose_disks()
-        await _guarded(plant)
         histories = {name: record(site) for name, site in plant.sites.items()}
         async with asyncio.TaskGroup() as tasks:
             members = []  # others than the agents: they live on
@@ -83,16 +82,6 @@ async def _simulate(
     return len(done)
 
 
-async def _guarded(plant: Plant) -> None:
-    """A new rule holds at a site once its agent has stored the guard: before, a write stays at that site."""
-    async with asyncio.timeout(SETTLES_S):
-        for rule in RULES:
-            guard = guard_of_prefix(prefix_of(rule))
-            for name in rule.at:
-                while plant[name].engine.store.get(guard) is None:  # noqa: ASYNC110 - time is virtual
-                    await asyncio.sleep(0.1)
-
-
 async def _write(
     site: PlantSite,
     copy: StoreCopy,
@@ -102,7 +91,12 @@ async def _write(
     refused: list[tuple[bytes, bytes]],
 ) -> None:
     now_s = asyncio.get_running_loop().time
-    engine = AskingEngine(site.engine, copy, new_name=lambda: f"{name}/{chance.getrandbits(64):x}")
+    engine = AskingEngine(
+        site.engine,
+        copy,
+        guards=RuleGuards(RULES, site.own),
+        new_name=lambda: f"{name}/{chance.getrandbits(64):x}",
+    )
     number, until_s = 0, now_s() + LASTS_S
     while now_s() < until_s:
         await asyncio.sleep(chance.expovariate(1 / 3))

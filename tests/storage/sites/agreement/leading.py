@@ -10,6 +10,7 @@ import asyncio
 import random
 from collections.abc import Sequence
 
+from gateway.cluster.rule_guards import RuleGuards
 from gateway.cluster.wire.commands import Put
 from gateway.config.sites import SiteRule
 from gateway.core.errors import GatewayError
@@ -97,7 +98,12 @@ async def _jump(plant: Plant, chance: random.Random) -> None:
 
 
 async def _write(site: PlantSite, copy: StoreCopy, chance: random.Random, until_s: float) -> list[bytes]:
-    engine = AskingEngine(site.engine, copy, new_name=lambda: f"{site.own}/{chance.getrandbits(64):x}")
+    engine = AskingEngine(
+        site.engine,
+        copy,
+        guards=RuleGuards([RULE], site.own),
+        new_name=lambda: f"{site.own}/{chance.getrandbits(64):x}",
+    )
     acknowledged, number = list[bytes](), 0
     while asyncio.get_running_loop().time() < until_s:
         await asyncio.sleep(chance.random() * 3)
