@@ -83,6 +83,7 @@ def test_it_goes_on_after_the_gateway_was_killed(site: tuple[Members, Storage]) 
     with storage.channel() as channel:
         stub = StorageServiceStub(channel)
         stub.Write(m.WriteRequest(write=m.Write(key="before", value=b"1")), timeout=patience(10))
+        stub.Read(m.ReadRequest(key="before"), timeout=patience(10))  # now the copy has it too
         members.gateways[1].kill()
         old = m.ReadRequest(key="before", freshness=m.FRESHNESS_MAY_BE_OLD)
         assert stub.Read(old, timeout=patience(10)).entry.value == b"1"
