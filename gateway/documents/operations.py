@@ -206,6 +206,8 @@ class DocumentOperations:
             raise Refused(
                 f"{name} is configured, and gets what waits: remove it from the configuration first"
             )
+        if name in self._service.senders:
+            raise Refused(f"{name} was removed just now, and its sending has not ended yet: try again")
         store, _ = self._service.opened()
         count = queue.waiting
         for one in (name, name + REFUSED):

@@ -75,7 +75,7 @@ def at_work(directory: Path, work: Callable[[Site], Awaitable[None]]) -> None:
             [Destination(name="lab"), Destination(name="archive")], [Route(to=("lab", "archive"))]
         )
         tasks = [
-            asyncio.create_task(service.deliver("lab", site.send_lab)),
+            asyncio.create_task(service.deliver("lab", site.send_lab), name="to lab"),
             asyncio.create_task(service.deliver("archive", site.send_archive)),
         ]
         try:
@@ -214,6 +214,11 @@ def test_what_waits_for_a_removed_destination_can_be_given_up(tmp_path: Path) ->
             ("lab", False),
             ("archive", True),
         ]
+        with pytest.raises(Refused, match="its sending has not ended yet"):
+            await site.do.forget("lab")
+        (sending,) = [task for task in asyncio.all_tasks() if task.get_name() == "to lab"]
+        sending.cancel()  # as the reload goes on to do
+        await asyncio.wait([sending])
         assert await site.do.forget("lab") == 2
         assert [one.name for one in site.service.status()] == ["archive"]
         assert [one[1] for one in await site.outcomes()] == ["deleted", "deleted"]
