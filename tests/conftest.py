@@ -20,7 +20,7 @@ from gateway.aio.backports import correct_asyncio
 from tests.patience import Limit
 from tests.peers import in_ci
 
-pytest_plugins = ["tests.costs", "tests.fuzz", "tests.planted_patients"]
+pytest_plugins = ["tests.costs", "tests.fuzz", "tests.planted_patients", "tests.turns"]
 
 # No property fails because the machine has something else to do.
 settings.register_profile("unhurried", deadline=None, suppress_health_check=[HealthCheck.too_slow])
