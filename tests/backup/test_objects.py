@@ -121,6 +121,7 @@ def test_an_object_of_a_site_with_one_gateway_comes_back(tmp_path: Path) -> None
         CliRunner().invoke(cli, ["restore", file, *where, "--force"], catch_exceptions=False)
         gateway.start()
         storage.start()
+        storage.await_applications()
         who = storage.metadata()
         assert asyncio.run(digest_at(storage.address, "film", who)) == Content(1, 3_000_000).digest()
     finally:

@@ -114,6 +114,19 @@ class Storage:
             token = ApplicationServiceStub(channel).GetToken(asked, timeout=patience(10)).token
         return (("authorization", f"Bearer {token}"),)
 
+    def await_applications(self) -> None:
+        """After a new start it listens before the store has said who may call."""
+
+        def knows() -> bool:
+            try:
+                return bool(self._new_token(EVERYTHING))
+            except grpc.RpcError as error:
+                if error.code() != grpc.StatusCode.UNAVAILABLE:
+                    raise
+                return False
+
+        until(knows, lambda: f"a platform that knows its applications: {self.log}")
+
     def credentials(self) -> tuple[str, str]:
         """Id and secret of an application that may do everything."""
         self.metadata()

@@ -115,8 +115,10 @@ def test_the_gateway_itself_loads_nothing_of_it(site: tuple[Members, Storage]) -
 
 def test_it_ends_in_order(site: tuple[Members, Storage]) -> None:
     _, storage = site
+    storage.metadata()
     assert storage.stop() == 0
     storage.start()
+    storage.await_applications()
 
 
 def test_people_are_told_why_a_gateway_that_is_out_of_service_does_not_answer(
