@@ -45,8 +45,10 @@ class Sessions:
         secret = self._secret()
         return hmac.digest(secret, f"{number}/{application}".encode(), "sha256").hex()[:_PROOF_CHARACTERS]
 
-    def identity(self, given: IdentityMessage, application: str) -> WriteIdentity:
-        """As an engine wants it. Raises `Failure`."""
+    async def identity(self, given: IdentityMessage, application: str) -> WriteIdentity:
+        """As an engine wants it. Raises `Failure`, and as `Engine.confirm`."""
+        if not self._secret():  # another member may have opened the site's first session just now
+            await self._copy.catch_up()
         who = given.session, application, self._secret()
         number = self._proven.get(who)
         if number is None:
@@ -63,7 +65,7 @@ class Sessions:
     def _number_of(self, session: str, application: str) -> int:
         number, _, proof = session.partition("-")
         is_number = number.isascii() and number.isdecimal() and len(number) < 20
-        if not is_number or not hmac.compare_digest(
+        if not (is_number and self._secret()) or not hmac.compare_digest(
             proof.encode(), self._proof(int(number), application).encode()
         ):
             raise invalid("identity.session", session, "a session that OpenSession gave this application")

@@ -304,7 +304,7 @@ class StorageService:
                 await self._check_leases([request.write], call)
             plan = self._plans(call)
             plan.write(request.write, "write")
-            return plan, self._sessions.identity(request.identity, call.application.name)
+            return plan, await self._sessions.identity(request.identity, call.application.name)
         except Failure as failure:
             return failure
 
@@ -378,7 +378,7 @@ class StorageService:
     async def _execute(self, operation: Operation, request: _Identified, call: Call) -> Outcome:
         identity = None
         if request.HasField("identity"):
-            identity = self._sessions.identity(request.identity, call.application.name)
+            identity = await self._sessions.identity(request.identity, call.application.name)
         try:
             return await self._engine.change(operation, identity)
         except (NoLease, SessionEnded) as error:

@@ -102,7 +102,9 @@ class ObjectService:
     async def Commit(self, request: messages.CommitRequest, call: Call) -> messages.CommitResponse:  # noqa: N802
         """As in the schema."""
         name = call.application.name
-        identity = self._sessions.identity(request.identity, name) if request.HasField("identity") else None
+        identity = (
+            await self._sessions.identity(request.identity, name) if request.HasField("identity") else None
+        )
         key = key_of(request.key, "key")
         await self._need(key)
         if self.guards is not None:
