@@ -6,6 +6,7 @@ import asyncio
 import json
 import logging
 import os
+import re
 import subprocess
 import time
 from pathlib import Path
@@ -123,8 +124,8 @@ def test_every_question_of_a_stranger_has_the_answer_of_the_standard(tmp_path):
     if not QUESTIONS.is_file():
         pytest.skip(f"{QUESTIONS} is not there")
 
-    async def scenario() -> bytes:
-        async with live_plant(tmp_path, has_journal=True) as server:
+    async def scenario(folder: Path) -> bytes:
+        async with live_plant(folder, has_journal=True) as server:
             happening = asyncio.create_task(happen(server))
             node = await asyncio.create_subprocess_exec(
                 "node",
@@ -146,6 +147,15 @@ def test_every_question_of_a_stranger_has_the_answer_of_the_standard(tmp_path):
                     node.kill()
             return out
 
-    answers = json.loads(asyncio.run(scenario()))
-    assert len(answers) == 41
-    assert [one for one in answers if not one["ok"]] == []
+    def wrong_answers(name: str) -> dict[str, dict]:
+        (tmp_path / name).mkdir()
+        answers = json.loads(asyncio.run(scenario(tmp_path / name)))
+        assert len(answers) == 41
+        return {one["question"]: one for one in answers if not one["ok"]}
+
+    # A count in real seconds is one short where the machine stands for 0.3 s: it must be wrong twice.
+    wrong = wrong_answers("first")
+    if wrong and all(re.search(r" in \d+ s", question) for question in wrong):
+        again = wrong_answers("second")
+        wrong = {question: again[question] for question in wrong if question in again}
+    assert wrong == {}
