@@ -153,7 +153,7 @@ class ClusterRequests:
 
         def again(problem: Refusal | Unknown | None) -> None:
             if problem is not None:
-                refused(503, problem.reason if isinstance(problem, Unknown) else _why_not(problem)[1])
+                refused(503, _why_unread(problem)[1])  # nothing was written
                 return
             write = partial(self._write, change, answered, refused, until_ns=until_ns)
             asyncio.get_running_loop().call_later(AGAIN_S, write)

@@ -13,7 +13,7 @@ from gateway.cluster.wire.commands import Delete, Put
 from gateway.storage.copy import StoreCopy
 from gateway.storage.engine import Compacted, NoAnswer
 
-GUARD_S: Final = 20.0  # that a call waits
+GUARD_S: Final = 20.0  # how long a call waits for a missing guard
 
 
 async def wait_for_guards(guards: RuleGuards, copy: StoreCopy, changes: Sequence[Put | Delete]) -> None:

@@ -65,8 +65,11 @@ class Sessions:
     def _number_of(self, session: str, application: str) -> int:
         number, _, proof = session.partition("-")
         is_number = number.isascii() and number.isdecimal() and len(number) < 20
-        if not (is_number and self._secret()) or not hmac.compare_digest(
-            proof.encode(), self._proof(int(number), application).encode()
+        has_secret = bool(self._secret())  # without one anybody could make the proof
+        if not (
+            is_number
+            and has_secret
+            and hmac.compare_digest(proof.encode(), self._proof(int(number), application).encode())
         ):
             raise invalid("identity.session", session, "a session that OpenSession gave this application")
         return int(number)
