@@ -46,6 +46,7 @@ _log = logging.getLogger("gateway.documents")
 REQUEST_S: Final = 10.0  # what a caller gets to say who it is
 IDLE_S: Final = 60.0  # then a process without callers ends
 RETRY_S: Final = 5.0
+_WARNINGS_SHOWN: Final = 20  # the newest ones about incomplete worklist answers
 CHUNK_BYTES: Final = 1 << 20
 REFUSED_MAX: Final = 50  # callers who are told why at the same time; others are only cut off
 
@@ -70,6 +71,7 @@ class DicomReceiver:
         self._associations: Final = Associations(model.associations, per_caller=model.per_caller)
         self._refused: Final[set[int]] = set()  # who are told why, and have not hung up yet
         self._reports = 0  # that modalities wait for
+        self._incomplete: Final[dict[str, str]] = {}  # warnings about worklist answers, by caller
         self._peer_log: Final = PeerLog()
         self._thread: Final = PatientThread("documents-dicom")  # the index, and objects that are fetched
         self._index: Final = IndexKeeper(self._thread)
@@ -117,6 +119,23 @@ class DicomReceiver:
         """Yield the query index, if there is one."""
         if self._model.query:
             yield self._index.component(source)
+
+    def warnings(self) -> tuple[str, ...]:
+        """Return a warning for each modality whose last worklist answer was incomplete."""
+        return tuple(self._incomplete.values())
+
+    def _record_skipped(self, caller: str, skipped: int, reason: str) -> None:
+        previous = self._incomplete.pop(caller, "")
+        if not skipped:
+            return
+        entries = "1 entry" if skipped == 1 else f"{skipped} entries"
+        self._incomplete[caller] = warning = (
+            f"the last worklist answer to {caller} left out {entries}: {reason}"
+        )
+        if len(self._incomplete) > _WARNINGS_SHOWN:
+            del self._incomplete[next(iter(self._incomplete))]
+        if warning != previous:
+            _log.error("a worklist answer leaves out an entry", extra={"to": caller, "reason": reason})
 
     async def _bind(self) -> socket.socket:
         listen = self._model.listen
@@ -267,7 +286,7 @@ class DicomReceiver:
             self.trouble = message["reason"]
             return None
         if message.get("tell") == "skipped":
-            _log.error("a worklist answer leaves out an entry", extra={"reason": message["reason"]})
+            self._record_skipped(message["by"], message["count"], message["reason"])
             return None
         if message.get("tell") == "pending":
             self._reports = message["count"]

@@ -31,6 +31,15 @@ class HasComponents(Protocol):
         ...
 
 
+@runtime_checkable
+class HasWarnings(Protocol):
+    """A source that can have problems which do not stop it from receiving."""
+
+    def warnings(self) -> tuple[str, ...]:
+        """Return the current problems, without patient data."""
+        ...
+
+
 def source_components(
     name: str, transport: DocumentSource, *, handled: int, task: str
 ) -> Iterator[Component]:
@@ -42,6 +51,7 @@ def source_components(
         name=name,
         state=ComponentState.DOWN if trouble else ComponentState.OK,
         reason=trouble,
+        warnings=transport.warnings() if isinstance(transport, HasWarnings) else (),
         unit="documents",
         progress=handled,
         tasks=(task,),

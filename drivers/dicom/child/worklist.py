@@ -52,7 +52,7 @@ class WorklistSearch:
         keys, step_keys = _keys(asked, ATTRIBUTES), _keys(items[0], IN_STEP)
         station = step_keys.get(STATION, "")
         self._channel.tell({"tell": "search", "by": str(caller_of(event)), "places": [*keys, *step_keys]})
-        has_answered, failure = False, ""
+        has_answered, skipped, failure = False, 0, ""
         for entry in self._worklist.entries():
             if event.is_cancelled:
                 yield CANCELLED, None
@@ -70,14 +70,16 @@ class WorklistSearch:
                     answer = _answer(asked, items[0], entry)
                     _check_encoding(answer, event.context.transfer_syntax)
             except PoisonInput as error:
-                failure = str(error)
+                skipped, failure = skipped + 1, str(error)
                 continue
             has_answered = True
             yield PENDING, answer
-        if failure:
-            self._channel.tell({"tell": "skipped", "reason": failure})
-            if not has_answered:  # success would claim that nothing matches
-                yield UNABLE_TO_PROCESS, None
+        # A count of 0 clears the warning about this caller's previous query.
+        self._channel.tell(
+            {"tell": "skipped", "by": str(caller_of(event)), "count": skipped, "reason": failure}
+        )
+        if skipped and not has_answered:  # success would claim that nothing matches
+            yield UNABLE_TO_PROCESS, None
 
 
 def _check_encoding(answer: Dataset, syntax: UID) -> None:

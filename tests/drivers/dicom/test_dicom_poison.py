@@ -28,6 +28,7 @@ from gateway.core.components import ComponentState
 from gateway.core.document import Document
 from gateway.core.document_transport import ArchivedDocument, OutgoingDocument
 from gateway.core.poison import PoisonInput
+from gateway.runtime.document_components import source_components
 from tests.patience import patience
 
 IMAGE = Path(pydicom.data.__file__).parent / "test_files/CT_small.dcm"
@@ -161,4 +162,16 @@ def test_a_worklist_entry_that_cannot_be_encoded_hides_no_other(
     context = SimpleNamespace(transfer_syntax=ImplicitVRLittleEndian)
     found = search.find(SimpleNamespace(identifier=asked, is_cancelled=False, context=context))
     assert [status for status, _ in found] == statuses
-    assert messages[-1]["tell"] == "skipped"
+    receiver = DicomReceiver(SourceModel.model_validate({"driver": "dicom", "listen": "127.0.0.1:0"}))
+
+    def warnings_after(message: dict[str, object]) -> tuple[str, ...]:
+        asyncio.run(receiver._handle(message, SimpleNamespace()))
+        (source,) = source_components("modalities", receiver, handled=0, task="t")
+        return source.warnings
+
+    (warning,) = warnings_after(messages[-1])
+    assert warning.startswith("the last worklist answer to CT left out 1 entry: processing it raised ")
+    ids = ["good"]
+    list(search.find(SimpleNamespace(identifier=asked, is_cancelled=False, context=context)))
+    assert warnings_after({**messages[-1], "by": "MR"}) == (warning,)
+    assert warnings_after(messages[-1]) == ()
