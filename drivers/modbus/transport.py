@@ -11,10 +11,7 @@ from drivers.modbus.wire.client import ClientSession
 from drivers.modbus.wire.line import Mode, Timing
 from drivers.modbus.wire.line_client import LineClientSession
 from gateway.aio.endpoint import Endpoint, Opener, RestoredWhen
-from gateway.aio.rs485 import make_rs485
-from gateway.aio.serial import SerialOpener
 from gateway.aio.tcp import TcpOpener
-from gateway.aio.udp import UdpOpener
 from gateway.client.link_keys import backoff_of
 from gateway.config.lines import Line
 from gateway.core.clock import Clock
@@ -93,8 +90,13 @@ def _timing(link: ModbusLink) -> Timing:
 def make_opener(link: ModbusLink, clock: Clock, tls: ssl.SSLContext | None) -> Opener:
     """What opens the link once; nothing is opened yet."""
     if link.port is not None and link.serial is not None:
+        from gateway.aio.rs485 import make_rs485
+        from gateway.aio.serial import SerialOpener
+
         return SerialOpener(link.port, link.serial, clock=clock, rs485=make_rs485(link.rs485))
     assert link.host is not None  # the model has one of them
     if link.transport == "udp":
+        from gateway.aio.udp import UdpOpener
+
         return UdpOpener(link.host.host, link.host.port)
     return TcpOpener(link.host.host, link.host.port, tls=tls, server_name=link.server_name)

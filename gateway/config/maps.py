@@ -7,7 +7,6 @@ and the configuration's version treat it as if it had been written there.
 
 from __future__ import annotations
 
-import difflib
 from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 from typing import Annotated, Any, Final, Literal
@@ -220,6 +219,8 @@ class Maps:
 
     def near(self, name: object) -> str:
         """` — did you mean 'eastron-sdm630'?`, or nothing."""
+        import difflib
+
         text = name.lower() if isinstance(name, str) else ""
         names = [one for one in self.paths if text and text in one]
         names += [n for n in difflib.get_close_matches(text, list(self.paths), _NEAR_MAX) if n not in names]

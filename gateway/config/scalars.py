@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import difflib
 import re
 from collections.abc import Iterable
 from typing import Final
@@ -85,6 +84,8 @@ def shown(value: object) -> str:
 
 def near(word: str, known: Iterable[str]) -> str | None:
     """The known word that the user may have meant, if one is near."""
+    import difflib
+
     close = difflib.get_close_matches(word.lower(), list(known), n=1, cutoff=0.6)
     return close[0] if close else None
 

@@ -16,7 +16,6 @@ from gateway.core.clock import Clock
 from gateway.core.driver import LinkDriver
 from gateway.core.point import Layout
 from gateway.core.way import Step
-from gateway.explain.guide import Guide
 from gateway.explain.onward import SHADOW
 from gateway.flow.hub import Hub
 from gateway.flow.image import Reading
@@ -57,6 +56,8 @@ class ExplainService:
 
     def explain(self, question: Question) -> Explanation:
         """As `Guide.explain`, with the configuration that runs now."""
+        from gateway.explain.guide import Guide
+
         compiled, routes = self._configuration()
         guide = Guide(
             compiled,

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import difflib
 from collections.abc import Iterable
 
 from gateway.core.errors import ConfigError, Problem
@@ -18,5 +17,7 @@ class RuleError(ConfigError):
 
 def nearest(word: str, known: Iterable[str]) -> str:
     """` (did you mean 'x'?)` where a known word is near, else an empty text."""
+    import difflib
+
     near = difflib.get_close_matches(word, sorted(known), n=1)
     return f" (did you mean {near[0]!r}?)" if near else ""

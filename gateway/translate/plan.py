@@ -13,10 +13,7 @@ from gateway.translate.match import Match, select
 from gateway.translate.nesting import check_paths
 from gateway.translate.payload import SENML, Format
 from gateway.translate.plan_device import DevicePlan
-from gateway.translate.plan_influx import InfluxPlan
-from gateway.translate.plan_senml import SenmlPlan
 from gateway.translate.plan_tag import RawPlan, TagPlan
-from gateway.translate.plan_template import TemplatePlan
 from gateway.translate.rename import called, renamed
 from gateway.translate.rule import RuleSpec, check_rule, sources_of
 from gateway.translate.topic import TopicTemplate, attribute_names, names_of
@@ -96,10 +93,16 @@ def _plan(
     fields = sources_of(rule)
     wanted = tuple(range(len(layout))) if columns is None else columns
     if rule.format is Format.TEMPLATE:
+        from gateway.translate.plan_template import TemplatePlan
+
         return TemplatePlan(rule, layout, wanted, topics, gateway=gateway, site=site)
     if rule.format is Format.INFLUX:
+        from gateway.translate.plan_influx import InfluxPlan
+
         return InfluxPlan(rule, layout, wanted, topics, fields, gateway=gateway, site=site)
     if rule.format in SENML:
+        from gateway.translate.plan_senml import SenmlPlan
+
         return SenmlPlan(rule, layout, wanted, topics, fields, gateway=gateway, site=site)
     if isinstance(topics, bytes):
         return DevicePlan(rule, layout, columns, topics, fields, gateway=gateway, site=site)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import gzip
 from collections import deque
 from collections.abc import Collection, Sequence
 from itertools import takewhile
@@ -24,6 +23,8 @@ AROUND_BYTES: Final = 10  # of a message beside its topic and payload
 
 def compressed(payload: bytes) -> bytes:
     """As gzip, where that is smaller. Equal payloads stay equal: there is no time in it."""
+    import gzip
+
     packed = gzip.compress(payload, mtime=0)
     return packed if len(packed) < len(payload) else payload
 

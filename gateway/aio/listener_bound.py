@@ -1,0 +1,16 @@
+"""The bound on a listener's connections, separate so that a site without servers imports no listener."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from gateway.core.bounded import Bound
+
+CONNECTIONS: Final = Bound(
+    noun="server",
+    unit="connections",
+    what="connected clients, including handshakes",
+    beyond="one that never sent a valid request is closed, else an idle one, else the new one is refused",
+    lost="refused",
+    labels=("server",),
+)
