@@ -34,6 +34,7 @@ from firmware_bridge.wire.cbor import Value
 from firmware_bridge.wire.errors import ACCESS_DENIED, BUSY, SESSION_OVER
 from gateway.core.errors import GatewayError, RemoteProtocolError
 from gateway.core.single import shortest_floats
+from gateway.core.transfer_time import check_progress
 
 GROUP: Final = 100  # unless the firmware has another one
 NAME: Final = "edge-gateway"  # of the group
@@ -41,6 +42,9 @@ ENUMERATION: Final = 10
 KEY_BYTES: Final = 32
 ABOUT, TASKS, MEMORY, INTERRUPTS, JOBS, LOCKS, POINTS, VALUES, EVENTS, TIMERS, LOG, BUFFER = range(12)
 OPEN, SET, START, CONTROL, SERVICE = range(12, 17)  # and BUFFER is written, too
+# Limit (RTOS): One buffer that is read from a board.
+# Beyond: The request fails.
+BUFFER_BYTES_MAX: Final = 16 << 20
 PAGES_MAX: Final = 1000
 OPENINGS_MAX: Final = 5
 BUSY_S: Final = 2.0  # for so long a change is tried again, where something on the board stands in its way
@@ -333,16 +337,21 @@ class AgentClient:
         return LogLines(lines, *(_whole(answer, key) for key in ("cursor", "lost", "start")))
 
     async def read_buffer(self, handle: int) -> bytes:
-        """All that is in it."""
-        data = b""
+        """Return the buffer's content. Raises `RemoteProtocolError` if it is too large or too slow."""
+        data = bytearray()
+        now_s = asyncio.get_running_loop().time
+        begun_s = now_s()
         while True:
+            check_progress(len(data), elapsed_s=now_s() - begun_s)
             answer = await self._board.ask(self._group, BUFFER, {"handle": handle, "off": len(data)})
             part = answer.get("data")
             if not isinstance(part, bytes):
                 raise RemoteProtocolError("an answer without 'data'")
             data += part
-            if not part or len(data) >= _whole(answer, "len"):
-                return data
+            if not part or len(data) >= (size := _whole(answer, "len")):
+                return bytes(data)
+            if size > BUFFER_BYTES_MAX:
+                raise RemoteProtocolError(f"a buffer of {size} bytes, expected at most {BUFFER_BYTES_MAX}")
 
     # Changes raise `BoardRefusal`, `BoardRestarted`, and `OutcomeUnknown` where it may have been carried out;
     # with any other error nothing was sent. `within_s`: later it is not sent.

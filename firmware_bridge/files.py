@@ -5,6 +5,7 @@ See "File management" and "Settings (Config) management" in Zephyr's "SMP groups
 
 from __future__ import annotations
 
+import asyncio
 import hashlib
 from collections.abc import Mapping
 from typing import Final
@@ -14,9 +15,12 @@ from firmware_bridge.standard import longest_message
 from firmware_bridge.wire.cbor import Value, encode
 from firmware_bridge.wire.message import HEADER
 from gateway.core.errors import GatewayError, RemoteProtocolError
+from gateway.core.transfer_time import check_progress
 
 FILES: Final = 8  # the groups
 SETTINGS: Final = 3
+# Limit (RTOS): One file that is read from a board.
+# Beyond: The file is not read.
 FILE_BYTES_MAX: Final = 64 << 20
 _LENGTH_BYTES: Final = 4
 
@@ -28,7 +32,10 @@ class FileFault(GatewayError):
 async def read_file(board: Board, name: str) -> bytes:
     """All of it. Raises `FileFault`, and what `Board.ask` raises."""
     data, size = b"", None
+    now_s = asyncio.get_running_loop().time
+    begun_s = now_s()
     while size is None or len(data) < size:
+        check_progress(len(data), elapsed_s=now_s() - begun_s)
         answer = await board.ask(FILES, 0, {"name": name, "off": len(data)})
         part, told = answer.get("data"), answer.get("len")
         if size is None:

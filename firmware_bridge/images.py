@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import hashlib
 from collections.abc import Callable, Mapping
 from typing import Final
@@ -14,6 +15,7 @@ from firmware_bridge.standard import longest_message
 from firmware_bridge.wire.cbor import Value, encode
 from firmware_bridge.wire.message import HEADER
 from gateway.core.errors import GatewayError, RemoteProtocolError
+from gateway.core.transfer_time import check_progress
 
 IMAGES: Final = 1  # the group
 _LENGTH_BYTES: Final = 2  # more, where the length of a byte string needs them
@@ -79,8 +81,11 @@ async def _send(
 ) -> None:
     """Each part says where it belongs, so that it does no harm twice; the board says what it wants next."""
     room = await longest_message(board)
-    offset, stalled = 0, 0
+    offset, furthest, stalled = 0, 0, 0
+    now_s = asyncio.get_running_loop().time
+    begun_s = now_s()
     while offset < len(data):
+        check_progress(furthest, elapsed_s=now_s() - begun_s)  # a board may go back again and again
         body: dict[str, Value] = {"off": offset, "data": b""}
         if not offset:
             body = {"image": number, "len": len(data), "sha": session, **body}
@@ -93,7 +98,7 @@ async def _send(
         stalled = stalled + 1 if wanted <= offset else 0
         if stalled > _STALLED_MAX:
             raise UploadFault(f"the board asks for byte {wanted} again and again")
-        offset = wanted
+        offset, furthest = wanted, max(furthest, wanted)
         progress(offset)
 
 

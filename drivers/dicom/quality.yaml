@@ -24,7 +24,8 @@ as a caller:
   an object whose converted or de-identified copy does not fit on the disk: {status: todo, why: "if the disk has no room for a converted or de-identified copy, the queue waits until there is room or the object is skipped"}
   decompression: {status: todo, why: "compressed objects are not decompressed: they are set aside if the archive does not accept their transfer syntax"}
   an archive that trickles, or never finishes a message or a search: {status: done, proof: [tests/drivers/dicom/test_dicom_endless_archive.py]}
-  a deadline for a whole transfer: {status: todo, why: "`timeout` applies to each response: an archive that keeps reading an object slowly, or keeps reporting progress on a retrieval, is not cut off"}
+  an archive that reads an object too slowly, or reports a retrieval as pending for ever: {status: done, proof: [tests/drivers/dicom/test_dicom_transfer_deadline.py]}
+  a cap on the objects of one retrieval: {status: todo, why: "each object has `timeout`, but an archive that keeps sending objects for one C-GET is not cut off"}
   large objects to an archive that reads slowly, or no more: {status: done, proof: [tests/drivers/dicom/test_dicom_slow_archive.py]}
   storage commitment, reported on the same association or a new one: {status: done, proof: *peers}
   storage commitment hours later, while the next objects are sent: {status: done, proof: *peers}

@@ -20,6 +20,10 @@ from drivers.iec104.wire.terms import Cause, TypeId
 from gateway.core.bounded import Bound
 
 ANSWER_NS: Final = 30_000_000_000  # for a confirmation without a termination behind it
+# Limit (IEC 104): Time for a whole interrogation. Its values are not collected in memory.
+# Beyond: The interrogation fails and is repeated later. Values that have arrived are kept.
+# Value: {} times its timeout
+INTERROGATION_TIMEOUTS_MAX: Final = 20
 QUEUE_MAX: Final = 64  # steps that wait: 16 groups, 4 counter groups with their freezes, and the clock, twice
 INQUIRIES: Final = Bound(
     noun="iec104_inquiries",
@@ -99,6 +103,7 @@ class Inquiries:
         self._timeout_ns: Final = timeout_ns
         self._waiting: deque[Step] = deque()  # at most QUEUE_MAX
         self._current: Step | None = None
+        self._limit_ns = 0  # responses extend the deadline up to this time
 
     def __len__(self) -> int:
         """How many steps wait or run."""
@@ -133,7 +138,7 @@ class Inquiries:
         """Answers come in: the time for the end begins anew. Some stations answer and never confirm."""
         if self._current is not None and self._current.has_end:
             self.phase = Phase.TERMINATION
-            self.deadline_ns = now_ns + self._timeout_ns
+            self.deadline_ns = min(now_ns + self._timeout_ns, self._limit_ns)
 
     def on_deadline(self, now_ns: int) -> None:
         """Whether the station took too long."""
@@ -157,6 +162,7 @@ class Inquiries:
                 continue
             self._current, self.phase = step, Phase.CONFIRMATION
             self.deadline_ns = now_ns + (self._timeout_ns if step.has_end else ANSWER_NS)
+            self._limit_ns = now_ns + INTERROGATION_TIMEOUTS_MAX * self._timeout_ns
             self._began(step)
 
     def _end(self, fault: str, now_ns: int) -> None:

@@ -12,13 +12,19 @@ from drivers.iec104.wire.asdu import Asdu
 from drivers.iec104.wire.events import Event, Ignored, NoResponse, Received, Started
 from drivers.iec104.wire.session import Role, Session
 from drivers.iec104.wire.settings import Acknowledgement
+from drivers.iec104.wire.terms import Cause, TypeId
 from gateway.aio.pump import Pump
 from gateway.aio.tcp import TcpOpener
 from gateway.client.one_shot import close_once, open_once
 from gateway.core.clock import Clock
 from gateway.core.errors import LinkError
+from gateway.core.transfer_time import SLOWEST_BYTES_PER_S
 
 HEARD_MAX: Final = 100_000  # ASDUs that nobody took yet; more end the connection
+# Limit (IEC 104): Time for one request of `gateway probe`, plus a second for each 50 bytes of a file.
+# Beyond: The command fails.
+# Value: {} times its timeout
+REQUEST_TIMEOUTS_MAX: Final = 120
 
 
 class OneShotClient:
@@ -82,15 +88,37 @@ class OneShotClient:
 
     async def heard(self, within_s: float) -> AsyncIterator[Asdu]:
         """What comes, one after the other, until nothing came for so long. Raises `LinkError`."""
-        while True:
-            try:
-                async with asyncio.timeout(within_s):
-                    found = await self._heard.get()
-            except TimeoutError:
+        while (asdu := await self._next(within_s)) is not None:
+            yield asdu
+
+    async def responses(
+        self, within_s: float, file_bytes: Callable[[], int] = lambda: 0
+    ) -> AsyncIterator[Asdu]:
+        """Yield all ASDUs until there was no response for `within_s`. Unsolicited values do not count.
+
+        `file_bytes()` extends the deadline of the whole request. Raises `LinkError`, also at that deadline.
+        """
+        now_s = asyncio.get_running_loop().time
+        begun_s = responded_s = now_s()
+        while (left_s := responded_s + within_s - now_s()) > 0:
+            limit_s = REQUEST_TIMEOUTS_MAX * within_s + file_bytes() / SLOWEST_BYTES_PER_S
+            if now_s() - begun_s > limit_s:
+                raise LinkError(f"{self.address}: the response is still incomplete after {limit_s:.0f} s")
+            if (asdu := await self._next(left_s)) is None:
                 return
-            if isinstance(found, str):
-                raise LinkError(f"{self.address}: {found}")
-            yield found
+            yield asdu
+            if asdu.cause > Cause.SPONTANEOUS or asdu.type_id >= TypeId.F_FR_NA_1:
+                responded_s = now_s()
+
+    async def _next(self, within_s: float) -> Asdu | None:
+        try:
+            async with asyncio.timeout(within_s):
+                found = await self._heard.get()
+        except TimeoutError:
+            return None
+        if isinstance(found, str):
+            raise LinkError(f"{self.address}: {found}")
+        return found
 
     # gateway.aio.pump.Owner
 

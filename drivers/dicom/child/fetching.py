@@ -5,6 +5,7 @@ PS3.4, annex C.
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from typing import Any, Final, NamedTuple
@@ -35,6 +36,9 @@ CONTEXTS_MAX: Final = 126
 # Beyond: The association is aborted and the retrieval fails.
 STUDIES_MAX: Final = 10_000
 _IMAGES_MAX: Final = 1_000_000  # in one study; they are not kept
+# Limit (DICOM): Time for which an archive may report a retrieval as pending without finishing an object.
+# Beyond: The association is aborted and the retrieval fails.
+STALLED_S_MAX: Final = 4 * 3600
 FAILURES: Final = {
     0xA701: "it cannot count what matches",
     0xA702: "it could not send the objects",
@@ -130,6 +134,7 @@ def _follow(
     association: Association, answers: Iterator[tuple[Dataset, Any]], model: str, proceed: Proceed
 ) -> Progress:
     progress, is_cancelled = Progress(0, 0, 0), False
+    finished, finished_s = 0, time.monotonic()
     for status, _ in answers:
         count = [
             int(status.get(f"NumberOf{name}Suboperations") or 0)
@@ -137,9 +142,14 @@ def _follow(
         ]
         if any(count):
             progress = Progress(count[0] + count[1], count[2], count[3])
+        if progress.sent + progress.failed > finished:
+            finished, finished_s = progress.sent + progress.failed, time.monotonic()
         if status.get("Status") not in MORE_FOLLOWS:
             if not progress.failed:  # else it says how many, and that is no reason to give up the others
                 _check(status)
+        elif time.monotonic() - finished_s > STALLED_S_MAX:
+            association.abort()
+            raise FetchError(f"it finished no object in {STALLED_S_MAX / 3600:g} h")
         elif not proceed(progress) and not is_cancelled:
             association.send_c_cancel(1, query_model=model)
             is_cancelled = True

@@ -24,7 +24,7 @@ from drivers.dicom.child.conversion import ConversionError, write_converted
 from drivers.dicom.child.negotiation import CONTEXTS_MAX, Context, choose_syntax, proposals
 from drivers.dicom.child.pseudonyms import Pseudonyms
 from drivers.dicom.child.steps import send_step
-from drivers.dicom.child.waiting import WaitingAE
+from drivers.dicom.child.waiting import SLOWEST_BYTES_PER_S, WaitingAE, uploading
 from drivers.dicom.wire.terms import COMMITMENT, PROCEDURE_STEP, VERIFICATION
 
 WARNING: Final = 0xB  # B000 to BFFF: the archive has the object
@@ -132,7 +132,8 @@ class Sending:
         try:
             if kind.sop_class == PROCEDURE_STEP:
                 return send_step(association, path, may_be_repeated=message["may_be_repeated"])
-            status = association.send_c_store(path)
+            with uploading(association, self._settings["timeout_s"]) as upload:
+                status = association.send_c_store(path)
         except RuntimeError as error:  # the association has just ended
             self._association = None
             return {"error": str(error)}
@@ -140,6 +141,9 @@ class Sending:
             association.abort()
             self._association = None
             return {"lost": f"the request cannot be encoded ({type(error).__name__})"}
+        if upload.is_late and "Status" not in status:
+            self._association = None
+            return {"timeout": f"the archive took less than {SLOWEST_BYTES_PER_S} bytes per second"}
         if "Status" not in status:
             self._association = None
             return {"unanswered": "the storage request"}

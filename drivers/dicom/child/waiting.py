@@ -7,11 +7,13 @@ the socket, and the other one at its checkpoint.
 from __future__ import annotations
 
 import contextlib
+import queue
 import select
 import socket
 import ssl
 import threading
 import time
+from collections.abc import Iterator
 from typing import Any, Final, cast
 
 from pynetdicom import AE
@@ -29,6 +31,30 @@ PDU_BYTES_MAX: Final = 4 << 20  # much more than we ask for
 # Beyond: The association is aborted and the request fails.
 RESPONSE_BYTES_MAX: Final = 16 << 20
 QUEUED_BYTES_MAX: Final = 1 << 20  # of an object that is sent; the library would read all of it ahead
+SLOWEST_BYTES_PER_S: Final = 1000
+# Limit (DICOM): Time by which sending an object may fall behind 1,000 bytes per second.
+# Beyond: The connection is closed. The object is retried as after any other timeout.
+# Key: `timeout` of the destination
+# Value: {} times `timeout`
+BEHIND_TIMEOUTS_MAX: Final = 5
+
+
+class Upload:
+    """The progress of one outgoing object. Each byte that the peer takes extends its deadline."""
+
+    def __init__(self, timeout_s: float, *, now_s: float) -> None:
+        self.sent_bytes = 0
+        self.last_sent_s = now_s
+        self.is_late = False
+        self._start_due_s: Final = now_s + BEHIND_TIMEOUTS_MAX * timeout_s
+
+    def count(self, size_bytes: int, *, now_s: float) -> None:
+        """Record bytes that were sent. Raises `TimeoutError` after the deadline."""
+        self.sent_bytes += size_bytes
+        self.last_sent_s = now_s
+        if now_s > self._start_due_s + self.sent_bytes / SLOWEST_BYTES_PER_S:
+            self.is_late = True
+            raise TimeoutError("the peer reads too slowly")
 
 
 class Checkpoint(threading.Event):
@@ -116,6 +142,22 @@ class _RequestorSocket(WaitingSocket):
     """Bounds what a called peer sends. The library cannot abort an association while it reads a PDU."""
 
     _deadline_s: float | None = None
+    upload: Upload | None = None
+
+    def send(self, bytestream: bytes) -> None:
+        """Send a PDU. As in the library, a failure closes the association instead of raising."""
+        upload, near = self.upload, self.socket
+        if upload is None or near is None:
+            super().send(bytestream)
+            return
+        rest = memoryview(bytestream)
+        try:
+            while rest and not upload.is_late:
+                size = near.send(rest)
+                rest = rest[size:]
+                upload.count(size, now_s=time.monotonic())
+        except (OSError, ValueError):
+            self.event_queue.put("Evt17")  # the connection was closed
 
     def recv(self, nr_bytes: int) -> bytearray:
         """Read within the network timeout, unless the unfinished message is too large. Raises `OSError`."""
@@ -133,13 +175,35 @@ class _RequestorSocket(WaitingSocket):
         return super()._receive_into(near, room)
 
 
+@contextlib.contextmanager
+def uploading(association: Association, timeout_s: float) -> Iterator[Upload]:
+    """Apply the deadline of an `Upload` to what an association of a `WaitingAE` sends within the block."""
+    near = cast("_RequestorSocket", association.dul.socket)
+    upload = near.upload = Upload(timeout_s, now_s=time.monotonic())
+    try:
+        yield upload
+    finally:
+        near.upload = None
+
+
 class _MessageService(DIMSEServiceProvider):
     """Makes PDUs of messages, and hands out those that came."""
 
     def get_msg(self, block: bool = False) -> Any:  # noqa: FBT001, FBT002 - as the library's
         """The association's thread may pass its checkpoint late: it must not take a sender's answer."""
         is_sending = not self.assoc._reactor_checkpoint.is_set()  # noqa: SLF001
-        return (None, None) if is_sending and not block else super().get_msg(block)
+        if is_sending and not block:
+            return None, None
+        upload: Upload | None = getattr(self.dul.socket, "upload", None)
+        if not block or upload is None or self.dimse_timeout is None:
+            return super().get_msg(block)
+        # The end of the object is still queued, so the timeout starts only when no more bytes leave.
+        left_s = self.dimse_timeout
+        while left_s > 0:
+            with contextlib.suppress(queue.Empty):
+                return self.msg_queue.get(timeout=left_s)
+            left_s = upload.last_sent_s + self.dimse_timeout - time.monotonic()
+        return None, None
 
     @property
     def maximum_pdu_size(self) -> int:

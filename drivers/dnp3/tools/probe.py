@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import ssl
 from collections.abc import Awaitable, Callable, Iterator, Mapping
 from pathlib import Path
@@ -37,8 +38,10 @@ from drivers.dnp3.wire.terms import Status
 from gateway.aio.clock import SystemClock
 from gateway.aio.loop import run as run_loop
 from gateway.config.whole_file import read_whole
+from gateway.core.errors import RemoteProtocolError
 from gateway.core.point import Value
 from gateway.core.quality import describe
+from gateway.core.transfer_time import check_progress
 from gateway.probe.links import is_meant, shown
 
 Echo: TypeAlias = Callable[[str], None]
@@ -284,11 +287,19 @@ def _time(asked: ProbeOptions) -> Work:
 async def _transfer(session: ProbeSession, transfer: Download | Upload) -> bool:
     request: Request | None = transfer.begin()
     refusal = ""
+    now_s = asyncio.get_running_loop().time
+    begun_s = now_s()
     while request is not None:
         answered = await session.client.ask(request)
         request = None if answered is None else transfer.take(answered)
         if answered is not None and answered.refusal:
             refusal = refusal or f"refused: {indications_meaning(answered.refusal)}"
+        if request is not None and isinstance(transfer, Download):  # an upload has a fixed number of blocks
+            try:
+                check_progress(transfer.size, elapsed_s=now_s() - begun_s)
+            except RemoteProtocolError as error:
+                session.echo(f"  {error}")
+                return False
     if transfer.status is not FileStatus.SUCCESS:
         session.echo(f"  {refusal or transfer.status.name.lower().replace('_', ' ')}")
     return transfer.status is FileStatus.SUCCESS

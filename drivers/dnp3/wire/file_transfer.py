@@ -29,6 +29,11 @@ class Download:
         self._is_closing = False
 
     @property
+    def size(self) -> int:
+        """The number of bytes read so far."""
+        return self._size
+
+    @property
     def data(self) -> bytes:
         """What was read; of a directory: for `files.entries`."""
         return b"".join(self._blocks)

@@ -30,6 +30,14 @@ from drivers.dnp3.wire.terms import NO_ANSWER, REFUSED, Broadcast, Function, Ind
 from gateway.core.clock import NS_PER_S
 from gateway.core.errors import LocalProtocolError, RemoteProtocolError
 
+# Limit (DNP3): Time for all fragments of a response, without waits for the gateway's own disk.
+# Beyond: The request fails. Values that have arrived are kept.
+# Key: `timeout` of the link
+# Value: {} times `timeout`
+RESPONSE_TIMEOUTS_MAX: Final = 120
+# Limit (DNP3): Fragments in one response.
+# Beyond: The request fails. Values that have arrived are kept.
+FRAGMENTS_MAX: Final = 10_000
 _OF_A_REQUEST: Final = REFUSED | Indications.BROADCAST  # say nothing of the outstation's state
 _ANSWERED_BY_OBJECTS: Final = frozenset(
     {
@@ -111,7 +119,9 @@ class _Asked:
         self.expected = sequence  # of the next fragment
         self.is_begun = False  # the first fragment came
         self.sent_ns = now_ns
-        self.due_ns = 0
+        self.due_ns = 0  # for the next fragment
+        self.limit_ns = 0  # for the whole response
+        self.fragments = 0
         self.repeats = waiting.request.repeats
         # Files are read with READ, too, but are no values: they come with `Answered`
         sized = any(one.group in SIZED for one in waiting.request.objects)
@@ -198,6 +208,7 @@ class MasterSession:
                     self._confirm(pending.sequence, unsolicited=unsolicited)
                 if self._asked is not None and not unsolicited:
                     self._asked.due_ns = now_ns + self._response_ns  # the next fragment comes only now
+                    self._asked.limit_ns += now_ns - pending.since_ns
                 return
 
     def settle(self, dealt_with: Indications) -> None:
@@ -279,7 +290,7 @@ class MasterSession:
             return 0
         deadlines = [one.since_ns + self._acknowledge_ns for one in self._pending.values() if not one.told]
         if self._asked is not None and False not in self._pending:
-            deadlines.append(self._asked.due_ns)
+            deadlines.append(min(self._asked.due_ns, self._asked.limit_ns))
         if self._selected is not None:
             deadlines.append(self._selected[1])
         return min(deadlines, default=None)
@@ -295,7 +306,7 @@ class MasterSession:
                 if not unsolicited and self._asked is not None:  # there will be no next fragment
                     self._fail(self._asked, "the owner did not acknowledge what came in time", events)
         asked = self._asked
-        if asked is not None and False not in self._pending and now_ns >= asked.due_ns:
+        if asked is not None and False not in self._pending and now_ns >= min(asked.due_ns, asked.limit_ns):
             self._time_out(asked, now_ns, events)
         if self._selected is not None and now_ns >= self._selected[1]:
             self._selected = None
@@ -342,6 +353,7 @@ class MasterSession:
             self._events.append(Sent(waiting.token))
             return octets
         self._asked = _Asked(waiting, octets, self._sequence, now_ns)
+        self._asked.limit_ns = now_ns + RESPONSE_TIMEOUTS_MAX * self._response_ns
         self._asked.due_ns = now_ns + self._response_ns
         return octets
 
@@ -354,6 +366,10 @@ class MasterSession:
 
     def _time_out(self, asked: _Asked, now_ns: int, events: list[Event]) -> None:
         self.counters.timeouts += 1
+        if asked.limit_ns < asked.due_ns:
+            limit_s = RESPONSE_TIMEOUTS_MAX * self.settings.response_s
+            self._fail(asked, f"the response is still incomplete after {limit_s:g} s", events)
+            return
         if asked.repeats and not asked.is_begun:
             asked.repeats -= 1
             self._repeat = True
@@ -395,6 +411,9 @@ class MasterSession:
             self._confirm(fragment.sequence, unsolicited=False)
         events += unreadable
         if not fragment.final:
+            asked.fragments += 1
+            if asked.fragments >= FRAGMENTS_MAX:
+                self._fail(asked, f"found a response of more than {FRAGMENTS_MAX} fragments", events)
             return
         self._asked = None
         self._step(fragment.sequence)

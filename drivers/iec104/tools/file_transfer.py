@@ -44,7 +44,7 @@ def fetch(
     async def run() -> None:
         async with OneShotClient(link, clock=SystemClock(), tls=tls, tell=echo) as client:
             client.send(transfer.begin(tags))
-            async for asdu in client.heard(within_s):
+            async for asdu in client.responses(within_s, lambda: len(transfer.data)):
                 for answer in transfer.take(asdu):
                     client.send(answer)
                 if transfer.is_done:
@@ -85,7 +85,7 @@ def deliver(
     async def run() -> str:
         async with OneShotClient(link, clock=SystemClock(), tls=tls, tell=echo) as client:
             client.send(ready)
-            async for asdu in client.heard(within_s):
+            async for asdu in client.responses(within_s, lambda: len(data)):
                 if asdu.type_id not in _OF_FILES or asdu.common_address != station:
                     continue
                 if asdu.type_id not in _CALLS or asdu.negative:

@@ -205,7 +205,7 @@ async def _answer(
     zone: Zone,
     echo: Callable[[str], None],
 ) -> Asdu | None:
-    async for asdu in client.heard(within_s):
+    async for asdu in client.responses(within_s):
         _print(asdu, zone, echo)
         is_selected = has_more and asdu.type_id == question.asdus[0].type_id
         if is_selected or question.is_end(asdu):

@@ -10,6 +10,12 @@ import msgspec
 from drivers.can.wire.canopen import sdo_frames as frames
 from drivers.can.wire.canopen.abort_codes import AbortCode, describe_abort
 from gateway.core.errors import LocalProtocolError
+from gateway.core.transfer_time import transfer_ns
+
+# Limit (CAN): Time by which an SDO transfer may fall behind 50 bytes per second.
+# Beyond: The transfer is aborted.
+# Value: {} SDO timeouts
+TRANSFER_TIMEOUTS_MAX: Final = 30
 
 
 class SdoResult(msgspec.Struct, frozen=True, kw_only=True):
@@ -22,10 +28,13 @@ class SdoResult(msgspec.Struct, frozen=True, kw_only=True):
     abort: int = 0  # why it failed; 0 if it did not
     is_silent: bool = False  # the node did not answer in time
     is_refused: bool = False  # the node aborted it
+    is_slow: bool = False  # with `is_silent`: the deadline of the whole transfer passed
 
     @property
     def reason(self) -> str:
         """Why it failed, for people; empty if it did not."""
+        if self.is_slow:
+            return "the transfer is too slow"
         return "no answer" if self.is_silent else describe_abort(self.abort) if self.abort else ""
 
 
@@ -55,6 +64,7 @@ class SdoClient:
         self._toggle = 0
         self._last = b""  # CAN can deliver a frame twice
         self._deadline_ns: int | None = None
+        self._limit_ns = 0  # for the whole transfer; each byte extends it
         self._outgoing: list[bytes] = []
 
     @property
@@ -82,14 +92,16 @@ class SdoClient:
 
     def deadline_ns(self) -> int | None:
         """Monotonic time at which `on_deadline` must be called; None for never."""
-        return self._deadline_ns
+        return None if self._deadline_ns is None else min(self._deadline_ns, self._limit_ns)
 
     def on_deadline(self, now_ns: int) -> SdoResult | None:
         """Give up if the node has not answered in time."""
-        if self._deadline_ns is None or now_ns < self._deadline_ns:
+        deadline_ns = self.deadline_ns()
+        if deadline_ns is None or now_ns < deadline_ns:
             return None
         self._outgoing.append(frames.abort(self._index, self._subindex, AbortCode.TIMEOUT))
-        return self._end(abort=AbortCode.TIMEOUT, is_silent=True)
+        result = self._end(abort=AbortCode.TIMEOUT, is_silent=True)
+        return msgspec.structs.replace(result, is_slow=self._limit_ns <= deadline_ns)
 
     def cancel(self) -> None:
         """Forget the transfer: the bus or the node is gone."""
@@ -122,6 +134,7 @@ class SdoClient:
             raise LocalProtocolError("an SDO client has one transfer at a time")
         self._step, self._index, self._subindex = step, index, subindex
         self._toggle, self._last = 0, b""
+        self._limit_ns = now_ns + TRANSFER_TIMEOUTS_MAX * self._timeout_ns
         self._value.clear()
         self._deadline_ns = now_ns + self._timeout_ns
 
@@ -171,6 +184,7 @@ class SdoClient:
         if part is None:
             return self._abort(AbortCode.LENGTH)
         self._value += part
+        self._limit_ns += transfer_ns(len(part))
         if len(self._value) > frames.VALUE_BYTES_MAX:
             return self._abort(AbortCode.MEMORY)
         if data[0] & 1:
@@ -193,6 +207,7 @@ class SdoClient:
         self._step = _Step.WRITE_SEGMENT
         part = bytes(self._value[: frames.SEGMENT_BYTES])
         del self._value[: frames.SEGMENT_BYTES]
+        self._limit_ns += transfer_ns(len(part))
         self._is_all_sent = not self._value
         self._outgoing.append(frames.segment(part, toggle=self._toggle, is_last=self._is_all_sent))
         return None

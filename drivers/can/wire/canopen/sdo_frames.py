@@ -6,6 +6,8 @@ from typing import Final
 
 SIZE: Final = 8  # bytes of every frame
 SEGMENT_BYTES: Final = 7
+# Limit (CAN): One CANopen object that is read by SDO.
+# Beyond: The transfer is aborted.
 VALUE_BYTES_MAX: Final = 65_536  # of one object; devices have texts and lists, and rarely more than 1 kB
 
 SPECIFIER: Final = 0xE0  # the bits of the first byte that say what a frame is

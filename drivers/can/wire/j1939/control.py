@@ -20,6 +20,9 @@ T2_NS: Final = 1250 * _MS  # receiver: from clear-to-send to the first packet
 T3_NS: Final = 1250 * _MS  # sender: from the last packet to the answer
 T4_NS: Final = 1050 * _MS  # sender: after "hold the connection open"
 TR_NS: Final = 200 * _MS  # everybody: until an answer is sent
+# Limit (CAN): Time for a J1939 message to one node, or from one by ETP, plus a second for each 50 bytes.
+# Beyond: The transfer is aborted.
+TRANSFER_NS_MAX: Final = 60_000 * _MS
 
 _FILL: Final = 0xFF
 

@@ -17,6 +17,7 @@ from drivers.can.wire.j1939.control import (
     T1_NS,
     T2_NS,
     TR_NS,
+    TRANSFER_NS_MAX,
     Control,
     Kind,
     Reason,
@@ -30,10 +31,13 @@ from drivers.can.wire.j1939.identifier import (
     TRANSPORT_CONTROL,
     join,
 )
+from gateway.core.transfer_time import transfer_ns
 
 CONNECTIONS_MAX: Final = 64
 """Messages between two nodes at once. Broadcasts are one for each sender."""
 LONG_CONNECTIONS_MAX: Final = 4  # of them, those by ETP
+# Limit (CAN): One J1939 message that is received by ETP.
+# Beyond: The transfer is refused.
 LONG_MESSAGE_BYTES_MAX: Final = 64 * 1024
 """Longest message that is taken by ETP."""
 WINDOW: Final = 16
@@ -141,6 +145,9 @@ class Receiver:
             return
         if reception.is_to_us and control.first != reception.next - 1:
             self._give_up(key, reception, Reason.BAD_OFFSET)
+            return
+        if now_ns >= reception.began_ns + TRANSFER_NS_MAX + transfer_ns(reception.size):
+            self._give_up(key, reception, Reason.TIMEOUT)
             return
         reception.offset = control.first
         reception.deadline_ns = now_ns + T1_NS

@@ -15,6 +15,7 @@ from drivers.can.wire.j1939.control import (
     PACKET_BYTES,
     T3_NS,
     T4_NS,
+    TRANSFER_NS_MAX,
     Control,
     Kind,
     Reason,
@@ -31,6 +32,7 @@ from drivers.can.wire.j1939.identifier import (
     TRANSPORT_DATA,
     join,
 )
+from gateway.core.transfer_time import transfer_ns
 
 WAITING_MAX: Final = 64
 """Messages that wait for an earlier one to the same node."""
@@ -77,6 +79,7 @@ class _Transmission(msgspec.Struct, kw_only=True):
     cleared_ns: int = 0  # when that came
     again: int = 0  # packets that it asked for, if the same one came twice
     deadline_ns: int = 0
+    limit_ns: int = 0  # for the whole transfer: a receiver can hold it, or ask again, without end
 
 
 class Sender:
@@ -182,10 +185,13 @@ class Sender:
             kind = Kind.BROADCAST
         else:
             message.deadline_ns = now_ns + T3_NS
+            message.limit_ns = now_ns + TRANSFER_NS_MAX + transfer_ns(len(message.data))
             kind = Kind.REQUEST_TO_SEND
         self._say(message, Control(kind=kind, pgn=message.pgn, size=len(message.data), packets=WINDOW))
 
     def _cleared(self, message: _Transmission, control: Control, now_ns: int) -> list[Outcome]:
+        if message.destination != GLOBAL and now_ns >= message.limit_ns:
+            return self._abort(message, Reason.TIMEOUT, "did not take the whole message in time", now_ns)
         packets = min(control.packets, WINDOW, packets_of(len(message.data)) - control.first + 1)
         if control.packets == 0:
             message.state, message.deadline_ns, message.again = _State.HELD, now_ns + T4_NS, 0

@@ -1,0 +1,82 @@
+"""A transfer ends when the archive makes too little progress, and succeeds over a slow line."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+from pydicom.dataset import Dataset, FileMetaDataset
+from pydicom.uid import CTImageStorage, ExplicitVRLittleEndian
+from pynetdicom import AE, _config, evt
+
+from drivers.dicom.child import fetching, waiting
+from drivers.dicom.child.sending import Sending
+from tests.declared_limits import reaches
+
+
+def send(folder: Path, monkeypatch: pytest.MonkeyPatch) -> Any:
+    """Send 1 MB to a real archive, without any time to fall behind."""
+    monkeypatch.setattr(waiting, "BEHIND_TIMEOUTS_MAX", 0)
+    monkeypatch.setattr(_config, "STORE_SEND_CHUNKED_DATASET", True)  # restores what `Sending` sets
+    image = Dataset()
+    image.file_meta = FileMetaDataset()
+    image.file_meta.TransferSyntaxUID = ExplicitVRLittleEndian
+    image.SOPClassUID, image.SOPInstanceUID = CTImageStorage, "1.2.3"
+    image.add_new("PixelData", "OB", bytes(1_000_000))
+    image.save_as(folder / "image", enforce_file_format=True)
+    archive = AE()
+    archive.add_supported_context(CTImageStorage, ExplicitVRLittleEndian)
+    server = archive.start_server(
+        ("127.0.0.1", 0), block=False, evt_handlers=[(evt.EVT_C_STORE, lambda _: 0)]
+    )
+    settings = {"host": "127.0.0.1", "port": server.server_address[1], "calling": "GATEWAY", "called": "PACS"}
+    settings |= {"timeout_s": 3600, "idle_s": 0, "tls": None, "commit": False, "deidentify": False}
+    sending = Sending(settings, lambda _: None)
+    try:
+        return sending.send({"path": str(folder / "image"), "transaction": ""})
+    finally:
+        assert sending._idle is not None
+        sending._idle.join()
+        archive.shutdown()
+
+
+def test_an_archive_below_the_rate_times_out(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(waiting, "SLOWEST_BYTES_PER_S", 10**15)
+    assert "bytes per second" in send(tmp_path, monkeypatch)["timeout"]
+
+
+def test_an_archive_above_the_rate_gets_the_object(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(waiting, "SLOWEST_BYTES_PER_S", 1)
+    assert send(tmp_path, monkeypatch) == {"status": 0}
+
+
+@reaches("drivers.dicom.child.waiting.BEHIND_TIMEOUTS_MAX")
+def test_the_deadline_grows_with_the_bytes_sent() -> None:
+    slow_line, trickle = waiting.Upload(60, now_s=0), waiting.Upload(60, now_s=0)
+    for minute in range(1, 3 * 24 * 60):  # 9,600 bit/s for three days
+        slow_line.count(1200 * 60, now_s=minute * 60)
+    trickle.count(1000, now_s=300)
+    with pytest.raises(TimeoutError):
+        trickle.count(1, now_s=302)
+
+
+@reaches("drivers.dicom.child.fetching.STALLED_S_MAX")
+def test_a_retrieval_ends_when_its_count_stops_rising(monkeypatch: pytest.MonkeyPatch) -> None:
+    hours: list[int] = []
+    aborted: list[float] = []
+    monkeypatch.setattr(fetching, "time", SimpleNamespace(monotonic=lambda: len(hours) * 3600))
+
+    def responses() -> Iterator[tuple[Dataset, None]]:
+        for hour in range(100):
+            hours.append(hour)
+            status = Dataset()
+            status.Status, status.NumberOfCompletedSuboperations = 0xFF00, min(len(hours), 10)
+            yield status, None
+
+    association: Any = SimpleNamespace(abort=lambda: aborted.append(len(hours)))
+    with pytest.raises(fetching.FetchError, match="no object in 4 h"):
+        fetching._follow(association, responses(), "", lambda _: True)
+    assert aborted == [15]
