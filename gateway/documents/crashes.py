@@ -1,14 +1,15 @@
-"""Decides when a document on which a destination's driver fails unexpectedly is set aside."""
+"""Decides when a document on which a destination's driver fails, or the process dies, is set aside."""
 
 from __future__ import annotations
 
-from collections.abc import Awaitable
+from collections.abc import Awaitable, Callable
 from typing import Final
 
 from gateway.core.document_transport import ConfirmationFollows, OrderKeys
 from gateway.core.errors import LinkError, RemoteProtocolError, StorageError
 from gateway.core.poison import PoisonInput, isolated
 from gateway.disk.record import Position
+from gateway.documents.fatal_attempts import FatalAttempts
 from gateway.documents.records import StoredDocument, id_text
 
 # Limit (Documents): Attempts to send a document on which the destination's driver fails unexpectedly.
@@ -21,18 +22,46 @@ _HANDLED: Final = (LinkError, RemoteProtocolError, StorageError, OSError, Confir
 class CrashGuard:
     """Counts the unexpected exceptions of each document in one queue."""
 
-    def __init__(self) -> None:
+    def __init__(self, queue: str, fatal: FatalAttempts | None) -> None:
+        self._queue: Final = queue
+        self._fatal: Final = fatal
         self._crashes: Final[dict[Position, int]] = {}
         self.unordered: Final[dict[Position, str]] = {}  # why `order_keys` failed; do not send these
 
-    async def order_keys(self, stored: StoredDocument, keys: Awaitable[OrderKeys]) -> OrderKeys:
-        """Await a document's keys. If that raises, list the document in `unordered`."""
+    async def order_keys(self, stored: StoredDocument, keys: Callable[[], Awaitable[OrderKeys]]) -> OrderKeys:
+        """Return a document's keys. If that raises, list the document in `unordered`."""
+        fatal, attempt = self._fatal, (self._queue, stored.position)
         try:
             with isolated(*_HANDLED):
-                return await keys
+                if fatal is None or not fatal.is_watched(stored.position):
+                    return await keys()
+                if reason := fatal.refusal(attempt):
+                    raise PoisonInput(reason)
+                async with fatal.watch(attempt):
+                    return await keys()
         except PoisonInput as error:  # without its keys it could overtake a document that it depends on
             self.unordered[stored.position] = str(error)
             return frozenset()
+
+    def send(
+        self, stored: StoredDocument, send: Callable[[], Awaitable[str | None]]
+    ) -> Awaitable[str | None]:
+        """Call `send` and return its `answer`, unless the document has killed the process too often."""
+        if self._fatal is None or not self._fatal.is_watched(stored.position):
+            return self.answer(stored, send())
+        return self._send_watched(self._fatal, stored, send)
+
+    async def _send_watched(
+        self, fatal: FatalAttempts, stored: StoredDocument, send: Callable[[], Awaitable[str | None]]
+    ) -> str | None:
+        attempt = self._queue, stored.position
+        if reason := fatal.refusal(attempt):
+            return reason
+        async with fatal.watch(attempt):
+            try:
+                return await self.answer(stored, send())
+            finally:
+                fatal.forget(attempt)
 
     async def answer(self, stored: StoredDocument, answer: Awaitable[str | None]) -> str | None:
         """Await a destination's answer.
@@ -56,3 +85,5 @@ class CrashGuard:
     def forget(self, stored: StoredDocument) -> None:
         """Drop the count of a document that is settled."""
         self._crashes.pop(stored.position, None)
+        if self._fatal is not None:
+            self._fatal.forget((self._queue, stored.position))

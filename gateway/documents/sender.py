@@ -9,6 +9,7 @@ import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import suppress
+from functools import partial
 from typing import Final, TypeAlias
 
 from gateway.aio.cancellation import CancelledAfterStoring
@@ -19,6 +20,7 @@ from gateway.core.errors import LinkError, RemoteProtocolError, StorageError, St
 from gateway.core.ports import Receipt
 from gateway.disk.record import Position
 from gateway.documents.crashes import CrashGuard
+from gateway.documents.fatal_attempts import FatalAttempts
 from gateway.documents.ordering import BLOCKED_MAX, DeliveryOrder, KeysOf
 from gateway.documents.queue import Delivery, DocumentQueue
 from gateway.documents.records import StoredDocument, id_text
@@ -78,6 +80,7 @@ class DocumentSender:
         keys_of: KeysOf | None = None,
         is_held_when_refused: bool = False,
         trail: DocumentTrail | None = None,
+        fatal: FatalAttempts | None = None,
     ) -> None:
         """`worker` reads from the disk; senders may share one.
 
@@ -110,7 +113,7 @@ class DocumentSender:
         self._is_stored: Final[dict[Position, Callable[[], bool]]] = {}  # as in `ConfirmationFollows`
         self._failure = ""  # why one of several has to be sent again
         self._fault: Exception | None = None  # for which `run` ends
-        self._guard: Final = CrashGuard()
+        self._guard: Final = CrashGuard(queue.name, fatal)
         self._aside: _SetAside | None = None
         self._said: Final[set[str]] = set()  # reasons for refusing documents
 
@@ -204,7 +207,7 @@ class DocumentSender:
     async def _order_keys(self, delivery: Delivery) -> OrderKeys:
         if self._keys_of is None:
             return frozenset()
-        return await self._guard.order_keys(delivery.stored, self._keys_of(delivery))
+        return await self._guard.order_keys(delivery.stored, partial(self._keys_of, delivery))
 
     async def _have_place(self) -> None:
         """Return once one more may be sent. Where one failed, that is after the others, and after a pause."""
@@ -340,7 +343,7 @@ class DocumentSender:
         if reason := self._guard.unordered.pop(delivery.stored.position, ""):
             return reason
         try:
-            return await self._guard.answer(delivery.stored, self._send(delivery))
+            return await self._guard.send(delivery.stored, partial(self._send, delivery))
         except StorageError as error:  # its object is damaged or gone: the others must not wait for it
             return str(error)
 

@@ -20,6 +20,7 @@ from gateway.disk.database import storage_faults
 from gateway.disk.filesystem import RealFileSystem
 from gateway.disk.record import Position
 from gateway.documents.catalogue import DocumentCatalogue
+from gateway.documents.fatal_attempts import FatalAttempts
 from gateway.documents.levels import levels
 from gateway.documents.ordering import KeysOf
 from gateway.documents.records import LANE, StoredDocument
@@ -28,6 +29,7 @@ from gateway.documents.sender import DocumentSender, Left, Send, committed
 from gateway.documents.store import Destination, DocumentSettings, DocumentStore
 from gateway.documents.trail import DocumentTrail, NoTrail
 from gateway.documents.translation import Translation
+from gateway.journal.journal import system_boot_id
 
 T = TypeVar("T")
 
@@ -70,6 +72,7 @@ class DocumentService:
         self._clock: Final = clock
         self._settings: Final = settings or DocumentSettings()
         self._worker: Worker | None = None  # reads what is sent
+        self._fatal: FatalAttempts | None = None
         self._spooler: Final = PatientThread("documents-spool")  # for large documents in memory
         self.finder: Final = Worker("documents-find")  # reads for people, and holds up no delivery
         self._lister: Final = Worker("documents-list")  # as above, and waits for no search in documents
@@ -92,14 +95,21 @@ class DocumentService:
             clock=self._clock,
             settings=self._settings,
         )
+        fatal = FatalAttempts(store.directory, boot_id=system_boot_id(), worker=worker)
+
+        def recover() -> tuple[str, ...]:
+            messages = store.open(there)
+            fatal.open(store.journal.epoch)
+            return messages
+
         try:
-            messages = await worker.run(lambda: store.open(there))
+            messages = await worker.run(recover)
         except BaseException:
             worker.close()
             raise
         for message in messages:
             _log.warning("recovered", extra={"found": message})
-        self.store, self._worker = store, worker
+        self.store, self._worker, self._fatal = store, worker, fatal
 
     def reload(self, destinations: Iterable[Destination], routes: Iterable[Route]) -> None:
         """Raises `ConfigError`, and nothing has changed. What waits for a removed destination stays."""
@@ -135,6 +145,8 @@ class DocumentService:
             self._catalogue.close()
             self._catalogue = None
         worker.close()  # it may still read
+        if self._fatal is not None:
+            self._fatal.close()
         store.close()
 
     async def receive(
@@ -293,6 +305,7 @@ class DocumentService:
             keys_of=keys_of,
             is_held_when_refused=is_held_when_refused,
             trail=self.trail,
+            fatal=self._fatal,
         )
         try:
             await sender.run()
