@@ -24,9 +24,9 @@ CRASHES: Final = "sys.exit('this release crashes')"  # its installer and its age
 HANGS: Final = "import time\nwhile 'run' in sys.argv: time.sleep(1)"
 HAS_NO_AGENT: Final = "if 'agent' in sys.argv: sys.exit('this agent crashes')"
 DELIVERS_NOTHING: Final = """\
-from gateway.uplink.mqtt.uplink import MqttUplink
-assert MqttUplink._send_values
-MqttUplink._send_values = lambda *_: None
+from gateway.uplink.mqtt.value_sender import ValueSender
+assert ValueSender._send_values
+ValueSender._send_values = lambda *_: None
 """
 LOOK_S: Final = 0.0005  # some steps take a few milliseconds
 

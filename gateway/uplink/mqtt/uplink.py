@@ -2,20 +2,17 @@
 
 from __future__ import annotations
 
-from collections import deque
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from itertools import groupby
 from typing import Any, Final, TypeAlias
 
-import msgspec
-
 from gateway.aio.deadline_timer import DeadlineTimer
 from gateway.aio.endpoint import Endpoint
-from gateway.core.bounded import Bound, Level
+from gateway.core.bounded import Level
 from gateway.core.clock import Clock
 from gateway.core.errors import LinkError
 from gateway.flow.delivery_queue import DeliveryQueue
-from gateway.flow.outbox import Entry, Outbox
+from gateway.flow.outbox import Outbox
 from gateway.flow.refused import RefusedMessage, RefusedStore
 from gateway.flow.uplink import IN_FLIGHT, Counters, Routes, UplinkFeed, UplinkReport
 from gateway.uplink.bandwidth import Bandwidth
@@ -24,9 +21,11 @@ from gateway.uplink.mqtt.broker import report_of
 from gateway.uplink.mqtt.document_messages import DocumentMessage, DocumentMessages
 from gateway.uplink.mqtt.entrance import Entrance
 from gateway.uplink.mqtt.flow import LOOK_EVERY_NS, Flow
-from gateway.uplink.mqtt.record_sender import AROUND_BYTES, RecordSender
+from gateway.uplink.mqtt.message_sender import GATHER_NS, REPLIES, REPLIES_MAX, MessageSender
+from gateway.uplink.mqtt.record_sender import RecordSender
 from gateway.uplink.mqtt.refusals import OwnRetry, Refusals
 from gateway.uplink.mqtt.subscriptions import Subscriptions
+from gateway.uplink.mqtt.value_sender import ValueSender
 from gateway.uplink.mqtt.wire.events import (
     Acknowledged,
     Connected,
@@ -45,22 +44,12 @@ from gateway.uplink.pace import Pace
 from gateway.uplink.send_scheduler import SendScheduler
 from gateway.uplink.set_aside import SetAside
 
-REPLIES_MAX: Final = (
-    1000  # answers to commands waiting for the broker; the oldest is dropped, it is in the audit
-)
+__all__ = ["GATHER_NS", "REPLIES_MAX", "STATUS_EVERY_NS", "Announcing", "MqttUplink"]
+
 STATUS_EVERY_NS: Final = 60_000_000_000
 GATHERED_MIN: Final = 32  # acknowledgements under way, each of which may come by itself
 GATHER_READING_S: Final = 0.002  # how long they are left to come, to be read in one piece
-GATHER_NS: Final = 5_000_000  # how long half of the broker's window is waited for, to fill it at once
 
-REPLIES: Final = Bound(
-    noun="uplink_replies",
-    unit="messages",
-    what="answers to commands that wait for the broker",
-    beyond="the oldest is dropped; it is in the audit file",
-    labels=("uplink",),
-    holds=("MqttUplink._replies",),
-)
 Announcing: TypeAlias = Callable[[UplinkFeed], tuple[Mapping[str, bytes], Audience | None]]
 """Retained messages by topic that tell of what is published, and who listens to them."""
 
@@ -113,22 +102,14 @@ class MqttUplink:
         self._clock = clock
         self._wanted = tuple(subscriptions)
         self._on_command = on_command
-        self._status_topic = status_topic
-        self._status = status
-        self._status_every_ns = status_every_ns
-        self._caught_up = caught_up
         self._password = password
         self._password_ends_ns = password_ends_ns
-        self._is_catching_up = False
-        self._is_drained = False  # the outboxes had nothing, and none has called `wake` since
         self._announcements: Final = Announcements(tell_again)
         self._announcing: Final = announcing
         self._subscriptions: Final = Subscriptions(name, session, filters_max)
         self._feed: Final = DeliveryQueue()
         self._records: Final = RecordSender(session, self._feed, self._set_aside, refused)
         self._store: Final = refused
-        self._stored: Final[Collection[RefusedMessage]] = () if refused is None else refused.ready
-        self._is_stored_first = False  # refused messages and values take turns
         self._refusals: Final = Refusals(
             name,
             session=session,
@@ -138,13 +119,38 @@ class MqttUplink:
             store=refused,
         )
         self._documents: Final = DocumentMessages()
-        self._replies: deque[tuple[bytes, bytes, int]] = deque(maxlen=REPLIES_MAX)
         self._turn: Final = SendScheduler(endpoint, self._send)
         self._flow: Final = Flow(name, session, pace or Pace())
         self._hangups: Final = self._refusals.hangups
-        self._sent_ns = 0  # when values went last
+        self._messages: Final = MessageSender(
+            session=session,
+            clock=clock,
+            flow=self._flow,
+            refusals=self._refusals,
+            announcements=self._announcements,
+            documents=self._documents,
+            status_topic=status_topic,
+            status=status,
+            status_every_ns=status_every_ns,
+            rule_counts=self.rule_counts,
+            later=self._later,
+            subscriptions=self._subscriptions,
+        )
+        self._values: Final = ValueSender(
+            endpoint=endpoint,
+            session=session,
+            counters=self.counters,
+            feed=self._feed,
+            records=self._records,
+            messages=self._messages,
+            flow=self._flow,
+            hangups=self._hangups,
+            store=refused,
+            turn=self._turn,
+            later=self._later,
+            caught_up=caught_up,
+        )
         self._asked_ns = 0  # when CONNECT went
-        self._status_due_ns: int | None = None
         self._is_connected = False
         self._is_v5 = is_v5
         self._alarm: DeadlineTimer | None = None  # to look at what is in flight
@@ -160,7 +166,7 @@ class MqttUplink:
     def connect_outboxes(self, lanes: Sequence[Sequence[Outbox]], routes: Routes) -> None:
         """What to send, the most urgent lane first, and what becomes of it."""
         self._records.routes = routes
-        self._is_drained = False
+        self._values.is_drained = False
         self._feed.connect(lanes)
 
     def announce(self, wanted: Mapping[str, bytes], audience: Audience | None) -> None:
@@ -191,7 +197,7 @@ class MqttUplink:
 
     def wake(self) -> None:
         """An outbox has something: send it in this turn of the loop, once for all callers."""
-        self._is_drained = False
+        self._values.is_drained = False
         self.flush_soon()
 
     def flush_soon(self) -> None:
@@ -232,7 +238,7 @@ class MqttUplink:
     @property
     def is_idle(self) -> bool:
         """Whether all that was handed over has been acknowledged."""
-        return self._records.is_idle and not self._replies and not self.session.in_flight
+        return self._records.is_idle and not self._messages.replies and not self.session.in_flight
 
     def report(self) -> UplinkReport:
         """As `Uplink.report`."""
@@ -251,16 +257,16 @@ class MqttUplink:
     def levels(self) -> tuple[Level, ...]:
         """What is bounded here."""
         return (
-            REPLIES.at(len(self._replies), REPLIES_MAX, self.counters.replies_dropped),
+            REPLIES.at(len(self._messages.replies), REPLIES_MAX, self.counters.replies_dropped),
             IN_FLIGHT.at(self.in_flight, self.in_flight_max),
             *self.endpoint.levels(),
         )
 
     def reply(self, topic: bytes, payload: bytes, *, qos: int) -> None:
         """Answer a command; goes out before values."""
-        if len(self._replies) == REPLIES_MAX:
+        if len(self._messages.replies) == REPLIES_MAX:
             self.counters.replies_dropped += 1
-        self._replies.append((topic, payload, qos))
+        self._messages.replies.append((topic, payload, qos))
         self.flush_soon()
 
     async def publish_document(self, topic: bytes, payload: bytes) -> str | None:
@@ -282,7 +288,7 @@ class MqttUplink:
         """Say that we leave: retained status and DISCONNECT, or the will where there is no room for it."""
         if self.session.state is not State.CONNECTED:
             return
-        if not self._status_topic or self._publish_status("offline", reason="stopped"):
+        if not self._messages.status_topic or self._messages.publish_status("offline", reason="stopped"):
             self.session.disconnect()
         elif self._is_v5:
             self.session.disconnect(ReasonCode.DISCONNECT_WITH_WILL_MESSAGE)
@@ -348,7 +354,7 @@ class MqttUplink:
         elif isinstance(event, Rejected | TooLarge):
             self._refusals.handle(event)
         elif isinstance(event, Unsent):
-            self._send_again(event.tokens)
+            self._values.send_again(event.tokens)
         elif isinstance(event, Subscribed):
             self._subscriptions.subscribed(event, self._clock.monotonic_ns())
         else:
@@ -366,12 +372,11 @@ class MqttUplink:
         self._subscriptions.connected(
             self._adapted((*self._wanted, *self._announcements.subscriptions())), now_ns
         )
-        self._announcements.say_all()
         self._flow.connected(now_ns - self._asked_ns)
-        self._status_due_ns = now_ns if self._status_topic else None
-        self.session.put_first(self._is_urgent)
+        self._messages.connected(now_ns)
+        self.session.put_first(self._values.is_urgent)
         self._feed.online()
-        self._is_catching_up, self._is_drained = True, False
+        self._values.connected()
         if self._alarm is not None:
             self._alarm.set(now_ns + LOOK_EVERY_NS)
 
@@ -396,237 +401,27 @@ class MqttUplink:
             return
         self._hangups.check(now_ns)
         self._records.qos_min = int(self._hangups.is_repeated)
-        if self.session.state is State.CONNECTED and not self._must_wait:
-            self._refusals.retry_own(self._publish, now_ns)
-            if not self._must_wait:
+        if self.session.state is State.CONNECTED and not self._messages.must_wait:
+            self._refusals.retry_own(self._messages.publish, now_ns)
+            if not self._messages.must_wait:
                 self._subscriptions.retry(now_ns)
-        self._is_drained = False
+        self._values.is_drained = False
         self._turn.send_now()
         if self._alarm is not None:
             self._alarm.set(now_ns + LOOK_EVERY_NS)
 
-    def _publish_status(self, state: str, *, reason: str = "") -> bool:
-        said: dict[str, Any] = {"state": state, "t": self._clock.wall_ns() // 1_000_000}
-        if reason:
-            said["reason"] = reason
-        said.update(self._status())
-        said["rules"] = {str(rule): count for rule, count in sorted(self.rule_counts.items())}
-        payload = msgspec.json.encode(said)
-        if self._refusals.withhold(self._status_topic, payload, retain=True):
-            return True
-        return self.session.publish(self._status_topic, payload, qos=1, retain=True, token=None)
-
-    # Values out
+    # Sending
 
     def _send(self) -> None:
         """What is due: the status, answers, announcements; then what goes again, and values."""
         if not self._is_connected:
             return
         now_ns = self._clock.monotonic_ns()
-        self._send_due(now_ns)
+        self._values.send_due(now_ns)
         if self._hangups.is_careful and self.session.state is State.CONNECTED:
             sent = list(self.session.unacknowledged().values())
             self._hangups.watch(sent[0] if len(sent) == 1 else None, now_ns)
 
-    @property
-    def _must_wait(self) -> bool:
-        """Whether packets go one at a time, to find the cause of a hang-up, and one is in flight."""
-        return self._hangups.is_careful and (
-            self._subscriptions.is_pending or self.session.in_flight > self.session.waiting
-        )
-
-    @property
-    def _is_document_waiting(self) -> bool:
-        """Whether a document waits while `_must_wait`. At first it may accompany the status."""
-        return self._hangups.is_persistent or self._subscriptions.is_pending
-
-    def _send_due(self, now_ns: int) -> None:
-        # If messages of the last connection fill the window, only sending them makes room for answers.
-        may_send = self._send_answers(now_ns) or (self.session.waiting and not self.session.quota)
-        if not may_send or self._must_wait:
-            return
-        if self._is_drained and not self.session.waiting and not self._stored:
-            return
-        messages, room_bytes = self._flow.budget(now_ns)
-        if messages > 0 < room_bytes and self._is_urgent(self.session.next_waiting):
-            messages, room_bytes = self._send_again_what_waits(messages, room_bytes, now_ns, is_all=False)
-        if messages > 0 < room_bytes:
-            messages, room_bytes = self._send_alarms(messages, room_bytes, now_ns)
-        room_bytes = min(room_bytes, self._flow.line.at_once_bytes - self.endpoint.unsent_bytes)
-        if messages > 0 < room_bytes and self.session.waiting:
-            messages, room_bytes = self._send_again_what_waits(messages, room_bytes, now_ns)
-        if messages > 0 < room_bytes and not self.session.waiting:
-            if self._stored:
-                self._send_values_and_stored(messages, room_bytes, now_ns)
-            else:
-                self._send_values(messages, room_bytes, now_ns)
-        if wait_ns := self._flow.pace.wait_ns():
-            self._later(now_ns + wait_ns)
-
     def _later(self, at_ns: int) -> None:
         if self._soon is not None:
             self._soon.set(at_ns)
-
-    def _send_answers(self, now_ns: int) -> bool:
-        """Ahead of values, and whatever the pace: commands wait for answers. Whether all went."""
-        if self._status_due_ns is not None and now_ns >= self._status_due_ns and not self._must_wait:
-            if not self._publish_status("online"):
-                return False
-            self._status_due_ns = now_ns + self._status_every_ns
-        replies = self._replies
-        while replies:
-            topic, payload, qos = replies[0]
-            if not self._publish(topic, payload, qos=qos, retain=False, token=None):
-                return False
-            replies.popleft()
-        return self._announcements.say(self._announce) and self._documents.say(self._announce)
-
-    def _publish(self, topic: bytes, payload: bytes, *, qos: int, retain: bool, token: object) -> bool:
-        """One message by itself, as this broker allows."""
-        if token is None and self._refusals.withhold(topic, payload, retain=retain):
-            return True
-        if self._must_wait and (token.__class__ is not DocumentMessage or self._is_document_waiting):
-            return False
-        server = self.session.server
-        qos, retain = min(qos, server.maximum_qos), retain and server.retain_available
-        if not self.session.publish(topic, payload, qos=qos, retain=retain, token=token):
-            return False
-        size_bytes = len(topic) + len(payload) + AROUND_BYTES
-        self._flow.sent(1, size_bytes, self._clock.monotonic_ns(), is_confirmed=qos > 0)
-        return True
-
-    def _announce(self, topic: bytes, payload: bytes, *, qos: int, retain: bool, token: object) -> bool:
-        """There may be thousands: they keep to the line and the pace as values do."""
-        now_ns = self._clock.monotonic_ns()
-        if min(self._flow.budget(now_ns)) <= 0 or self._flow.quota <= 0:
-            self._later(now_ns + max(GATHER_NS, self._flow.pace.wait_ns()))
-            return False
-        return self._publish(topic, payload, qos=qos, retain=retain, token=token)
-
-    def _send_again_what_waits(
-        self, messages: int, room_bytes: int, now_ns: int, *, is_all: bool = True
-    ) -> tuple[int, int]:
-        """Of an earlier link, or dropped by the broker; else only the alarms. What is left of the room."""
-        if self._hangups.is_careful:
-            messages = 0 if self.session.unacknowledged() else 1
-        while self.session.waiting and messages > 0 < room_bytes:
-            if not is_all and not self._is_urgent(self.session.next_waiting):
-                break
-            size_bytes = self.session.send_waiting(1)
-            if not size_bytes:
-                break
-            messages -= 1
-            room_bytes -= size_bytes
-            self.counters.published += 1
-            self._flow.sent(1, size_bytes, now_ns)
-        return messages, room_bytes
-
-    def _send_values_and_stored(self, messages: int, room_bytes: int, now_ns: int) -> None:
-        """Share the line between new values and the messages that were refused before."""
-        assert self._store is not None
-        self._is_stored_first = not self._is_stored_first
-        if not self._is_stored_first:
-            self._send_values(messages, room_bytes, now_ns)
-        for _ in range(min(messages, max(1, self._flow.quota // 2))):
-            if self._must_wait or self._flow.quota <= 0 or min(self._flow.budget(now_ns)) <= 0:
-                return
-            message = self._store.take()
-            if message is None:
-                break
-            if not self._publish(message.topic, message.payload, qos=1, retain=False, token=message):
-                self._store.rejected(message, None)
-                return
-            self.counters.published += 1
-        messages, room_bytes = self._flow.budget(now_ns)
-        if self._is_stored_first and messages > 0 < room_bytes:
-            self._send_values(messages, room_bytes, now_ns)
-
-    def _send_values(self, messages: int, room_bytes: int, now_ns: int) -> None:
-        """The rest of a record, then the next ones: as much as the broker and the line take."""
-        quota = self._flow.quota
-        if quota < self.session.in_flight and now_ns < self._sent_ns + GATHER_NS:
-            self._later(self._sent_ns + GATHER_NS)
-            return  # more acknowledgements are on their way: a segment for each message would cost more
-        if self._hangups.is_careful:
-            quota = 0 if self.session.in_flight else 1
-        messages = min(messages, quota)
-        left, left_bytes = self._send_records(messages, room_bytes, now_ns, self._has_record)
-        if left < messages:
-            if left > 0 >= left_bytes and self._flow.line.room_bytes() > 0:
-                self._turn.ask()  # the next part of the line's window
-            else:
-                self._flow.line.bandwidth.held_up(is_so=not left)
-
-    def _send_alarms(self, messages: int, room_bytes: int, now_ns: int) -> tuple[int, int]:
-        """They wait neither for the rest of a large record, nor for what is sent again."""
-        if self._hangups.is_careful or (self._records.is_idle and not self.session.waiting):
-            return messages, room_bytes
-        room = min(messages, self.session.quota)
-        left, left_bytes = self._send_records(room, room_bytes, now_ns, self._has_alarm)
-        return messages - room + left, left_bytes
-
-    def _send_records(
-        self, messages: int, room_bytes: int, now_ns: int, has_next: Callable[[int, int], bool]
-    ) -> tuple[int, int]:
-        """What is begun, while `has_next` says so. What is left of the room."""
-        records, left, left_bytes, is_confirmed = self._records, messages, room_bytes, True
-        while left > 0 < left_bytes and has_next(left, left_bytes):
-            if records.is_idle:  # no rule wants the record any more
-                continue
-            if records.refused_topics and records.divert():
-                continue
-            count, size_bytes, is_one_confirmed = records.send(left, left_bytes)
-            if not count:
-                break
-            left -= count
-            left_bytes -= size_bytes
-            is_confirmed &= is_one_confirmed
-        if left < messages:
-            self._sent_ns = now_ns
-            self.counters.published += messages - left
-            self._flow.sent(messages - left, room_bytes - left_bytes, now_ns, is_confirmed=is_confirmed)
-        return left, left_bytes
-
-    def _has_record(self, messages: int, room_bytes: int) -> bool:
-        if self._records.refused_topics and self._store is not None and self._store.is_full:
-            return False
-        return not self._records.is_idle or self._take_records(self._records.fitting(messages, room_bytes))
-
-    def _has_alarm(self, _messages: int, _room_bytes: int) -> bool:
-        while not self._records.is_urgent:
-            entry = self._feed.take_urgent()
-            if entry is None:
-                return False
-            self._records.begin((entry,))
-        return True
-
-    def _is_urgent(self, token: object) -> bool:
-        return isinstance(token, tuple) and self._feed.is_urgent(token[0])
-
-    def _take_records(self, values: int) -> bool:
-        """Begin with the next records, with so many values; False when there is nothing to send."""
-        entries = self._feed.take_some(values)
-        if not entries:
-            if self._is_catching_up:
-                self._is_catching_up = self._feed.is_behind or not self._caught_up()
-            else:
-                self._is_drained = True
-            return False
-        self._is_catching_up |= entries[-1].is_historical
-        self._records.begin(entries)
-        return True
-
-    def _send_again(self, tokens: list[object]) -> None:
-        again: dict[int, Entry] = {}
-        for token in tokens:
-            if isinstance(token, tuple):
-                again[id(token[0])] = token[0]
-            elif isinstance(token, DocumentMessage):
-                token.lose("the broker did not keep the session")
-            elif isinstance(token, RefusedMessage) and self._store is not None:
-                self._store.rejected(token, None)
-        for entry in again.values():
-            self.counters.sent_again += 1
-            self._records.forget(entry)
-            entry.waiting = -1  # late acknowledgements of its other messages change nothing
-            entry.outbox.send_again(entry)

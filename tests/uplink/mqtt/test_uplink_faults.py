@@ -60,10 +60,10 @@ def test_a_fault_of_a_timer_comes_out_of_run(where: str) -> None:
             raise Fault(where)
 
         if where == "wake":
-            uplink._send_answers = broken  # type: ignore[method-assign]  # a fault of ours
+            uplink._messages.send_due = broken  # type: ignore[method-assign]  # a fault of ours
             uplink.wake()
         else:
-            uplink._publish_status = broken  # type: ignore[method-assign,assignment]  # a fault of ours
+            uplink._messages.publish_status = broken  # type: ignore[method-assign,assignment]  # a fault of ours
         await asyncio.sleep(STATUS_EVERY_NS / 1e9 + 1)
         task.cancel()
         await asyncio.wait([task])

@@ -1,0 +1,133 @@
+"""Sends the single messages of an MQTT uplink, which go before values: status, replies, announcements."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Mapping
+from typing import Any, Final
+
+import msgspec
+
+from gateway.core.bounded import Bound
+from gateway.core.clock import Clock
+from gateway.uplink.mqtt.announcements import Announcements
+from gateway.uplink.mqtt.document_messages import DocumentMessage, DocumentMessages
+from gateway.uplink.mqtt.flow import Flow
+from gateway.uplink.mqtt.record_sender import AROUND_BYTES
+from gateway.uplink.mqtt.refusals import Refusals
+from gateway.uplink.mqtt.subscriptions import Subscriptions
+from gateway.uplink.mqtt.wire.session import ClientSession
+
+REPLIES_MAX: Final = 1000  # replies that wait for the broker; the oldest is dropped, it is in the audit
+GATHER_NS: Final = 5_000_000  # how long half of the broker's window is waited for, to fill it at once
+
+REPLIES: Final = Bound(
+    noun="uplink_replies",
+    unit="messages",
+    what="answers to commands that wait for the broker",
+    beyond="the oldest is dropped; it is in the audit file",
+    labels=("uplink",),
+    holds=("MessageSender.replies",),
+)
+
+
+class MessageSender:
+    """The status and the replies ignore the pace, because commands wait for replies."""
+
+    def __init__(
+        self,
+        *,
+        session: ClientSession,
+        clock: Clock,
+        flow: Flow,
+        refusals: Refusals,
+        announcements: Announcements,
+        documents: DocumentMessages,
+        status_topic: bytes,
+        status: Callable[[], Mapping[str, Any]],
+        status_every_ns: int,
+        rule_counts: Mapping[int, int],
+        later: Callable[[int], None],
+        subscriptions: Subscriptions,
+    ) -> None:
+        """`later(at_ns)` schedules the next attempt to send."""
+        self.replies: deque[tuple[bytes, bytes, int]] = deque(maxlen=REPLIES_MAX)
+        self.status_topic: Final = status_topic
+        self._announcements: Final = announcements
+        self._documents: Final = documents
+        self._session: Final = session
+        self._clock: Final = clock
+        self._flow: Final = flow
+        self._refusals: Final = refusals
+        self._hangups: Final = refusals.hangups
+        self._subscriptions: Final = subscriptions
+        self._status: Final = status
+        self._status_every_ns: Final = status_every_ns
+        self._status_due_ns: int | None = None
+        self._rule_counts: Final = rule_counts
+        self._later: Final = later
+
+    def connected(self, now_ns: int) -> None:
+        """Make the status and all announcements due on a new connection."""
+        self._announcements.say_all()
+        self._status_due_ns = now_ns if self.status_topic else None
+
+    def publish_status(self, state: str, *, reason: str = "") -> bool:
+        """Publish the retained status, and return whether the session took it."""
+        status: dict[str, Any] = {"state": state, "t": self._clock.wall_ns() // 1_000_000}
+        if reason:
+            status["reason"] = reason
+        status.update(self._status())
+        status["rules"] = {str(rule): count for rule, count in sorted(self._rule_counts.items())}
+        payload = msgspec.json.encode(status)
+        if self._refusals.withhold(self.status_topic, payload, retain=True):
+            return True
+        return self._session.publish(self.status_topic, payload, qos=1, retain=True, token=None)
+
+    @property
+    def must_wait(self) -> bool:
+        """Whether packets go one at a time, to find the cause of a hang-up, and one is in flight."""
+        return self._hangups.is_careful and (
+            self._subscriptions.is_pending or self._session.in_flight > self._session.waiting
+        )
+
+    @property
+    def _is_document_waiting(self) -> bool:
+        """Whether a document waits while `must_wait`. At first it may accompany the status."""
+        return self._hangups.is_persistent or self._subscriptions.is_pending
+
+    def send_due(self, now_ns: int) -> bool:
+        """Send the status, replies, announcements and documents. Return whether all were sent."""
+        if self._status_due_ns is not None and now_ns >= self._status_due_ns and not self.must_wait:
+            if not self.publish_status("online"):
+                return False
+            self._status_due_ns = now_ns + self._status_every_ns
+        replies = self.replies
+        while replies:
+            topic, payload, qos = replies[0]
+            if not self.publish(topic, payload, qos=qos, retain=False, token=None):
+                return False
+            replies.popleft()
+        return self._announcements.say(self._announce) and self._documents.say(self._announce)
+
+    def publish(self, topic: bytes, payload: bytes, *, qos: int, retain: bool, token: object) -> bool:
+        """Publish a single message within the limits of the broker. Return False if it must wait."""
+        if token is None and self._refusals.withhold(topic, payload, retain=retain):
+            return True
+        if self.must_wait and (token.__class__ is not DocumentMessage or self._is_document_waiting):
+            return False
+        server = self._session.server
+        qos, retain = min(qos, server.maximum_qos), retain and server.retain_available
+        if not self._session.publish(topic, payload, qos=qos, retain=retain, token=token):
+            return False
+        size_bytes = len(topic) + len(payload) + AROUND_BYTES
+        self._flow.sent(1, size_bytes, self._clock.monotonic_ns(), is_confirmed=qos > 0)
+        return True
+
+    def _announce(self, topic: bytes, payload: bytes, *, qos: int, retain: bool, token: object) -> bool:
+        """Publish within the budget of the line, because there may be thousands of these messages."""
+        now_ns = self._clock.monotonic_ns()
+        if min(self._flow.budget(now_ns)) <= 0 or self._flow.quota <= 0:
+            self._later(now_ns + max(GATHER_NS, self._flow.pace.wait_ns()))
+            return False
+        return self.publish(topic, payload, qos=qos, retain=retain, token=token)

@@ -1,0 +1,216 @@
+"""Decides what an MQTT uplink sends next, and how much: alarms, repetitions, values, refused messages."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection
+from typing import Final
+
+from gateway.aio.endpoint import Endpoint
+from gateway.flow.delivery_queue import DeliveryQueue
+from gateway.flow.outbox import Entry
+from gateway.flow.refused import RefusedMessage, RefusedStore
+from gateway.flow.uplink import Counters
+from gateway.uplink.mqtt.document_messages import DocumentMessage
+from gateway.uplink.mqtt.flow import Flow
+from gateway.uplink.mqtt.hangups import Hangups
+from gateway.uplink.mqtt.message_sender import GATHER_NS, MessageSender
+from gateway.uplink.mqtt.record_sender import RecordSender
+from gateway.uplink.mqtt.wire.session import ClientSession
+from gateway.uplink.send_scheduler import SendScheduler
+
+
+class ValueSender:
+    """Fills the broker's window within the budget of the line."""
+
+    def __init__(
+        self,
+        *,
+        endpoint: Endpoint,
+        session: ClientSession,
+        counters: Counters,
+        feed: DeliveryQueue,
+        records: RecordSender,
+        messages: MessageSender,
+        flow: Flow,
+        hangups: Hangups,
+        store: RefusedStore | None,
+        turn: SendScheduler,
+        later: Callable[[int], None],
+        caught_up: Callable[[], bool],
+    ) -> None:
+        """`later(at_ns)` schedules the next attempt to send. For `caught_up`, see `MqttUplink`."""
+        self.is_drained = False  # the outboxes were empty, and none has woken the uplink since
+        self._endpoint: Final = endpoint
+        self._session: Final = session
+        self._counters: Final = counters
+        self._feed: Final = feed
+        self._records: Final = records
+        self._messages: Final = messages
+        self._flow: Final = flow
+        self._hangups: Final = hangups
+        self._store: Final = store
+        self._turn: Final = turn
+        self._later: Final = later
+        self._caught_up: Final = caught_up
+        self._stored: Final[Collection[RefusedMessage]] = () if store is None else store.ready
+        self._is_stored_first = False  # refused messages and values take turns
+        self._is_catching_up = False
+        self._sent_ns = 0  # when values were last sent
+
+    def connected(self) -> None:
+        """Begin with the backlog on a new connection."""
+        self._is_catching_up, self.is_drained = True, False
+
+    def send_due(self, now_ns: int) -> None:
+        """Send single messages, then alarms, then what must be resent, and then values."""
+        # If messages of the last connection fill the window, only sending them makes room for answers.
+        may_send = self._messages.send_due(now_ns) or (self._session.waiting and not self._session.quota)
+        if not may_send or self._messages.must_wait:
+            return
+        if self.is_drained and not self._session.waiting and not self._stored:
+            return
+        messages, room_bytes = self._flow.budget(now_ns)
+        if messages > 0 < room_bytes and self.is_urgent(self._session.next_waiting):
+            messages, room_bytes = self._send_again_what_waits(messages, room_bytes, now_ns, is_all=False)
+        if messages > 0 < room_bytes:
+            messages, room_bytes = self._send_alarms(messages, room_bytes, now_ns)
+        room_bytes = min(room_bytes, self._flow.line.at_once_bytes - self._endpoint.unsent_bytes)
+        if messages > 0 < room_bytes and self._session.waiting:
+            messages, room_bytes = self._send_again_what_waits(messages, room_bytes, now_ns)
+        if messages > 0 < room_bytes and not self._session.waiting:
+            if self._stored:
+                self._send_values_and_stored(messages, room_bytes, now_ns)
+            else:
+                self._send_values(messages, room_bytes, now_ns)
+        if wait_ns := self._flow.pace.wait_ns():
+            self._later(now_ns + wait_ns)
+
+    def _send_again_what_waits(
+        self, messages: int, room_bytes: int, now_ns: int, *, is_all: bool = True
+    ) -> tuple[int, int]:
+        """Of an earlier link, or dropped by the broker; else only the alarms. What is left of the room."""
+        if self._hangups.is_careful:
+            messages = 0 if self._session.unacknowledged() else 1
+        while self._session.waiting and messages > 0 < room_bytes:
+            if not is_all and not self.is_urgent(self._session.next_waiting):
+                break
+            size_bytes = self._session.send_waiting(1)
+            if not size_bytes:
+                break
+            messages -= 1
+            room_bytes -= size_bytes
+            self._counters.published += 1
+            self._flow.sent(1, size_bytes, now_ns)
+        return messages, room_bytes
+
+    def _send_values_and_stored(self, messages: int, room_bytes: int, now_ns: int) -> None:
+        """Share the line between new values and the messages that were refused before."""
+        assert self._store is not None
+        self._is_stored_first = not self._is_stored_first
+        if not self._is_stored_first:
+            self._send_values(messages, room_bytes, now_ns)
+        for _ in range(min(messages, max(1, self._flow.quota // 2))):
+            if self._messages.must_wait or self._flow.quota <= 0 or min(self._flow.budget(now_ns)) <= 0:
+                return
+            message = self._store.take()
+            if message is None:
+                break
+            if not self._messages.publish(message.topic, message.payload, qos=1, retain=False, token=message):
+                self._store.rejected(message, None)
+                return
+            self._counters.published += 1
+        messages, room_bytes = self._flow.budget(now_ns)
+        if self._is_stored_first and messages > 0 < room_bytes:
+            self._send_values(messages, room_bytes, now_ns)
+
+    def _send_values(self, messages: int, room_bytes: int, now_ns: int) -> None:
+        """The rest of a record, then the next ones: as much as the broker and the line take."""
+        quota = self._flow.quota
+        if quota < self._session.in_flight and now_ns < self._sent_ns + GATHER_NS:
+            self._later(self._sent_ns + GATHER_NS)
+            return  # more acknowledgements are on their way: a segment for each message would cost more
+        if self._hangups.is_careful:
+            quota = 0 if self._session.in_flight else 1
+        messages = min(messages, quota)
+        left, left_bytes = self._send_records(messages, room_bytes, now_ns, self._has_record)
+        if left < messages:
+            if left > 0 >= left_bytes and self._flow.line.room_bytes() > 0:
+                self._turn.ask()  # the next part of the line's window
+            else:
+                self._flow.line.bandwidth.held_up(is_so=not left)
+
+    def _send_alarms(self, messages: int, room_bytes: int, now_ns: int) -> tuple[int, int]:
+        """They wait neither for the rest of a large record, nor for what is sent again."""
+        if self._hangups.is_careful or (self._records.is_idle and not self._session.waiting):
+            return messages, room_bytes
+        room = min(messages, self._session.quota)
+        left, left_bytes = self._send_records(room, room_bytes, now_ns, self._has_alarm)
+        return messages - room + left, left_bytes
+
+    def _send_records(
+        self, messages: int, room_bytes: int, now_ns: int, has_next: Callable[[int, int], bool]
+    ) -> tuple[int, int]:
+        """What is begun, while `has_next` says so. What is left of the room."""
+        records, left, left_bytes, is_confirmed = self._records, messages, room_bytes, True
+        while left > 0 < left_bytes and has_next(left, left_bytes):
+            if records.is_idle:  # no rule wants the record any more
+                continue
+            if records.refused_topics and records.divert():
+                continue
+            count, size_bytes, is_part_confirmed = records.send(left, left_bytes)
+            if not count:
+                break
+            left -= count
+            left_bytes -= size_bytes
+            is_confirmed &= is_part_confirmed
+        if left < messages:
+            self._sent_ns = now_ns
+            self._counters.published += messages - left
+            self._flow.sent(messages - left, room_bytes - left_bytes, now_ns, is_confirmed=is_confirmed)
+        return left, left_bytes
+
+    def _has_record(self, messages: int, room_bytes: int) -> bool:
+        if self._records.refused_topics and self._store is not None and self._store.is_full:
+            return False
+        return not self._records.is_idle or self._take_records(self._records.fitting(messages, room_bytes))
+
+    def _has_alarm(self, _messages: int, _room_bytes: int) -> bool:
+        while not self._records.is_urgent:
+            entry = self._feed.take_urgent()
+            if entry is None:
+                return False
+            self._records.begin((entry,))
+        return True
+
+    def is_urgent(self, token: object) -> bool:
+        """Return whether a token belongs to an alarm."""
+        return isinstance(token, tuple) and self._feed.is_urgent(token[0])
+
+    def _take_records(self, values: int) -> bool:
+        """Begin with the next records, with so many values; False when there is nothing to send."""
+        entries = self._feed.take_some(values)
+        if not entries:
+            if self._is_catching_up:
+                self._is_catching_up = self._feed.is_behind or not self._caught_up()
+            else:
+                self.is_drained = True
+            return False
+        self._is_catching_up |= entries[-1].is_historical
+        self._records.begin(entries)
+        return True
+
+    def send_again(self, tokens: list[object]) -> None:
+        """Return messages that the session did not send to their sources."""
+        again: dict[int, Entry] = {}
+        for token in tokens:
+            if isinstance(token, tuple):
+                again[id(token[0])] = token[0]
+            elif isinstance(token, DocumentMessage):
+                token.lose("the broker did not keep the session")
+            elif isinstance(token, RefusedMessage) and self._store is not None:
+                self._store.rejected(token, None)
+        for entry in again.values():
+            self._counters.sent_again += 1
+            self._records.forget(entry)
+            entry.waiting = -1  # late acknowledgements of its other messages change nothing
+            entry.outbox.send_again(entry)
