@@ -23,6 +23,11 @@ class TurnOpener:
         return " or ".join(opener.address for opener in self._openers)
 
     @property
+    def current(self) -> str:
+        """The address of the last attempt."""
+        return self._openers[self._turn].address
+
+    @property
     def awaited(self) -> str:
         """What is missing while `open` waits."""
         return self._openers[self._turn].awaited

@@ -25,6 +25,7 @@ def check(config: Path) -> None:
     from gateway.config.load import ConfigErrors
     from gateway.config.load import check as check_config
     from gateway.core.driver import DoubtfulLink
+    from gateway.flow.uplink import HasRemark
     from gateway.plan.compiled import compile_site
     from gateway.plan.dead_ends import dead_ends
     from gateway.plan.document_disk import unencrypted_documents
@@ -36,12 +37,16 @@ def check(config: Path) -> None:
     report = check_config(config, kinds())
     errors = list(report.errors)
     warnings = [*plugin_faults(), *uplink_faults(), *report.warnings]
+    notes = []
     if report.site is not None:
         try:
             compiled = compile_site(report.site)
             for link in compiled.links.values():
                 warnings += link.warnings if isinstance(link, DoubtfulLink) else ()
             warnings += report.site.located(dead_ends(report.site, compiled.alarms))
+            for name, uplink in compiled.uplinks.items():
+                if isinstance(uplink, HasRemark) and (remark := uplink.remark()):
+                    notes.append(f"uplink {name}: {remark} (note)")
         except ConfigErrors as found:
             errors += found.errors
     if report.site is not None:
@@ -55,6 +60,6 @@ def check(config: Path) -> None:
         echo(f"{len(errors)} {'error' if len(errors) == 1 else 'errors'}", err=True)
         raise SystemExit(EXIT_CONFIG)
     assert report.site is not None
-    for line in origins(report.site.devices.values()):
+    for line in (*notes, *origins(report.site.devices.values())):
         echo(line)
     echo(f"{config}: no errors: {summary(report.site)} (version {report.site.version})")

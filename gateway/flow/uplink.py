@@ -72,6 +72,7 @@ class UplinkReport(msgspec.Struct, frozen=True, kw_only=True):
     own_acknowledged: int = 0  # of those, without values or documents: its status, replies, announcements
     quarantined: int = 0  # messages that the receiver refused, or that could not be written
     restrictions: str = ""  # subscriptions and own topics that the receiver refuses while it is up
+    remark: str = ""  # shown while it is healthy, for example that delivery cannot be verified
     strays: int = 0  # acknowledgements of messages that were never sent
     connects: int = 0
     bytes_received: int = 0
@@ -85,6 +86,14 @@ class UplinkReport(msgspec.Struct, frozen=True, kw_only=True):
     def is_up(self) -> bool:
         """Whether the receiver accepts records now."""
         return self.state is LinkState.UP
+
+
+@runtime_checkable
+class HasRemark(Protocol):
+    """A `CompiledUplink` that has something to say in `gateway check` which is not a problem."""
+
+    def remark(self) -> str:
+        """Return one sentence, or an empty string."""
 
 
 class Route(msgspec.Struct, frozen=True):

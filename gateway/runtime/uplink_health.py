@@ -35,7 +35,7 @@ def assess(report: UplinkReport, silent_ns: int, store: RefusedMessages) -> tupl
         return ComponentState.DEGRADED, findings
     if not report.is_up:
         return ComponentState.STARTING, report.reason
-    return ComponentState.OK, ""
+    return ComponentState.OK, report.remark
 
 
 def pending_work(batches: int, store: RefusedMessages) -> tuple[int, str]:

@@ -17,7 +17,7 @@ from tests.runtime.test_document_trail import Site, lines, run
 
 
 def answers(folder: Path) -> list[str]:
-    return [one["did"] for one in lines(folder) if "destination" in one]
+    return [line["did"] for line in lines(folder) if "destination" in line]
 
 
 async def status_when(site: Site, is_reached: Callable[[QueueStatus], bool]) -> QueueStatus:
@@ -76,10 +76,10 @@ def test_a_document_waits_for_the_audit_and_is_not_sent_twice(
         with monkeypatch.context() as patch:
             patch.setattr(site.trail._series, "append", fail)
             task = asyncio.create_task(site.service.deliver("lab", send, at_once=at_once))
-            status = await status_when(site, lambda one: bool(one.trouble) or not one.waiting)
+            status = await status_when(site, lambda queue: bool(queue.trouble) or not queue.waiting)
             assert (status.waiting, status.delivered) == (1, 0)
             assert status.trouble == "the audit file cannot be written"
-        await status_when(site, lambda one: is_stopped or not one.waiting)
+        await status_when(site, lambda queue: is_stopped or not queue.waiting)
         task.cancel()
         await asyncio.gather(task, return_exceptions=True)
         assert site.service.status()[0].delivered == 1

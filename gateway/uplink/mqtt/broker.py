@@ -78,6 +78,7 @@ def report_of(
     in_flight_max: int,
     line: BandwidthEstimate,
     restrictions: str = "",
+    remark: str = "",
 ) -> UplinkReport:
     """`is_connected`: whether the broker takes records on the current link."""
     state = endpoint.state
@@ -90,6 +91,7 @@ def report_of(
         reason="" if is_connected else refusal or endpoint.reason_down,
         refusal=refusal,
         restrictions=restrictions,
+        remark=remark,
         error=endpoint.last_error,
         in_flight=in_flight,
         in_flight_max=in_flight_max,

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from typing import Final
 
 from gateway.uplink.mqtt.hangups import HANG_UP, Denials
@@ -20,7 +20,12 @@ REFUSED_AFTER: Final = 2  # hang-ups at a request for this filter alone
 class Subscriptions:
     """Sends one SUBSCRIBE at a time. After a hang-up at a request, the next ones have half the filters."""
 
-    def __init__(self, uplink: str, session: ClientSession, filters_max: int) -> None:
+    def __init__(
+        self, uplink: str, session: ClientSession, filters_max: int, *, optional: Collection[str] = ()
+    ) -> None:
+        """A refusal of an `optional` filter is no finding. After a hang-up they are no longer requested."""
+        self._optional: Final = optional
+        self._omitted: Collection[str] = ()
         self.denied: Final = Denials[str]()
         self._uplink: Final = uplink
         self._session: Final = session
@@ -45,7 +50,7 @@ class Subscriptions:
         """Subscribe to further filters, except those that would cost the connection."""
         for subscription in subscriptions:
             self._wanted[subscription.filter] = subscription
-            if not self.denied.is_disruptive(subscription.filter):
+            if not (self.denied.is_disruptive(subscription.filter) or subscription.filter in self._omitted):
                 self._queued.append(subscription)
         self._request_next(now_ns)
 
@@ -80,6 +85,9 @@ class Subscriptions:
         requested, self._requested = self._requested, ()
         if not requested:
             return False
+        if any(subscription.filter in self._optional for subscription in requested):
+            self._omitted = self._optional
+            return True
         first = requested[0].filter
         if len(requested) == 1 and self.denied.is_disruptive(first):
             self._deny(first, HANG_UP, now_ns, is_disruptive=True)
@@ -107,6 +115,8 @@ class Subscriptions:
             self._session.subscribe(self._requested, now_ns)
 
     def _deny(self, topic_filter: str, reason: str, now_ns: int, *, is_disruptive: bool) -> None:
+        if topic_filter in self._optional:
+            return
         if self.denied.deny(topic_filter, reason, now_ns, is_disruptive=is_disruptive):
             _log.error(
                 "broker refuses the subscription: messages of this topic will not arrive",

@@ -19,8 +19,10 @@ from gateway.uplink.mqtt.access import Access, FreshAccess, open_access
 from gateway.uplink.mqtt.broker import endpoint_of, opener_of, session_of
 from gateway.uplink.mqtt.wire.terms import PACKET_BYTES_MAX
 from gateway.uplink.pace import Pace
+from gateway.uplink.sparkplug.birth_echo import EchoHistory
 from gateway.uplink.sparkplug.config import SparkplugUplink as Model
 from gateway.uplink.sparkplug.dead_store import DeadDeviceStore
+from gateway.uplink.sparkplug.echo import UNVERIFIED
 from gateway.uplink.sparkplug.metric_commands import MetricCommands
 from gateway.uplink.sparkplug.number import ConnectionNumber, NumberedOpener
 from gateway.uplink.sparkplug.plant import GatewayPlant
@@ -47,7 +49,7 @@ def compile_uplink(site: Site, spec: UplinkSpec) -> CompiledSparkplug:
 
 
 class CompiledSparkplug:
-    """Implements `CompiledUplink` and `OwnMessages`."""
+    """Implements `CompiledUplink`, `OwnMessages` and `HasRemark`."""
 
     def __init__(
         self, site: Site, spec: UplinkSpec, access: Access | None, problems: Sequence[Problem]
@@ -65,9 +67,14 @@ class CompiledSparkplug:
         name, model, access, address = self._name, self._model, self._access, self._address
         assert access is not None
         urls = (model.url, *model.more_brokers)
-        opener = FreshAccess(
-            access, lambda now: TurnOpener([opener_of(url, now) for url in urls]), ports.run_in_thread
-        )
+        turns: TurnOpener
+
+        def make_opener(current: Access) -> TurnOpener:
+            nonlocal turns
+            turns = TurnOpener([opener_of(url, current) for url in urls])
+            return turns
+
+        opener = FreshAccess(access, make_opener, ports.run_in_thread)
         number = ConnectionNumber(
             ports.state / NUMBERS / name, filesystem=ports.filesystem, run_in_thread=ports.run_in_thread
         )
@@ -103,9 +110,29 @@ class CompiledSparkplug:
             if model.limits.messages or model.limits.bytes
             else None,
             changed=changed,
-            needs_echo=model.echo,
+            needs_echo=model.echo is True,
+            echo_history=EchoHistory(
+                ports.state / NUMBERS / name,
+                filesystem=ports.filesystem,
+                run_in_thread=ports.run_in_thread,
+                launch=ports.launch,
+            )
+            if model.echo == "births"
+            else None,
+            broker=lambda: turns.current,
             refused=ports.refused,
         )
+
+    def remark(self) -> str:
+        """As `HasRemark.remark`."""
+        if self._model.echo is False:
+            return UNVERIFIED
+        if self._model.echo == "births" and self._model.version != "5":
+            return (
+                "with MQTT 3.1.1, delivery is not verified unless the broker lets this client read its own"
+                ' topics; `version: "5"` checks write access, and `echo: true` verifies all data'
+            )
+        return ""
 
     # Its own messages
 

@@ -55,11 +55,11 @@ class SparkplugUplink(BrokerUplink):
         description="false: births have no aliases and data carry the names of metrics, for hosts that "
         "reject aliases when a device is born again.",
     )
-    echo: bool = Field(
-        False,
-        description="true: the node subscribes to its own births and data, and keeps values until the broker "
-        "has sent them back. Detects access rules that drop messages silently. Needs read access to these "
-        "topics, and doubles the traffic.",
+    echo: Literal["births", True, False] = Field(
+        "births",
+        description="How the node detects access rules that drop its messages silently. births: it checks "
+        "its births, with or without read access. true: it keeps values until the broker has sent them back, "
+        "which needs read access and doubles the traffic. false: no check.",
     )
     host_silence_ns: Annotated[int, Duration(high="1h")] = Field(
         "90s",

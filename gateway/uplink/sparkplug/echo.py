@@ -15,18 +15,26 @@ TIMEOUT_NS: Final = 5 * NS_PER_S  # for an echo, once the broker has read the me
 NO_ECHO: Final = (
     "no echo from the broker: check that its access rules allow this client to write and to read the topic"
 )
+UNVERIFIED: Final = (
+    "delivery is not verified, and the broker may drop data silently; `echo: true` verifies it"
+)
 _HEADER_BYTES: Final = 64  # more than the headers and properties of a PUBLISH
 
 
 class Echoes:
     """The messages of one connection that the broker has not sent back yet."""
 
-    def __init__(self, address: Address) -> None:
+    no_echo = NO_ECHO
+
+    def __init__(self, address: Address, *, has_data: bool = True) -> None:
         self.filters: Final = (
             address.topic(MessageType.NBIRTH),
             address.topic(MessageType.DBIRTH, "+"),
-            address.topic(MessageType.DDATA, "+"),
+            *([address.topic(MessageType.DDATA, "+")] if has_data else []),
         )
+        self.remark = ""  # what cannot be verified, for the status
+        self.needs_death = False  # the node must leave with an NDEATH of QoS 1, and report the response
+        self._timeout_ns = TIMEOUT_NS
         self.refusal = ""  # set from a missing echo of NBIRTH until one arrives, across connections
         self.is_birth_pending = False
         self._birth: Final = self.filters[0]
@@ -41,6 +49,18 @@ class Echoes:
     def needs_round_trip(self) -> bool:
         """Whether there are messages that no round trip covers yet."""
         return bool(self._sent)
+
+    async def load(self) -> None:
+        """Read what earlier runs have learned about the brokers."""
+
+    def connected(self, broker: str, *, has_reason_codes: bool) -> None:
+        """Begin a connection. `has_reason_codes`: the broker can refuse a message of QoS 1."""
+
+    def death_accepted(self) -> None:
+        """Handle the acknowledgement of the NDEATH that `needs_death` requested."""
+
+    def death_refused(self, reason: str) -> None:
+        """Handle the refusal of the NDEATH that `needs_death` requested."""
 
     def sent(self, topic: bytes, payload: bytes) -> None:
         """Expect the echo of a message, unless it is too large to be received."""
@@ -77,19 +97,22 @@ class Echoes:
         return True
 
     def overdue(self, now_ns: int) -> list[str]:
-        """Return the topics whose echo has timed out. Set `refusal` if NBIRTH is among them."""
-        if self._returned_ns is None or now_ns - self._returned_ns < TIMEOUT_NS:
+        """Return the topics whose echo has timed out. NBIRTH among them sets `refusal` or `needs_death`."""
+        if self._returned_ns is None or now_ns - self._returned_ns < self._timeout_ns:
             return []
         topics = sorted({topic for topic, _ in self._due})
-        if self._birth in topics:
-            self.refusal = f"{self._birth}: {NO_ECHO}"
-        return topics
+        return [] if self._birth in topics and not self._birth_missing() else topics
 
     def clear(self) -> None:
         """Forget the messages of a connection that has ended."""
         self._sent.clear()
         self._due.clear()
-        self._returned_ns, self.is_birth_pending = None, False
+        self._returned_ns, self.is_birth_pending, self.needs_death = None, False, False
+
+    def _birth_missing(self) -> bool:
+        """Handle a missing echo of NBIRTH, and return whether the connection must end."""
+        self.refusal = f"{self._birth}: {NO_ECHO}"
+        return True
 
     def _is_subscribed(self, topic: str) -> bool:
         return topic == self._birth or topic.startswith(self._prefixes)

@@ -14,6 +14,8 @@ from gateway.core.bounded import Bound, Level
 from gateway.core.point import Layout
 from gateway.flow.outbox import Entry
 
+# Limit (Sparkplug): Sent records that are kept in case the primary host has failed.
+# Beyond: The oldest counts as delivered.
 HELD_MAX: Final = 100_000
 HELD: Final = Bound(
     noun="uplink_held",

@@ -13,7 +13,10 @@ uplink:
   a host whose will is older than its STATE online loses nothing when it fails: {status: done, proof: [tests/system/test_sparkplug_host.py]}
   nothing is lost at a broker that drops QoS 0 for a slow host: {status: exempt, why: "Sparkplug has no acknowledgement that would show it, see docs/sparkplug.md"}
   "with `echo: true`, nothing is lost at a broker whose access rules drop messages silently": {status: done, proof: [tests/uplink/sparkplug/test_sparkplug_echo.py]}
-  silently dropped messages are detected by default: {status: todo, why: "without `echo` they count as delivered and the uplink stays healthy; an echo needs read access that working sites may not grant"}
+  by default, silently dropped births are detected, and a write-only ACL raises no alarm: {status: done, proof: [tests/uplink/sparkplug/test_sparkplug_birth_echo.py, tests/system/test_sparkplug_access.py]}
+  by default, rules that forbid only DDATA or change during a connection are detected: {status: todo, why: "only births are checked; `echo: true` detects both"}
+  without read access, a single forbidden topic is detected: {status: exempt, why: "only NDEATH may have QoS 1, and only MQTT 5 can refuse it; the status says that delivery is not verified"}
+  with MQTT 3.1.1, rules that never allowed an echo are detected by default: {status: exempt, why: "they look the same as write-only access; `gateway status` and `gateway check` say that delivery is not verified"}
   a reload that changes tags announces them: {status: done, proof: [tests/system/test_sparkplug_node.py]}
   several brokers: {status: done, proof: [tests/system/test_sparkplug_node.py, tests/aio/test_turns.py]}
   data above the broker's largest packet go in several messages: {status: done, proof: [tests/uplink/sparkplug/test_sparkplug_uplink.py]}

@@ -32,18 +32,20 @@ from gateway.uplink.mqtt.wire.events import (
     Connected,
     Event,
     Message,
+    Rejected,
     RoundTrip,
     Subscribed,
     TooLarge,
 )
 from gateway.uplink.mqtt.wire.packets import Subscription, Will
-from gateway.uplink.mqtt.wire.reasons import ReasonCode
+from gateway.uplink.mqtt.wire.reasons import ReasonCode, describe
 from gateway.uplink.mqtt.wire.session import ClientSession, State
 from gateway.uplink.pace import Pace
 from gateway.uplink.send_scheduler import SendScheduler
 from gateway.uplink.set_aside import SetAside
+from gateway.uplink.sparkplug.birth_echo import BirthEchoes, EchoHistory
 from gateway.uplink.sparkplug.dead_store import DeadDeviceStore
-from gateway.uplink.sparkplug.echo import NO_ECHO, Echoes
+from gateway.uplink.sparkplug.echo import UNVERIFIED, Echoes
 from gateway.uplink.sparkplug.held import HeldDeliveries
 from gateway.uplink.sparkplug.metric_publisher import MetricPublisher, room
 from gateway.uplink.sparkplug.metrics import metrics_of, names_of
@@ -61,7 +63,8 @@ ABOUT_EVERY_LOOKS: Final = 60  # metrics of the node itself
 ASK_EVERY_NS: Final = 10_000_000  # at least so long between two round trips, while there is room to send
 HOST_LOOKS: Final = 6  # for the primary host, before another broker is tried
 LEAVE_NS: Final = 1_000_000_000  # for the broker to close the link after DISCONNECT
-
+DEATH_TIMEOUT_NS: Final = 10_000_000_000  # for the response to an NDEATH of QoS 1
+_DEATH: Final = "NDEATH"  # its token
 
 Told: TypeAlias = MetricCommand | MetricRefused
 
@@ -91,6 +94,8 @@ class SparkplugUplink:
         changed: Callable[[UplinkFeed], None] = lambda _feed: None,
         refused: RefusedStore | None = None,
         needs_echo: bool = False,
+        echo_history: EchoHistory | None = None,
+        broker: Callable[[], str] = str,
     ) -> None:
         """`number()`: bdSeq of the connection that is made now. `in_flight_max`: records, not messages.
 
@@ -100,6 +105,7 @@ class SparkplugUplink:
         `changed(feed)`: the rules are others now.
 
         `needs_echo`: a record counts as delivered only when the broker has sent its messages back.
+        Otherwise only the births are checked, if there is an `echo_history`. `broker()` is the current one.
         """
         self.name: Final = name
         self.endpoint: Final = endpoint
@@ -116,6 +122,7 @@ class SparkplugUplink:
         self._packet_bytes_max = packet_bytes_max
         self._has_more_brokers = has_more_brokers
         self._password = password
+        self._broker = broker
         self._pace = pace
         self._store = store
         self._changed = changed
@@ -129,9 +136,14 @@ class SparkplugUplink:
         self._connecting_ns = 0  # when CONNECT went
         self._asked_ns = 0  # when it began
         self._publisher: Final = MetricPublisher(node=node, plant=plant, clock=clock)
-        self._echoes: Final = Echoes(node.address) if needs_echo else None
+        births = None if echo_history is None else BirthEchoes(node.address, echo_history)
+        self._echoes: Final = Echoes(node.address) if needs_echo else births
+        self._is_data_echoed: Final = needs_echo
+        self._has_left = False  # with an NDEATH of QoS 1, on this connection
         self._filters: Final = node.subscriptions() + (() if self._echoes is None else self._echoes.filters)
-        self._subscriptions: Final = Subscriptions(name, session, len(self._filters))
+        self._subscriptions: Final = Subscriptions(
+            name, session, len(self._filters), optional=() if needs_echo or births is None else births.filters
+        )
         self._forbidden: Final = ForbiddenDevices(name, self._publisher.forbidden)
         self._refused: Final = None if refused is None else RefusedRecords(refused)
         self._is_refused_first = False  # refused records and new ones take turns
@@ -172,6 +184,8 @@ class SparkplugUplink:
             dead, records = await self._store.load()
             self._publisher.restore(dead)
             self._publisher.deferred.restore(records)
+        if self._echoes is not None:
+            await self._echoes.load()
         self._turn.begin()
         self._alarm = self._turn.alarm(self._clock, self._look)
         self._ask_alarm = self._turn.alarm(self._clock, lambda _now_ns: self._turn.send_now())
@@ -230,6 +244,7 @@ class SparkplugUplink:
             restrictions="; ".join(
                 filter(None, (self._subscriptions.describe(), self._forbidden.describe()))
             ),
+            remark=UNVERIFIED if self._echoes is None else self._echoes.remark,
         )
 
     def levels(self) -> tuple[Level, ...]:
@@ -255,6 +270,9 @@ class SparkplugUplink:
         if self.session.state is not State.CONNECTED:
             return
         self._is_accepted = False
+        if self._has_left:
+            self.session.disconnect()
+            return
         topic, payload = self.node.death(self._now_ms())
         if self.session.publish(topic, payload, qos=0, retain=False, token=None):
             self.session.disconnect()
@@ -267,6 +285,8 @@ class SparkplugUplink:
         self._is_accepted = False
         is_explained = is_hang_up and self._subscriptions.hung_up(now_ns, was_alone=not self.node.is_alive)
         is_explained |= self._forbidden.lost(now_ns, is_hang_up=is_hang_up and not is_explained)
+        is_explained |= self._has_left and not self.refusal
+        self._has_left = False
         self._entrance.lost(reason, is_explained=is_explained, has_forbidden=bool(self._publisher.forbidden))
         if self._echoes is not None:
             self._echoes.clear()
@@ -285,6 +305,8 @@ class SparkplugUplink:
         is_news = bool(self._out)  # what only went out makes room, where there was none
         for event in events:
             if event.__class__ is Acknowledged:
+                if self._has_left and _DEATH in event.tokens:
+                    self._death_answered("")
                 continue
             is_news = True
             if isinstance(event, RoundTrip):
@@ -319,7 +341,10 @@ class SparkplugUplink:
             self._waiting_looks = 0
             now_ns = self._clock.monotonic_ns()
             self._line.begin(now_ns - self._connecting_ns)
-            wanted = [Subscription(filter=one, qos=1) for one in self._filters]
+            if self._echoes is not None:
+                has_reason_codes = self._is_v5 and event.server.maximum_qos > 0
+                self._echoes.connected(self._broker(), has_reason_codes=has_reason_codes)
+            wanted = [Subscription(filter=name, qos=1) for name in self._filters]
             self._is_accepted = True
             self._subscriptions.connected(wanted, now_ns)
             self._check_subscribed()
@@ -328,6 +353,8 @@ class SparkplugUplink:
         elif isinstance(event, Subscribed):
             self._subscriptions.subscribed(event, self._clock.monotonic_ns())
             self._check_subscribed()
+        elif isinstance(event, Rejected) and event.token is _DEATH:
+            self._death_answered(describe(event.reason))
         elif isinstance(event, TooLarge):  # births are measured before: one of a single device that grew
             self.endpoint.drop(f"a message of {event.size_bytes} bytes, the broker takes {event.limit_bytes}")
         else:
@@ -374,6 +401,34 @@ class SparkplugUplink:
         elif self._alarm is not None:
             self._alarm.set(self._clock.monotonic_ns() + LEAVE_NS)
 
+    def _echo_missing(self, echoes: Echoes, topics: list[str], now_ns: int) -> None:
+        """End the connection, because hosts need new births after the gap in `seq`."""
+        if echoes.needs_death:
+            self._feed.offline()
+            self._has_left, self._is_accepted = True, False
+            topic, payload = self.node.death(self._now_ms())
+            if self.session.publish(topic, payload, qos=1, retain=False, token=_DEATH) and self._alarm:
+                self._alarm.set(now_ns + DEATH_TIMEOUT_NS)
+                self.endpoint.flush()
+                return
+        elif not echoes.refusal:
+            self._forbidden.dropped(topics, echoes.no_echo, now_ns)
+        self.endpoint.drop(f"{topics[0]}: {echoes.no_echo}")
+
+    def _death_answered(self, refusal: str) -> None:
+        """Handle the response to an NDEATH of QoS 1. The endpoint then reconnects."""
+        assert self._echoes is not None
+        if refusal:
+            self._echoes.death_refused(refusal)
+            self.endpoint.drop(self._echoes.refusal)
+            return
+        _log.info("the broker sends no echo but accepts NDEATH; reconnecting", extra={"uplink": self.name})
+        self._echoes.death_accepted()
+        self.endpoint.settled()
+        self.link_closing()
+        if self._alarm is not None:
+            self._alarm.set(self._clock.monotonic_ns() + LEAVE_NS)
+
     # Time
 
     def _look(self, now_ns: int) -> None:
@@ -381,11 +436,15 @@ class SparkplugUplink:
             self.endpoint.drop("the broker did not close the link after DISCONNECT")
         if self.session.state is not State.CONNECTED:
             return
-        if self._echoes is not None and (missing := self._echoes.overdue(now_ns)):
-            if not self._echoes.refusal:
-                self._forbidden.dropped(missing, NO_ECHO, now_ns)
-            self.endpoint.drop(f"{missing[0]}: {NO_ECHO}")  # hosts need new births after the gap in `seq`
+        if self._has_left:
+            self.endpoint.drop("the broker did not acknowledge NDEATH")
             return
+        if self._echoes is not None:
+            if missing := self._echoes.overdue(now_ns):
+                self._echo_missing(self._echoes, missing, now_ns)
+                return
+            if self._echoes.take_confirmation():  # the echo is no longer expected
+                self._confirmed()
         self._entrance.kept(now_ns)
         self.node.on_deadline(now_ns)
         self._subscriptions.retry(now_ns)
@@ -412,7 +471,7 @@ class SparkplugUplink:
 
     def _send(self) -> None:
         """As much as the session takes, and a round trip behind it."""
-        if self.session.state is not State.CONNECTED:
+        if self.session.state is not State.CONNECTED or self._has_left:
             return
         if self.node.births_due:
             self._begin_births()
@@ -461,7 +520,7 @@ class SparkplugUplink:
                 return False
             if self._forbidden.is_careful:
                 self._forbidden.alone = topic
-            if self._echoes is not None:
+            if (entry is None or self._is_data_echoed) and self._echoes is not None:
                 self._echoes.sent(topic, payload)
             self._out.popleft()
             now_ns = self._clock.monotonic_ns()
@@ -561,6 +620,8 @@ class SparkplugUplink:
                 entry.acknowledge()
             return True
         if is_past:
+            if not self.node.data_topic(device):
+                return self._refuse(entry, Rejection("no rule of this uplink publishes the device"))
             reason = self._publisher.check_size(entry, self._packet_max())
             return bool(reason) and self._refuse(entry, Rejection(reason))
         is_held = self._refused is not None and self._refused.store.holds(self.node.data_topic(device))

@@ -118,7 +118,7 @@ def _command(
         shown = "no value" if said is None else type(said).__name__
         kind = metric.datatype if metric.datatype is not None else datatype(point)
         # A null value is accepted with any datatype, also an unknown one.
-        kind_name = next((one.name for one in DataType if one == kind), f"datatype {kind}")
+        kind_name = next((known.name for known in DataType if known == kind), f"datatype {kind}")
         found = f"found {shown} ({kind_name}), expected {point.type.value}"
         return MetricRefused(name, found)
     issued_ms = metric.timestamp if metric.timestamp is not None else sent_ms

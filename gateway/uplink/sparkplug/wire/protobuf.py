@@ -11,6 +11,8 @@ import msgspec
 
 from gateway.core.errors import LocalProtocolError, RemoteProtocolError
 
+# Limit (Sparkplug): Levels of nesting in a payload.
+# Beyond: It is refused as malformed.
 DEPTH_MAX: Final = 16  # messages inside each other: templates of templates, property sets of property sets
 FIELDS_MAX: Final = 200_000  # in one payload, those of messages inside it too; ours, protobuf has no limit
 _VARINT_BYTES_MAX: Final = 10  # 64 bits in groups of seven

@@ -1,0 +1,154 @@
+"""The default check of a broker's access rules (`echo: births`), which does not require read access.
+
+A missing echo of NBIRTH means that the node may not write its topics, or only that it may not read them. With
+MQTT 5 the node finds out which by leaving with an NDEATH of QoS 1: it is the only message of an edge node for
+which Sparkplug does not require QoS 0. With MQTT 3.1.1 the only evidence is that the echo used to arrive.
+"""
+
+from __future__ import annotations
+
+import logging
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from gateway.core.clock import NS_PER_S
+from gateway.core.errors import StorageError
+from gateway.core.tasks import Launch, RunInThread
+from gateway.disk.filesystem import FileSystem
+from gateway.disk.whole import WholeFile
+from gateway.uplink.sparkplug.echo import NO_ECHO, TIMEOUT_NS, Echoes
+from gateway.uplink.sparkplug.wire.topics import Address, MessageType
+
+_log = logging.getLogger("gateway.uplink")
+
+FIRST_TIMEOUT_NS: Final = NS_PER_S // 2  # for the echo of NBIRTH from a broker that has never sent one
+_WAY_OUT: Final = "; if the rules are as intended, set `echo: false`"
+
+
+class EchoHistory:
+    """The brokers that have echoed the node's NBIRTH. A file beside `path` keeps them across restarts."""
+
+    def __init__(
+        self, path: Path, *, filesystem: FileSystem, run_in_thread: RunInThread, launch: Launch
+    ) -> None:
+        self._file: Final = WholeFile(filesystem, path.with_name(f"{path.name}.echoed"))
+        self._filesystem: Final = filesystem
+        self._run_in_thread: Final = run_in_thread
+        self._launch: Final = launch
+        self._brokers: frozenset[str] = frozenset()
+        self._saved: frozenset[str] = frozenset()
+        self._is_saving = False
+
+    def __contains__(self, broker: str) -> bool:
+        return broker in self._brokers
+
+    async def load(self) -> None:
+        """Read the file. A damaged one counts as empty."""
+
+        def read() -> None:
+            self._saved = frozenset(self._file.read_json(list[str], default=[]))
+
+        try:
+            await self._run_in_thread(read)
+        except StorageError as error:
+            _log.error("cannot read which brokers echo Sparkplug births", extra={"reason": str(error)})
+        self._brokers |= self._saved
+
+    def record(self, broker: str, *, has_echoed: bool) -> None:
+        """Record the behaviour of a broker. A failed write is retried at the next call."""
+        self._brokers = self._brokers | {broker} if has_echoed else self._brokers - {broker}
+        if self._brokers != self._saved and not self._is_saving:
+            self._is_saving = True
+            self._launch("sparkplug-save-echoes", self._save())
+
+    async def _save(self) -> None:
+        def write() -> None:
+            brokers = self._brokers
+            self._filesystem.make_directory(self._file.path.parent)
+            self._file.write(msgspec.json.encode(sorted(brokers)))
+            self._saved = brokers
+
+        try:
+            while self._brokers != self._saved:
+                await self._run_in_thread(write)
+        except (StorageError, OSError) as error:
+            _log.error("cannot save which brokers echo Sparkplug births", extra={"reason": str(error)})
+        finally:
+            self._is_saving = False
+
+
+class BirthEchoes(Echoes):
+    """Expects echoes of births only, and only from a broker that lets the node read them."""
+
+    no_echo = NO_ECHO + _WAY_OUT
+
+    def __init__(self, address: Address, history: EchoHistory) -> None:
+        super().__init__(address, has_data=False)
+        self._history: Final = history
+        self._death: Final = address.topic(MessageType.NDEATH)
+        self._writable: Final[set[str]] = set()  # brokers that accepted the NDEATH of their last connection
+        self._broker = ""
+        self._can_ask = False
+        self._is_expecting = True
+
+    async def load(self) -> None:
+        """As `Echoes.load`."""
+        await self._history.load()
+
+    def connected(self, broker: str, *, has_reason_codes: bool) -> None:
+        """As `Echoes.connected`."""
+        self._broker, self._can_ask = f"{broker} {self._birth}", has_reason_codes
+        self._is_expecting = self._broker not in self._writable
+        self._writable.discard(self._broker)
+        self._timeout_ns = TIMEOUT_NS if self._broker in self._history else FIRST_TIMEOUT_NS
+
+    def sent(self, topic: bytes, payload: bytes) -> None:
+        """As `Echoes.sent`."""
+        if self._is_expecting:
+            super().sent(topic, payload)
+
+    def receive(self, topic: str, payload: bytes) -> bool:
+        """As `Echoes.receive`."""
+        was_pending = self.is_birth_pending
+        is_own = super().receive(topic, payload)
+        if was_pending and not self.is_birth_pending:
+            self._timeout_ns, self.remark = TIMEOUT_NS, ""
+            self._history.record(self._broker, has_echoed=True)
+        return is_own
+
+    def death_accepted(self) -> None:
+        """As `Echoes.death_accepted`."""
+        if not self.is_birth_pending:  # the echo was only late
+            return
+        self._writable.add(self._broker)
+        self._history.record(self._broker, has_echoed=False)
+        self.refusal = ""
+        self.remark = self._unverified("it accepts NDEATH, but does not send births back")
+
+    def death_refused(self, reason: str) -> None:
+        """As `Echoes.death_refused`."""
+        self.refusal = (
+            f"{self._birth}: no echo from the broker, which refuses {self._death}: {reason};"
+            " allow this client to write the topics of the node"
+        )
+
+    def _birth_missing(self) -> bool:
+        if self._can_ask:
+            self.needs_death = True
+        elif self._broker in self._history:
+            self.refusal = f"{self._birth}: the echo used to arrive, but now there is {self.no_echo}"
+        else:
+            self._sent.clear()
+            self._due.clear()
+            self._is_expecting = self.is_birth_pending = False
+            self.refusal, self.remark = "", self._unverified("it does not send births back")
+            return False
+        return True
+
+    def _unverified(self, finding: str) -> str:
+        return (
+            f"delivery is not verified, and the broker may drop data silently: {finding};"
+            " to verify it, allow this client to read its own topics and set `echo: true`"
+        )

@@ -1,0 +1,102 @@
+"""The default check of access rules with MQTT 3.1.1. tests/system/test_sparkplug_access.py has MQTT 5."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+
+from gateway.core.components import ComponentState
+from gateway.disk.filesystem import RealFileSystem
+from gateway.runtime.uplink_health import assess
+from gateway.uplink.sparkplug.birth_echo import EchoHistory
+from tests.uplink.mqtt.simulated import Broker
+from tests.uplink.refused_store import stored
+from tests.uplink.sparkplug.test_sparkplug_echo import Silent
+from tests.uplink.sparkplug.test_sparkplug_refusals import PUMP_DATA, VALVE_DATA, has, node
+from tests.uplink.sparkplug.test_sparkplug_uplink import VALVE
+from tests.virtual_time import run
+
+
+def checking_node(path, broker):
+    async def run_in_thread(work):
+        work()
+
+    history = EchoHistory(
+        path / "u",
+        filesystem=RealFileSystem(),
+        run_in_thread=run_in_thread,
+        launch=lambda _name, work: asyncio.ensure_future(work),
+    )
+    return node(path, broker, echo_history=history)
+
+
+class RefusesReading(Broker):
+    def subscribe(self, wire, body):
+        wire.answer(b"\x90\6" + body[:2] + b"\1\1\x80\x80")
+
+
+class HangsUpAtReading(Broker):
+    def subscribe(self, wire, body):
+        if b"BIRTH" in body:
+            wire.hang_up()
+        else:
+            super().subscribe(wire, body)
+
+
+@pytest.mark.parametrize(("kind", "connects"), [(Broker, 1), (RefusesReading, 1), (HangsUpAtReading, 2)])
+def test_write_only_access_is_healthy_with_a_remark(kind, connects, tmp_path):
+    async def main():
+        broker = kind()
+        async with checking_node(tmp_path, broker) as (uplink, outbox, store):
+            outbox.put(1, text="value")
+            await asyncio.sleep(60)
+            assert has(broker, PUMP_DATA, "value")
+            assert outbox.acknowledged == [1]
+            assert len(broker.connects) == connects
+            state, remark = assess(uplink.report(), 0, store)
+            assert state is ComponentState.OK
+            assert "not verified" in remark
+            assert "`echo: true`" in remark
+
+    run(main())
+
+
+def test_an_echo_that_worked_before_a_restart_is_required(tmp_path):
+    async def main():
+        broker = Silent()
+        async with checking_node(tmp_path, broker) as (uplink, outbox, store):
+            outbox.put(1)
+            await asyncio.sleep(2)
+            assert outbox.acknowledged == [1]
+            assert assess(uplink.report(), 0, store) == (ComponentState.OK, "")
+            assert not any("DDATA" in name for name in broker.subscribes[0])
+        broker.forbidden = ("spBv1.0/",)
+        async with checking_node(tmp_path, broker) as (uplink, outbox, store):
+            outbox.put(2, text="value")
+            await asyncio.sleep(30)
+            assert not outbox.acknowledged
+            assert "used to arrive" in assess(uplink.report(), 0, store)[1]
+            broker.forbidden = ()
+            await asyncio.sleep(60)
+            assert has(broker, PUMP_DATA, "value")
+            assert assess(uplink.report(), 0, store) == (ComponentState.OK, "")
+
+    run(main())
+
+
+def test_values_of_a_device_whose_birth_is_dropped_are_stored(tmp_path):
+    async def main():
+        broker = Silent(PUMP_DATA, "spBv1.0/g/DBIRTH/n/pump")
+        async with checking_node(tmp_path, broker) as (uplink, outbox, store):
+            outbox.put(1, text="value")
+            outbox.put(2, of=VALVE, text="value")
+            await asyncio.sleep(12)
+            assert has(broker, VALVE_DATA, "value")
+            assert "pump: no echo" in uplink.report().restrictions
+            assert stored(store) == {PUMP_DATA: 1}
+            broker.forbidden = ()
+            await asyncio.sleep(120)
+            assert has(broker, PUMP_DATA, "value")
+
+    run(main())
