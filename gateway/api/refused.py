@@ -12,7 +12,7 @@ import msgspec
 from gateway.api.query import parameters, printable_of, signed_by
 
 PATH: Final = "/v1/uplinks/refused"
-_KEYS: Final = ("do", "uplink", "topic", "to", "why", "by")
+_KEYS: Final = ("do", "uplink", "topic", "to", "via", "why", "by")
 
 
 class RefusedTopicView(msgspec.Struct, frozen=True, kw_only=True):
@@ -40,6 +40,7 @@ class RefusedRequest(msgspec.Struct, frozen=True, kw_only=True):
     uplink: str
     topics: tuple[str, ...]  # none: all
     to: str = ""  # another topic to resend to
+    via: str = ""  # another uplink to resend through
     by: str
     why: str = ""
 
@@ -62,11 +63,15 @@ def parse_request(query: str, *, who: str) -> RefusedRequest:
         raise ValueError("to: expected it only with resend and exactly one other topic")
     if "+" in to or "#" in to:
         raise ValueError(f"to: found {to!r}, expected a topic without wildcards")
+    via = printable_of(fields, "via")
+    if via and (action != "resend" or via == printable_of(fields, "uplink")):
+        raise ValueError("via: expected it only with resend and another uplink")
     return RefusedRequest(
         action="resend" if action == "resend" else "discard",
         uplink=printable_of(fields, "uplink"),
         topics=topics,
         to=to,
+        via=via,
         by=signed_by(who, printable_of(fields, "by")),
         why=printable_of(fields, "why"),
     )

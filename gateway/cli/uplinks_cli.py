@@ -50,6 +50,9 @@ def refused(as_json: bool, state: Path | None) -> None:  # noqa: FBT001 - as cli
 @click.option(
     "--to", default="", metavar="TOPIC", help="Send the messages of one TOPIC to this topic instead."
 )
+@click.option(
+    "--via", default="", metavar="UPLINK", help="Move the messages to this uplink, which sends them."
+)
 @_change
 def resend(uplink: str, topics: tuple[str, ...], state: Path | None, **fields: str) -> None:
     """Retry the refused messages of these topics now, or of all topics. The request is audited."""

@@ -20,10 +20,11 @@ from gateway.core.bounded import Bound, Level
 from gateway.core.clock import NS_PER_S, Clock
 from gateway.core.errors import StorageError
 from gateway.core.tasks import Launch, RunInThread
-from gateway.delivery.refused_changes import Changes, Contents, Read, RefusedBuffer, SavedTopic
-from gateway.delivery.refused_topics import RefusedTopic, RetrySchedule
+from gateway.delivery.refused_changes import Changes, Contents, RefusedBuffer, SavedTopic
+from gateway.delivery.refused_queue import RetryQueue
+from gateway.delivery.refused_topics import RefusedTopic
 from gateway.flow.outbox import Entry, Outbox
-from gateway.flow.refused import RefusalScope, RefusedMessage, Rejection
+from gateway.flow.refused import RefusedMessage, Rejection
 
 if TYPE_CHECKING:
     from gateway.delivery.refused_file import RefusedFile
@@ -36,10 +37,9 @@ T = TypeVar("T")
 # Beyond: The uplink pauses until they are; values wait in the journal.
 UNSAVED_MAX: Final = 5_000
 READY_MAX: Final = 512  # messages that are read ahead
-LOGGED_MAX: Final = 20  # topics that are named in the log each minute
 SAVE_DELAY_S: Final = 0.2  # between two transactions that only write
 SAVE_TIME_NS: Final = 60 * NS_PER_S
-ORPHAN_ADVICE: Final = "configure an uplink with this name to deliver its refused messages, or discard them"
+ORPHAN_ADVICE: Final = "send its refused messages through another uplink with `resend --via`, or discard them"
 
 REFUSED: Final = Bound(
     noun="uplink_refused",
@@ -66,8 +66,9 @@ class RefusedMessages:
         republish: Callable[[str], bool],
     ) -> None:
         """`republish(buffer)` publishes the current values of a rule again, or returns False if it cannot."""
-        self.topics: Final[dict[bytes, RefusedTopic]] = {}
         self.ready: Final[deque[RefusedMessage]] = deque()
+        self._retries: Final = RetryQueue(uplink, self.ready, clock)
+        self.topics: Final = self._retries.topics
         self.contents = Contents()
         self.error = ""  # why the file cannot be written
         self.is_orphaned = False  # its uplink is not configured: nothing is retried or dropped
@@ -79,21 +80,17 @@ class RefusedMessages:
         self._republish: Final = republish
         self._wake: Callable[[], None] = lambda: None
         self._buffers: Mapping[Outbox, RefusedBuffer] = {}
-        self._schedule: Final = RetrySchedule()
         self._file: RefusedFile | None = None
         self._lock: Final = asyncio.Lock()  # of the file
         self._ids: Final = count(int.from_bytes(os.urandom(4)) << 30)  # unique without reading the file
         self._unsaved: Final[list[tuple[RefusedMessage, Entry]]] = []
         self._delivered: Final[list[int]] = []
         self._postponed: Final[list[int]] = []
-        self._changed: Final[set[bytes]] = set()  # topics whose state is not saved
-        self._loaded: Final[set[int]] = set()  # messages that are ready or taken
         self._stale: Final[set[str]] = set()  # buffers whose retained values must be published again
         self._outdated: Final[set[str]] = set()  # stale next minute, because republishing can overflow again
         self._is_first_open = True
         self._elapsed_base_ns = 0
         self._time_due_ns = 0
-        self._logged = 0
         self._is_blocked = self._is_working = self._is_due = False
 
     # For the gateway
@@ -105,12 +102,7 @@ class RefusedMessages:
     def detach(self) -> None:
         """Take back the messages in flight, because the uplink has stopped."""
         self._wake = lambda: None
-        self.ready.clear()
-        self._loaded.clear()
-        for topic in self.topics.values():
-            topic.ready = topic.taken = topic.due_ns = 0
-            self._close(topic)
-        self._schedule.hurry()
+        self._retries.reset()
 
     async def sync(self, *, is_reading: bool = False) -> None:
         """Write all changes now; the first call reads the file. A failure is reported in `error`."""
@@ -140,7 +132,7 @@ class RefusedMessages:
         if self._stale and not any(topic.is_open for topic in self.topics.values()):
             self._stale.difference_update([name for name in self._stale if self._republish(name)])
         if self.error or self.contents.damaged or self._outdated or (self.topics and not self.is_orphaned):
-            self._schedule.each_second()
+            self._retries.schedule.each_second()
             self._work_soon()
 
     @property
@@ -158,7 +150,7 @@ class RefusedMessages:
         for name in topics:
             if name in self.topics:
                 self.topics[name].due_ns = 0
-        self._schedule.hurry()
+        self._retries.schedule.hurry()
         self._work_soon()
 
     async def remove(self, name: bytes, *, to: bytes | None = None) -> int:
@@ -168,9 +160,9 @@ class RefusedMessages:
         while removed < total and (topic := self.topics.get(name)) is not None:
             async with self._lock:
                 assert self._file is not None
-                self._close(topic)
+                self._retries.close(topic)
                 if to is not None:
-                    self._topic(to, f"moved from {topic.text}")
+                    self._retries.topic(to, f"moved from {topic.text}")
                 step, retained = await self._call(partial(self._file.remove, name, total - removed, to=to))
                 self._stale.update(retained)
                 await self._transact(is_reading=False)
@@ -178,6 +170,45 @@ class RefusedMessages:
             if not step:
                 break
         return removed
+
+    async def transfer(self, name: bytes, target: RefusedMessages, *, to: bytes) -> int:
+        """Move the messages of a topic to the topic `to` of another store, and return how many.
+
+        Each is on the target's disk before it is deleted here. Raises `StorageError`.
+        """
+        await self.sync()
+        moved, total = 0, self.contents.topics.get(name, (0, 0))[0]
+        while moved < total and (topic := self.topics.get(name)) is not None:
+            async with self._lock:
+                assert self._file is not None
+                self._retries.close(topic)
+                messages = await self._call(partial(self._file.oldest, name, total - moved))
+                if not messages:
+                    break
+                await target.adopt(messages, to, f"moved from the uplink {self._uplink}")
+                self._delivered.extend(message.id for message in messages)
+                self._stale.update(message.buffer for message in messages if message.retain)
+                await self._transact(is_reading=False)
+            moved += len(messages)
+        return moved
+
+    async def adopt(self, messages: Sequence[RefusedMessage], name: bytes, reason: str) -> None:
+        """Store copies of messages durably under a topic, and retry it. Raises `StorageError`."""
+        copies = [
+            RefusedMessage(next(self._ids), name, old.payload, old.qos, old.retain, old.buffer, old.position)
+            for old in messages
+        ]
+        async with self._lock:
+            self._file = self._file or await self._open()
+            self._retries.close(self._retries.topic(name, reason))
+            await self._transact(is_reading=False, adopted=copies)
+        self.retry([name])
+
+    async def peek(self, name: bytes) -> RefusedMessage | None:
+        """Return the oldest stored message of a topic. Raises `StorageError`."""
+        async with self._lock:
+            messages = [] if self._file is None else await self._call(partial(self._file.oldest, name, 1))
+        return messages[0] if messages else None
 
     async def delete_damaged(self) -> None:
         """Delete the damaged files, which ends the finding. Raises `StorageError`."""
@@ -206,16 +237,16 @@ class RefusedMessages:
     ) -> None:
         """As `RefusedStore.keep`."""
         is_repeated = topic in self.topics and self.topics[topic].sent <= in_flight
-        state = self._topic(topic, "")
+        state = self._retries.topic(topic, "")
         buffer = self._buffers.get(entry.outbox)
         name = entry.stream if buffer is None else buffer.name
         message = RefusedMessage(next(self._ids), topic, payload, qos, retain, name, entry.position)
         self._unsaved.append((message, entry))
         if rejection is not None:
             state.sent = in_flight - 1
-            self._refuse(state, rejection, holds_if_unknown=is_repeated or state.is_held)
+            self._retries.refuse(state, rejection, holds_if_unknown=is_repeated or state.is_held)
         elif state.is_cached and len(self.ready) < 2 * READY_MAX:
-            self._queue(state, [message])
+            self._retries.append(state, [message])
             self._wake()
         else:
             state.is_cached = False
@@ -233,93 +264,30 @@ class RefusedMessages:
 
     def take(self) -> RefusedMessage | None:
         """As `RefusedStore.take`."""
-        if not self.ready:
-            return None
-        message = self.ready.popleft()
-        topic = self.topics[message.topic]
-        topic.ready -= 1
-        topic.taken += 1
-        if topic.is_cached and not topic.ready:  # new messages can follow directly now
-            topic.is_held = False
-        return message
+        return self._retries.take() if self.ready else None
 
     def accepted(self, message: RefusedMessage) -> None:
         """As `RefusedStore.accepted`."""
         self._delivered.append(message.id)
         if message.retain:
             self._stale.add(message.buffer)
-        if (topic := self._settle(message)) is not None and message.is_probe:
+        if (topic := self._retries.settle(message)) is not None and message.is_probe:
             topic.is_open = True
-            self._schedule.hurry()
+            self._retries.schedule.hurry()
         self._work_soon()
 
     def rejected(self, message: RefusedMessage, rejection: Rejection | None) -> None:
         """As `RefusedStore.rejected`."""
-        topic = self._settle(message)
+        topic = self._retries.settle(message)
         if topic is None:
             return
         if rejection is None:
-            self._close(topic)
+            self._retries.close(topic)
             return
         holds = topic.is_held and not topic.is_open
-        self._refuse(topic, rejection, holds_if_unknown=holds, was_probe=message.is_probe)
+        self._retries.refuse(topic, rejection, holds_if_unknown=holds, was_probe=message.is_probe)
         if not topic.is_held:
             self._postponed.append(message.id)
-
-    # Topics
-
-    def _topic(self, name: bytes, reason: str) -> RefusedTopic:
-        topic = self.topics.get(name)
-        if topic is None:
-            topic = self.topics[name] = RefusedTopic(name, reason, self._clock.wall_ns())
-            self._changed.add(name)
-        return topic
-
-    def _refuse(
-        self, topic: RefusedTopic, rejection: Rejection, *, holds_if_unknown: bool, was_probe: bool = False
-    ) -> None:
-        before = topic.saved()
-        if not topic.reason and self._logged < LOGGED_MAX:
-            self._logged += 1
-            _log.error(
-                "messages of a topic are refused; they stay on disk and are retried",
-                extra={"uplink": self._uplink, "topic": topic.text, "reason": rejection.reason},
-            )
-        is_unknown = rejection.scope is RefusalScope.UNKNOWN
-        topic.is_held = rejection.scope is RefusalScope.TOPIC or (is_unknown and holds_if_unknown)
-        topic.reason, topic.is_disruptive = rejection.reason, rejection.is_disruptive
-        if topic.saved() != before:
-            self._changed.add(topic.name)
-        # A stream of oversized messages must not postpone the retry of the others for ever.
-        if was_probe or topic.is_open or topic.is_disruptive or not topic.due_ns:
-            self._schedule.refused(topic, self._clock.monotonic_ns(), was_probe=was_probe)
-        self._close(topic)
-
-    def _close(self, topic: RefusedTopic) -> None:
-        """Stop resending a topic until a probe is accepted."""
-        topic.closings += topic.is_open
-        topic.is_open = topic.is_cached = False
-        if topic.ready:
-            self._loaded.difference_update(
-                message.id for message in self.ready if message.topic == topic.name
-            )
-            others = [message for message in self.ready if message.topic != topic.name]
-            self.ready.clear()
-            self.ready.extend(others)
-            topic.ready = 0
-
-    def _queue(self, topic: RefusedTopic, messages: Sequence[RefusedMessage]) -> None:
-        self.ready.extend(messages)
-        self._loaded.update(message.id for message in messages)
-        topic.ready += len(messages)
-
-    def _settle(self, message: RefusedMessage) -> RefusedTopic | None:
-        if message.id not in self._loaded:
-            return None
-        self._loaded.remove(message.id)
-        topic = self.topics[message.topic]
-        topic.taken -= 1
-        return topic
 
     # The file
 
@@ -358,53 +326,53 @@ class RefusedMessages:
             self.topics.setdefault(topic.topic, state)
         return file
 
-    async def _transact(self, *, is_reading: bool) -> None:
+    async def _transact(self, *, is_reading: bool, adopted: Sequence[RefusedMessage] = ()) -> None:
         self._file = self._file or await self._open()
         now_ns = self._clock.monotonic_ns()
         room = READY_MAX - len(self.ready) if is_reading and not self.is_orphaned else 0
-        reads = self._schedule.reads(list(self.topics.values()), now_ns, room)
+        reads = self._retries.schedule.reads(list(self.topics.values()), now_ns, room)
         is_time_due = now_ns >= self._time_due_ns
-        pending = self._unsaved or self._delivered or self._postponed or self._changed
+        pending = self._unsaved or self._delivered or self._postponed or self._retries.changed
         if is_reading and not (reads or pending or is_time_due or self.contents.is_trimming):
             return
         changes = Changes(
-            added=[message for message, _ in self._unsaved],
+            added=[*(message for message, _ in self._unsaved), *adopted],
             delivered=self._delivered.copy(),
             postponed=self._postponed.copy(),
-            topics=[self.topics[name].saved() for name in self._changed],
+            topics=[self.topics[name].saved() for name in self._retries.changed],
             reads=reads,
-            skipped=frozenset(self._loaded),
+            skipped=frozenset(self._retries.loaded),
             buffers={buffer.name: buffer for buffer in self._buffers.values()},
             elapsed_ns=self._elapsed_base_ns + now_ns,
             is_time_due=is_time_due,
             is_limited=not self.is_orphaned,
         )
         closings = [self.topics[read.topic].closings for read in reads]
-        self._changed.clear()
+        self._retries.changed.clear()
         before = self.contents
         try:
             self.contents = await self._call(partial(self._file.apply, changes))
         except StorageError:
-            self._changed.update(topic.topic for topic in changes.topics)
+            self._retries.changed.update(topic.topic for topic in changes.topics)
             raise
         self._outdated.update(self.contents.outdated)
         if len(self.contents.damaged) > len(before.damaged):
             self._stale.update(before.buffers)
         if is_time_due:
-            self._time_due_ns, self._logged = now_ns + SAVE_TIME_NS, 0
+            self._time_due_ns, self._retries.logged = now_ns + SAVE_TIME_NS, 0
             self._stale.update(self._outdated)
             self._outdated.clear()
-        self._committed(changes)
+        self._committed(changes, len(changes.added) - len(adopted))
         for read, closing, (messages, is_all) in zip(reads, closings, self.contents.messages, strict=True):
             if self.topics[read.topic].closings == closing:
-                self._read(read, messages, is_all=is_all)
+                self._retries.add_read(read, messages, (new for new, _ in self._unsaved), is_all=is_all)
         self.contents.messages.clear()
-        self._update_topics()
+        self._retries.update_topics(self.contents.topics, {new.topic for new, _ in self._unsaved})
         self._wake()
 
-    def _committed(self, changes: Changes) -> None:
-        saved = self._unsaved[: len(changes.added)]
-        del self._unsaved[: len(changes.added)]
+    def _committed(self, changes: Changes, kept: int) -> None:
+        saved = self._unsaved[:kept]
+        del self._unsaved[:kept]
         del self._delivered[: len(changes.delivered)]
         del self._postponed[: len(changes.postponed)]
         for _, entry in saved:
@@ -416,38 +384,6 @@ class RefusedMessages:
             buffer.is_blocking and self.contents.buffers.get(name, 0) > buffer.max_bytes
             for name, buffer in changes.buffers.items()
         )
-
-    def _read(self, read: Read, messages: list[RefusedMessage], *, is_all: bool) -> None:
-        topic = self.topics[read.topic]
-        for message in messages:
-            message.is_probe, message.is_disruptive = read.is_probe, topic.is_disruptive
-        if is_all and not read.is_probe:
-            topic.is_cached = True
-            messages += [
-                new for new, _ in self._unsaved if new.topic == topic.name and new.id not in self._loaded
-            ]
-        self._queue(topic, messages)
-        if topic.is_cached and not topic.ready:
-            topic.is_held = False
-
-    def _update_topics(self) -> None:
-        """Forget the topics that have no messages left."""
-        stored, unsaved = self.contents.topics, {message.topic for message, _ in self._unsaved}
-        for name in stored.keys() - self.topics.keys():
-            self._topic(name, "refused before the last restart")
-        for name in self.topics.keys() - stored.keys():
-            topic = self.topics[name]
-            if name in unsaved or topic.ready or topic.taken:
-                self._changed.add(name)  # the file has no row for it any more
-                continue
-            del self.topics[name]
-            self._changed.discard(name)
-            if topic.is_open and self._logged < LOGGED_MAX:
-                self._logged += 1
-                _log.info(
-                    "the refused messages of a topic were delivered",
-                    extra={"uplink": self._uplink, "topic": topic.text},
-                )
 
 
 def _open_file(path: Path, *, is_expected: bool) -> tuple[RefusedFile, tuple[list[SavedTopic], int]]:

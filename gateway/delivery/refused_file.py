@@ -135,6 +135,11 @@ class RefusedFile:
 
         return self._transact(write)
 
+    def oldest(self, topic: bytes, limit: int) -> list[RefusedMessage]:
+        """Return some of the `limit` oldest messages of a topic."""
+        read = Read(topic, min(limit, ROWS_AT_ONCE))
+        return self._transact(lambda database: _read(database, read, ())[0])
+
     def delete_damaged(self) -> None:
         """Delete the damaged files."""
         with storage_faults(self._path):

@@ -26,6 +26,9 @@ from gateway.delivery.refused import ORPHAN_ADVICE, RefusedMessages
 from gateway.disk.filesystem import FileSystem
 from gateway.flow.audit import FILE_BYTES_MAX, FILES_MAX, Series
 
+# A Sparkplug uplink stores records, not messages. Only this prefix shows the kind of a removed uplink.
+_SPARKPLUG_RECORD: Final = b"\x82\xa7layouts"
+
 
 class RefusedRequests:
     """Executes one change at a time, after its line is in `audit/uplinks-*`."""
@@ -34,6 +37,7 @@ class RefusedRequests:
         self,
         stores: Mapping[str, RefusedMessages],
         *,
+        kinds: Mapping[str, str],
         clock: Clock,
         filesystem: FileSystem,
         state: Path,
@@ -41,6 +45,7 @@ class RefusedRequests:
         run_in_thread: RunInThread,
     ) -> None:
         self._stores: Final = stores
+        self._kinds: Final = kinds
         self._clock: Final = clock
         self._filesystem: Final = filesystem
         self._directory: Final = state / "audit"
@@ -67,7 +72,15 @@ class RefusedRequests:
             return refusal(
                 400, f"uplink: found {request.uplink!r}, expected {', '.join(self._stores) or 'none'}"
             )
-        if store.is_orphaned and request.action != "discard":
+        targets = [
+            name
+            for name, other in self._stores.items()
+            if other is not store and not other.is_orphaned and self._kinds.get(name) != "documents"
+        ]
+        if request.via and request.via not in targets:
+            expected = ", ".join(targets) or "another uplink to a broker"
+            return refusal(400, f"via: found {request.via!r}, expected {expected}")
+        if store.is_orphaned and request.action != "discard" and not request.via:
             return refusal(400, f"uplink {request.uplink} is not configured: {ORPHAN_ADVICE}")
         for topic in request.topics:
             if topic.encode() not in store.topics:
@@ -96,11 +109,15 @@ class RefusedRequests:
         return RefusedList(topics=tuple(views))
 
     async def _respond(self, request: RefusedRequest, store: RefusedMessages, pending: Pending) -> None:
+        target = self._stores.get(request.via)
         try:
             async with self._lock:
+                if request.via and (mismatch := await self._check_format(request, store)):
+                    pending.answer(refusal(400, mismatch))
+                    return
                 await self._audit(request, "asked")
                 try:
-                    done = await _execute(request, store)
+                    done = await _execute(request, store, target)
                 except StorageError as error:
                     await self._audit(request, "failed", reason=str(error))
                     raise
@@ -109,6 +126,17 @@ class RefusedRequests:
             pending.answer(refusal(503, str(error)))
         else:
             pending.answer(Response(200, msgspec.json.encode(done)))
+
+    async def _check_format(self, request: RefusedRequest, store: RefusedMessages) -> str:
+        """Return why the uplink `via` cannot send the messages, or an empty string."""
+        takes_records = self._kinds.get(request.via) == "sparkplug"
+        for topic in _topics(request, store):
+            message = await store.peek(topic)
+            if message is not None and message.payload.startswith(_SPARKPLUG_RECORD) != takes_records:
+                expected = "an uplink that is not Sparkplug" if takes_records else "a Sparkplug uplink"
+                name = topic.decode(errors="replace")
+                return f"via: found {request.via!r}, expected {expected} for the messages of {name}"
+        return ""
 
     async def _audit(self, request: RefusedRequest, outcome: str, **results: object) -> None:
         fields = {key: value for key, value in msgspec.structs.asdict(request).items() if value}
@@ -136,12 +164,22 @@ class RefusedRequests:
         await self._run_in_thread(write)
 
 
-async def _execute(request: RefusedRequest, store: RefusedMessages) -> RefusedDone:
-    topics = [topic.encode() for topic in request.topics] or list(store.topics)
+def _topics(request: RefusedRequest, store: RefusedMessages) -> list[bytes]:
+    return [topic.encode() for topic in request.topics] or list(store.topics)
+
+
+async def _execute(
+    request: RefusedRequest, store: RefusedMessages, target: RefusedMessages | None
+) -> RefusedDone:
+    topics = _topics(request, store)
     if request.action == "discard":
         messages = sum([await store.remove(topic) for topic in topics])
         if not request.topics:
             await store.delete_damaged()
+    elif target is not None:
+        messages = sum(
+            [await store.transfer(topic, target, to=request.to.encode() or topic) for topic in topics]
+        )
     elif request.to:
         messages = await store.remove(topics[0], to=request.to.encode())
         store.retry([request.to.encode()])

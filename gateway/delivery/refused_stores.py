@@ -44,6 +44,7 @@ class RefusedStores:
         run_in_thread: RunInThread,
     ) -> None:
         self.by_uplink: Final[dict[str, RefusedMessages]] = {}
+        self.kinds: Final[dict[str, str]] = {}  # of the uplinks, for `resend --via`
         self._clock: Final = clock
         self._hub: Final = hub
         self._deliveries: Final = deliveries
@@ -104,6 +105,7 @@ class RefusedStores:
 
             self._requests = RefusedRequests(
                 self.by_uplink,
+                kinds=self.kinds,
                 clock=self._clock,
                 filesystem=self._filesystem,
                 state=self._state,

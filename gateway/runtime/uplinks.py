@@ -158,6 +158,7 @@ class Uplinks(FlowService[Compiled]):
         """Start those that do not run yet; all send what the rules say from now on."""
         self._site = section.site
         await self._policy.budgets.set_site(section.site)
+        self._refused.kinds.update({name: spec.model.kind for name, spec in section.site.uplinks.items()})
         await self._refused.set_uplinks(section.site.uplinks)
         layouts = section.layouts
         for name, spec in section.site.uplinks.items():

@@ -57,6 +57,7 @@ faults:
   allowed topics flow during that search: {status: todo, why: "they pause for about two connections for each forbidden topic"}
   a raised packet limit applies without a new connection: {status: exempt, why: "MQTT 5 announces the limit only in CONNACK"}
   refused documents are retried without a command: {status: todo, why: "they are set aside in their own queue until `gateway documents retry`"}
+  refused messages of a removed uplink can be sent through another: {status: done, proof: [tests/delivery/test_refused_transfer.py]}
   refused messages follow a corrected topic: {status: todo, why: "they keep their topic until `gateway uplinks resend --to`"}
   a record that cannot be written is set aside and counted: {status: done, proof: [tests/uplink/mqtt/test_uplink_faults.py]}
   refused credentials are logged once, and reading continues: {status: done, proof: [tests/system/test_outage.py]}
