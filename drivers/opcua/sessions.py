@@ -22,6 +22,8 @@ from drivers.opcua.wire.values import NodeId
 from gateway.core.role import Role
 
 _log = logging.getLogger("gateway.opcua")
+# Limit (OPC UA): Sessions at the server.
+# Beyond: `BadTooManySessions`, unless an unused session can be closed.
 SESSIONS_MAX: Final = 100
 UNACTIVATED_NS: Final = 10_000_000_000  # what a client has between creating and activating
 TIMEOUT_MS: Final = (10_000.0, 3_600_000.0)

@@ -141,6 +141,7 @@ def test_a_request_that_waits_can_be_cancelled(server):
     assert not session.answer(request, structures.ReadResponse())
 
 
+@reaches("drivers.opcua.sessions.SESSIONS_MAX")
 def test_one_session_too_many_is_refused(server):
     for _ in range(5):
         server.connect().log_in()
