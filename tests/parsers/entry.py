@@ -8,13 +8,17 @@ from __future__ import annotations
 
 import contextlib
 import importlib
+import logging
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
 
+import msgspec
+
 SEPARATOR = b"\xfe~\xfe"
 PIECES_MAX = 64
 STEP_NS = 10_000_000
+EXTREMES = (-1, 1 << 31, 1 << 32, (1 << 63) - 1, (1 << 64) - 1)
 
 
 class Entry(NamedTuple):
@@ -60,9 +64,56 @@ def joined(parts: Iterable[bytes]) -> bytes:
     return SEPARATOR.join(parts)
 
 
+def edited(message: bytes, edits: bytes) -> bytes:
+    """Change scalars of a MessagePack array. Each pair of bytes selects a scalar and its new value.
+
+    Unlike most changes to the bytes of a message, this gives one that can be decoded.
+    """
+    root = msgspec.msgpack.decode(message)
+    places = list(_scalars(root))
+    for place, choice in zip(edits[::2], edits[1::2], strict=False) if places else ():
+        array, index = places[place % len(places)]
+        match array[index]:
+            case bool():
+                array[index] = bool(choice & 1)
+            case int():
+                array[index] = EXTREMES[choice % len(EXTREMES)] if choice & 0x80 else choice % 32
+            case bytes() | str():
+                array[index] = array[index][:choice]
+    return msgspec.msgpack.encode(root)
+
+
+def _scalars(array: list[Any]) -> Iterator[tuple[list[Any], int]]:
+    for index, item in enumerate(array):
+        yield from _scalars(item) if isinstance(item, list) else [(array, index)]
+
+
 def text(data: bytes) -> str:
     """Decode an input for a parser of text."""
     return data.decode(errors="replace")
+
+
+class _Errors(logging.Handler):
+    def __init__(self) -> None:
+        super().__init__()
+        self.errors: list[BaseException] = []
+
+    def emit(self, record: logging.LogRecord) -> None:
+        if record.exc_info and record.exc_info[1]:
+            self.errors.append(record.exc_info[1])
+
+
+@contextlib.contextmanager
+def raising_logged_errors() -> Iterator[None]:
+    """Raise the first exception that a catch-all handler logged, so that it becomes a finding."""
+    handler, logger = _Errors(), logging.getLogger("gateway")
+    logger.addHandler(handler)
+    try:
+        yield
+    finally:
+        logger.removeHandler(handler)
+    if handler.errors:
+        raise handler.errors[0]
 
 
 def drive(session: Any, reads: Iterable[bytes]) -> list[Any]:

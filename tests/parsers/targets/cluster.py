@@ -18,7 +18,9 @@ from gateway.management import wire as management
 from gateway.storage.sites.changes.messages import Changed, decode_units, encode_units
 from gateway.storage.sites.wire import frames as site_frames
 from gateway.storage.sites.wire import line_session
+from tests.parsers.consensus_group import ALGORITHMS, consensus, consensus_seeds
 from tests.parsers.entry import Entry, drive, joined, pieces
+from tests.parsers.site_exchange import exchange, exchange_seeds
 
 COVERS = ("gateway/cluster/wire", "gateway/storage/sites/wire", "gateway/management/wire.py")
 HELLO = frames.Hello(version=frames.VERSION, cluster="plant", sender=1, to=2)
@@ -82,6 +84,11 @@ def own_process(data: bytes) -> None:
         list(reader.receive(piece))
 
 
+def _handling(run: Callable[..., object], seeds: list[bytes]) -> list[Entry]:
+    """Return an entry that replaces a message, and one that edits its fields."""
+    return [Entry(run, seeds), Entry(partial(run, is_edit=True), [seed[:1] + b"\1\1" for seed in seeds])]
+
+
 MEMBER_STREAMS = [
     _stream(HELLO, frames.Messages(messages=((0, b"m"),), condition=frames.Condition(applied=1))),
     _stream(msgspec.structs.replace(HELLO, size=4, term=1), frames.Part(data=b"ab"), frames.Part(data=b"cd")),
@@ -107,4 +114,6 @@ ENTRIES = [
         [management.frame_of(management.Ask(number=1, method="GET", path="/"))],
         (RemoteProtocolError,),
     ),
+    *(entry for name in ALGORITHMS for entry in _handling(partial(consensus, name), consensus_seeds(name))),
+    *_handling(exchange, exchange_seeds()),
 ]

@@ -1,4 +1,4 @@
-"""FHIR: resources in XML and JSON, their search index, and search queries."""
+"""FHIR: resources in XML and JSON, their validation and search index, and search queries."""
 
 from __future__ import annotations
 
@@ -8,12 +8,14 @@ from drivers.fhir.definitions.definitions import Definitions
 from drivers.fhir.definitions.resource import UnreadableResource, read_json
 from drivers.fhir.server.queries import WrongQuery, read_query
 from drivers.fhir.server.search_parameters import time_range
+from drivers.fhir.validation.validator import Validator
 from drivers.fhir.xml.reading import read_xml
 from drivers.fhir.xml.writing import UnwritableResource, write_xml
 from tests.parsers.entry import Entry, text
 
 COVERS = ("drivers/fhir/xml", "drivers/fhir/server/queries.py", "drivers/fhir/definitions/resource.py")
 DEFINITIONS = Definitions()
+VALIDATOR = Validator(DEFINITIONS)
 PATIENT = b"""{"resourceType":"Patient","id":"p","active":true,"name":[{"family":"DOE","given":["JANE"]}],
 "text":{"status":"generated","div":"<div xmlns=\\"http://www.w3.org/1999/xhtml\\"><p>a</p></div>"},
 "birthDate":"1980-01-01","_birthDate":{"extension":[{"url":"urn:x","valueInteger":1}]}}"""
@@ -56,4 +58,5 @@ ENTRIES = [
         (WrongQuery,),
     ),
     Entry(lambda data: time_range(text(data)), [b"2026-01-02T03:04:05.678+01:00"]),
+    Entry(lambda data: VALIDATOR.examine(read_json(data)), RESOURCES, (UnreadableResource,)),
 ]

@@ -1,4 +1,4 @@
-"""OPC UA: the server's secure channel, the binary encoding, index ranges and type dictionaries."""
+"""OPC UA: secure channels, the binary encoding, services, the client's values and type dictionaries."""
 
 from __future__ import annotations
 
@@ -15,6 +15,7 @@ from gateway.core.point import ValueType
 from tests.drivers.opcua.scripted_client import talk
 from tests.drivers.opcua.test_opcua_channel import Server, client_of, read
 from tests.drivers.opcua.test_opcua_fuzz import messages
+from tests.parsers import opcua_session
 from tests.parsers.entry import Entry, drive, joined, pieces, text
 
 COVERS = ("drivers/opcua/wire", "drivers/opcua/channel.py", "drivers/opcua/client/type_dictionary.py")
@@ -103,4 +104,7 @@ ENTRIES = [
     Entry(dictionary, [DICTIONARY], (ValueError,)),
     Entry(client_channel, [_server_answers()], (RemoteProtocolError,)),
     Entry(own_structure, [bytes(9), b"\1\0\0\0\6\5\0\0\0"]),
+    Entry(opcua_session.services, opcua_session.service_seeds()),
+    Entry(opcua_session.data_value, opcua_session.data_value_seeds()),
+    Entry(opcua_session.response, opcua_session.response_seeds()),
 ]

@@ -1,0 +1,137 @@
+"""For the `cluster` target: a group in memory elects a leader and commits, while one member sends an input.
+
+The first byte of an input is the number of messages that are delivered before it. Its pieces then take the
+place of the next message, or are edits to it. Under PBFT their sender has valid keys.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from typing import Any
+
+from gateway.cluster.algorithm import Algorithm
+from gateway.cluster.algorithms.pbft import PbftAlgorithm
+from gateway.cluster.algorithms.raft import RaftAlgorithm
+from gateway.consensus.pbft.messages import Sealed
+from gateway.consensus.pbft.settings import Settings as PbftSettings
+from gateway.consensus.raft.settings import Settings as RaftSettings
+from gateway.consensus.strategy import Members, Transfer
+from gateway.core.decoding import DECODE_ERRORS
+from tests.parsers.entry import edited, pieces
+from tests.simulation.algorithms import paxos, zab
+from tests.simulation.liars import ToyKeys
+
+ALGORITHMS = ("raft", "paxos", "zab", "pbft")
+MESSAGES_MAX = 120  # before the input
+MESSAGES_AFTER = 12
+_TIMES: dict[str, Any] = {"heartbeat_ns": 50_000_000, "election_ns": 300_000_000}
+
+
+class _Keys(ToyKeys):
+    """Accepts any signature of `liar`, which the fuzzer could not compute."""
+
+    liar = 0
+
+    def is_signature(self, who: int, body: bytes, signature: bytes) -> bool:
+        return who == self.liar or super().is_signature(who, body, signature)
+
+
+def _algorithm(name: str, keys: _Keys) -> Algorithm:
+    if name == "pbft":
+        return PbftAlgorithm(PbftSettings(**_TIMES), keys, wall_ms=lambda: 0)
+    return {"raft": lambda: RaftAlgorithm(RaftSettings(**_TIMES)), "paxos": paxos, "zab": zab}[name]()
+
+
+class Group:
+    """Members whose disks write at once. Time passes only while no message waits."""
+
+    def __init__(self, name: str) -> None:
+        members = Members((1, 2, 3, 4) if name == "pbft" else (1, 2, 3))
+        self.keys = {node: _Keys(node, {}) for node in members.voters}
+        algorithms = {node: _algorithm(name, keys) for node, keys in self.keys.items()}
+        self.decode, self.encode = algorithms[1].decode, algorithms[1].encode
+        self.cores = {
+            node: each.start(node, each.fold(members), seed=node, now_ns=0)
+            for node, each in algorithms.items()
+        }
+        self.waiting: deque[tuple[int, int, Any]] = deque()
+        self.now_ns = self._turn = 0
+
+    def next_message(self) -> tuple[int, int, Any] | None:
+        """Return sender, receiver and message, or None if the group has become silent."""
+        for _ in range(20):
+            if self.waiting:
+                return self.waiting.popleft()
+            self._act()
+        return None
+
+    def deliver(self, sender: int, to: int, message: Any) -> None:
+        self.cores[to].step(sender, message, self.now_ns)
+        self._execute(to)
+
+    def run(self, count: int) -> None:
+        for _ in range(count):
+            if found := self.next_message():
+                self.deliver(*found)
+
+    def _act(self) -> None:
+        """Make the next request of the scenario, or let the next timer expire."""
+        leader = self.cores[1].audit().leader
+        self._turn += leader in self.cores
+        other = leader % 3 + 1
+        match self._turn if leader in self.cores else 0:
+            case 1:
+                self.cores[leader].propose(b"command", 1, self.now_ns)
+            case 2:
+                self.cores[other].read_index(2, self.now_ns)
+            case 4:
+                self.cores[leader].reconfigure(Transfer(other), 3, self.now_ns)
+            case _:
+                deadlines = [due for core in self.cores.values() if (due := core.deadline_ns()) is not None]
+                self.now_ns = max(self.now_ns + 1, min(deadlines, default=0))
+                for core in self.cores.values():
+                    core.tick(self.now_ns)
+        for node in self.cores:
+            self._execute(node)
+
+    def _execute(self, node: int) -> None:
+        core = self.cores[node]
+        while (ready := core.ready(self.now_ns)) is not None:
+            core.persisted(ready.id)
+            for envelope in (*ready.send, *ready.send_durable):
+                if envelope.to in self.cores:
+                    self.waiting.append((node, envelope.to, envelope.message))
+            if ready.committed:
+                core.applied(ready.committed[-1].index)
+
+
+def consensus(name: str, data: bytes, *, is_edit: bool = False) -> None:
+    """Run one input."""
+    group = Group(name)
+    group.run(int.from_bytes(data[:1]) % MESSAGES_MAX)
+    found = group.next_message()
+    assert found is not None
+    sender, to, original = found
+    body = original.body if name == "pbft" else group.encode(original)
+    for keys in group.keys.values():
+        keys.liar = sender
+    for piece in [edited(body, edits) for edits in pieces(data[1:])] if is_edit else pieces(data[1:]):
+        sealed = group.encode(Sealed(piece, group.keys[sender].code(to, piece))) if name == "pbft" else piece
+        try:
+            message = group.decode(sealed)
+        except DECODE_ERRORS:
+            return
+        group.deliver(sender, to, message)
+    group.run(MESSAGES_AFTER)
+
+
+def consensus_seeds(name: str) -> list[bytes]:
+    """Return the first message of each type and size class in an undisturbed run."""
+    group, seeds = Group(name), dict[object, bytes]()
+    for number in range(MESSAGES_MAX):
+        found = group.next_message()
+        assert found is not None
+        body = found[2].body if name == "pbft" else group.encode(found[2])
+        seeds.setdefault((body[:2], len(body) // 8), bytes([number]) + body)
+        group.deliver(*found)
+    return list(seeds.values())
