@@ -143,6 +143,7 @@ def test_a_download_below_the_minimum_rate_is_given_up() -> None:
             client.download("file", lambda *_: None, offset=0, bytes_max=10**9)
 
 
+@reaches("gateway.fleet.agent.web.HEADER_BYTES_MAX")
 def test_a_download_with_libcurl_gives_up_endless_headers() -> None:
     pytest.importorskip("pycurl")
     from gateway.fleet.agent.curl import CurlClient  # pycurl is optional

@@ -17,6 +17,8 @@ from gateway.core.bounded import Bound, Level
 from gateway.core.clock import Clock
 from gateway.core.errors import LinkError
 
+# Limit (CAN): Frames that wait for the bus.
+# Beyond: Commands are refused, and protocol responses are dropped.
 WAITING_MAX: Final = 1000  # frames: a quarter of a second of a full bus at 500 kbit/s
 ANSWER_NS: Final = 1_000_000_000  # how long a protocol's frame may wait; also the least for a confirmation
 RETRY_S: Final = 0.002  # how soon a full queue is retried; Linux does not signal free space

@@ -73,7 +73,13 @@ class DicomSource(TlsKeys, SourceModel):
         description="Who may send: AE titles with the networks from which they call, `{CT1: [10.0.3.7]}`, or "
         "with DNS names in their certificates, `{CT1: [ct1.clinic.example]}`. Default: anybody.",
     )
+    # Limit (DICOM): Associations at a source.
+    # Beyond: The association is rejected as transient.
+    # Key: `associations` of the source
     associations: int = Field(20, ge=1, le=256, description="Most callers at once.")
+    # Limit (DICOM): Associations of one address.
+    # Beyond: The new connection is refused.
+    # Key: `per_caller` of the source
     per_caller: int = Field(
         5, ge=1, le=256, description="Most associations of one address, so that none shuts out the others."
     )

@@ -28,6 +28,8 @@ from gateway.core.ports import Sink
 PATIENCE_NS: Final = 30_000_000_000
 """Then outstations are asked again although the journal has not what they said: where it failed and live
 values pass without it (`on_failure: live_only`), it never will."""
+# Limit (DNP3): Responses that wait while storage is blocked.
+# Beyond: Responses are dropped, and all values are read again.
 HELD_MAX: Final = 256
 HELD: Final = Bound(
     noun="dnp3_held",

@@ -94,6 +94,9 @@ class FhirSource(SourceModel):
         alias="keep",
         description="How long a resource is shown after it has changed last.",
     )
+    # Limit (FHIR): All resources that the FHIR server shows.
+    # Beyond: The oldest are deleted.
+    # Key: `max` of the source
     max_bytes: Annotated[int, Size("1MB")] = Field(
         "1GB",
         validate_default=True,

@@ -110,6 +110,9 @@ class Iec104ServerLink(Agreement, EventServerLink):
         description="Folder for files that clients send, named by station and number: `47-7`. A new file "
         "replaces the last one. Default: files are refused.",
     )
+    # Limit (IEC 104): All files that clients have sent to the server.
+    # Beyond: The file is refused.
+    # Key: `inbox_max` of the link
     inbox_max: Annotated[int, Size("1kB", "1GB")] = Field(
         "1MB", validate_default=True, description="Largest size of all files in `inbox` together."
     )

@@ -16,6 +16,8 @@ from drivers.opcua.wire.status_codes import StatusCode
 from drivers.opcua.wire.values import NULL_NODE_ID, ExpandedNodeId, LocalizedText, NodeId, QualifiedName
 from gateway.core.tasks import Launch
 
+# Limit (OPC UA): Nodes in one Browse request to the server.
+# Beyond: `BadTooManyOperations`.
 NODES_MAX: Final = 1_000
 """Nodes in one request."""
 
@@ -31,6 +33,8 @@ TURN: Final = 500
 PATHS_TURN: Final = 50
 """The same for names in paths."""
 
+# Limit (OPC UA): Browse continuation points of one session.
+# Beyond: `BadNoContinuationPoints`.
 CONTINUATION_POINTS_MAX: Final = 16
 """For each session."""
 

@@ -32,6 +32,8 @@ from gateway.core.tasks import Launch
 from gateway.flow.image import Snapshot
 from gateway.flow.point_in_time import Look
 
+# Limit (OPC UA): Nodes in one Read request to the server.
+# Beyond: `BadTooManyOperations`.
 NODES_MAX: Final = 5_000
 """Attributes in one request."""
 

@@ -20,6 +20,8 @@ from gateway.core.ports import CommandService
 from gateway.core.role import Role
 from gateway.core.tasks import Launch
 
+# Limit (OPC UA): Nodes in one Write request to the server.
+# Beyond: `BadTooManyOperations`.
 NODES_MAX: Final = 1_000
 """Values in one request."""
 

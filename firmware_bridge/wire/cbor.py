@@ -12,6 +12,8 @@ from typing import Final, TypeAlias
 
 Value: TypeAlias = "bool | int | float | str | bytes | Sequence[Value] | Mapping[str, Value] | None"
 
+# Limit (RTOS): Levels of nesting in a message of a board.
+# Beyond: The message is ignored and counted.
 DEPTH_MAX: Final = 16  # of maps and lists within each other
 _FLOATS: Final = {25: struct.Struct(">e"), 26: struct.Struct(">f"), 27: struct.Struct(">d")}
 _SIMPLE: Final[dict[int, bool | None]] = {20: False, 21: True, 22: None, 23: None}

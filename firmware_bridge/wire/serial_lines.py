@@ -12,6 +12,8 @@ from typing import Final
 FIRST: Final = b"\x06\x09"
 FURTHER: Final = b"\x04\x14"
 LINE_BYTES: Final = 127  # with its mark and its end: what every board takes
+# Limit (RTOS): One line on the serial console of a board.
+# Beyond: The line is discarded.
 LINE_BYTES_MAX: Final = 4096  # that is read: more is no line
 MESSAGE_BYTES_MAX: Final = 16_384
 _PART_BYTES: Final = (LINE_BYTES - 3) // 4 * 3

@@ -32,6 +32,8 @@ from gateway.cluster.wire.commands import (
     Transaction,
 )
 
+# Limit (Cluster): Client sessions.
+# Beyond: The longest idle one ends, and its retries are refused.
 SESSIONS_MAX: Final = 10_000  # the one silent longest is forgotten; what it repeats then is refused
 ANSWERS_MAX: Final = 1024  # of one session that the client has not settled
 # Limit (Cluster): Changes that are kept for watches from a past revision.

@@ -20,6 +20,8 @@ WAIT_S: Final = 30.0  # for a command to end: after it the answer says how far i
 WAITING_MAX: Final = 8  # further ones are answered once accepted: others need connections too
 UNFINISHED: Final = 202  # the answer's code where the command goes on
 MINUTE_NS: Final = 60_000_000_000
+# Limit (Commands): Audit entries in a minute for HTTP commands without a valid token.
+# Beyond: Further attempts are only counted.
 FORBIDDEN_WRITTEN_MAX: Final = 30  # to the audit in a minute, to spare the disk; others are counted
 TARGET_CHARACTERS_MAX: Final = 256  # in the audit, of what somebody without a token asks for
 _LIVE: Final = Arrival(expiry_ns=0)  # its sender waits for the answer: it is as old as its request

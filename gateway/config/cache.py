@@ -34,6 +34,9 @@ class CacheSection(Model):
     key_file: Annotated[str, FileRef(secret=True)] | None = Field(
         None, description="Private key of this certificate (PEM)."
     )
+    # Limit (Storage platform): The local cache.
+    # Beyond: Unused keys are dropped first.
+    # Key: `max` of the cache
     max_bytes: Annotated[int, Size("1MB")] = Field(
         "100MB",
         validate_default=True,

@@ -78,6 +78,9 @@ class DestinationModel(EndOfRoutes):
     """Where documents go: what destinations of every driver have."""
 
     driver: str = Field(description="The kind of the destination.")
+    # Limit (Documents): Documents that wait for one destination.
+    # Beyond: Sources do not accept further documents for it.
+    # Key: `max` of the destination
     max_bytes: Annotated[int, Size("1MB")] = Field(
         "1GB",
         validate_default=True,
@@ -145,6 +148,9 @@ class DocumentsSection(Model):
         description="How long documents stay after they were delivered, so that they can be sent again. Only "
         "time in which the gateway runs counts.",
     )
+    # Limit (Documents): All documents on disk.
+    # Beyond: Delivered documents are deleted early, the oldest first.
+    # Key: `max` of `documents`
     max_bytes: Annotated[int, Size("10MB")] = Field(
         "2GB",
         validate_default=True,

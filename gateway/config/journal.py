@@ -25,6 +25,9 @@ class HistorySection(Model):
         alias="keep",
         description="How long values are kept. Only time in which the gateway runs counts.",
     )
+    # Limit (Journal): The journal with its history.
+    # Beyond: The oldest history is deleted. Undelivered values have priority.
+    # Key: `max` of `history`
     max_bytes: Annotated[int, Size("10MB")] = Field(
         "4GB",
         validate_default=True,

@@ -144,6 +144,9 @@ class Buffer(Model):
         alias="keep",
         description="Longest time that undelivered values are kept. Time without power does not count.",
     )
+    # Limit (Journal): Undelivered values of one buffer.
+    # Beyond: As `full` says: by default the oldest values are dropped and counted.
+    # Key: `max` of `buffer`
     max_bytes: Annotated[int, Size("1MB")] = Field(
         "1GB", validate_default=True, alias="max", description="Most disk space for undelivered values."
     )

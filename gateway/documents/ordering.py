@@ -10,6 +10,8 @@ from gateway.core.document_transport import OrderKeys
 from gateway.disk.record import Position
 from gateway.documents.queue import Delivery
 
+# Limit (Documents): Documents that wait for an earlier one at a destination.
+# Beyond: The queue is not read further until they are sent.
 BLOCKED_MAX: Final = 64  # documents that wait for an earlier one; then the queue is not read any further
 
 KeysOf: TypeAlias = Callable[[Delivery], Awaitable[OrderKeys]]

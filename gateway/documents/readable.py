@@ -11,8 +11,12 @@ import msgspec
 from gateway.core.decoding import DECODE_ERRORS
 from gateway.core.document import DocumentKind, ReadableKind, ShownField, ShownPart
 
+# Limit (Console): Characters that are shown of one field of a document.
+# Beyond: The text is cut, and its length is shown.
 FIELD_CHARACTERS_MAX: Final = 2_000  # of one field: some have whole documents in them
 TEXT_CHARACTERS_MAX: Final = 1_000_000
+# Limit (Console): Fields that are shown of one document.
+# Beyond: The view is cut and says so.
 FIELDS_MAX: Final = 20_000
 
 

@@ -29,6 +29,8 @@ _log = logging.getLogger("gateway.bridge")
 LOOK_NS: Final = 1_000_000_000  # how often a device that is away is looked for, and one that gave no answer
 AGAIN_NS: Final = 1_000_000_000  # before what only the moment refused is asked for again
 DOUBT_NS_MAX: Final = 60_000_000_000  # for a reading that says what became of a command without an answer
+# Limit (Commands): Attempts of a bridge to write one value to a device that does not respond.
+# Beyond: The value is given up.
 TRIES_MAX: Final = 3  # commands of one value that got no answer and were not carried out
 ROUNDED: Final = 1e-4  # share by which a number may be off for having been stored in a register
 

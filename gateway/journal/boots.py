@@ -14,6 +14,8 @@ import msgspec
 from gateway.core.batch import Batch
 from gateway.core.quality import CLOCK_NOT_SYNCHRONISED, DATED_LATER, SPAN_START, Quality
 
+# Limit (Journal): Boots for which the journal can correct timestamps.
+# Beyond: Values of older boots are no longer corrected.
 BOOTS_MAX: Final = 64  # kept; what was recorded in older ones is no longer dated
 
 

@@ -37,6 +37,8 @@ STEM: Final = "traffic"  # of the files in `audit`
 FILE_BYTES_MAX: Final = 8 << 20
 FILES_MAX: Final = 64
 GATHER_S: Final = 1.0
+# Limit (Documents): Audit lines that wait for the disk.
+# Beyond: Further lines are only counted.
 WAITING_MAX: Final = 100_000  # lines, while the disk takes none
 
 

@@ -22,6 +22,8 @@ from gateway.plan.subscriptions import LANES
 
 _log = logging.getLogger("gateway.history")
 
+# Limit (Status API): History queries in progress.
+# Beyond: The query is refused.
 AT_ONCE_MAX: Final = 4  # questions at work; more are refused
 ANSWER_NS_MAX: Final = 30_000_000_000  # for one page
 QUESTIONS: Final = Bound(

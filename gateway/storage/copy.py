@@ -23,11 +23,15 @@ _log = logging.getLogger("gateway.storage")
 
 FIRST: Final = b"\x00"  # no key is below it
 LAST: Final = end_of(b"")
+# Limit (Storage platform): Changes that are kept for watches that fall behind.
+# Beyond: The watch is notified that it missed changes.
 CHANGES_MAX: Final = 20_000  # remembered for those who are behind …
 CHANGES_BYTES_MAX: Final = 32 << 20  # … with keys and values of so many bytes
 WORD_S: Final = 2.0  # silence is never longer for who subscribes
 AGAIN_S: Final = 0.5  # until the engine is asked again
 GATHER_S: Final = 0.02  # that changes gather after others, unless somebody waits for them
+# Limit (Storage platform): Watches at one member.
+# Beyond: `RESOURCE_EXHAUSTED`.
 WATCHES_MAX: Final = 2000
 _REVISION: Final = attrgetter("revision")
 _details: Final = msgspec.msgpack.Decoder(Details).decode

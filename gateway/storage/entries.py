@@ -19,6 +19,8 @@ KEYS: Final = OWN + b"keys/"  # by which tokens and receipts are signed
 LEASES: Final = OWN + b"leases/"  # whose each one is
 MEMBERS: Final = OWN + b"members/"  # where each member's process is reached
 
+# Limit (Storage platform): One value.
+# Beyond: The request is refused as `Invalid`. Store it as an object.
 VALUE_BYTES_MAX: Final = 256 << 10  # above that it is an object
 CHUNK_BYTES: Final = 1 << 20
 

@@ -8,6 +8,8 @@ from gateway.storage.entries import VALUE_BYTES_MAX
 
 __all__ = ["VALUE_BYTES_MAX"]
 
+# Limit (Storage platform): One key.
+# Beyond: The request is refused as `Invalid`.
 KEY_BYTES_MAX: Final = 1000  # the store takes a few more, for keys of our own about it
 # Limit (Storage platform): One request over gRPC or HTTP.
 # Beyond: `RESOURCE_EXHAUSTED` over gRPC, 400 over HTTP.
@@ -18,10 +20,18 @@ ANONYMOUS_BYTES_MAX: Final = 16 << 10
 # Limit (Storage platform): Items of a list in a request. Most lists have a lower limit of their own.
 # Beyond: `INVALID_ARGUMENT` over gRPC, 400 over HTTP.
 LIST_ITEMS_MAX: Final = 100_000
+# Limit (Storage platform): Keys that one call reads.
+# Beyond: The request is refused as `Invalid`.
 READS_MAX: Final = 1000  # keys in one call
+# Limit (Storage platform): Writes in one call.
+# Beyond: The request is refused as `Invalid`.
 WRITES_MAX: Final = 100  # in one call
+# Limit (Storage platform): All values and labels in one call.
+# Beyond: The request is refused as `Invalid`.
 WRITE_BYTES_MAX: Final = 1_000_000  # of all values and labels in one call
 CONDITIONS_MAX: Final = 100
+# Limit (Storage platform): Entries in one page.
+# Beyond: The request is refused as `Invalid`.
 PAGE_MAX: Final = 1000  # entries
 PAGE_DEFAULT: Final = 100
 PAGE_BYTES: Final = 2 << 20  # of a page: the last entry may go above
@@ -30,7 +40,11 @@ PART_BYTES: Final = 2 << 20  # of the changes of one revision in a message: the 
 LEASES_MAX: Final = 100  # in one call
 LEASE_MS_MIN: Final = 1000
 LEASE_MS_MAX: Final = 86_400_000
+# Limit (Storage platform): Labels of one entry.
+# Beyond: The request is refused as `Invalid`.
 LABELS_MAX: Final = 64
 LABEL_NAME_BYTES_MAX: Final = 100
+# Limit (Storage platform): Text of one label.
+# Beyond: The request is refused as `Invalid`.
 LABEL_TEXT_BYTES_MAX: Final = 1000
 CONTENT_TYPE_BYTES_MAX: Final = 200

@@ -22,6 +22,8 @@ from gateway.storage.limits import PAGE_BYTES
 CONDITIONS_MAX: Final = 64
 DEPTH_MAX: Final = 16
 SORT_KEYS_MAX: Final = 4
+# Limit (Storage platform): SQLite steps for one query.
+# Beyond: The query is refused. Narrow its range of keys.
 STEPS_MAX: Final = 100_000_000  # of SQLite's machine: about two seconds of a small computer
 UNREADABLE_MAX: Final = 10_000  # entries that the application may not see, in the work for one page
 _STEPS: Final = 10_000  # between two looks at the limit

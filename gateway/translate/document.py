@@ -38,6 +38,8 @@ from gateway.translate.payload import rfc3339
 from gateway.translate.steps import plain_text
 from gateway.translate.topic import TopicTemplate, check_topic
 
+# Limit (Documents): Messages that a map makes of one document.
+# Beyond: The map fails for this document.
 MESSAGES_MAX: Final = 10_000  # out of one document
 OURS: Final = ("gateway", "site")  # what {…} may name besides fields
 RECEIVED: Final = "received"  # and, outside of topics, when the document came

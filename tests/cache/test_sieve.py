@@ -3,6 +3,7 @@
 import random
 
 from gateway.cache.sieve import Sieve
+from tests.declared_limits import reaches
 
 
 def filled(sieve, *keys, size=1):
@@ -25,6 +26,7 @@ def test_the_hand_passes_what_was_asked_for_and_goes_on_from_there():
     assert [entry.key for entry in sieve] == [*"ABDFGHI"]
 
 
+@reaches("gateway.config.cache.CacheSection.max_bytes")
 def test_it_never_holds_more_than_it_may_and_never_drops_what_is_held():
     dice, sieve = random.Random(6), Sieve(1000)
     for number in range(20):

@@ -234,6 +234,7 @@ def test_a_client_asks_and_is_answered_each_in_one_frame() -> None:
         client.receive(encode_frame(Welcome()), 0)
 
 
+@reaches("gateway.cluster.wire.sessions.ASKS_MAX")
 def test_a_client_that_asks_and_does_not_listen_is_cut_off() -> None:
     receiver = greeted(Greeting(VERSION, "plant"))
     asks = encode_frame(Asks(tuple(Ask(number, Put(b"k", b"v")) for number in range(ASKS_MAX))))

@@ -173,6 +173,7 @@ def test_nothing_of_a_transaction_happens_where_a_part_cannot() -> None:
     assert len(store) == 0
 
 
+@reaches("gateway.cluster.store.SESSIONS_MAX")
 def test_a_session_that_is_closed_or_forgotten_does_nothing_more(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(store_module, "SESSIONS_MAX", 2)
     store = Store()

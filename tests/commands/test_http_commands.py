@@ -99,6 +99,7 @@ def test_many_that_wait_leave_connections_to_others() -> None:
     assert found[2:] == [(3, None, Outcome.VERIFIED)] * WAITING_MAX
 
 
+@reaches("gateway.commands.http_commands.FORBIDDEN_WRITTEN_MAX")
 def test_a_flood_without_a_token_does_not_wear_out_the_disk() -> None:
     service, clock, answered = _Service(0, 0), _Clock(), []
 

@@ -10,6 +10,7 @@ from drivers.fhir.documents import KIND as FHIR
 from drivers.hl7.documents import KIND as HL7
 from gateway.core.document import ShownPart
 from gateway.documents.readable import FIELD_CHARACTERS_MAX, FIELDS_MAX, readable
+from tests.declared_limits import reaches
 
 MESSAGE = b"MSH|^~\\&|LAB||GW||20260131||ORU^R01|1|P|2.5||||||UNICODE UTF-8\r"
 
@@ -64,6 +65,7 @@ def test_texts_are_read_as_they_were_saved(data: bytes, text: str, is_whole: boo
     assert readable(None, data, is_whole=is_whole).text == text
 
 
+@reaches("gateway.documents.readable.FIELDS_MAX", "gateway.documents.readable.FIELD_CHARACTERS_MAX")
 def test_long_ones_are_cut_and_say_so() -> None:
     pdf = readable(HL7, MESSAGE + b"OBX|1|ED|x||" + b"A" * 100_000 + b"\r")
     assert texts(pdf.parts)["OBX-5"][1].endswith("A… (100000 characters)")

@@ -11,6 +11,7 @@ from gateway.core.errors import ConfigError, InvariantError, StorageError, Stora
 from gateway.documents.levels import levels
 from gateway.documents.store import Destination
 from gateway.journal.reader import Reader
+from tests.declared_limits import reaches
 from tests.disk.faulty import FaultyFileSystem
 from tests.documents.support import SMALL, Bench, deliver, message
 from tests.journal.support import HERE, SECOND_NS
@@ -282,6 +283,7 @@ def test_what_a_sender_repeats_is_answered_and_not_delivered_twice() -> None:
     assert bench.store.repetitions.count == 1
 
 
+@reaches("gateway.config.document_models.DestinationModel.max_bytes")
 def test_a_full_queue_refuses_before_anything_is_stored() -> None:
     bench = Bench(FaultyFileSystem(), max_bytes=10)
     bench.put("12345678", "lab")

@@ -14,6 +14,7 @@ from gateway.documents.records import LANE
 from gateway.documents.routes import Route
 from gateway.documents.service import DocumentService
 from gateway.documents.store import Destination
+from tests.declared_limits import reaches
 from tests.documents.site import SMALL
 from tests.patience import patience
 
@@ -25,6 +26,7 @@ async def take(_delivery: object) -> None:
 
 
 @pytest.mark.parametrize(("keep_ns", "max_bytes"), [(0, 1 << 30), (DAY_NS, 1)])
+@reaches("gateway.config.document_models.DocumentsSection.max_bytes")
 def test_history_begins_and_ends_with_the_limits(tmp_path: Path, keep_ns: int, max_bytes: int) -> None:
     async def work() -> None:
         settings = msgspec.structs.replace(SMALL, keep_ns=0)

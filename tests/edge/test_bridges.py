@@ -21,6 +21,7 @@ from gateway.edge.lane import TRIES_MAX
 from gateway.edge.route import Bridge, Route
 from gateway.flow.image import Reading
 from tests.aio.memory import LoopClock
+from tests.declared_limits import reaches
 from tests.virtual_time import run
 
 S = 1_000_000_000
@@ -360,6 +361,7 @@ def test_a_target_that_went_away_over_a_command_is_looked_at_when_it_is_back() -
     played(script, to("b/t"))
 
 
+@reaches("gateway.edge.lane.TRIES_MAX")
 def test_what_never_answers_is_given_up() -> None:
     async def script(rig: Rig) -> None:
         rig.commands.answers = [RESULTS["unknown"]] * 100

@@ -10,6 +10,7 @@ from gateway.fleet.report import Installed, Permit, Report, Update
 from gateway.fleet.rollout import GroupPlan
 from gateway.fleet.server import coordinator
 from gateway.fleet.server.progress import stage_size
+from tests.declared_limits import reaches
 from tests.fleet.coordinated_fleet import CoordinatedFleet, at_once, rollout
 
 TEN = [f"gw{number}" for number in range(10)]
@@ -344,6 +345,7 @@ def test_what_waits_for_approval_is_shown():
     assert [one.title for one in fleet.coordinator.view().awaiting] == ["maps pumps 1.4"]
 
 
+@reaches("gateway.fleet.server.coordinator.AUDIT_LINES_MAX")
 def test_the_store_does_not_grow_with_the_years(monkeypatch):
     monkeypatch.setattr(coordinator, "AUDIT_LINES_MAX", 30)
     fleet = CoordinatedFleet(TEN)

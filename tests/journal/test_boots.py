@@ -9,6 +9,7 @@ from gateway.core.quality import CLOCK_NOT_SYNCHRONISED, DATED_LATER, UNCERTAIN
 from gateway.flow.unsynchronised import mark
 from gateway.journal.boots import BOOTS_MAX, Boot, Boots
 from gateway.journal.cursor import OverflowPolicy
+from tests.declared_limits import reaches
 from tests.disk.faulty import FaultyFileSystem
 from tests.journal.support import DAY_NS, LAYOUT, SECOND_NS, Bench, N, ToldClock, everything
 
@@ -104,6 +105,7 @@ def test_only_times_that_are_ours_are_doubted_and_dated() -> None:
     assert mixed.source_time_ns == (7, None)
 
 
+@reaches("gateway.journal.boots.BOOTS_MAX")
 def test_boots_are_bounded_and_the_first_anchor_counts() -> None:
     boots = Boots()
     for number in range(1, BOOTS_MAX + 10):

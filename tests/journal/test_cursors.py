@@ -7,6 +7,7 @@ import pytest
 from gateway.journal.cursor import OverflowPolicy
 from gateway.journal.settings import JournalSettings
 from gateway.runtime.store import CURSOR_SAVE_MS
+from tests.declared_limits import reaches
 from tests.disk.faulty import FaultyFileSystem
 from tests.journal.support import (
     SECOND_NS,
@@ -126,6 +127,7 @@ def test_a_cursor_nobody_asks_for_is_kept_until_it_is_forgotten() -> None:
     assert again(two).journal.orphans() == ()
 
 
+@reaches("gateway.config.publish.Buffer.max_bytes")
 def test_drop_oldest_gives_up_the_oldest_counts_them_and_stays_within_its_bytes() -> None:
     bench = Bench(FaultyFileSystem())
     cursor = bench.cursor(max_bytes=5000)

@@ -10,6 +10,7 @@ from gateway.journal.journal import Journal
 from gateway.journal.retention import RetentionStats
 from gateway.journal.samples import Sample
 from gateway.journal.settings import JournalSettings
+from tests.declared_limits import reaches
 from tests.disk.faulty import FaultyFileSystem
 from tests.journal.historian_model import drive
 from tests.journal.support import DAY_NS, SECOND_NS, Bench, N, everything, numbers
@@ -96,6 +97,7 @@ def test_steps_of_the_clock_and_time_switched_off_delete_nothing() -> None:
     assert again.oldest() > 1
 
 
+@reaches("gateway.config.journal.HistorySection.max_bytes")
 def test_the_journal_takes_no_more_than_was_given_to_it() -> None:
     disk = FaultyFileSystem()
     bench = Keeping(disk, keep_ns=365 * DAY_NS, max_bytes=20_000)

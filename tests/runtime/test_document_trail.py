@@ -20,6 +20,7 @@ from gateway.documents.service import DocumentService
 from gateway.documents.store import Destination
 from gateway.runtime import document_trail
 from gateway.runtime.document_trail import AuditTrail
+from tests.declared_limits import reaches
 
 LAB = Destination(name="lab")
 
@@ -125,6 +126,7 @@ def test_after_a_crash_what_came_in_has_its_line_once(tmp_path: Path) -> None:
     assert labels == [f"ADT {number}" for number in range(5)]
 
 
+@reaches("gateway.runtime.document_trail.WAITING_MAX")
 def test_lines_wait_for_a_disk_that_takes_none_and_what_is_too_much_is_counted(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:

@@ -19,6 +19,7 @@ from gateway.plan.history_rule import STREAM, history_streams
 from gateway.plan.kinds import kinds
 from gateway.status import history as desk_module
 from gateway.status.history import AT_ONCE_MAX, HistoryService
+from tests.declared_limits import reaches
 from tests.journal.historian_model import PUMP, Past
 from tests.journal.support import SECOND_NS
 from tests.patience import patience
@@ -78,6 +79,7 @@ def test_a_question_is_answered_aside_with_all_that_was_accepted_before_it() -> 
     run(scenario)
 
 
+@reaches("gateway.status.history.AT_ONCE_MAX")
 def test_only_so_many_are_at_work_at_once() -> None:
     async def scenario(desk: HistoryService, past: Past) -> None:
         pages: list[Page] = []

@@ -22,6 +22,7 @@ from gateway.storage.errors import Failure
 from gateway.storage.generated import storage_service_pb2 as schema
 from gateway.storage.index import EntryIndex
 from gateway.storage.queries import CONDITIONS_MAX, Page, Query
+from tests.declared_limits import reaches
 from tests.storage.plain_store import PlainStore
 from tests.system.waiting import ROOT
 
@@ -313,6 +314,7 @@ def test_a_token_is_for_its_query_alone(site: Site) -> None:
             Query(other)
 
 
+@reaches("gateway.storage.queries.STEPS_MAX")
 def test_a_query_that_looks_at_too_much_is_refused(site: Site) -> None:
     for number in range(2000):
         site.write(f"{number}", {"line": number})

@@ -20,6 +20,7 @@ from gateway.storage.generated import error_pb2 as errors
 from gateway.storage.generated import storage_service_pb2 as m
 from gateway.storage.limits import MESSAGE_BYTES_MAX
 from gateway.storage.objects.retention import Retention
+from tests.declared_limits import reaches
 from tests.storage.serving import refusal, serving
 
 
@@ -362,6 +363,13 @@ REFUSED: tuple[tuple[str, Any, str, str], ...] = (
 )  # fmt: skip
 
 
+@reaches(
+    "gateway.storage.limits.KEY_BYTES_MAX",
+    "gateway.storage.limits.READS_MAX",
+    "gateway.storage.limits.WRITES_MAX",
+    "gateway.storage.limits.PAGE_MAX",
+    "gateway.storage.entries.VALUE_BYTES_MAX",
+)
 def test_what_cannot_be_is_refused_with_field_found_and_expected_and_nothing_is_written() -> None:
     async def run() -> None:
         async with serving() as it:
@@ -377,6 +385,7 @@ def test_what_cannot_be_is_refused_with_field_found_and_expected_and_nothing_is_
     asyncio.run(run())
 
 
+@reaches("gateway.storage.copy.WATCHES_MAX")
 def test_too_much_at_once_is_refused_with_the_limit(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("gateway.storage.copy.WATCHES_MAX", 0)
 

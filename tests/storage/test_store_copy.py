@@ -13,6 +13,7 @@ from gateway.cluster.wire.commands import Delete, Put, Transaction
 from gateway.storage import copy as store_copy
 from gateway.storage.copy import LAST, StoreCopy
 from gateway.storage.engine import Compacted
+from tests.declared_limits import reaches
 from tests.patience import patience
 from tests.storage.store_engine import StoreEngine
 
@@ -84,6 +85,7 @@ def test_who_hears_nothing_gets_a_word(monkeypatch: pytest.MonkeyPatch) -> None:
     asyncio.run(run())
 
 
+@reaches("gateway.storage.copy.CHANGES_MAX")
 def test_who_stands_still_for_long_is_told_that_it_missed_something(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(store_copy, "CHANGES_MAX", 5)
 

@@ -16,6 +16,7 @@ from gateway.translate.document import DocumentTranslator, compile_document_map
 from gateway.translate.document_spec import DocumentSpec, FieldSpec, Form, OutputSpec, SetSpec
 from gateway.translate.faults import RuleError
 from gateway.translate.json_document import KIND
+from tests.declared_limits import reaches
 
 SECRET = "Johnson"
 
@@ -145,6 +146,7 @@ def test_a_document_is_never_shown() -> None:
     assert one.digest[:12] in repr(one)
 
 
+@reaches("gateway.translate.document.MESSAGES_MAX")
 def test_what_is_too_large_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
     with pytest.raises(ValueError, match="bytes, expected"):
         translator().forward(Document(type="json", digest="", size_bytes=DOCUMENT_BYTES_MAX + 1, data=b"{}"))

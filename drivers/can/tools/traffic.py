@@ -18,6 +18,8 @@ from drivers.can.wire.j1939.receiving import Message as LongMessage
 from drivers.can.wire.j1939.transport import PGNS as TRANSPORT_PGNS
 from drivers.can.wire.j1939.transport import Transport
 
+# Limit (CAN): Identifiers in the traffic table of the command line.
+# Beyond: Frames with other identifiers are only counted.
 ROWS_MAX: Final = 5_000
 """Messages that are told apart. A bus has some hundred; a node that sends nonsense could name 2²⁹."""
 GONE_AFTER: Final = 4  # intervals without a frame, and a second

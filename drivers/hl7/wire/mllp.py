@@ -13,6 +13,8 @@ START: Final = b"\x0b"
 END: Final = b"\x1c"
 LAST: Final = b"\r"
 _LAST_TWO: Final = END + LAST
+# Limit (HL7): Bytes outside of an MLLP frame.
+# Beyond: The connection is closed.
 NOISE_BYTES_MAX: Final = 4096
 LAST_BYTE_NS: Final = 500_000_000  # some senders leave the CR behind the end out
 STALL_NS: Final = 60_000_000_000  # so long a message may stand still before its connection is given up

@@ -20,6 +20,8 @@ from gateway.core.session import Address
 # Limit (Listeners): Responses that a Modbus client has not read.
 # Beyond: The connection is closed at its next request.
 QUEUED_BYTES_MAX: Final = 256 * 1024
+# Limit (Listeners): Writes in progress on one connection to the Modbus server.
+# Beyond: Exception 4.
 OPEN_MAX: Final = 16  # writes of one connection whose outcome is not known yet; above it they are refused
 
 

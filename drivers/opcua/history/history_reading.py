@@ -31,6 +31,8 @@ from gateway.core.tasks import Launch
 from gateway.journal.buckets import Spans, Track
 from gateway.journal.samples import Gap, GapReason, Sample
 
+# Limit (OPC UA): Nodes in one HistoryRead request to the server.
+# Beyond: `BadTooManyOperations`.
 NODES_MAX: Final = 100
 """In one request."""
 

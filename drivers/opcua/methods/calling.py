@@ -19,6 +19,8 @@ from drivers.opcua.wire.values import NodeId
 from gateway.core.bounded import Bound, Level
 from gateway.core.tasks import Launch
 
+# Limit (OPC UA): Methods in one Call request to the server.
+# Beyond: `BadTooManyOperations`.
 METHODS_MAX: Final = 100
 """Calls in one request."""
 

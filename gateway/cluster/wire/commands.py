@@ -9,7 +9,7 @@ from typing import Final, TypeAlias
 
 import msgspec
 
-# Limit (Cluster): One key.
+# Limit (Cluster): One key in the cluster's store. The storage platform has a lower limit.
 # Beyond: The request is refused.
 KEY_BYTES_MAX: Final = 1024
 # Limit (Cluster): The values of one write or transaction.

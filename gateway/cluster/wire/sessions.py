@@ -36,6 +36,8 @@ HELLO_BYTES_MAX: Final = 4096  # before it is known who speaks
 PART_BYTES: Final = 256 << 10
 SNAPSHOT_BYTES_MAX: Final = 1 << 30
 SILENCE_NS_MAX: Final = 10_000_000_000  # an answer that does not come in this time will not
+# Limit (Cluster): Unanswered requests of one client.
+# Beyond: The connection is closed.
 ASKS_MAX: Final = 4096  # of one client, not answered yet
 REPLIES_BYTES_MAX: Final = 64 << 20  # for one client, until he takes them; what is more, he must ask again
 

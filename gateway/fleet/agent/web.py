@@ -20,6 +20,8 @@ from gateway.fleet.settings import ProxySettings
 from gateway.fleet.trust.layout import TIMESTAMP_PATH
 
 CHUNK_BYTES: Final = 16_384
+# Limit (Fleet): Header of the response to a download.
+# Beyond: The attempt fails.
 HEADER_BYTES_MAX: Final = 32_768
 EXPLANATION_BYTES_MAX: Final = 2000  # of the body of an answer that is no success
 _RECEIVE_BUFFER_BYTES_MIN: Final = 8192

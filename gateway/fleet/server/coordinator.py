@@ -26,6 +26,8 @@ from gateway.fleet.server.views import AuditLine, FleetView, GatewayFilter, Roll
 _log = logging.getLogger("gateway.fleet")
 
 SERVER: Final = "fleet server"  # in the audit, for what nobody asked for
+# Limit (Fleet): Lines in the fleet server's audit.
+# Beyond: The oldest are deleted.
 AUDIT_LINES_MAX: Final = 5000
 REPLACED_MAX: Final = 50  # roll-outs that are remembered after newer ones took their place
 WHY_CHARACTERS_MAX: Final = 500

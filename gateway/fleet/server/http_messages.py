@@ -8,6 +8,8 @@ from typing import Final
 
 import msgspec
 
+# Limit (Fleet): Request line and header at the fleet server.
+# Beyond: 431.
 HEAD_BYTES_MAX: Final = 8192  # request line and header fields together
 _TOKEN: Final = r"[!#$%&'*+.^_`|~0-9A-Za-z-]+"  # noqa: S105 - RFC 9110 §5.6.2
 _HEAD: Final = re.compile(rf"({_TOKEN}) (/[!-~]*) HTTP/1\.([01])((?:\r\n{_TOKEN}:[\t -~\x80-\xff]*)*)")

@@ -27,6 +27,8 @@ from gateway.fleet.server.repository_files import RepositoryFiles
 _log = logging.getLogger("gateway.fleet")
 
 CHECK_IN_PATH: Final = "/v1/check-in"
+# Limit (Fleet): Reports of one gateway in a second.
+# Beyond: 429.
 POSTS_A_SECOND_MAX: Final = 20  # of one gateway: each may cost a write to the store
 HOLDERS_MAX: Final = 20_000  # certificates that are remembered as read
 _POSTED: Final = frozenset({CHECK_IN_PATH, CERTIFICATE_PATH, HELLO_PATH, CONFIRMATION_PATH})

@@ -13,6 +13,7 @@ from drivers.can.transmitting import WAITING_MAX, Transmitter
 from drivers.can.wire.frame import Frame
 from gateway.core.errors import LinkError
 from gateway.core.frames import FrameLog
+from tests.declared_limits import reaches
 from tests.drivers.can.rig import SystemClock
 from tests.drivers.can.scripted_protocol import ScriptedProtocol
 from tests.virtual_time import run
@@ -91,6 +92,7 @@ def test_what_waits_for_a_bus_that_goes_down_is_never_sent_later() -> None:
     run(main())
 
 
+@reaches("drivers.can.transmitting.WAITING_MAX")
 def test_answers_of_protocols_are_bounded_and_go_out_of_date() -> None:
     async def main() -> None:
         queue = Queue(room=0)

@@ -12,6 +12,7 @@ from drivers.can.wire.j1939.identifier import EXTENDED_DATA, GLOBAL, TRANSPORT_D
 from drivers.can.wire.j1939.receiving import LONG_MESSAGE_BYTES_MAX, Message
 from drivers.can.wire.j1939.sending import NotSent, Sent
 from drivers.can.wire.j1939.transport import Transport
+from tests.declared_limits import reaches
 
 MS = 1_000_000
 SOFTWARE = 0xFEDA
@@ -153,6 +154,7 @@ def test_longer_messages_go_by_the_extended_protocol(size: int) -> None:
     assert {split(frame[0]).pgn for frame in line.frames} == {0xC800, 0xC700}
 
 
+@reaches("drivers.can.wire.j1939.receiving.LONG_MESSAGE_BYTES_MAX")
 def test_what_is_too_long_is_refused_by_its_receiver() -> None:
     engine, gateway = node(ENGINE), node(GATEWAY)
     line = Line(engine, gateway)

@@ -12,6 +12,7 @@ from drivers.can.tools.sniff import plain_lines
 from drivers.can.tools.traffic import ROWS_MAX, Traffic
 from drivers.can.tools.traffic_table import CHANGE_SHOWN_NS, TrafficTable
 from drivers.can.wire.frame import ERROR, EXTENDED
+from tests.declared_limits import reaches
 
 LOGS = Path(__file__).parents[4] / "shared" / "can" / "logs"
 MS = 1_000_000
@@ -97,6 +98,7 @@ def test_only_what_is_wanted(pattern, names):
     assert [row.name for row in traffic.sorted_rows()] == names
 
 
+@reaches("drivers.can.tools.traffic.ROWS_MAX")
 def test_a_node_that_sends_nonsense_takes_no_memory():
     traffic = Traffic(Database(), by_pgn=False)
     traffic.take((identifier | EXTENDED, b"", START_NS) for identifier in range(ROWS_MAX + 10))

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.declared_limits import reaches
 from tests.drivers.dicom.apart import run_apart
 from tests.drivers.dicom.scenarios import (
     associations,
@@ -52,6 +53,7 @@ def test_services_are_those_of_the_conformance_statement(tmp_path: Path) -> None
 
 
 @pytest.mark.long
+@reaches("drivers.dicom.config.DicomSource.associations")
 def test_too_many_callers_and_silent_ones(tmp_path: Path) -> None:
     run_apart(associations.too_many_callers, tmp_path)
 

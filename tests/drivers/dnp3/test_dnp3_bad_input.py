@@ -14,6 +14,7 @@ from drivers.dnp3.wire.fragment import Fragment
 from drivers.dnp3.wire.terms import Function, Indications
 from drivers.dnp3.wire.transport import segments
 from gateway.core.command import Outcome
+from tests.declared_limits import reaches
 from tests.drivers.dnp3.far import Far, Outstation, Rig, driven
 from tests.drivers.dnp3.link_frames import data_frame
 from tests.drivers.dnp3.plant import ONLINE
@@ -193,6 +194,7 @@ def test_a_flood_costs_no_memory_and_stops_no_command() -> None:
     driven(SITE, script)
 
 
+@reaches("drivers.dnp3.journal_writer.HELD_MAX")
 def test_what_finds_no_room_while_storage_is_blocked_is_asked_for_again() -> None:
     async def script(rig: Rig) -> None:
         await asyncio.sleep(1)

@@ -48,6 +48,7 @@ def test_noise_is_left_out_and_counted() -> None:
     assert one.noise_bytes == 7
 
 
+@reaches("drivers.hl7.wire.mllp.NOISE_BYTES_MAX")
 def test_who_speaks_no_mllp_is_told_from_who_does() -> None:
     one, page = session(), b"<html>"
     for _ in range(NOISE_BYTES_MAX // len(page)):

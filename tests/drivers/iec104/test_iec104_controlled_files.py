@@ -12,6 +12,7 @@ from drivers.iec104.wire.asdu import Asdu
 from drivers.iec104.wire.file_transfer import FileSender
 from drivers.iec104.wire.files import AcknowledgeQualifier, Call, Fetch
 from drivers.iec104.wire.terms import Cause, TypeId
+from tests.declared_limits import reaches
 from tests.drivers.iec104.controlled import EXPOSED, STATION, ControlledSite, Master
 from tests.drivers.iec104.test_iec104_controlled import served, spontaneous
 from tests.patience import patience
@@ -121,6 +122,7 @@ def test_a_query_log_gets_what_its_archive_has_of_a_time(tmp_path: Path) -> None
     served(tmp_path, work, exposed=exposed)
 
 
+@reaches("drivers.iec104.server_link.Iec104ServerLink.inbox_max")
 def test_a_file_of_a_client_is_confirmed_once_it_is_there(tmp_path: Path) -> None:
     folder = tmp_path / "inbox"
     folder.mkdir()

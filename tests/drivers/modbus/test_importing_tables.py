@@ -26,6 +26,7 @@ from drivers.modbus.wire.pdu import Table
 from gateway.cli.main import cli
 from gateway.config.draft import Draft
 from gateway.core.errors import ConfigError
+from tests.declared_limits import reaches
 
 
 def tags_of(text: str | bytes, **options: str) -> dict[str, dict[str, Any]]:
@@ -454,6 +455,7 @@ def test_merged_cells_of_a_workbook_and_cells_that_are_no_numbers() -> None:
 
 
 @pytest.mark.long
+@reaches("drivers.modbus.tools.importing.table.workbook._UNPACKED_MAX")
 def test_a_workbook_that_is_too_large_is_refused_before_it_is_read(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(subprocess, "run", None)  # nobody starts the process that reads workbooks
     bomb = io.BytesIO()

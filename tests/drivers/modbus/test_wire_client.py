@@ -24,6 +24,7 @@ from drivers.modbus.wire.pdu import Table
 from gateway.core.errors import LocalProtocolError, RemoteProtocolError
 from gateway.core.frames import AT_ONCE_MAX, FRAMES_MAX, WATCH_MAX_NS, FrameLog
 from gateway.core.session import Session
+from tests.declared_limits import reaches
 
 # modbus-part1.pcap of ITI/ICS-Security-Tools (Creative Commons Attribution 4.0): frame numbers, TCP payloads.
 # (frame of the request, request, frame of the answer, answer)
@@ -328,6 +329,7 @@ def test_frames_are_noted_while_somebody_looks() -> None:
     assert len(log.read(0)[0]) == 7, "its time is over"
 
 
+@reaches("gateway.core.frames.FRAMES_MAX")
 def test_frames_forgotten_are_counted() -> None:
     log = FrameLog(frame_words)
     log.watch(0, 10**18)

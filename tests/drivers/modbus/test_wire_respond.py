@@ -16,6 +16,7 @@ from drivers.modbus.wire.pdu_identity import Identity, IdentityReader, ReadDevic
 from drivers.modbus.wire.respond import Open, Responder
 from drivers.modbus.wire.server import OPEN_MAX, ServerSession
 from gateway.core.errors import LocalProtocolError, RemoteProtocolError
+from tests.declared_limits import reaches
 from tests.drivers.modbus.test_wire_pdu import EXAMPLES, example
 
 
@@ -315,6 +316,7 @@ def test_a_write_is_answered_when_its_outcome_is_known() -> None:
     assert session.to_send(0) == [mbap.encode(3, 1, b"\x97\x03")]
 
 
+@reaches("drivers.modbus.wire.server.OPEN_MAX")
 def test_open_writes_are_bounded_and_forgotten_with_the_connection() -> None:
     memory = Memory()
     memory.later = []

@@ -10,6 +10,7 @@ from drivers.opcua.wire.status_codes import StatusCode
 from drivers.opcua.wire.values import NodeId, QualifiedName
 from gateway.cli.main import cli
 from gateway.config.load import ConfigErrors
+from tests.declared_limits import reaches
 from tests.drivers.opcua.served import SITE, ServedSite, Session, point
 
 OBJECTS = NodeId(0, 85)
@@ -137,6 +138,7 @@ def test_pages_are_the_whole(site):
     assert len(found) == 9
 
 
+@reaches("drivers.opcua.browsing.CONTINUATION_POINTS_MAX")
 def test_continuation_points_are_released_limited_and_of_one_session(site):
     session, other = Session(), Session()
     first = site.browse(OBJECTS, session=session, most=1).continuation_point

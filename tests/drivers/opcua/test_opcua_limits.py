@@ -5,6 +5,7 @@ import pytest
 from drivers.opcua import structures
 from drivers.opcua.wire.status_codes import StatusCode
 from drivers.opcua.wire.values import NodeId
+from tests.declared_limits import reaches
 from tests.drivers.opcua.served import ServedSite
 from tests.drivers.opcua.test_opcua_subscribe import Client
 
@@ -35,6 +36,13 @@ def told(site, number):
 
 
 @pytest.mark.parametrize("number", REQUESTS)
+@reaches(
+    "drivers.opcua.reading.NODES_MAX",
+    "drivers.opcua.writing.NODES_MAX",
+    "drivers.opcua.browsing.NODES_MAX",
+    "drivers.opcua.methods.calling.METHODS_MAX",
+    "drivers.opcua.history.history_reading.NODES_MAX",
+)
 def test_a_request_may_be_as_long_as_it_says_and_no_longer(site, number):
     most, make = told(site, number), REQUESTS[number]
     assert most > 0

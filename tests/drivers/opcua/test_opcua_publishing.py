@@ -14,6 +14,7 @@ from drivers.opcua.subscriptions.subscription import STATUS_CHANGE
 from drivers.opcua.wire.status_codes import StatusCode
 from drivers.opcua.wire.values import BuiltInType
 from gateway.core.point import ValueType
+from tests.declared_limits import reaches
 from tests.drivers.opcua.subscribing import MS, Client, Plant
 
 FARAWAY_MS = 10**7
@@ -193,6 +194,7 @@ def test_without_a_subscription_there_is_nothing_to_wait_for():
     assert client.faults == [StatusCode.BadNoSubscription]
 
 
+@reaches("drivers.opcua.subscriptions.limits.Limits.publish_requests_max")
 def test_the_oldest_of_too_many_requests_is_refused():
     _, client, _ = subscribed(limits=Limits(publish_requests_max=3))
     client.ask(5)
@@ -239,6 +241,7 @@ def test_what_is_not_acknowledged_can_be_had_again():
     assert refusal(plant.server.republish, "mes", 99, 2) is StatusCode.BadSubscriptionIdInvalid
 
 
+@reaches("drivers.opcua.subscriptions.limits.Limits.kept_messages_max")
 def test_a_client_that_acknowledges_nothing_costs_a_limited_memory():
     plant, client, subscription = subscribed(limits=Limits(kept_messages_max=5))
     for at_ms in range(50, 2050, 100):
@@ -334,6 +337,10 @@ def test_a_closed_session_takes_its_subscriptions_along():
 # Limits
 
 
+@reaches(
+    "drivers.opcua.subscriptions.limits.Limits.subscriptions_max",
+    "drivers.opcua.subscriptions.limits.Limits.session_subscriptions_max",
+)
 def test_subscriptions_are_limited_for_each_session_and_in_all():
     plant = Plant(limits=Limits(session_subscriptions_max=2, subscriptions_max=3))
     first, second = Client(plant, "first"), Client(plant, "second")
@@ -345,6 +352,7 @@ def test_subscriptions_are_limited_for_each_session_and_in_all():
     assert len(plant.server) == 3
 
 
+@reaches("drivers.opcua.subscriptions.limits.Limits.items_max")
 def test_items_whose_clients_are_gone_give_way_and_others_do_not():
     """The session that is over first, then the client that is silent longest."""
     gone = set()
@@ -474,6 +482,10 @@ def test_ten_thousand_clients_that_vanish_leave_nothing_behind():
     assert (len(plant.server), plant.server.items, plant.server.queued) == (0, 0, 0)
 
 
+@reaches(
+    "drivers.opcua.subscriptions.limits.Limits.queue_max",
+    "drivers.opcua.subscriptions.limits.Limits.queued_max",
+)
 def test_the_queues_of_all_clients_share_a_limit():
     """However much one asks for, hundreds of others have a queue too."""
     server = Plant(limits=Limits(queue_max=100, queued_max=20_000)).server

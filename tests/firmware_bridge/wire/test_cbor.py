@@ -7,6 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from firmware_bridge.wire.cbor import DEPTH_MAX, CborError, decode, encode, pairs_of
+from tests.declared_limits import reaches
 
 BOTH_WAYS = [
     ("00", 0), ("17", 23), ("1818", 24), ("1903e8", 1000), ("1b000000e8d4a51000", 10**12),
@@ -70,6 +71,7 @@ def test_what_is_none_is_refused(octets):
         decode(bytes.fromhex(octets))
 
 
+@reaches("firmware_bridge.wire.cbor.DEPTH_MAX")
 def test_levels_have_a_limit():
     assert decode(b"\x81" * (DEPTH_MAX - 1) + b"\x00")
     for level in (b"\x81", b"\x9f", b"\xc1"):

@@ -4,6 +4,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from firmware_bridge.wire.serial_lines import LINE_BYTES, LINE_BYTES_MAX, LineReader, write_lines
+from tests.declared_limits import reaches
 
 ECHO = bytes.fromhex("0a00000600000100a1616462686f")  # version 2, write, "d": "ho"
 
@@ -59,6 +60,7 @@ def test_a_wrong_checksum_and_a_lying_length_are_no_messages():
     assert reader.spoiled == 3
 
 
+@reaches("firmware_bridge.wire.serial_lines.LINE_BYTES_MAX")
 def test_a_line_that_never_ends_is_not_kept():
     reader = LineReader()
     for _ in range(100):

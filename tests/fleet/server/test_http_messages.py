@@ -8,6 +8,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from gateway.fleet.server.http_messages import HEAD_BYTES_MAX, BadRequest, Request, RequestReader
+from tests.declared_limits import reaches
 
 POST = b"POST /v1/check-in?a=b HTTP/1.1\r\nHost: a\r\nContent-LENGTH:\t2 \r\nX: 1\r\nx: 2\r\n\r\n{}"
 
@@ -42,6 +43,7 @@ def test_whole_byte_by_byte_and_glued_are_the_same() -> None:
     ],
     ids=lambda value: str(value)[:60],
 )
+@reaches("gateway.fleet.server.http_messages.HEAD_BYTES_MAX")
 def test_what_two_readers_could_take_differently_is_refused(head: bytes, status: int) -> None:
     with pytest.raises(BadRequest) as raised:
         read(head + b"\r\n\r\n")

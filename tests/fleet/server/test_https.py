@@ -21,6 +21,7 @@ from gateway.fleet.pairing.tls import fleet_context
 from gateway.fleet.server import routes
 from gateway.fleet.server.authority import DAY_S, Authority, holder_of
 from gateway.fleet.server.https import Limits
+from tests.declared_limits import reaches
 from tests.fleet.server.servers import RunningServer, stranger_context
 from tests.patience import patience
 from tests.peers import require
@@ -198,6 +199,7 @@ def test_a_gateway_reports_only_for_itself(server: RunningServer, gateway: Locat
 
 
 @pytest.mark.long
+@reaches("gateway.fleet.server.routes.POSTS_A_SECOND_MAX")
 def test_a_gateway_that_reports_without_a_pause_is_slowed(
     server: RunningServer, gateway: Locations, monkeypatch: pytest.MonkeyPatch
 ) -> None:

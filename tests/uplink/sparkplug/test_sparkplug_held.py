@@ -7,6 +7,7 @@ import pytest
 from gateway.flow.outbox import Entry
 from gateway.uplink.sparkplug import held as module
 from gateway.uplink.sparkplug.held import HeldDeliveries
+from tests.declared_limits import reaches
 from tests.uplink.sparkplug.test_sparkplug_uplink import FakeOutbox
 
 
@@ -36,6 +37,7 @@ def test_without_a_time_everything_counts_at_once() -> None:
     assert (outbox.acknowledged, len(held)) == ([1, 2], 0)
 
 
+@reaches("gateway.uplink.sparkplug.held.HELD_MAX")
 def test_it_is_bounded_and_says_what_it_gave_up(monkeypatch: pytest.MonkeyPatch) -> None:
     outbox, held = FakeOutbox(), HeldDeliveries(10)
     monkeypatch.setattr(module, "HELD_MAX", 3)

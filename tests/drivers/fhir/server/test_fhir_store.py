@@ -13,6 +13,7 @@ from drivers.fhir.definitions.resource import write_json
 from drivers.fhir.server.queries import WrongQuery, read_query
 from drivers.fhir.server.search_parameters import PARAMETERS
 from drivers.fhir.server.store import ResourceStore
+from tests.declared_limits import reaches
 
 PATIENTS = [
     {"id": "a", "name": [{"family": "Müller", "given": ["Jörg"]}], "birthDate": "1980-05-01",
@@ -159,6 +160,7 @@ def test_versions_digits_and_what_says_nothing_new(store: ResourceStore) -> None
     assert found(store, "Observation?code=http://loinc.org|8867-4") == []
 
 
+@reaches("drivers.fhir.config.FhirSource.max_bytes")
 def test_the_oldest_go_above_the_limits(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("drivers.fhir.server.store.PRUNE_EVERY", 1)
     store = ResourceStore(tmp_path)

@@ -30,6 +30,7 @@ from gateway.uplink.sparkplug.wire.payload import (
     value_of,
 )
 from gateway.uplink.sparkplug.wire.protobuf import DEPTH_MAX, FIELDS_MAX, Malformed
+from tests.declared_limits import reaches
 from tests.uplink.sparkplug.node_peer import NodePeer, node_peer
 
 uint32 = st.integers(0, 2**32 - 1)
@@ -218,6 +219,7 @@ def test_a_malformed_payload_says_where_and_what(data: str, fault: str) -> None:
         decode_payload(bytes.fromhex(data))
 
 
+@reaches("gateway.uplink.sparkplug.wire.protobuf.DEPTH_MAX")
 def test_depth_and_number_of_fields_are_bounded() -> None:
     assert decode_payload(nested((DEPTH_MAX - 2) // 2)).metrics  # the payload, a metric, then two for each
     with pytest.raises(Malformed, match=f"{DEPTH_MAX + 1} deep, expected at most {DEPTH_MAX}"):

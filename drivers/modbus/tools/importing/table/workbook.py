@@ -21,6 +21,9 @@ from gateway.core.errors import ConfigError
 
 _ZIP: Final = b"PK\x03\x04"
 _OLE: Final = b"\xd0\xcf\x11\xe0\xa1\xb1\x1a\xe1"
+# Limit (Configuration): Unpacked size of an imported workbook.
+# Beyond: The file is refused.
+# Value: {} bytes
 _UNPACKED_MAX: Final = 64 * 1024 * 1024
 _SECONDS_MAX: Final = 60
 _CHILD: Final = "drivers.modbus.tools.importing.table.workbook_child"
