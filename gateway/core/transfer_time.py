@@ -12,7 +12,7 @@ from gateway.core.errors import RemoteProtocolError
 
 SLOWEST_BYTES_PER_S: Final = 50  # less than a line of 1,200 baud carries
 # Limit (Devices): Time by which a file, image or buffer of a board, or a file that `gateway probe` reads
-# over DNP3, may fall behind 50 bytes per second.
+# from an outstation, may fall behind 50 bytes per second.
 # Beyond: The transfer fails.
 BEHIND_S_MAX: Final = 300
 
