@@ -19,7 +19,7 @@ from gateway.config.sites import SiteRule
 from gateway.core.decoding import DECODE_ERRORS
 from gateway.core.errors import GatewayError
 from gateway.storage.sites.agreement.asking_engine import AskingEngine
-from gateway.storage.sites.ports import SiteRefused, SiteRequest
+from gateway.storage.sites.ports import SiteRefused, SiteRequest, SiteSilent
 from tests.parsers.entry import edited
 from tests.storage.sites.agreement.agents import parts_with
 from tests.storage.sites.plant import Plant
@@ -34,6 +34,13 @@ RULES = [
 AFTER_S = 0.3  # virtual time for the consequences of an input
 
 
+async def _ask(ask: Any, site: str, request: SiteRequest, **options: Any) -> Any:
+    """Refuse an unknown site, as the real lines do."""
+    if site not in SITES:
+        raise SiteSilent(f"there is no site {site}", may_have_happened=False)
+    return await ask(site, request, **options)
+
+
 class _Exchange:
     def __init__(self, data: bytes, *, is_edit: bool) -> None:
         self._is_edit = is_edit
@@ -46,6 +53,7 @@ class _Exchange:
         async with Plant(1, partial(parts_with, RULES), names=SITES) as plant:
             for site in plant.sites.values():
                 site.hear = partial(self._hear, site.hear)  # type: ignore[method-assign]  # every message passes here
+                site.ask = partial(_ask, site.ask)  # type: ignore[method-assign]  # an input can name any site
             writing = asyncio.create_task(self._write(plant))
             await self._is_over.wait()
             await asyncio.sleep(AFTER_S)

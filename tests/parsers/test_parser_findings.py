@@ -19,6 +19,7 @@ from drivers.iec104.wire.asdu import Codec
 from drivers.iec104.wire.files import Fetch
 from gateway.cluster.wire import frames
 from gateway.core.errors import RemoteProtocolError
+from gateway.fleet.errors import SourceUnavailable, UpdateRefused
 from gateway.management import wire as management
 from gateway.storage.applications.tokens import WrongToken
 from gateway.uplink.sparkplug.wire.commands import read_commands
@@ -26,7 +27,7 @@ from gateway.uplink.sparkplug.wire.payload import Metric, Payload, encode_payloa
 from tests.drivers.dnp3.outstation_site import Centre, OutstationSite
 from tests.drivers.dnp3.test_dnp3_served import served
 from tests.parsers.entry import joined
-from tests.parsers.targets import dicom, dnp3, hl7, http, payloads, sparkplug
+from tests.parsers.targets import dicom, dnp3, fleet, hl7, http, payloads, sparkplug
 
 
 def test_a_cluster_frame_with_invalid_utf8_is_a_protocol_error() -> None:
@@ -113,3 +114,13 @@ def test_dnp3_objects_with_fewer_columns_than_fields_are_described() -> None:
     assert "g120v3" in describe_fragment(
         bytes.fromhex("c083800078035b011b000164656c617900000000070000000100ffffffffffffffffdf0000778e000000")
     )
+
+
+def test_deeply_nested_json_from_a_fleet_server_is_refused() -> None:
+    nested = b"[" * 4000 + b"]" * 4000
+    with pytest.raises(SourceUnavailable):
+        fleet.orders(b'{"unknown":%s}' % nested)
+    with pytest.raises(UpdateRefused):
+        fleet.recipe(b'{"unknown":%s}' % nested)
+    with pytest.raises(UpdateRefused):
+        fleet.tree.Tree.from_listing(b'[["a","",0,false,"b",%s]]' % nested)

@@ -13,6 +13,7 @@ from typing import Final
 import msgspec
 
 from gateway.core.clock import Clock
+from gateway.core.decoding import DECODE_ERRORS
 from gateway.fleet.agent.web import Downloader, Reply, Sink, WebClient
 from gateway.fleet.errors import FleetError, NotPublished, SourceUnavailable
 from gateway.fleet.identity import Identity
@@ -109,7 +110,7 @@ class Upstream:
             raise SourceUnavailable(f"{self._identity.url}: {_refusal(reply)}")
         try:
             return msgspec.json.decode(reply.body, type=Orders)
-        except (msgspec.DecodeError, UnicodeError) as error:
+        except DECODE_ERRORS as error:
             raise SourceUnavailable(
                 f"{self._identity.url}: found no orders in its answer: {error}"
             ) from error

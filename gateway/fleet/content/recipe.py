@@ -9,6 +9,7 @@ from typing import Annotated, Final, TypeAlias
 import msgspec
 import zstandard
 
+from gateway.core.decoding import DECODE_ERRORS
 from gateway.fleet.content.pieces import PIECE_BYTES, read_pieces
 from gateway.fleet.content.tree import LISTING_BYTES_MAX, Entry, Tree
 from gateway.fleet.errors import UpdateRefused
@@ -90,7 +91,7 @@ def read_recipe(source: Source, piece: Piece) -> Recipe:
     text = _decompress(source, (piece,), b"", RECIPE_BYTES_MAX)
     try:
         return msgspec.json.decode(text, type=Recipe)
-    except (msgspec.DecodeError, UnicodeDecodeError) as error:
+    except DECODE_ERRORS as error:
         raise UpdateRefused(f"{piece.path} is no recipe that this release can read: {error}") from error
 
 

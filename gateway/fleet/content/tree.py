@@ -12,6 +12,7 @@ from typing import Final, NoReturn
 
 import msgspec
 
+from gateway.core.decoding import DECODE_ERRORS
 from gateway.fleet.errors import UpdateRefused
 from gateway.fleet.manifest import Count
 
@@ -68,7 +69,7 @@ class Tree:
         """The reverse of `listing`."""
         try:
             return cls(msgspec.json.decode(listing, type=list[Entry]))
-        except (msgspec.DecodeError, UnicodeDecodeError) as error:
+        except DECODE_ERRORS as error:
             raise UpdateRefused(f"the list of files cannot be read: {error}") from error
 
     def listing(self) -> bytes:
