@@ -113,6 +113,7 @@ class CanDriver(DeviceCommands[Writable, None]):
         )
         self.execute: Final = commands.execute
         self.value_objection: Final = commands.value_objection
+        self.written_value: Final = commands.written_value
         self._command_levels: Final = commands.levels
 
     def report_faults_to(self, alarms: ReportedAlarms) -> None:
@@ -365,6 +366,10 @@ class CanDriver(DeviceCommands[Writable, None]):
     def objection(self, target: Writable, value: Value) -> str:
         """As `DeviceCommands.objection`."""
         return target.protocol.objection(target.device, target.tag, value)
+
+    def rounded(self, target: Writable, value: Value) -> Value:
+        """As `DeviceCommands.rounded`."""
+        return target.rounded(value)
 
     def waits(self, target: Writable) -> bool:
         """As `DeviceCommands.waits`."""

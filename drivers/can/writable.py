@@ -40,6 +40,14 @@ class Writable(msgspec.Struct, frozen=True, eq=False):
             return round(Fraction(value - offset, scale)) * scale + offset  # a float would round 64 bits
         return round((value - offset) / scale) * scale + offset
 
+    def rounded(self, value: Value) -> Value:
+        """Like `as_sent`, but in decimal arithmetic, as the signal is encoded: three steps of 0.1 are 0.3."""
+        if not self.steps[0] or isinstance(value, bool) or not isinstance(value, int | float):
+            return value
+        scale, offset, exact = (Fraction(str(number)) for number in (*self.steps, value))
+        result = round((exact - offset) / scale) * scale + offset
+        return int(result) if result.denominator == 1 else float(result)
+
 
 def _steps_of(database: Database, tag: TagSpec) -> tuple[float, float]:
     """Scale and offset of the signal that has a value; a scale of 0 where nobody says it."""

@@ -10,7 +10,7 @@ from typing import Final, NamedTuple, TypeAlias
 
 import msgspec
 
-from drivers.dnp3.control import CAUSES, NATIVE, REFUSALS, Output, control_of
+from drivers.dnp3.control import CAUSES, NATIVE, REFUSALS, Output, control_of, output_value
 from drivers.dnp3.intake import Intake
 from drivers.dnp3.place import FAMILIES
 from drivers.dnp3.refusals import control_refused, status_way_out
@@ -108,6 +108,10 @@ class OutstationCommands(DeviceCommands[Target, _Asked]):
         except ValueError as error:
             return str(error)
         return ""
+
+    def rounded(self, target: Target, value: Value) -> Value:
+        """As `DeviceCommands.rounded`."""
+        return output_value(target.output, value)
 
     def needs_selection(self, target: Target) -> bool:
         """As the configuration says."""

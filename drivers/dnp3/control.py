@@ -15,7 +15,7 @@ from drivers.dnp3.wire.terms import Operation, Status, TripClose
 from gateway.core.command import Outcome, RefusalCause
 from gateway.core.figures import range_text
 from gateway.core.point import Value
-from gateway.core.single import as_singles
+from gateway.core.single import as_singles, shortest_singles
 
 _SINGLE_VARIATION: Final = 3
 _WHOLE_MAX: Final = {1: (1 << 31) - 1, 2: (1 << 15) - 1}  # of variations 1 and 2 of group 41
@@ -70,6 +70,13 @@ def control_of(output: Output, value: Value) -> Objects:
     if value != round(value) or not -limit - 1 <= value <= limit:
         raise ValueError(f"found {value!r}, expected a whole number from {-limit - 1} to {limit}")
     return analog_output(output.index, round(value), output.variation)
+
+
+def output_value(output: Output, value: Value) -> Value:
+    """Return `value` as the output's variation holds it."""
+    if isinstance(value, float) and output.variation == _SINGLE_VARIATION:
+        return shortest_singles(as_singles([value]))[0]
+    return value
 
 
 NATIVE: Final = "dnp3 "  # in front of a status in `CommandResult.native`

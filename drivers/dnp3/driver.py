@@ -76,7 +76,9 @@ class Dnp3Driver:
         self._commands, executor = make_commands(self)
         self._executor: Final = executor
         self.execute: Final = executor.execute
+        self._addressed_before = 0  # valid frames of earlier connections
         self.value_objection: Final = executor.value_objection
+        self.written_value: Final = executor.written_value
         self.select: Final = executor.select
         self.cancel: Final = executor.cancel
         self._renewals: Final = make_renewals(self)
@@ -133,6 +135,8 @@ class Dnp3Driver:
             self.devices.values(),
             points_read=self.points_read,
         )
+        if (load := self.endpoint.load()) is not None:
+            report = msgspec.structs.replace(report, listener=load)
         if not report.is_up or now_ns < self._grace_ns or self._delivers():
             return report
         fault = next((health.reason for health in self.devices.values() if health.reason), "")
@@ -187,6 +191,7 @@ class Dnp3Driver:
 
     def link_up(self) -> None:
         """Every outstation is asked for everything."""
+        self._addressed_before = self.session.addressed
         now_ns = self._opened_ns = self._clock.monotonic_ns()
         self.session.connected(now_ns)
         self._writer.connected(now_ns)
@@ -219,6 +224,10 @@ class Dnp3Driver:
         for told in answers:
             self._answer(self._remotes[told.session], told, now_ns)  # type: ignore[index]  # as above
         self._set_alarm()
+
+    def link_is_valid(self) -> bool:
+        """Return whether a frame of a configured outstation has arrived on this connection."""
+        return self.session.addressed > self._addressed_before
 
     def link_closing(self) -> None:
         """Nothing is said last: outstations keep what was not confirmed."""

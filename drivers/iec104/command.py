@@ -27,7 +27,7 @@ from gateway.core.clock import UNSYNCHRONISED, Clock
 from gateway.core.command import Command, CommandResult, Outcome, RefusalCause
 from gateway.core.figures import range_text
 from gateway.core.point import Value
-from gateway.core.single import as_singles
+from gateway.core.single import as_singles, shortest_singles
 
 COMMANDS, SELECTIONS = command_bounds("iec104", "stations")
 
@@ -102,6 +102,17 @@ def elements(target: Target, value: Value, *, select: bool) -> tuple[Any, ...]:
     if family == "float":
         made = as_singles([made])[0]  # as the answer will repeat it
     return made, target.qualifier | (e.SELECT if select else 0)
+
+
+def set_point_value(target: Target, value: Value) -> Value:
+    """Return `value` as the command's type holds it. Raises ValueError if it cannot be written."""
+    family = COMMAND_OF[target.type_id].name
+    if family in _STATES:
+        return value
+    raw: float = elements(target, value, select=False)[0]
+    if family == "normalized":
+        return raw / e.NORMALIZED_UNIT
+    return shortest_singles([raw])[0] if family == "float" else raw
 
 
 class _Pending:
@@ -197,6 +208,10 @@ class StationCommands(DeviceCommands[Target, bool]):
         except ValueError as error:
             return str(error)
         return ""
+
+    def rounded(self, target: Target, value: Value) -> Value:
+        """As `DeviceCommands.rounded`."""
+        return set_point_value(target, value)
 
     def waits(self, target: Target) -> bool:
         """Set-points do."""

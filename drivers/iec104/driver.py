@@ -87,6 +87,7 @@ class Iec104Driver:
         self._executor: Final = executor
         self.execute: Final = executor.execute
         self.value_objection: Final = executor.value_objection
+        self.written_value: Final = executor.written_value
         self.select: Final = executor.select
         self.cancel: Final = executor.cancel
         self._sink: Final = sink

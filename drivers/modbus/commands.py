@@ -13,10 +13,11 @@ from drivers.modbus.write import BitWrite, Step, Steps, WriteTarget
 from gateway.aio.endpoint import Endpoint
 from gateway.core.clock import Clock
 from gateway.core.command import Command, CommandResult, Outcome, RefusalCause
+from gateway.core.point import Value
 
 
 class Commands:
-    """A `CommandTarget` and `JudgingTarget`."""
+    """A `CommandTarget`, `JudgingTarget` and `RoundingTarget`."""
 
     def __init__(
         self,
@@ -71,6 +72,11 @@ class Commands:
         except ValueError as error:
             return str(error)
         return ""
+
+    def written_value(self, device: str, tag: str, value: Value) -> Value:
+        """As `RoundingTarget.written_value`. A scale factor in the device is only read before a write."""
+        target = self._targets.get((device, tag))
+        return None if target is None or target.by_power is not None else target.decode(target.encode(value))
 
     async def _ask(self, step: Step) -> Reply:
         if self._queue.link is Link.LOST:

@@ -119,6 +119,7 @@ class ModbusDriver:
         )
         self.execute: Final = commands.execute
         self.value_objection: Final = commands.value_objection
+        self.written_value: Final = commands.written_value
         self._parallelism: Final = (
             AutomaticParallelism(
                 name,

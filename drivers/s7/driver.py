@@ -31,6 +31,7 @@ from gateway.core.errors import LinkError
 from gateway.core.limit import judged
 from gateway.core.point import Layout, Value
 from gateway.core.ports import Sink
+from gateway.core.single import as_singles, shortest_singles
 from gateway.core.wire_counts import WireCounts
 
 COMMANDS, SELECTIONS = command_bounds("s7", "controllers")
@@ -78,6 +79,7 @@ class S7Driver(DeviceCommands[Target, None]):
             commands.levels,
             commands.value_objection,
         )
+        self.written_value = commands.written_value
         self.read_now = self._polling.read_now
 
     async def run(self) -> None:
@@ -185,6 +187,12 @@ class S7Driver(DeviceCommands[Target, None]):
         except ValueError as error:
             return str(error)
         return ""
+
+    def rounded(self, target: Target, value: Value) -> Value:
+        """As `DeviceCommands.rounded`."""
+        if isinstance(value, float) and target.variable.code == "f":
+            return shortest_singles(as_singles([value]))[0]
+        return value
 
     def waits(self, target: Target) -> bool:
         """As `DeviceCommands.waits`."""

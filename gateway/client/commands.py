@@ -80,6 +80,10 @@ class DeviceCommands(Generic[TargetT, SelectionT]):
         """Somebody gives a selection up: tell the device, where its protocol can."""
         self.forget(target, selection)
 
+    def rounded(self, target: TargetT, value: Value) -> Value:  # noqa: ARG002 - as above
+        """Return `value` rounded to the steps of the target. The default is for targets without steps."""
+        return value
+
     def read_back(self, target: TargetT, value: Value) -> ReadBack | None:  # noqa: ARG002 - as above
         """Where it shows that the command was carried out; None where the confirmation is enough."""
         return None
@@ -136,6 +140,11 @@ class CommandExecutor(Generic[TargetT, SelectionT]):
         """As `JudgingTarget.value_objection`."""
         target = self._targets.get((command.device, command.tag))
         return "" if target is None else self._commands.objection(target, command.value)
+
+    def written_value(self, device: str, tag: str, value: Value) -> Value:
+        """As `RoundingTarget.written_value`."""
+        target = self._targets.get((device, tag))
+        return None if target is None else self._commands.rounded(target, value)
 
     async def execute(self, command: Command, on_sent: Callable[[], None]) -> CommandResult:
         """As `CommandTarget.execute`; with a selection that went before only the operate is sent."""

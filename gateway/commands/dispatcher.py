@@ -12,6 +12,7 @@ from gateway.aio.eager import begun
 from gateway.api.source import CommandCounts
 from gateway.commands.callers import Callers
 from gateway.config.site import CommandRule, Site
+from gateway.core.abilities import implements
 from gateway.core.bounded import Bound, Level
 from gateway.core.clock import Clock
 from gateway.core.command import Command, CommandResult, Outcome
@@ -19,7 +20,7 @@ from gateway.core.errors import Problem
 from gateway.core.metrics import Family, Sample
 from gateway.core.point import Layout, Value
 from gateway.core.poison import PoisonInput, isolated
-from gateway.core.ports import CommandTarget
+from gateway.core.ports import CommandTarget, RoundingTarget
 from gateway.core.role import Role
 from gateway.core.service import Part
 from gateway.core.tasks import Launch
@@ -174,6 +175,16 @@ class CommandDispatcher(Part):
     def objection(self, said: ParsedCommand, *, issuer: str) -> str:
         """Why a command would be refused now; empty where it would not."""
         return self._gatekeeper.objection(said, issuer=issuer)
+
+    def written_value(self, device: str, tag: str, value: Value) -> Value:
+        """Return `value` as the driver would round it; None if that is unknown or it cannot be written."""
+        target = self._target_of(device)
+        if not implements(target, RoundingTarget):
+            return None
+        try:
+            return target.written_value(device, tag, value)
+        except (ArithmeticError, ValueError):  # the command itself is refused with the reason
+            return None
 
     def offline_reason(self, device: str) -> str:
         """Why a device cannot be written to now; empty while it can."""

@@ -171,6 +171,18 @@ class JudgingTarget(Protocol):
 
 
 @runtime_checkable
+class RoundingTarget(Protocol):
+    """A driver that knows, without asking the device, how it rounds the values that it writes."""
+
+    def written_value(self, device: str, tag: str, value: Value) -> Value:
+        """Return what the device would get, in the unit of `value`; None if that is not known in advance.
+
+        May raise `ValueError` for a value that cannot be written.
+        """
+        ...
+
+
+@runtime_checkable
 class SelectTarget(Protocol):
     """A driver whose devices select a point before they operate it."""
 

@@ -13,7 +13,7 @@ from gateway.core.abilities import implements
 from gateway.core.batch import Batch
 from gateway.core.command import Command, CommandResult, Outcome, RefusalCause
 from gateway.core.point import Layout, Point, Value, ValueType
-from gateway.core.ports import CommandTarget, JudgingTarget, SelectTarget
+from gateway.core.ports import CommandTarget, JudgingTarget, RoundingTarget, SelectTarget
 from gateway.core.quality import BAD, INVALID, NOT_YET_READ, OUT_OF_RANGE, OVERFLOW, UNCERTAIN, Quality, worst
 from gateway.translate.expression import NAMES, Expression, compile_block
 
@@ -277,6 +277,24 @@ class ScaledTarget:
         if not reason or turned is command:
             return reason
         return f"found {command.value!r}, which is {turned.value!r} for the device: {reason}"
+
+    def written_value(self, device: str, tag: str, value: Value) -> Value:
+        """As `RoundingTarget.written_value`, in the unit of the command."""
+        if not implements(self._target, RoundingTarget):
+            return None
+        write, shown = self._writes.get(f"{device}/{tag}"), self._tags.get(f"{device}/{tag}")
+        if write is None:
+            return self._target.written_value(device, tag, value)
+        written = self._target.written_value(device, tag, write(value))
+        if written is None or shown is None or shown.has_memory:
+            return None
+        result = shown.result(written, 0)[0]
+        is_noise = (
+            isinstance(result, float)
+            and isinstance(value, float)
+            and math.isclose(result, value, rel_tol=1e-14)
+        )
+        return value if is_noise else result
 
     async def select(self, command: Command) -> CommandResult:
         """As `SelectTarget.select`; of a driver that cannot, the checks before it are all there is."""

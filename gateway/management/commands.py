@@ -58,6 +58,18 @@ class CommandView(msgspec.Struct, frozen=True, kw_only=True):
     value: Any = None  # that was read back
 
 
+class PreviewQuery(msgspec.Struct, frozen=True, kw_only=True):
+    """The value that a command would have."""
+
+    value: str  # as JSON, such as 12.34
+
+
+class CommandPreview(msgspec.Struct, frozen=True, kw_only=True):
+    """What a command would write."""
+
+    value: Any  # rounded to the device's step; null if that is not known in advance, or the value is invalid
+
+
 class CommandRefused(ProblemDetails, frozen=True, kw_only=True, omit_defaults=True):
     """A command that was not carried out, or of which nobody knows: also with what `CommandView` has."""
 
@@ -87,6 +99,14 @@ class ManualCommands:
                 body=Setting,
                 gives=CommandView,
                 refuses_with=CommandRefused,
+            ),
+            Route(
+                method="GET",
+                path="/commands/{device}/{tag}/preview",
+                handle=self._preview,
+                summary="The value that a command would write after rounding. Nothing is sent to the device.",
+                query=PreviewQuery,
+                gives=CommandPreview,
             ),
             Route(
                 method="GET",
@@ -135,6 +155,17 @@ class ManualCommands:
             return answer(_view(result), code)
         is_of_value = result.cause is RefusalCause.VALUE or isinstance(said, Refusal)
         return _refused(result, code, value=asked.value if is_of_value else msgspec.UNSET)
+
+    async def _preview(self, request: Request) -> Answer:
+        device, tag = request.variables["device"], request.variables["tag"]
+        point = self._image().point(device, tag)
+        if point is None:
+            raise Refused(404, f"there is no tag {device}/{tag}")
+        parsed = parse_command(point, b'{"v":%b}' % request.fields(PreviewQuery).value.encode())
+        written = (
+            None if isinstance(parsed, Refusal) else self._commands.written_value(device, tag, parsed.value)
+        )
+        return answer(CommandPreview(value=plain_value(written)))
 
     async def _show(self, request: Request) -> Answer:
         identity, issuer = request.variables["id"], request.caller.issuer

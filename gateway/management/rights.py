@@ -54,6 +54,7 @@ RIGHTS: Final[dict[str, Role | None]] = {
     "PUT /interventions/{device}/{tag}": _OPERATOR,
     "DELETE /interventions/{device}/{tag}": _OPERATOR,
     "POST /commands/{device}/{tag}": _VIEWER,  # as the tag says: else an operator
+    "GET /commands/{device}/{tag}/preview": _VIEWER,
     "GET /commands/{id}": _VIEWER,  # one's own
     "GET /changes": _VIEWER,
     "GET /links": _VIEWER,

@@ -37,6 +37,7 @@ def console(plant: Plant, tmp_path_factory: pytest.TempPathFactory) -> Iterator[
         config["journal"] = {"history": {"keep": "1d", "max": "100MB"}}
         config["devices"]["oven"]["tags"] |= {
             "bar": {"at": "hr:120", "type": "float32", "unit": "bar", "deadband": 1, "write": {"min": 0}},
+            "step": {"at": "hr:124", "type": "uint16", "scale": 0.5, "write": {"min": 0}},
             "big": {"at": "hr:122", "type": "uint32", "write": {"min": 1000001, "max": 1234567}},
         }
 
@@ -107,6 +108,25 @@ def test_a_low_tone_says_that_the_session_has_ended(open_page: Callable[..., Any
     page.clock.fast_forward(31_000)
     hear(page, 330)
     page.wait_for_selector("dialog.locked >> text=New alarms cannot sound")
+
+
+def test_the_dialog_confirms_the_rounded_value(open_page: Callable[..., Any], plant: Plant) -> None:
+    page = open_page("otto", "tags/oven/step")
+    page.set_default_timeout(WITHIN_MS)
+    page.wait_for_selector("#clock:has-text(':')")
+    page.click("[data-opens=write]")
+    previews: list[Any] = []
+    page.route("**/preview?*", lambda route, _request: previews.append(route))
+    page.fill("#write [name=value]", "12.4")
+    page.keyboard.press("Enter")  # before the step is known: this confirms 12.4, so nothing may be written
+    until(lambda: page.evaluate("1") and previews, "the request for a preview")
+    previews[0].continue_()
+    page.wait_for_selector("#write button.main:text-is('Set to 12.5'):enabled")
+    assert "→ 12.5 (12.4 is rounded to the device's step)" in page.text_content("#write .says")
+    assert page.locator("#write li").count() == 0
+    page.click("#write button.main")
+    page.wait_for_selector("#now .value:text-is('12.5')")
+    assert plant.setpoints[1, 124] == 25
 
 
 def test_the_dialog_shows_the_exact_value_and_limits(open_page: Callable[..., Any], console: Console) -> None:

@@ -127,6 +127,7 @@ class OpcUaClient(DeviceCommands[Item, None]):
         )
         self.execute: Final = commands.execute
         self.value_objection: Final = commands.value_objection
+        self.written_value: Final = commands.written_value
         self.levels: Final[Callable[[], tuple[Level, ...]]] = commands.levels
 
     def store_in(self, state: Path) -> None:

@@ -13,7 +13,7 @@ const tag = document.getElementById("now");
 const path = tag.dataset.name.split("/").map(encodeURIComponent).join("/");
 const format = formatOf(tag);
 const unit = tag.dataset.unit ? ` ${tag.dataset.unit}` : "";
-// The dialog never rounds: it confirms exactly the number that is sent.
+// The dialog shows every digit: it confirms exactly the number that is written.
 const textOf = (value) => valueText(value, { labels: format.labels }) + unit;
 
 const chart = document.getElementById("trend");
@@ -38,6 +38,9 @@ if (writing) {
   const [says, steps, meanwhile] = [".says", ".steps", ".meanwhile"].map((name) => writing.querySelector(name));
   let was;
   let isUnderWay = false;
+  const isTyped = form.querySelector("input[type=number]") !== null;
+  let preview = {}; // `written` is what the device gets for `value`: undefined until the gateway answers, null if unknown
+  let submitted; // a value for which Enter was pressed before its preview arrived
 
   /** What is to be written; undefined while there is nothing. */
   const wanted = () => {
@@ -49,12 +52,32 @@ if (writing) {
     return text;
   };
 
+  /** Ask the gateway how the driver rounds a value. */
+  const requestPreview = async (value) => {
+    const request = (preview = { value });
+    const query = new URLSearchParams({ value });
+    request.written = await api("GET", `commands/${path}/preview?${query}`).then((found) => found.value, () => null);
+    if (request !== preview) return;
+    judge();
+    // An early confirmation counts only if the number on the button was the right one.
+    const isConfirmed = submitted === value && textOf(request.written ?? value) === textOf(value);
+    submitted = undefined;
+    if (isConfirmed && writing.open && wanted() === value && !confirm.disabled) send();
+  };
+
   const judge = () => {
     const value = wanted();
-    const isNumber = typeof value !== "number" || Number.isFinite(value);
-    confirm.disabled = value === undefined || !isNumber || isUnderWay || !form.checkValidity();
-    confirm.textContent = value === undefined || !isNumber ? "Set" : `Set to ${textOf(value)}`;
-    says.textContent = value === undefined || !isNumber ? "" : `${textOf(was)} → ${textOf(value)}`;
+    const hasValue = value !== undefined && (typeof value !== "number" || Number.isFinite(value));
+    const isValid = hasValue && form.checkValidity();
+    if (isTyped && isValid && preview.value !== value) requestPreview(value);
+    const written = isTyped && isValid ? preview.written : value;
+    const text = hasValue ? textOf(written ?? value) : "";
+    let note = "";
+    if (written === null) note = " (may be rounded to the device's step)";
+    else if (hasValue && text !== textOf(value)) note = ` (${textOf(value)} is rounded to the device's step)`;
+    confirm.disabled = !isValid || isUnderWay;
+    confirm.textContent = hasValue ? `Set to ${text}` : "Set";
+    says.textContent = hasValue ? `${textOf(was)} → ${text}${note}` : "";
   };
 
   const look = () => {
@@ -76,6 +99,7 @@ if (writing) {
 
   const send = async () => {
     const value = wanted();
+    const written = isTyped ? preview.written ?? value : value;
     const id = `web-${crypto.getRandomValues(new Uint32Array(3)).join("-")}`;
     isUnderWay = true;
     steps.replaceChildren();
@@ -95,7 +119,7 @@ if (writing) {
     isUnderWay = false;
     was = valueAt(tag)?.value;
     if (outcome === "verified" || outcome === "sent") {
-      was = value;
+      was = written;
       form.reset(); // the same button does not write it twice
     }
     judge();
@@ -105,13 +129,20 @@ if (writing) {
   writing.addEventListener("opened", () => {
     was = valueAt(tag)?.value;
     meanwhile.hidden = true;
+    preview = {};
+    submitted = undefined;
     steps.replaceChildren();
     requestAnimationFrame(judge);
   });
-  form.addEventListener("input", judge);
+  form.addEventListener("input", () => {
+    submitted = undefined;
+    judge();
+  });
   form.addEventListener("submit", (event) => {
     event.preventDefault();
-    if (!confirm.disabled) send();
+    if (confirm.disabled) return;
+    if (isTyped && preview.written === undefined) submitted = wanted();
+    else send();
   });
   onLive(look);
 }
