@@ -30,7 +30,7 @@ def command(gateway: Gateway, *arguments: str) -> str:
 
 
 def listed(gateway: Gateway) -> dict[str, int]:
-    return {view["topic"]: view["messages"] for view in gateway.get("/v1/uplinks/refused").json()["topics"]}
+    return {view["topic"]: view["messages"] for view in gateway.get("/v1/uplinks/refused").json["topics"]}
 
 
 @pytest.mark.interop
@@ -55,14 +55,14 @@ def test_refused_messages_survive_a_kill_and_can_be_resent_or_discarded(
         after = listed(gateway)
         assert all(after[topic] >= count for topic, count in before.items())
         assert "not authorized" in command(gateway, "refused")
-        until(lambda: "plant/d1" in str(gateway.get("/healthz").json()["warnings"]), "a warning")
+        until(lambda: "plant/d1" in str(gateway.get("/healthz").json["warnings"]), "a warning")
         assert f"discarded {after['plant/d2']} " in command(
             gateway, "discard", "broker", "plant/d2", "--why", "x"
         )
         command(gateway, "resend", "broker", "plant/d1", "--to", "allowed")
         until(lambda: len(listener.on("allowed")) == after["plant/d1"], "the stored messages")
         until(lambda: not listed(gateway), "an empty list")
-        until(lambda: "refused" not in json.dumps(gateway.get("/healthz").json()), "no warning")
+        until(lambda: "refused" not in json.dumps(gateway.get("/healthz").json), "no warning")
         assert [(line["did"], line["outcome"]) for line in gateway.audit("uplinks")] == [
             (action, outcome) for action in ("discard", "resend") for outcome in ("asked", "done")
         ]

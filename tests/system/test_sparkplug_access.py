@@ -39,14 +39,14 @@ def test_a_wrong_acl_keeps_the_backlog_and_a_write_only_acl_delivers_it(
         background.at_end.append(listener.close)
         gateway = make_gateway(site(plant, broker.port, username="node"))
         gateway.start()
-        until(lambda: "refuses spBv1.0/north/NDEATH/gw" in gateway.get("/healthz").text, "a finding")
-        (uplink,) = gateway.get("/v1/status").json()["uplinks"]
-        assert uplink["acknowledged"] == 0
+        until(lambda: "refuses spBv1.0/north/NDEATH/gw" in str(gateway.get("/healthz").json), "a finding")
+        (uplink,) = gateway.get("/v1/status").json["uplinks"]
+        assert uplink["acknowledged_total"] == 0
         rules.write_text(READ_ALL + COMMANDS + WRITE)
         os.kill(broker.pid, signal.SIGHUP)
         until(lambda: len(listener.on("spBv1.0/north/DDATA/gw/d1")) > 20, "the backlog")
-        until(lambda: "uplink" not in gateway.get("/healthz").text, "no finding")
-        assert "delivery is not verified" in gateway.get("/v1/status").text
+        until(lambda: "uplink" not in str(gateway.get("/healthz").json), "no finding")
+        assert "delivery is not verified" in str(gateway.get("/v1/status").json)
         kinds = [topic.split("/")[2] for topic, _, _ in listener.heard]
         assert kinds[: kinds.index("DDATA")][-3:] == ["NDEATH", "NBIRTH", "DBIRTH"]
         assert kinds.count("NDEATH") == 1
