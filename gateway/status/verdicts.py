@@ -11,11 +11,8 @@ from gateway.aio.crashes import CrashLoop
 from gateway.core.clock import NS_PER_S
 from gateway.core.components import Component, ComponentState
 from gateway.core.figures import count, duration
+from gateway.core.fullness import Fullness
 
-DEDICATED_MAX: Final = 2
-"""A listener for one client, or for a redundant pair, is meant to be occupied."""
-TURNED_AWAY_NS: Final = 30 * NS_PER_S
-"""A listener counts as full for this long after it last turned a connection away."""
 LATE_NS: Final = 120 * NS_PER_S
 """A component falls behind if its oldest pending work has this age, and its backlog is growing."""
 TREND_NS: Final = 60 * NS_PER_S
@@ -92,8 +89,7 @@ class Tracker:
         self._waiting_ns: int | None = None  # since when it has had pending work, or has been starting
         self._resumed_ns: int | None = None  # when it first came back from an outage without progress since
         self._backlog: Final = _Backlog()
-        self._turned_away = 0
-        self._full_until_ns = 0
+        self._fullness: Final = Fullness()
         self._failure: Component | None = None  # its last report of a failure, until it recovers
 
     def observe(self, facts: Component, now_ns: int) -> None:
@@ -112,9 +108,7 @@ class Tracker:
         if not is_starting:
             self._failure = facts if facts.state.is_finding else None
         if facts.listener is not None:
-            if facts.listener.turned_away > self._turned_away:
-                self._full_until_ns = now_ns + TURNED_AWAY_NS
-            self._turned_away = facts.listener.turned_away
+            self._fullness.observe(facts.listener, now_ns)
 
     def judge(
         self, facts: Component, now_ns: int, *, crashes: Sequence[CrashLoop], waiting_for: str = ""
@@ -148,7 +142,7 @@ class Tracker:
                 f"it falls behind: work arrives faster than it completes (pending {facts.unit}:"
                 f" {count(facts.pending)}, the oldest for {duration(facts.pending_age_ns / 1e9)})"
             )
-        if full := self._full_reason(facts, now_ns):
+        if facts.listener is not None and (full := self._fullness.reason(facts.listener, now_ns)):
             problems.append(full)
         before = self.verdict
         return Verdict(
@@ -168,14 +162,3 @@ class Tracker:
     def _may_resume(self) -> bool:
         """Return whether it gets the full time again after an outage. Flapping must not hide a stall."""
         return self._resumed_ns is None or (self._progress_ns or 0) > self._resumed_ns
-
-    def _full_reason(self, facts: Component, now_ns: int) -> str:
-        load = facts.listener
-        if load is None:
-            return ""
-        usage = f"{load.connections} of {load.limit} connections"
-        if now_ns < self._full_until_ns:
-            return f"the listener is full and turns connections away ({usage})"
-        if load.connections >= load.limit > DEDICATED_MAX:
-            return f"the listener is full ({usage})"
-        return ""

@@ -146,7 +146,7 @@ class StorageProcess:
                         offer.objects.join(self._record(settings))
                         gc.collect()
                         gc.freeze()
-                        await self._tell(settings, copy, health, offer, http)
+                        await self._tell(settings, copy, health, offer, (server, http))
                 finally:
                     within_s = CALLS_S if self._drain.is_on and not self._is_stopping else STOP_S
                     await asyncio.gather(server.stop(within_s), http.stop())
@@ -250,11 +250,13 @@ class StorageProcess:
         copy: StoreCopy,
         health: HealthService,
         offer: OfferedServices,
-        http: HttpServer,
+        servers: tuple[RpcServer, HttpServer],
     ) -> None:
         """The gateway, how it is: until something is to be otherwise."""
         looked_s, unsuited = asyncio.get_running_loop().time(), ""
+        server, http = servers
         while not self._changed.is_set():
+            loads = {"grpc": await server.sweep(), "http": http.load()}
             info = self._tls.info
             self._state = StorageState(
                 self._state.address,
@@ -266,7 +268,7 @@ class StorageProcess:
                 objects=offer.objects.status(),
                 applications=offer.applications.status(),
                 sites=SitesState() if offer.sites is None else offer.sites.status(),
-                listeners={} if (load := http.load()) is None else {"http": load},
+                listeners={name: load for name, load in loads.items() if load is not None},
                 crashes=tuple([loop.reason for loop in self._crashes.loops()]),
             )
             self._gateway.tell(self._state)

@@ -9,16 +9,17 @@ from collections.abc import AsyncIterator, Callable, Sequence
 from functools import partial
 from types import MappingProxyType
 from typing import Any, Final
-from urllib.parse import unquote
 
 import grpc
 from google.protobuf.descriptor import Descriptor, ServiceDescriptor
 from grpc_reflection.v1alpha import reflection, reflection_pb2
 
+from gateway.aio.grpc_connections import GrpcConnections, peer_address
 from gateway.core.admission import ConnectionTable, Phase
+from gateway.core.components import ListenerLoad
 from gateway.core.errors import GatewayError
 from gateway.core.peer_log import PeerLog
-from gateway.storage.calls import Call, Context, Judge, RpcService, handler_of, method_handler
+from gateway.storage.calls import Application, Call, Context, Judge, RpcService, handler_of, method_handler
 from gateway.storage.errors import Failure
 from gateway.storage.generated.error_pb2 import REASON_FULL
 from gateway.storage.limits import MESSAGE_BYTES_MAX
@@ -27,14 +28,18 @@ from gateway.storage.parsing import Authenticate, RequestParser, refuse_large
 _log = logging.getLogger("gateway.storage")
 
 REFLECTION: Final = ("grpc.reflection.v1.ServerReflection", "grpc.reflection.v1alpha.ServerReflection")
-CALLS_MAX: Final = 4000  # at a time, watches too: more are refused with RESOURCE_EXHAUSTED
+# Limit (Storage platform): gRPC calls in progress, including watches.
+# Beyond: `RESOURCE_EXHAUSTED`.
+CALLS_MAX: Final = 4000
 # Limit (Storage platform): gRPC calls in progress that need no token: health, reflection and `GetToken`.
 # Beyond: `RESOURCE_EXHAUSTED`.
 OPEN_CALLS_MAX: Final = 1000
 # Limit (Storage platform): gRPC calls in progress that need no token, from one address.
 # Beyond: `RESOURCE_EXHAUSTED`.
 PEER_OPEN_CALLS_MAX: Final = 250
-CONNECTIONS_MAX: Final = 8192  # half of the service's file descriptors; gRPC refuses further ones
+# Limit (Storage platform): gRPC connections. The listener is full at seven eighths of this.
+# Beyond: New ones are refused. A full listener closes those that never made a valid call, every 2 s.
+CONNECTIONS_MAX: Final = 8192  # half of the service's file descriptors
 STOP_S: Final = 2.0  # for calls under way
 OPTIONS: Final = MappingProxyType(
     {
@@ -85,6 +90,45 @@ class _Anybody:
         return 0.0
 
 
+class _MarkingJudge:
+    """Reports the connection of each admitted call to the listener policy."""
+
+    def __init__(self, judge: Judge, connections: GrpcConnections) -> None:
+        self._judge: Final = judge
+        self._connections: Final = connections
+        self.judge: Final = judge.judge
+        self.readmit: Final = judge.readmit
+
+    def admit(self, method: str, request: Any, context: Context) -> Application:
+        """As `Judge.admit`."""
+        application = self._judge.admit(method, request, context)
+        self._connections.mark_valid(context.peer())
+        return application
+
+
+class _MarkingHandler:
+    """Does the same for the successful unary calls of a handler that authenticates its callers itself."""
+
+    def __init__(self, handler: Any, connections: GrpcConnections) -> None:
+        self._handler: Final = handler
+        self._connections: Final = connections
+
+    def service(self, details: grpc.HandlerCallDetails) -> Any:
+        """As `grpc.GenericRpcHandler.service`."""
+        method = self._handler.service(details)
+        if method is None or method.unary_unary is None:
+            return method
+
+        async def handle(request: Any, context: Context) -> Any:
+            response = await method.unary_unary(request, context)
+            self._connections.mark_valid(context.peer())
+            return response
+
+        return grpc.unary_unary_rpc_method_handler(
+            handle, method.request_deserializer, method.response_serializer
+        )
+
+
 class RpcServer:
     """`start` it, then `stop`."""
 
@@ -105,9 +149,13 @@ class RpcServer:
         self._peer_log: Final = PeerLog()
         options = tuple(OPTIONS.items())
         self._server: Final = grpc.aio.server(options=options, maximum_concurrent_rpcs=CALLS_MAX)
-        self._server.add_generic_rpc_handlers(tuple(handlers))
+        self._connections: Final = GrpcConnections("storage grpc", CONNECTIONS_MAX)
+        self._port = 0
+        marking: list[Any] = [_MarkingHandler(handler, self._connections) for handler in handlers]
+        self._server.add_generic_rpc_handlers(marking)
         names = [*REFLECTION]
-        anybody = _Anybody()
+        judge = _MarkingJudge(judge, self._connections)
+        anybody = _MarkingJudge(_Anybody(), self._connections)
         judged_parser = partial(RequestParser, authenticate=authenticate, malformed=self._log_malformed)
         open_parser = partial(RequestParser, authenticate=refuse_large, malformed=self._log_malformed)
         for group, by, parser_of in ((services, judge, judged_parser), (open_services, anybody, open_parser)):
@@ -131,7 +179,13 @@ class RpcServer:
         except RuntimeError as error:
             raise GatewayError(f"cannot listen on {address}: is the port taken? ({error})") from error
         await self._server.start()
+        self._port = port
         return port
+
+    async def sweep(self) -> ListenerLoad:
+        """Apply the listener policy, and return how full the listener is. Call it every few seconds."""
+        await self._connections.sweep(self._port)
+        return self._connections.load()
 
     async def stop(self, within_s: float = STOP_S) -> None:
         """Take no more calls, and end those that are under way after that time."""
@@ -158,7 +212,7 @@ def _reflection(
 
 def _host_of(context: Context) -> str:
     """Return the address of a peer such as `ipv4:10.0.0.7:50412`, without the port."""
-    return unquote(context.peer().partition(":")[2].rpartition(":")[0]).strip("[]")
+    return peer_address(context.peer())[0]
 
 
 def _descriptors(services: Sequence[RpcService]) -> list[ServiceDescriptor]:

@@ -40,6 +40,7 @@ def test_writes_above_a_limit_are_refused() -> None:
     asyncio.run(run())
 
 
+@reaches("gateway.storage.server.CALLS_MAX")
 def test_calls_above_the_limit_are_refused(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("gateway.storage.server.CALLS_MAX", 2)
 

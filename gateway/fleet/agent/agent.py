@@ -29,6 +29,7 @@ from gateway.fleet.agent.supply import Supply
 from gateway.fleet.agent.upstream import certificate_end_ms
 from gateway.fleet.agent.views import AgentView
 from gateway.fleet.errors import FleetError
+from gateway.fleet.full_listeners import FullListeners
 from gateway.fleet.install_request import InstallerStatus, InstallRequest
 from gateway.fleet.releases.allowance import warning_of_allowance
 from gateway.fleet.report import REASON_CHARACTERS_MAX, UNDER_WAY, Orders, Report, Update, has_news
@@ -55,6 +56,7 @@ class Agent:
         self._memory: Final = read_memory(gateway.locations)
         self._installer = InstallerStatus()
         self._troubles: Final[dict[str, str]] = {}  # by the part that has them
+        self._full: Final = FullListeners()
         self._read_installer()
         self._group: Final = asyncio.TaskGroup()
         self._wake: Final = asyncio.Event()
@@ -166,6 +168,8 @@ class Agent:
 
     def _step(self) -> Report:
         """Look at everything, and do what follows from it. Returns the report of now, without a serial."""
+        if self._share is not None:
+            self._full.observe("share", self._share.load(), self._clock.monotonic_ns())
         installed = self._installer.installed
         self._read_installer()
         if installed != self._installer.installed:
@@ -268,7 +272,12 @@ class Agent:
         return verified.plan.moves.get(identity.gateway, identity.group) != identity.group
 
     def _trouble(self) -> str:
-        found = [self._supply.trouble, *self._troubles.values(), warning_of_allowance(self.gateway.locations)]
+        found = [
+            self._supply.trouble,
+            *self._troubles.values(),
+            *self._full.troubles.values(),
+            warning_of_allowance(self.gateway.locations),
+        ]
         if not self.is_installing:
             found.append(self._requests.trouble())
         if self._now_ms() - self._clock.wall_ns() // 1_000_000 > CLOCK_BEHIND_MS_MAX:

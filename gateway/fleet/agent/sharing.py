@@ -18,6 +18,7 @@ import h11
 import msgspec
 
 from gateway.core.admission import ConnectionTable, Phase
+from gateway.core.components import ListenerLoad
 from gateway.fleet.agent.inbox import Inbox
 from gateway.fleet.agent.swarm import CLAIM_BYTES_MAX, SOON, Claim, Claims
 from gateway.fleet.agent.web import CHUNK_BYTES, Throttle
@@ -57,6 +58,10 @@ class ShareServer:
         """Raises `OSError`."""
         listen = self.settings.listen
         self._server = await asyncio.start_server(self._converse, listen.host, listen.port)
+
+    def load(self) -> ListenerLoad:
+        """Return how full the listener is."""
+        return self._table.load()
 
     def close(self) -> None:
         """Also the transfers that are under way."""

@@ -18,6 +18,7 @@ from typing import Any, Final, Protocol, cast
 import msgspec
 
 from gateway.core.admission import ConnectionTable
+from gateway.core.components import ListenerLoad
 from gateway.core.tasks import Launch
 from gateway.fleet.report import REPORT_BYTES_MAX
 from gateway.fleet.server.http_messages import (
@@ -88,6 +89,10 @@ class _Pool:
 
     def remove(self, connection: _Connection) -> None:
         self._table.remove(connection)
+
+    def load(self) -> ListenerLoad:
+        """Return how full the pool is."""
+        return self._table.load()
 
 
 class HttpsServer:

@@ -11,6 +11,8 @@ from typing import Any, Final
 import grpc
 from google.protobuf.message import DecodeError
 
+from gateway.aio.grpc_connections import GrpcConnections
+from gateway.core.components import ListenerLoad
 from gateway.fleet.errors import FleetError
 from gateway.fleet.generated.news_service_pb2 import DESCRIPTOR, WatchRequest, WatchResponse
 from gateway.fleet.local_socket import Question
@@ -41,6 +43,7 @@ class NewsStream:
         self._authority: Final = authority
         self._member_behind: Final = member_behind
         self._streams: Final[dict[asyncio.Future[None], Peer]] = {}  # oldest first; cancelled to end one
+        self._connections: Final = GrpcConnections("fleet stream", STREAMS_MAX)
         self._server: grpc.aio.Server | None = None
         self._shown = b""  # the hash of its certificate
         self.address = address  # with the port that it got, once it listens
@@ -74,6 +77,11 @@ class NewsStream:
         if server is not None:
             await server.stop(0)
 
+    async def sweep(self) -> ListenerLoad:
+        """Apply the listener policy, and return how full the listener is."""
+        await self._connections.sweep(self.address.port)
+        return self._connections.load()
+
     def drop_former_members(self) -> None:
         """As `HttpsServer.drop_former_members`."""
         for stream, peer in self._streams.items():
@@ -95,6 +103,7 @@ class NewsStream:
         (certificate,) = context.auth_context()["x509_pem_cert"]
         peer = Peer(context.peer(), ssl.PEM_cert_to_DER_cert(certificate.decode()))
         if self._member_behind(peer):
+            self._connections.mark_valid(peer.address)
             own = [
                 stream
                 for stream, other in self._streams.items()

@@ -16,6 +16,7 @@ from gateway.config.installing import what_to_install
 from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError
 from gateway.fleet.errors import FleetError
+from gateway.fleet.full_listeners import FullListeners
 from gateway.fleet.identity import Member
 from gateway.fleet.joining import read_name
 from gateway.fleet.local_socket import Action, Question
@@ -82,6 +83,7 @@ class FleetServer:
         self._stream: NewsStream | None = None
         self._published: Published
         self._troubles: Final[dict[str, str]] = {}  # by task
+        self._full: Final = FullListeners()
         self._address = ""
 
     @asynccontextmanager
@@ -146,6 +148,11 @@ class FleetServer:
         self._https.each_second()
         self._routes.each_second()
         self._pairings.each_second()
+        now_ns = self._clock.monotonic_ns()
+        self._full.observe("listen (unidentified peers)", self._https.strangers.load(), now_ns)
+        self._full.observe("listen (members)", self._https.members.load(), now_ns)
+        if self._stream is not None:
+            self._full.observe("stream", await self._stream.sweep(), now_ns)
 
     async def _take_publication(self) -> None:
         published = await self._publications.look()
@@ -180,7 +187,11 @@ class FleetServer:
             publication=self._published.publication,
             groups=tuple(sorted({*self._published.plans, *self._published.awaiting})),
             connections=len(self._https.members) + len(self._https.strangers),
-            troubles=(*self._troubles.values(), *self._announcements.troubles()),
+            troubles=(
+                *self._troubles.values(),
+                *self._full.troubles.values(),
+                *self._announcements.troubles(),
+            ),
         )
 
     def actions(self) -> dict[str, Action]:
