@@ -13,6 +13,7 @@ from gateway.aio.pump import Owner, Pump, Traffic, explain, unsent_level
 from gateway.aio.waiting import wait_at_most
 from gateway.core.bounded import Level
 from gateway.core.clock import Clock
+from gateway.core.components import ListenerLoad
 from gateway.core.driver import LinkState as LinkState  # noqa: PLC0414 - whoever has an endpoint compares its state
 
 STABLE_NS: Final = 5_000_000_000  # a connection that lived this long starts the backoff anew
@@ -145,6 +146,11 @@ class Endpoint:
     def levels(self) -> tuple[Level, ...]:
         """What is bounded here."""
         return (unsent_level(self._pump),)
+
+    def load(self) -> ListenerLoad | None:
+        """Return how full the listener is, or None if the opener does not listen."""
+        load: Callable[[], ListenerLoad] | None = getattr(self._opener, "load", None)
+        return None if load is None else load()
 
     def wake(self) -> None:
         """The session has something to send."""

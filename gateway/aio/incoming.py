@@ -1,83 +1,254 @@
-"""A link whose other end calls us: one connection at a time, kept by an `Endpoint` like any other link."""
+"""A link whose peer connects to the gateway: one connection at a time, kept by an `Endpoint`."""
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import logging
 import socket
 import ssl
-from collections.abc import Callable, Iterable
-from typing import Final
+import time
+from collections import Counter
+from collections.abc import Callable, Coroutine, Iterable
+from typing import Any, Final, cast
 
-from gateway.aio.listener import Medium, Network, bound_socket, is_in, plain_host
-from gateway.aio.pump import Pump
-from gateway.aio.tcp import GIVEN_UP, socket_address
+from gateway.aio.listener import (
+    EXHAUSTED_WAIT_S,
+    HANDSHAKE_S,
+    Medium,
+    Network,
+    Refusal,
+    accept_socket,
+    bound_socket,
+    is_in,
+    plain_host,
+)
+from gateway.aio.pump import Pump, explain
+from gateway.aio.tcp import socket_address
+from gateway.core.admission import FIRST_REQUEST_NS, ConnectionTable, Phase
+from gateway.core.components import ListenerLoad
+from gateway.core.peer_log import PeerLog
 
 _log = logging.getLogger("gateway.link")
 
-_SAID_MAX: Final = 128  # hosts that were refused, each logged once
+# Limit (Listeners): Connections that wait for a link with `listen`, including TLS handshakes.
+# Beyond: The longest idle one of the address that holds most is closed.
+WAITING_MAX: Final = 8
+_UNPROVEN: Final = "it sent nothing valid, and another connection was waiting"
+
+
+class _Waiting(asyncio.Protocol):
+    """An accepted connection that does not have the link yet. Reading pauses after its first bytes."""
+
+    def __init__(self, far: socket.socket, host: str, changed: Callable[[_Waiting], None]) -> None:
+        self.host: Final = host
+        self.transport: asyncio.Transport | None = None  # once the handshake is complete
+        self.received = b""
+        self.is_lost = False
+        self._far: Final = far
+        self._changed: Final = changed
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self.transport = cast("asyncio.Transport", transport)
+        if self.is_lost:
+            self.transport.abort()
+
+    def data_received(self, data: bytes) -> None:
+        assert self.transport is not None
+        if not self.received:
+            self.transport.pause_reading()
+        self.received += data
+        self._changed(self)
+
+    def connection_lost(self, _error: Exception | None) -> None:
+        self.is_lost = True
+        self._changed(self)
+
+    def abort(self) -> None:
+        self.is_lost = True
+        if self.transport is not None:
+            self.transport.abort()
+        else:
+            with contextlib.suppress(OSError):  # already closed
+                self._far.shutdown(socket.SHUT_RDWR)  # the handshake fails, and closes the socket
+
+    def hand_over(self, pump: Pump) -> None:
+        assert self.transport is not None
+        self.transport.set_protocol(pump)
+        pump.connection_made(self.transport)
+        if self.received and not self.transport.is_closing():
+            self.transport.resume_reading()
+            pump.data_received(self.received)
 
 
 class IncomingOpener:
-    """Waits on `host:port` for the peer to connect; who is not in `allow` is turned away.
+    """Accepts the connections of a link on `host:port`, under the listener policy.
 
-    While a connection is open the next caller waits: the owner has to drop a link that has gone silent.
+    A peer may stay silent until it is polled, so a connection gets the link before it has proved anything.
+    If it has sent nothing valid after `FIRST_REQUEST_NS`, it loses the link to a waiting connection.
+    A connection that has is never evicted: the owner must drop a link that has gone silent.
     """
 
     def __init__(
         self, host: str, port: int, *, allow: Iterable[Network] = (), tls: ssl.SSLContext | None = None
     ) -> None:
-        """`allow`: empty for anybody. `tls`: from `gateway.aio.tls.server_context`."""
+        """An empty `allow` admits every address. `tls` comes from `gateway.aio.tls.server_context`."""
         self._host: Final = host
         self._port: Final = port
         self._allow: Final = tuple(allow)
         self._tls: Final = tls
         self._near: socket.socket | None = None  # kept from one connection to the next
-        self._said: set[str] = set()
+        self._tasks: Final[set[asyncio.Task[None]]] = set()
+        self._table: Final = ConnectionTable[_Waiting](WAITING_MAX)
+        self._ready: Final[list[_Waiting]] = []  # past the handshake, oldest first
+        self._arrived: Final = asyncio.Event()
+        self._peer_log: Final = PeerLog()
+        self._current: tuple[Pump, str] | None = None  # with the peer's address
+        self._probation: asyncio.TimerHandle | None = None
+        self._proven_host = ""  # of the last connection that sent something valid
+        self._failure: OSError | None = None  # of a handshake, for `open` to raise
         self.refused = 0
 
     @property
     def address(self) -> str:
-        """Where it listens, or is to."""
+        """The address that it listens on, or will listen on."""
         host, port = (self._host, self._port) if self._near is None else self._near.getsockname()[:2]
         return f"whoever connects to {socket_address(host, port)}"
 
     @property
     def awaited(self) -> str:
-        """The peer's call."""
+        """What `open` waits for."""
         return "connection from the other station"
 
+    def load(self) -> ListenerLoad:
+        """Return how many connections wait, for the health model."""
+        return self._table.load()
+
     async def open(self, new_pump: Callable[[], Pump]) -> Pump:
-        """The next connection of somebody who may. Raises `OSError`, also where the port is taken."""
-        loop = asyncio.get_running_loop()
+        """Return the next connection. Raises `OSError` if the port is taken or a handshake fails."""
         if self._near is None:
             self._near = bound_socket(self._host, self._port, Medium.TCP)
-        while True:
-            far, address = await loop.sock_accept(self._near)
-            host = plain_host(address[0])
-            if not self._allow or is_in(host, self._allow):
-                return await self._greet(far, new_pump())
-            far.close()
-            self._refuse(host)
+            self._start(self._accept(self._near))
+        self._forget_current()
+        self._failure = None
+        while not self._ready:
+            if (failure := self._failure) is not None:
+                raise failure
+            self._arrived.clear()
+            await self._arrived.wait()
+        chosen, pump = self._choose(), new_pump()
+        self._remove(chosen)
+        self._current = pump, chosen.host
+        self._probation = asyncio.get_running_loop().call_later(FIRST_REQUEST_NS / 1e9, self._end_probation)
+        chosen.hand_over(pump)
+        return pump
 
     def release(self) -> None:
-        """Listen no more."""
+        """Stop listening, and close the waiting connections."""
+        self._forget_current()
+        for task in self._tasks:
+            task.cancel()
+        for waiting in list(self._table):
+            self._remove(waiting)
+            waiting.abort()
         if self._near is not None:
+            for task in self._tasks:  # the descriptor may be reused before the cancelled task runs
+                task.get_loop().remove_reader(self._near)
             self._near.close()
             self._near = None
 
-    async def _greet(self, far: socket.socket, pump: Pump) -> Pump:
-        try:
-            await asyncio.get_running_loop().connect_accepted_socket(lambda: pump, far, ssl=self._tls)
-        except BaseException:
-            far.close()
-            pump.abandon(GIVEN_UP)
-            raise
-        return pump
+    def _start(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
+        task = asyncio.create_task(work)
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+        return task
 
-    def _refuse(self, host: str) -> None:
+    async def _accept(self, near: socket.socket) -> None:
+        while True:
+            try:
+                far, address = await accept_socket(asyncio.get_running_loop(), near)
+            except OSError as error:
+                self._refuse("", Refusal.EXHAUSTED, explain(error))
+                await asyncio.sleep(EXHAUSTED_WAIT_S)
+                continue
+            self._admit(far, plain_host(address[0]))
+            await asyncio.sleep(0)  # a flood must not hold the event loop
+
+    def _admit(self, far: socket.socket, host: str) -> None:
+        if self._allow and not is_in(host, self._allow):
+            far.close()
+            self._refuse(host, Refusal.NOT_ALLOWED)
+            return
+        waiting = _Waiting(far, host, self._update)
+        evicted = self._table.admit(waiting, host, time.monotonic_ns()).evicted  # all are idle: no refusal
+        if evicted is not None:
+            self._remove(evicted)
+            evicted.abort()
+            self._log_eviction(evicted.host, "too many connections wait for the link")
+        task = self._start(self._greet(far, waiting))
+        task.add_done_callback(lambda _task: far.close() if waiting.transport is None else None)
+
+    async def _greet(self, far: socket.socket, waiting: _Waiting) -> None:
+        try:
+            await asyncio.get_running_loop().connect_accepted_socket(
+                lambda: waiting, far, ssl=self._tls, ssl_handshake_timeout=HANDSHAKE_S if self._tls else None
+            )
+        except OSError as error:
+            if waiting in self._table:  # otherwise it failed because it was evicted
+                self._remove(waiting)
+                self._refuse(waiting.host, Refusal.HANDSHAKE, explain(error))
+                self._failure = error
+                self._arrived.set()
+            return
+        if waiting in self._table:
+            self._ready.append(waiting)
+            self._arrived.set()
+            self._evict_unproven()
+
+    def _update(self, waiting: _Waiting) -> None:
+        if not waiting.is_lost:
+            self._table.update(waiting, Phase.IDLE, time.monotonic_ns())
+        elif waiting.transport is not None:  # `_greet` reports a failed handshake
+            self._remove(waiting)
+
+    def _remove(self, waiting: _Waiting) -> None:
+        self._table.remove(waiting)
+        if waiting in self._ready:
+            self._ready.remove(waiting)
+
+    def _choose(self) -> _Waiting:
+        """Prefer the last valid peer, then the peer that holds fewest, then the newest connection."""
+        held = Counter(waiting.host for waiting in self._table)
+        return min(
+            reversed(self._ready), key=lambda ready: (ready.host != self._proven_host, held[ready.host])
+        )
+
+    def _end_probation(self) -> None:
+        self._probation = None
+        self._evict_unproven()
+
+    def _evict_unproven(self) -> None:
+        if self._current is None or self._probation is not None or not self._ready:
+            return
+        pump, host = self._current
+        if not pump.lost.done() and not pump.has_valid_input:
+            self._log_eviction(host, _UNPROVEN)
+            pump.drop(_UNPROVEN)
+
+    def _forget_current(self) -> None:
+        if self._probation is not None:
+            self._probation.cancel()
+        if self._current is not None and self._current[0].has_valid_input:
+            self._proven_host = self._current[1]
+        self._current = self._probation = None
+
+    def _log_eviction(self, host: str, reason: str) -> None:
+        if self._peer_log.is_due(host, reason, time.monotonic_ns()):
+            facts = {"address": self.address, "peer": host, "reason": reason}
+            _log.warning("connection closed to make room, logged once for this peer", extra=facts)
+
+    def _refuse(self, host: str, why: Refusal, detail: str = "") -> None:
         self.refused += 1
-        if host not in self._said and len(self._said) < _SAID_MAX:
-            self._said.add(host)
-            facts = {"address": self.address, "peer": host}
-            _log.warning("connection refused: not in allow, said once for this peer", extra=facts)
+        if self._peer_log.is_due(host, why, time.monotonic_ns()):
+            facts = {"address": self.address, "peer": host} | ({"reason": detail} if detail else {})
+            _log.warning(f"connection refused: {why.value}, said once for this peer", extra=facts)

@@ -21,12 +21,13 @@ import msgspec
 from gateway.aio.accepted import Connection as Connection  # noqa: PLC0414 - part of this module's interface
 from gateway.aio.accepted import Peer as Peer  # noqa: PLC0414 - as above
 from gateway.aio.endpoint import Backoff
+from gateway.aio.listener_bound import CONNECTIONS as CONNECTIONS  # noqa: PLC0414 - as above
 from gateway.aio.pump import Owner, Pump, explain
 from gateway.aio.tcp import socket_address
 from gateway.aio.udp_server import DatagramServer
 from gateway.core.admission import RECEIVE_NS, ConnectionTable, Phase
 from gateway.core.admission import EvictionPolicy as EvictionPolicy  # noqa: PLC0414 - as above
-from gateway.core.bounded import Bound, Level
+from gateway.core.bounded import Level
 from gateway.core.clock import Clock
 from gateway.core.components import ListenerLoad
 from gateway.core.errors import InvariantError
@@ -39,20 +40,11 @@ _log = logging.getLogger("gateway.listener")
 # Key: `connections`, and `connections_per_peer` for one address
 CONNECTIONS_MAX: Final = 64
 BACKLOG_MAX: Final = 128  # connections that the kernel holds for us, listen(2)
-_HANDSHAKE_S: Final = 10.0  # for a TLS client
+HANDSHAKE_S: Final = 10.0  # for a TLS client
 _RESERVE_CHECK_S: Final = 1.0  # only while there are more connections than the limit
 _EVICTED: Final = "room was needed for another, and it was silent longest"
-_EXHAUSTED_WAIT_S: Final = 0.5  # no file descriptors: others may give some back
+EXHAUSTED_WAIT_S: Final = 0.5  # no file descriptors: others may give some back
 _LOOKS_A_LIMIT: Final = 4  # an idle connection is noticed at most a quarter of the limit too late
-
-CONNECTIONS: Final = Bound(
-    noun="server",
-    unit="connections",
-    what="connected clients, including handshakes",
-    beyond="one that never sent a valid request is closed, else an idle one, else the new one is refused",
-    lost="refused",
-    labels=("server",),
-)
 
 Network: TypeAlias = ipaddress.IPv4Network | ipaddress.IPv6Network
 
@@ -210,10 +202,10 @@ class Listener:
         loop = asyncio.get_running_loop()
         while True:
             try:
-                far, address = await _accept(loop, near)
+                far, address = await accept_socket(loop, near)
             except OSError as error:
                 self._refuse(Refusal.EXHAUSTED, "", explain(error))
-                await asyncio.sleep(_EXHAUSTED_WAIT_S)
+                await asyncio.sleep(EXHAUSTED_WAIT_S)
                 continue
             connection = self._admit(address)
             if connection is not None:
@@ -229,7 +221,7 @@ class Listener:
                 lambda: _Gate(lambda transport: self._enter(connection, transport)),
                 far,
                 ssl=self._tls,
-                ssl_handshake_timeout=_HANDSHAKE_S if self._tls else None,
+                ssl_handshake_timeout=HANDSHAKE_S if self._tls else None,
             )
         except (OSError, ssl.SSLError) as error:  # TimeoutError of the handshake, too
             far.close()
@@ -390,7 +382,7 @@ def is_in(host: str, networks: Iterable[Network]) -> bool:
     return any(address in network for network in networks)
 
 
-async def _accept(loop: asyncio.AbstractEventLoop, near: socket.socket) -> tuple[socket.socket, Any]:
+async def accept_socket(loop: asyncio.AbstractEventLoop, near: socket.socket) -> tuple[socket.socket, Any]:
     """As `loop.sock_accept`, which loses a connection that comes in while it is cancelled."""
     while True:
         try:
@@ -401,7 +393,8 @@ async def _accept(loop: asyncio.AbstractEventLoop, near: socket.socket) -> tuple
             try:
                 await ready.wait()
             finally:
-                loop.remove_reader(near)
+                if near.fileno() >= 0:  # otherwise its owner has removed the reader and closed it
+                    loop.remove_reader(near)
         else:
             far.setblocking(False)
             return far, address

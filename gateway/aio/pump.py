@@ -120,6 +120,7 @@ class Pump(asyncio.Protocol):
         self._clock = clock
         self._loop = loop
         self._traffic = traffic
+        self._received_before = traffic.bytes_received
         self._alarm = DeadlineTimer(loop=loop, clock=clock, fire=self._on_deadline)
         self._made = made
         self._heard = heard
@@ -199,6 +200,12 @@ class Pump(asyncio.Protocol):
             finally:
                 transport.abort()
             await asyncio.wait([self.lost], timeout=timeout_s)  # the owner is told before this returns
+
+    @property
+    def has_valid_input(self) -> bool:
+        """Whether bytes have arrived, and the owner's optional `link_is_valid()` accepts them."""
+        is_valid: Callable[[], bool] = getattr(self._owner, "link_is_valid", lambda: True)
+        return self._traffic.bytes_received > self._received_before and is_valid()
 
     @property
     def peer_address(self) -> str:

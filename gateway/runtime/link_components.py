@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
-from gateway.aio.listener import CONNECTIONS
+from gateway.aio.listener_bound import CONNECTIONS
 from gateway.core.bounded import Level
 from gateway.core.clock import NS_PER_S
 from gateway.core.components import Component, ComponentKind, ComponentState, ListenerLoad
@@ -43,6 +43,7 @@ def link_component(name: str, report: LinkReport, *, task: str, clock_warning: s
         unit="requests",
         progress=report.points_read + max(0, completed),
         tasks=(task,),
+        listener=report.listener,
     )
 
 

@@ -11,7 +11,7 @@ from typing import Final
 
 import msgspec
 
-from gateway.aio.listener import CONNECTIONS
+from gateway.aio.listener_bound import CONNECTIONS
 from gateway.aio.supervisor import Supervisor
 from gateway.api.source import LimitStatus, ServerStatus
 from gateway.core.alarms import Alarms, AlarmServer, FaultReportingDriver, ReportedAlarms

@@ -1,0 +1,97 @@
+"""Silent connections cannot keep an outstation away from a link with `listen`."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Callable
+from contextlib import AsyncExitStack, asynccontextmanager, closing, suppress
+from pathlib import Path
+
+import pytest
+
+from drivers.dnp3.assemble import make_driver
+from gateway.aio import incoming
+from gateway.aio.clock import SystemClock
+from gateway.aio.tcp import TcpOpener
+from gateway.aio.tls import TlsFiles, client_context
+from gateway.demo.ports import free_port
+from gateway.runtime.link_components import link_component
+from tests.certificates import Authority
+from tests.client.shown import Shown
+from tests.declared_limits import reaches
+from tests.drivers.dnp3.far import parts_of
+from tests.drivers.dnp3.test_dnp3_wiring import SITE, Station
+from tests.patience import patience
+from tests.peers import LOOPBACK
+
+
+async def until(condition: Callable[[], object]) -> None:
+    while not condition():  # noqa: ASYNC110 - there is no event for it
+        await asyncio.sleep(0.005)
+
+
+class Site:
+    def __init__(self, keys: str) -> None:
+        self.port, self.shown, self.stack = free_port(), Shown(), AsyncExitStack()
+        parts = parts_of(SITE.replace("LINK", f"listen: '{LOOPBACK}:{self.port}'{keys}"))
+        self.driver = make_driver(parts, sink=self.shown, clock=SystemClock())
+
+    def start(self, task: asyncio.Task[None]) -> None:
+        self.stack.push_async_callback(asyncio.wait, [task])
+        self.stack.callback(task.cancel)
+
+    async def stranger(self, data: bytes = b"") -> asyncio.StreamReader:
+        reader, writer = await asyncio.open_connection(LOOPBACK, self.port, local_addr=("127.0.0.2", 0))
+        self.stack.enter_context(closing(writer)).write(data)
+        return reader
+
+    async def outstation(self, opener: TcpOpener) -> None:
+        station = Station(opener)
+        self.start(asyncio.create_task(station.endpoint.keep(station)))
+        await until(lambda: self.shown.points.get("rtu/a") == (1.5, "good"))
+
+
+@asynccontextmanager
+async def running(keys: str = "") -> AsyncIterator[Site]:
+    site = Site(keys)
+    async with site.stack, asyncio.timeout(patience(8)):
+        site.start(asyncio.create_task(site.driver.run()))
+        await until(lambda: site.driver.endpoint.state.value == "connecting")
+        yield site
+
+
+@pytest.mark.parametrize("data", [b"", b"GET / HTTP/1.0\r\n\r\n"])
+def test_a_stranger_gives_way_and_an_outstation_does_not(
+    monkeypatch: pytest.MonkeyPatch, data: bytes
+) -> None:
+    async def run() -> None:
+        async with running() as site:
+            monkeypatch.setattr(incoming, "FIRST_REQUEST_NS", 0)
+            await site.stranger(data)
+            await until(lambda: site.driver.endpoint.traffic.connects)
+            await site.outstation(TcpOpener(LOOPBACK, site.port))
+            first, *_ = [await site.stranger() for _ in range(incoming.WAITING_MAX + 1)]
+            assert await first.read() == b""
+            assert site.driver.endpoint.traffic.connects == 2
+            assert site.driver.endpoint.state.value == "up"
+
+    asyncio.run(run())
+
+
+@reaches("gateway.aio.incoming.WAITING_MAX")
+def test_silent_handshakes_make_room_and_are_reported(tmp_path: Path) -> None:
+    authority = Authority(tmp_path, "site")
+    (cert, key), (own_cert, own_key) = authority.issue("gateway"), authority.issue("rtu")
+    context = client_context(TlsFiles(cert=own_cert, key_file=own_key, ca=authority.file))
+
+    async def run() -> None:
+        async with running(f", transport: tls, ca: {authority.file}, cert: {cert}, key_file: {key}") as site:
+            first, *_ = [await site.stranger() for _ in range(incoming.WAITING_MAX + 1)]
+            with suppress(ConnectionResetError):
+                assert await first.read() == b""
+            await site.outstation(TcpOpener(LOOPBACK, site.port, tls=context))
+            load = link_component("line", site.driver.report(0), task="", clock_warning="").listener
+            assert load is not None
+            assert (load.limit, load.turned_away) == (incoming.WAITING_MAX, 2)
+
+    asyncio.run(run())
