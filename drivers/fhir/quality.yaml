@@ -42,6 +42,7 @@ maps: # translation_maps/documents
   "lists of values as components, or as a series where the interval is known; no value where nobody knows it to be good": {status: done, proof: *maps}
   a laboratory's messages over MLLP to a server: {status: done, proof: [tests/system/test_fhir_results.py]}
   "one ImagingStudy for each study, with its series and instances, which grows as objects come": {status: done, proof: [tests/drivers/fhir/test_fhir_studies.py]}
+  JSON of megabytes of tiny values never holds the event loop for 50 ms: {status: todo, why: "it is decoded in slices, but encoding it and a garbage collection are single calls"}
   allergies, diagnoses, procedures, medication and insurance: {status: exempt, why: "the maps are for admissions, orders and results. The segments are listed in translation_maps/documents/hl7/shapes/hl7-ignored.yaml"}
   "every value of real HL7 messages is carried over, listed in the map as ignored, or refused": {status: done, proof: [tests/maps/test_hl7_coverage.py]}
   "members of results, retracted reports, subjects that are not patients, pending discharges, former numbers and doctors": {status: done, proof: [tests/maps/test_context_is_kept.py]}

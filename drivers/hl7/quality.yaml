@@ -44,7 +44,7 @@ transport:
   what is too long, no MLLP or stops in the middle is closed, with a line in the log: {status: done, proof: [tests/drivers/hl7/test_mllp.py, tests/system/test_mllp.py]}
   large batches do not stop scans, and read-ahead has a byte budget: {status: done, proof: [tests/drivers/hl7/test_hl7_large_input.py]}
   a message with attachments is translated up to 64 MiB, or refused at the source: {status: done, proof: [tests/documents/test_large_documents.py]}
-  translating or sending a message above 16 MB never holds the event loop for 50 ms: {status: todo, why: "copying and JSON encoding of an attachment are single calls, about 4 ms for each MB"}
+  translating or sending a message above 20 MB never holds the event loop for 50 ms: {status: todo, why: "copying and JSON encoding of an attachment are single calls, about 2 ms for each MB"}
   answers in original and enhanced mode, ERR of all versions: {status: done, proof: &answers [tests/drivers/hl7/test_hl7_answers.py]}
   acknowledgement modes, commit-only receivers, late refusals, an empty MSA-2: {status: done, proof: *modes}
   queries are refused unless they ask for a deferred response: {status: done, proof: *modes}

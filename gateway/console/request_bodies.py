@@ -8,14 +8,16 @@ import functools
 from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import Final
 
-from starlette.requests import Request
+import msgspec
+from starlette.requests import ClientDisconnect, Request
 
 from gateway.console.visitors import api_path
-from gateway.management.request import Refused
+from gateway.management.request import NESTED_TOO_DEEPLY, Refused
 from gateway.management.rights import ANYBODY, RIGHTS
 
 # Limit (Console): Body of an API request without a login.
-# Beyond: 413 on the routes that need no login, 401 on all others.
+# Beyond: 413 on the routes that need no login (400 if it starts with JSON nested too deeply), 401 on
+# all others.
 ANONYMOUS_BYTES_MAX: Final = 20_000
 # Limit (Console): Body of an API request with a login.
 # Beyond: 413.
@@ -27,6 +29,7 @@ BUDGET_BYTES: Final = 32 << 20
 # Limit (Console): Pause within the body of an API request.
 # Beyond: 408.
 PAUSE_S: Final = 30.0
+_START_S: Final = 1.0  # for the start of an oversized body, which only decides between 400 and 413
 
 
 class RequestBodies:
@@ -92,14 +95,33 @@ async def read_body(
 
 
 async def _read_anonymous(request: Request) -> bytes:
+    route = f"{request.method} {api_path(request)}"
+    is_open = route in RIGHTS and RIGHTS[route] is ANYBODY
+    if is_open and _declared_size(request) > ANONYMOUS_BYTES_MAX and "expect" not in request.headers:
+        await _check_nesting(request)
     try:
         return await read_body(request, ANONYMOUS_BYTES_MAX)
     except Refused as refused:
-        route = f"{request.method} {api_path(request)}"
-        if refused.problem.status != 413 or (route in RIGHTS and RIGHTS[route] is ANYBODY):
+        if refused.problem.status != 413 or is_open:
             raise
     # A page whose session has expired needs 401 to ask for the password and send the body again.
     raise Refused(401, "log in, or send the header `Authorization: Bearer TOKEN`")
+
+
+async def _check_nesting(request: Request) -> None:
+    """Refuse an oversized body with 400 if the part within the limit is already nested too deeply."""
+    start = b""
+    with contextlib.suppress(TimeoutError, ClientDisconnect):
+        async with asyncio.timeout(_START_S):
+            async for part in request.stream():
+                start += part[: ANONYMOUS_BYTES_MAX - len(start)]
+                if len(start) == ANONYMOUS_BYTES_MAX:
+                    break
+    try:
+        with contextlib.suppress(msgspec.DecodeError, UnicodeDecodeError):  # it is truncated
+            msgspec.json.decode(start, type=msgspec.Raw)
+    except RecursionError:
+        raise Refused(400, NESTED_TOO_DEEPLY) from None
 
 
 def _declared_size(request: Request) -> int:

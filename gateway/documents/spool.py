@@ -64,12 +64,13 @@ class Spool:
         """All bytes of a document, or about the first `most` where that is not 0. Raises `StorageError`."""
         if document.data is not None:
             return document.data
-        found = bytearray()
+        parts, size = [], 0
         for chunk in self.chunks(document):
-            found += chunk
-            if most and len(found) >= most:
+            parts.append(chunk)
+            size += len(chunk)
+            if most and size >= most:
                 break
-        return bytes(found)
+        return b"".join(parts)  # unlike other copies, a large join releases the GIL
 
     def part(self, document: Document, begin: int, count: int) -> bytes:
         """So many bytes from there on, fewer at the end. Nothing says whether they are what was stored.

@@ -18,6 +18,10 @@ AGAIN_S: Final = 5  # in Retry-After, where nobody knows better
 _LATER: Final = frozenset({429, 503})
 APPLICATION: Final = "application"  # kind of a caller: a program that the storage platform has judged
 PROBLEM: Final = "application/problem+json"  # RFC 9457
+NESTED_TOO_DEEPLY: Final = "the JSON of the body is nested too deeply"
+# Limit (Console): Values in the JSON body of an API request, counted as commas and opening brackets.
+# Beyond: 400.
+VALUES_MAX: Final = 100_000
 _TITLES: Final = {
     400: "This request cannot be understood",
     401: "Nobody is logged in",
@@ -158,9 +162,14 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
     content_type: str = ""
     if_match: str = ""  # the header: ETags of what somebody began with
     connected_ns: int = 0  # since when its connection is open, by the running time; 0: not known
+    has_too_many_values: bool = False  # the router sets it, see `VALUES_MAX`
 
     def json(self, kind: type[T]) -> T:
         """The body. Refuses one that is not as `kind` says."""
+        if self.has_too_many_values:
+            raise Refused(
+                400, f"{NESTED_TOO_DEEPLY} or has too many values", expected=f"{VALUES_MAX} at most"
+            )
         try:
             return msgspec.json.decode(self.body or b"{}", type=kind)
         except msgspec.MsgspecError as error:
@@ -168,7 +177,7 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
         except UnicodeDecodeError:
             raise Refused(400, "the body is no UTF-8 text") from None
         except RecursionError:
-            raise Refused(400, "the JSON of the body is nested too deeply") from None
+            raise Refused(400, NESTED_TOO_DEEPLY) from None
 
     def fields(self, kind: type[T]) -> T:
         """The parameters behind `?`. One that comes several times is a list."""

@@ -10,9 +10,11 @@ from urllib.parse import unquote
 
 import msgspec
 
+from gateway.aio.pacing import Pacer
 from gateway.core.errors import InvariantError
+from gateway.core.large_json import count_values
 from gateway.core.role import Role
-from gateway.management.request import APPLICATION, Answer, Caller, Refused, Request, Route
+from gateway.management.request import APPLICATION, VALUES_MAX, Answer, Caller, Refused, Request, Route
 from gateway.management.rights import FOR_APPLICATIONS, FOR_DISPLAYS, FOR_LOCKED, RIGHTS
 
 _VARIABLE: Final = re.compile(r"{(\w+)\*?}")
@@ -27,6 +29,17 @@ class _Branch(msgspec.Struct):
     variable: _Branch | None = None
     routes: dict[str, tuple[Route, Role | None]] = {}  # by method
     rest_routes: dict[str, tuple[Route, Role | None]] = {}
+
+
+async def _has_too_many_values(body: bytes) -> bool:
+    """Count in slices, because decoding millions of values would hold the event loop for seconds."""
+    pacer, total = Pacer(), 0
+    for values in count_values(body):
+        total += values
+        if total > VALUES_MAX:
+            return True
+        await pacer.pause()
+    return False
 
 
 class Router:
@@ -57,6 +70,8 @@ class Router:
         """What the route says, or why not."""
         try:
             route, variables = self._find(request)
+            if len(request.body) > VALUES_MAX and await _has_too_many_values(request.body):
+                request = msgspec.structs.replace(request, has_too_many_values=True)
             return await route.handle(msgspec.structs.replace(request, variables=variables))
         except Refused as refused:
             return refused.answer()

@@ -107,12 +107,13 @@ class DocumentTranslations:
         needs_topic: bool,
     ) -> dict[int, OutgoingDocument]:
         def load(most: int) -> bytes:
-            data = bytearray()
+            parts, size = [], 0
             for chunk in chunks():
-                data += chunk
-                if most and len(data) >= most:
+                parts.append(chunk)
+                size += len(chunk)
+                if most and size >= most:
                     break
-            return bytes(data)
+            return b"".join(parts)  # unlike other copies, a large join releases the GIL
 
         zone = self._zones.of(stored.source)
         found = written(stored.document, translation, translators, load, zone, needs_topic=needs_topic)

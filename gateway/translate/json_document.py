@@ -22,10 +22,14 @@ from gateway.core.document import (
     Select,
 )
 from gateway.core.document_values import PopulatedValue
+from gateway.core.large_json import count_values, decode_in_slices
 from gateway.translate.json_nodes import Find, Node, compile_nodes, value_of
 from gateway.translate.json_values import populated_values
 
 INDEX_MAX: Final = 999  # of a list that is written
+# Limit (Documents): Objects and lists in a JSON document that a map or `where` reads.
+# Beyond: It is treated like a document that is too large.
+CONTAINERS_MAX: Final = 1_000_000
 _STEP: Final = re.compile(r"([A-Za-z_$][\w$-]*)((?:\[\d{1,3}\])*)", re.ASCII)
 _encode: Final = msgspec.json.Encoder(decimal_format="number").encode
 _decode: Final = msgspec.json.Decoder(float_hook=Decimal).decode
@@ -46,8 +50,9 @@ class JsonDocuments:
 
     def parts(self, data: bytes, each: str) -> Sequence[Part]:
         """For each item of the list at `each`, in whose paths it stands without a number."""
+        _check_containers(data)
         try:
-            root = _decode(data)
+            root = decode_in_slices(data, _decode)
         except (msgspec.DecodeError, ValueError, RecursionError):
             raise ValueError("found no JSON, expected a JSON object") from None
         if not isinstance(root, dict):
@@ -148,6 +153,16 @@ class JsonDocuments:
         return text
 
 
+def _has_too_many_containers(data: bytes) -> bool:
+    """Each costs about 100 bytes, and time in every garbage collection, which cannot be sliced."""
+    return len(data) > 2 * CONTAINERS_MAX and sum(count_values(data, b"[{")) > CONTAINERS_MAX
+
+
+def _check_containers(data: bytes) -> None:
+    if _has_too_many_containers(data):
+        raise DocumentTooLarge(f"found more than {CONTAINERS_MAX} objects and lists, expected at most that")
+
+
 def _check_places(places: Sequence[Steps]) -> None:
     """Each is a value once, and what lies between is an object or a list."""
     inner: dict[Steps, type] = {}
@@ -200,7 +215,9 @@ def _lines(chunks: Iterable[bytes]) -> Iterator[bytes]:
 
 def _is_object(data: bytes) -> bool:
     try:
-        return isinstance(_decode(data), dict)
+        if _has_too_many_containers(data):  # check only the syntax: `split` keeps the bytes
+            return bool(msgspec.json.decode(data, type=msgspec.Raw)) and data.lstrip().startswith(b"{")
+        return isinstance(decode_in_slices(data, _decode), dict)
     except (msgspec.DecodeError, ValueError, RecursionError):
         return False
 

@@ -120,6 +120,20 @@ def test_a_body_that_stalls_gets_408(monkeypatch: pytest.MonkeyPatch) -> None:
     assert refused.value.problem.status == 408
 
 
+@pytest.mark.parametrize(
+    ("start", "unit", "code"), [(b'{"x":', b"[", 400), (b"", b'{"x":', 400), (b'{"x":"', b"[", 413)]
+)
+def test_nesting_is_reported_before_size(tmp_path: Path, start: bytes, unit: bytes, code: int) -> None:
+    async def scenario() -> None:
+        app, body = console(tmp_path), start + unit * 1_000_000
+        Gateway().meet(app)
+        headers: dict[str, Any] = {"content_length": str(len(body))}
+        said = await ask(app, "POST", "/api/v1/session", body, **headers)
+        assert (said.code, b"nested too deeply" in said.body) == (code, code == 400)
+
+    asyncio.run(scenario())
+
+
 def test_deeply_nested_json_gets_400() -> None:
     body = b'{"x":' + b"[" * 1_000_000
     request = management.Request(caller=management.Caller(), method="POST", path="/session", body=body)

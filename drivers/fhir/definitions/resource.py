@@ -13,6 +13,8 @@ from typing import Any, Final, TypeAlias
 
 import msgspec
 
+from gateway.core.large_json import WHOLE_BYTES_MAX, decode_in_slices
+
 Resource: TypeAlias = dict[str, Any]
 
 # Limit (FHIR): One resource or bundle, as JSON or XML.
@@ -55,7 +57,7 @@ def read_json(data: bytes) -> Resource:
         raise UnreadableResource(f"{len(data)} bytes", f"{BYTES_MAX} at most")
     data = data.removeprefix(_BYTE_ORDER_MARK)
     try:
-        resource = _decode(data)
+        resource = decode_in_slices(data, _decode)
     except RecursionError:
         raise _too_deep() from None
     except ArithmeticError:
@@ -114,7 +116,7 @@ def _explained(data: bytes) -> UnreadableResource:
     if not text.strip():
         return UnreadableResource("an empty file", "a resource as JSON", line=1, place="column 1")
     try:
-        json.loads(text)
+        json.loads(text, object_pairs_hook=lambda _pairs: None)  # the callback lets other threads run
     except json.JSONDecodeError as error:
         found = f"no JSON ({error.msg})"
         return UnreadableResource(
@@ -132,7 +134,8 @@ def _may_repeat(data: bytes, resource: Resource) -> bool:
     """
     if _ESCAPED_NAME.search(data) is not None:
         return True
-    return len(_NAME.findall(data)) != _encode(resource).count(b'":')
+    names = len(_NAME.findall(data)) if len(data) <= WHOLE_BYTES_MAX else sum(1 for _ in _NAME.finditer(data))
+    return names != _encode(resource).count(b'":')
 
 
 def _check_names(data: bytes, resource: Resource) -> None:

@@ -274,7 +274,7 @@ class FhirRequests:
         condition = asked.request.headers.get("if-match", "")
         async with self._writes.turn():
             there = await self._thread.run(lambda: self._store.get(type_, id_))
-            if there is not None and content_of(read_json(there.content)) == content_of(resource):
+            if there is not None and await self._thread.run(lambda: _has_content(there, resource)):
                 # Also where it was done already, and the answer lost (RFC 9110, 13.1.1)
                 await self._repeat(asked, resource, there)
                 await self._write_down(asked, READ, [there.name])
@@ -337,6 +337,10 @@ class FhirRequests:
         """Before anything of it leaves."""
         if isinstance(self._intake, AccessAudit):
             await self._intake.accessed(did, by=asked.by, resources=resources[:_AUDITED_MAX], places=places)
+
+
+def _has_content(held: StoredResource, resource: Resource) -> bool:
+    return content_of(read_json(held.content)) == content_of(resource)
 
 
 def _location(asked: KnownRequest, held: StoredResource) -> tuple[str, str]:

@@ -75,7 +75,7 @@ class ResourceWrites:
         That is so where its answer did not get through, and where the content has an identifier of its own.
         Raises also `ValueError`, as `DocumentIntake.accept`.
         """
-        key = _creation_key(resource, by)
+        key = await self._thread.run(partial(_creation_key, resource, by))
         there = await self._thread.run(partial(self._there, resource, self._untold.get(key)))
         if there is not None:
             await self.repeat(resource, there, by=by)
@@ -122,7 +122,7 @@ class ResourceWrites:
                 continue
             try:
                 with isolated(StorageError):
-                    await self._show(number, read_json(data), sender)
+                    await self._show(number, await self._thread.run(partial(read_json, data)), sender)
             except PoisonInput as error:
                 await self._drop(number, "a FHIR resource is kept as a document, but cannot be served", error)
         self._is_behind = False
