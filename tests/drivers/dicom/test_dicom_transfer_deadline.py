@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import queue
 from collections.abc import Iterator
 from pathlib import Path
 from types import SimpleNamespace
@@ -61,6 +62,27 @@ def test_the_deadline_grows_with_the_bytes_sent() -> None:
     trickle.count(1000, now_s=300)
     with pytest.raises(TimeoutError):
         trickle.count(1, now_s=302)
+
+
+def test_the_response_timeout_starts_after_the_last_byte(monkeypatch: pytest.MonkeyPatch) -> None:
+    waits: list[float] = []
+    upload = waiting.Upload(60, now_s=0)
+    monkeypatch.setattr(waiting, "time", SimpleNamespace(monotonic=lambda: sum(waits)))
+
+    def get(timeout: float) -> None:
+        waits.append(timeout)
+        upload.count(100_000, now_s=min(sum(waits), 200))
+        raise queue.Empty
+
+    association: Any = SimpleNamespace(
+        dul=SimpleNamespace(socket=SimpleNamespace(upload=upload)),
+        dimse_timeout=60,
+        _reactor_checkpoint=waiting.Checkpoint(),
+    )
+    service = waiting._MessageService(association)
+    monkeypatch.setattr(service.msg_queue, "get", get)
+    assert service.get_msg(block=True) == (None, None)
+    assert sum(waits) == 260
 
 
 @reaches("drivers.dicom.child.fetching.STALLED_S_MAX")
