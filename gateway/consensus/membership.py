@@ -6,8 +6,10 @@ from typing import Final
 
 import msgspec
 
-from gateway.consensus.strategy import Members
+from gateway.consensus.strategy import Kind, Members, Record
+from gateway.core.decoding import DECODE_ERRORS
 
+_MEMBERS_KIND: Final = int(Kind.MEMBERS)
 _MEMBERS: Final = msgspec.msgpack.Decoder(Members)
 
 
@@ -19,6 +21,17 @@ def encode_members(members: Members) -> bytes:
 def decode_members(data: bytes) -> Members:
     """The other way."""
     return _MEMBERS.decode(data)
+
+
+def has_invalid_members(entries: tuple[Record, ...]) -> bool:
+    """Return whether a membership entry cannot be decoded. Such an entry must never reach the log."""
+    try:
+        for entry in entries:
+            if entry.kind == _MEMBERS_KIND:
+                _MEMBERS.decode(entry.data)
+    except DECODE_ERRORS:
+        return True
+    return False
 
 
 class Membership:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from pathlib import Path
 
+import msgspec
 import pytest
 
 from drivers.dicom.validation import validate
@@ -18,6 +19,7 @@ from drivers.fhir.server.http_session import Response, ServerSession
 from drivers.iec104.wire.asdu import Codec
 from drivers.iec104.wire.files import Fetch
 from gateway.cluster.wire import frames
+from gateway.consensus.strategy import Kind
 from gateway.core.errors import RemoteProtocolError
 from gateway.fleet.errors import SourceUnavailable, UpdateRefused
 from gateway.management import wire as management
@@ -26,6 +28,7 @@ from gateway.uplink.sparkplug.wire.commands import read_commands
 from gateway.uplink.sparkplug.wire.payload import Metric, Payload, encode_payload
 from tests.drivers.dnp3.outstation_site import Centre, OutstationSite
 from tests.drivers.dnp3.test_dnp3_served import served
+from tests.parsers.consensus_group import Group
 from tests.parsers.entry import joined
 from tests.parsers.targets import dicom, dnp3, fleet, hl7, http, payloads, sparkplug
 
@@ -124,3 +127,18 @@ def test_deeply_nested_json_from_a_fleet_server_is_refused() -> None:
         fleet.recipe(b'{"unknown":%s}' % nested)
     with pytest.raises(UpdateRefused):
         fleet.tree.Tree.from_listing(b'[["a","",0,false,"b",%s]]' % nested)
+
+
+@pytest.mark.parametrize("name", ["raft", "paxos", "zab"])
+def test_a_membership_entry_that_cannot_be_decoded_is_dropped(name: str) -> None:
+    group = Group(name)
+    while (found := group.next_message()) and not getattr(found[2], "entries", ()):
+        group.deliver(*found)
+    assert found is not None
+    sender, to, message = found
+    entry = msgspec.structs.replace(message.entries[0], kind=Kind.MEMBERS, data=b"\1")
+    group.cores[to].step(sender, msgspec.structs.replace(message, entries=(entry,)), group.now_ns)
+    assert group.cores[to].ready(group.now_ns) is None
+    group.deliver(*found)
+    group.run(60)
+    assert group.cores[to].audit().committed

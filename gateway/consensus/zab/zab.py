@@ -14,6 +14,7 @@ import msgspec
 
 from gateway.consensus import quorum
 from gateway.consensus.agenda import Agenda
+from gateway.consensus.membership import has_invalid_members
 from gateway.consensus.reads import PendingReads
 from gateway.consensus.replicated_log import Mark, ReplicatedLog
 from gateway.consensus.strategy import (
@@ -131,6 +132,9 @@ class Zab:
 
     def step(self, sender: NodeId, message: Any, now_ns: int) -> None:
         """As `Strategy.step`."""
+        entries = getattr(message, "entries", ())
+        if entries and has_invalid_members(entries):
+            return
         handle = self._HANDLERS.get(type(message))
         if handle is not None and sender != self._id:
             handle(self, sender, message, now_ns)
