@@ -76,11 +76,34 @@ class ObjectIndex:
             database.execute("INSERT INTO read VALUES (?, ?)", _position(documents[-1].id))
         return len(documents)
 
+    def skip(self, document: str) -> None:
+        """Continue after a document that cannot be indexed, and remember it for `retry_skipped`."""
+        with change(self._database) as database:
+            database.execute("INSERT INTO skipped VALUES (?, ?, ?)", (*_position(document), self.last()))
+            database.execute("DELETE FROM read")
+            database.execute("INSERT INTO read VALUES (?, ?)", _position(document))
+
+    def has_skipped(self) -> bool:
+        """Return whether a stored document is left out."""
+        return self._database.execute("SELECT 1 FROM skipped").fetchone() is not None
+
+    def retry_skipped(self) -> None:
+        """Rewind `last` to before the first skipped document, so that newer copies still replace it."""
+        first = self._database.execute("SELECT previous FROM skipped ORDER BY epoch, number").fetchone()
+        if first is not None:
+            with change(self._database) as database:
+                database.execute("DELETE FROM skipped")
+                database.execute("DELETE FROM read")
+                if first[0]:
+                    database.execute("INSERT INTO read VALUES (?, ?)", _position(first[0]))
+
     def remove_before(self, document: str) -> None:
         """Older ones are not there any more; where the document is empty, none is."""
         with change(self._database) as database:
             where = "(epoch, number) < (?, ?)" if document else "1"
-            database.execute(f"DELETE FROM objects WHERE {where}", _position(document) if document else ())  # noqa: S608 - ours
+            position = _position(document) if document else ()
+            for table in ("objects", "skipped"):
+                database.execute(f"DELETE FROM {table} WHERE {where}", position)  # noqa: S608 - ours
 
     def remove(self, document: str) -> None:
         """It is not there any more."""
@@ -124,6 +147,7 @@ def _tables() -> Iterator[str]:
     columns = ", ".join(f"\"{name}\" TEXT NOT NULL DEFAULT ''" for name in INDEXED)
     yield f"CREATE TABLE IF NOT EXISTS objects (epoch INTEGER, number INTEGER, {columns});"
     yield "CREATE TABLE IF NOT EXISTS read (epoch INTEGER, number INTEGER);"  # up to there
+    yield "CREATE TABLE IF NOT EXISTS skipped (epoch INTEGER, number INTEGER, previous TEXT);"
     for name in ("SOPInstanceUID", "SeriesInstanceUID", "StudyInstanceUID", "PatientID"):
         unique = "UNIQUE" if name == "SOPInstanceUID" else ""
         yield f'CREATE {unique} INDEX IF NOT EXISTS "by{name}" ON objects ("{name}");'

@@ -30,7 +30,10 @@ _DISK_ERRORS: Final = (sqlite3.Error, StorageError, OSError)
 
 
 class IndexKeeper:
-    """`run` is a task of the source. An object that cannot be indexed is skipped; it stays stored."""
+    """`run` is a task of the source.
+
+    An object that cannot be indexed is skipped. It stays stored, and is retried at each start.
+    """
 
     def __init__(self, thread: PatientThread) -> None:
         """The index is used only on `thread`."""
@@ -86,6 +89,7 @@ class IndexKeeper:
             await asyncio.sleep(RETRY_S)
 
     async def _fill(self, index: ObjectIndex, archive: DocumentArchive) -> None:
+        await self._thread.run(index.retry_skipped)
         await self._thread.run(index.upgrade)
         add_backlog = partial(self._add_next, index, archive, partial(decoded_again, archive))
         while await self._thread.run(add_backlog):  # an older release may have stored these
@@ -100,6 +104,8 @@ class IndexKeeper:
             if time.monotonic() >= clean_at_s:
                 await self._thread.run(lambda: index.remove_before(_oldest(archive)))
                 clean_at_s = time.monotonic() + CLEAN_S
+            if self._skipped and not await self._thread.run(index.has_skipped):
+                self._skipped = ""
             self._failure = ""
             await wait_at_most(CLEAN_S, self._added)
 
@@ -125,7 +131,7 @@ class IndexKeeper:
         return len(documents)
 
     def _skip(self, index: ObjectIndex, document: ArchivedDocument, reason: str) -> None:
-        index.add([ArchivedDocument(id=document.id, fields={})])  # only advances `last`
+        index.skip(document.id)
         if not self._skipped.endswith(reason):
             facts = {"document": document.id, "reason": reason}
             _log.warning("a DICOM object is left out of the query index", extra=facts)

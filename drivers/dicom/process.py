@@ -104,18 +104,25 @@ class DicomProcess:
         except OSError as error:
             near.close()
             raise LinkError(f"the DICOM process does not start: {error.strerror}") from error
+        except asyncio.CancelledError:
+            near.close()
+            raise
         finally:
             far.close()
         self._socket = near
         asyncio.get_running_loop().add_reader(near.fileno(), self._read)
         self._tell(self._settings)
+        ready = self._spawn(self._ready.wait())
         try:
             async with asyncio.timeout(READY_S):
-                await asyncio.wait(
-                    {self._spawn(self._ready.wait()), self.lost}, return_when=asyncio.FIRST_COMPLETED
-                )
+                await asyncio.wait({ready, self.lost}, return_when=asyncio.FIRST_COMPLETED)
         except TimeoutError:
             self.stop("it did not start in time")
+        except asyncio.CancelledError:  # the caller has no reference to it yet
+            self.stop("its start was cancelled")
+            raise
+        finally:
+            ready.cancel()
         if self.lost.done():
             raise LinkError(f"the DICOM process does not start: {self.lost.result()}")
 

@@ -56,7 +56,7 @@ class Archive:
     def __init__(self, channel: Channel, settings: Message, rights: Rights) -> None:
         self._rights: Final = rights
         self._channel: Final = channel
-        self._index: Final = ObjectIndex(Path(settings["index"]))
+        self._index_path: Final = Path(settings["index"])
         self._destinations: Final[dict[str, tuple[str, int]]] = {
             title: (host, port) for title, host, port in settings["destinations"]
         }
@@ -82,18 +82,16 @@ class Archive:
         self._channel.tell(
             {"tell": "search", "by": str(caller_of(event)), "places": [*filter(keys.get, keys)]}
         )
-        for found in self._index.find(level, keys):
-            if event.is_cancelled:
-                yield CANCELLED, None
-                return
-            yield PENDING, _answer(asked, {**found, **self._counts(asked, found)}, self._title)
+        with self._open_index() as index:
+            for found in index.find(level, keys):
+                if event.is_cancelled:
+                    yield CANCELLED, None
+                    return
+                yield PENDING, _answer(asked, {**found, **_counts(index, asked, found)}, self._title)
 
-    def _counts(self, asked: Dataset, found: Mapping[str, str]) -> dict[str, str]:
-        """Return the requested counts. Each covers its own level, whatever the level of the query."""
-        wanted = {name: source for name, source in COUNTS.items() if name in asked}
-        levels = {level for level, _ in wanted.values()}
-        totals = {level: self._index.totals(level, found) for level in levels}
-        return {name: totals[level][total] for name, (level, total) in wanted.items()}
+    def _open_index(self) -> contextlib.closing[ObjectIndex]:
+        """Open the index for one request: the gateway replaces a damaged file, and C-STORE needs none."""
+        return contextlib.closing(ObjectIndex(self._index_path))
 
     def _move(self, event: evt.Event) -> Iterator[Any]:
         """To configured destinations alone: nobody may have images sent anywhere."""
@@ -128,13 +126,17 @@ class Archive:
             return NOT_AUTHORISED
         asked = event.identifier
         level, keys = str(asked.get("QueryRetrieveLevel", "")), _keys(asked)
-        return DOES_NOT_FIT if level not in LEVELS or missing(keys, level) else self._index.documents(keys)
+        if level not in LEVELS or missing(keys, level):
+            return DOES_NOT_FIT
+        with self._open_index() as index:
+            return index.documents(keys)
 
     def _contexts(self, documents: list[tuple[str, str]]) -> list[Any]:
         kinds: dict[Context, None] = {}
-        for _, instance in documents:
-            for found in self._index.find("IMAGE", {"SOPInstanceUID": instance}):
-                kinds[Context(found["SOPClassUID"], found["TransferSyntaxUID"])] = None
+        with self._open_index() as index:
+            for _, instance in documents:
+                for found in index.find("IMAGE", {"SOPInstanceUID": instance}):
+                    kinds[Context(found["SOPClassUID"], found["TransferSyntaxUID"])] = None
         kinds |= dict.fromkeys(context for stored in kinds for context in proposals(stored))
         return [build_context(*context) for context in list(kinds)[:CONTEXTS_MAX]]
 
@@ -158,6 +160,14 @@ class Archive:
             finally:
                 with contextlib.suppress(OSError):
                     path.unlink()
+
+
+def _counts(index: ObjectIndex, asked: Dataset, found: Mapping[str, str]) -> dict[str, str]:
+    """Return the requested counts. Each covers its own level, whatever the level of the query."""
+    wanted = {name: source for name, source in COUNTS.items() if name in asked}
+    levels = {level for level, _ in wanted.values()}
+    totals = {level: index.totals(level, found) for level in levels}
+    return {name: totals[level][total] for name, (level, total) in wanted.items()}
 
 
 class StoredObject(Dataset):

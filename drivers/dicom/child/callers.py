@@ -56,8 +56,15 @@ class RestartableUpperLayer(WaitingUpperLayer):
     def start(self) -> None:
         """Also again, after `pause`."""
         self._kill_thread = False
-        self._thread = threading.Thread(target=self.run_reactor, daemon=True)
+        self._thread = threading.Thread(target=self._run, daemon=True)
         self._thread.start()
+
+    def _run(self) -> None:
+        try:
+            self.run_reactor()
+        finally:
+            if self.assoc.requestor.primitive is None:  # closed without a valid request: free its slot now
+                self.to_user_queue.put(cast("Any", None))
 
     def is_alive(self) -> bool:
         """As of a thread."""
