@@ -79,6 +79,7 @@ class Component(msgspec.Struct, frozen=True, kw_only=True):
     tasks: tuple[str, ...] = ()  # names of its supervised tasks, so that their crashes are attributed to it
     listener: ListenerLoad | None = None
     depends_on: tuple[str, ...] = ()  # ids of components; while one of them fails, a stall here is its fault
+    is_blocked: bool = False  # its attempts fail in a dependency; it is ok, and `message` is about it
     is_vital: bool = False  # only a restart ends a lasting stall or a crash loop of it, so `/livez` fails
 
     message: str = ""

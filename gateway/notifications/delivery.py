@@ -13,7 +13,14 @@ from gateway.aio.blocking_call import BlockingCall
 from gateway.api.source import rfc3339
 from gateway.config.notify import MailServer, Recipient
 from gateway.core.alarms import AlarmPriority
-from gateway.notifications.mail import ContentRefused, NotSent, Rejection, read_secret, send_mail
+from gateway.notifications.mail import (
+    ContentRefused,
+    NotSent,
+    Rejection,
+    UplinkUnavailable,
+    read_secret,
+    send_mail,
+)
 from gateway.notifications.outbox import Piece, worst_first
 from gateway.notifications.template import render_body, render_headers
 from gateway.notifications.text import Sender, body, subject
@@ -72,6 +79,8 @@ class Courier:
             return await self._send(recipient, addresses, message)
         except ContentRefused as error:
             return dict.fromkeys(addresses, Rejection(str(error), is_about_content=True))
+        except UplinkUnavailable as error:
+            return dict.fromkeys(addresses, Rejection(str(error), is_about_uplink=True))
         except NotSent as error:
             reason = str(error)
         except Exception as error:  # noqa: BLE001 - any failure must lead to a backoff and an alarm

@@ -37,12 +37,17 @@ class ContentRefused(NotSent):
     """The receiver refuses this message because of its size or content. It may accept another one."""
 
 
+class UplinkUnavailable(NotSent):
+    """The uplink has no connection to its broker, or gets no acknowledgement."""
+
+
 class Rejection(NamedTuple):
     """Why a message did not reach one address."""
 
     reason: str
     is_permanent: bool = False
     is_about_content: bool = False  # see `ContentRefused`
+    is_about_uplink: bool = False  # see `UplinkUnavailable`
 
 
 def send_mail(server: MailServer, to: Sequence[str], subject: str, text: str) -> dict[str, Rejection]:

@@ -188,6 +188,10 @@ class Outbox:
             wait_ns = min(wait_ns, URGENT_RETRY_NS)
         self._send_ns = now_ns + wait_ns
 
+    def limit_backoff(self) -> None:
+        """Retry after the shortest wait, however often sending has failed."""
+        self._send_ns = min(self._send_ns, self._failed_ns + RETRY_NS[0])
+
     def refused(self, reason: str, now_ns: int) -> None:
         """Put back a message whose size or content the receiver refuses, so that it blocks no other entry.
 

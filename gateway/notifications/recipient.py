@@ -16,11 +16,19 @@ from gateway.api.alarms import RecipientStatus
 from gateway.api.source import rfc3339
 from gateway.config.notify import Recipient
 from gateway.core.alarms import AlarmState
-from gateway.core.components import PROCESS_NAME, Component, ComponentKind, ComponentState, component_id
+from gateway.core.components import (
+    PROCESS_NAME,
+    STALL_NS,
+    Component,
+    ComponentKind,
+    ComponentState,
+    component_id,
+)
 from gateway.notifications.ledger import Find, Ledger, Now, SavedLedger
 from gateway.notifications.mail import Rejection
 
 FAILING_AFTER: Final = 2  # consecutive failures that raise an alarm
+MQTT_STALL_NS: Final = 2 * STALL_NS  # so that its uplink notices a silent broker first
 
 
 class RecipientState:
@@ -33,6 +41,7 @@ class RecipientState:
         self.source: Final = f"notify {name}"  # of the alarm about this recipient
         self.ledgers = list(self._restore(saved or SavedLedger(), now))
         self.sent = 0
+        self._uplink_fault = ""  # the last `fault` that its uplink caused
         self.last_sent_ns: int | None = None
 
     def _restore(self, saved: SavedLedger, now: Now) -> Iterator[Ledger]:
@@ -84,6 +93,9 @@ class RecipientState:
         accepted = tuple([address for address in ledger.addresses if address not in rejected])
         if not accepted:
             ledger.outbox.failed(reasons, now.monotonic_ns, is_permanent=is_permanent)
+            if any(rejection.is_about_uplink for rejection in rejected.values()):
+                self._uplink_fault = reasons
+                ledger.outbox.limit_backoff()  # the uplink has a backoff of its own
             return
         if rejected:
             behind = Ledger(self.config, tuple(rejected), ledger.saved(now), now)
@@ -136,7 +148,9 @@ class RecipientState:
         """Return the facts for the health model. Entries that wait for their turn are not pending."""
         outboxes, mqtt = [ledger.outbox for ledger in self.ledgers], self.config.mqtt
         state = ComponentState.OK
-        if message := self.failure_text:
+        message = self.failure_text
+        is_blocked = bool(message) and self.fault == self._uplink_fault  # it stalls if the uplink is ok
+        if message and not is_blocked:
             state = (
                 ComponentState.DOWN
                 if all(outbox.failures for outbox in outboxes)
@@ -157,5 +171,7 @@ class RecipientState:
             pending=max(pending, default=0),
             unit="alarms",
             progress=self.sent,
+            stall_ns=STALL_NS if mqtt is None else MQTT_STALL_NS,
+            is_blocked=is_blocked,
             depends_on=(*uplinks, component_id(ComponentKind.SERVICE, PROCESS_NAME)),  # it starts each send
         )

@@ -8,7 +8,7 @@ from typing import Final, TypeAlias
 
 from gateway.config.notify import MessageTopic
 from gateway.core.errors import LinkError
-from gateway.notifications.mail import ContentRefused, NotSent
+from gateway.notifications.mail import ContentRefused, NotSent, UplinkUnavailable
 
 # Limit (Notifications): Time for a broker to acknowledge a notification.
 # Beyond: The attempt fails and is retried.
@@ -24,9 +24,9 @@ async def publish(send: Publish, to: MessageTopic, data: bytes) -> None:
         async with asyncio.timeout(TIMEOUT_S):
             refusal = await send(to.uplink, to.topic.encode(), data)
     except TimeoutError:
-        raise NotSent(f"{to.uplink}: not acknowledged within {TIMEOUT_S:g} s") from None
+        raise UplinkUnavailable(f"{to.uplink}: not acknowledged within {TIMEOUT_S:g} s") from None
     except LinkError as error:
-        raise NotSent(f"{to.uplink}: {error}") from error
+        raise UplinkUnavailable(f"{to.uplink}: {error}") from error
     if refusal is not None:
         failure = ContentRefused if "too large" in refusal.lower() else NotSent
         raise failure(f"{to.uplink}: {refusal}")

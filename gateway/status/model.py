@@ -135,7 +135,7 @@ class _PartSample:
         return bool(owners)
 
     def _is_about(self, text: str, facts: Component) -> bool:
-        if facts.state is ComponentState.OK:
+        if facts.state is ComponentState.OK and not facts.is_blocked:
             return False
         if facts.message:
             return facts.message in {text, self._prefix + text}
