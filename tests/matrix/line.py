@@ -1,11 +1,12 @@
-"""A TCP proxy on loopback that refuses, hangs, trickles or corrupts on request."""
+"""Proxies on loopback that refuse, hang, trickle or corrupt on request."""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
 import socket
-from typing import Final
+from collections.abc import Callable
+from typing import Any, Final
 
 from gateway.demo.ports import free_port
 from tests.matrix.rows import Fault
@@ -84,6 +85,51 @@ class Line:
                     writer.write(GARBAGE if is_affected and self.fault is Fault.POISON else data)
         if self.fault is not Fault.HANG:
             writer.close()
+
+
+class DatagramLine(Line):
+    """The same for UDP and one client. A refusal is the kernel's "port unreachable"."""
+
+    def __init__(self, target: int) -> None:
+        super().__init__(target)
+        self._near: asyncio.DatagramTransport | None = None
+        self._far: asyncio.DatagramTransport | None = None
+        self._client: object = None
+
+    async def repair(self) -> None:
+        self.fault = None
+        if self._near is None:
+            endpoint = asyncio.get_running_loop().create_datagram_endpoint
+            self._far, _ = await endpoint(lambda: _Datagrams(self._respond), None, (LOOPBACK, self._target))
+            self._near, _ = await endpoint(lambda: _Datagrams(self._request), (LOOPBACK, self.port))
+
+    async def close(self) -> None:
+        for transport in filter(None, (self._near, self._far)):
+            transport.close()
+        self._near = self._far = None
+
+    def _request(self, data: bytes, client: object) -> None:
+        self._client = client
+        if self._far is not None and self.fault is not Fault.HANG:
+            self._far.sendto(data)
+
+    def _respond(self, data: bytes, _server: object) -> None:
+        if self.fault is Fault.TRICKLE:  # a datagram arrives whole, so it is only late
+            asyncio.get_running_loop().call_later(TRICKLE_S * len(data), self._send, data, self._client)
+        else:
+            self._send(GARBAGE if self.fault is Fault.POISON else data, self._client)
+
+    def _send(self, data: bytes, client: Any) -> None:
+        if self._near is not None:
+            self._near.sendto(data, client)
+
+
+class _Datagrams(asyncio.DatagramProtocol):
+    def __init__(self, receive: Callable[[bytes, object], None]) -> None:
+        self._receive: Final = receive
+
+    def datagram_received(self, data: bytes, address: object) -> None:
+        self._receive(data, address)
 
 
 async def trickle(writer: asyncio.StreamWriter, data: bytes) -> None:

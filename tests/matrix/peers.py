@@ -8,13 +8,15 @@ import itertools
 import json
 import re
 import struct
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Iterator
 from typing import Final
 
 from tests.system.waiting import LOOPBACK
+from tests.torture.plant_surroundings import Broker
 
 ALARMS: Final = 60
 ALARM_EVERY: Final = 10  # reads of the device between two alarms
+POISON: Final = "poisoned"  # the id of the well-formed document whose processing raises
 END: Final = b"\x1c\r"
 READ_REQUEST: Final = struct.pack(">HHHBBHH", 1, 0, 6, 1, 4, 0, 1)  # input register 0 of unit 1
 HTTP_REQUEST: Final = b"GET /livez HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n"
@@ -40,10 +42,21 @@ class Peer:
 
     def __init__(self) -> None:
         self.items: Final[set[str]] = set()
+        self.refused: Final[set[str]] = set()  # documents that the gateway has refused
+        self.is_next_poison = False
+
+    def next_id(self, ids: Iterator[str]) -> str:
+        """Return the id of the next document: `POISON` once if `is_next_poison` is set."""
+        is_poison, self.is_next_poison = self.is_next_poison, False
+        return POISON if is_poison else next(ids)
 
     async def exchange(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         """Handle one request and its response."""
         raise NotImplementedError
+
+    async def listen(self, port: int) -> asyncio.Server:
+        """Accept connections from the gateway."""
+        return await asyncio.start_server(self.serve, LOOPBACK, port)
 
     async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         """Handle a connection from the gateway."""
@@ -107,10 +120,13 @@ class Sender(Peer):
         self._ids: Final = (f"{name}{number}" for number in itertools.count())
 
     async def exchange(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        control_id = next(self._ids)
+        control_id = self.next_id(self._ids)
         writer.write(hl7(control_id))
-        if f"MSA|AA|{control_id}".encode() in await reader.readuntil(END):
+        answer = await reader.readuntil(END)
+        if f"MSA|AA|{control_id}".encode() in answer:
             self.items.add(control_id)
+        elif f"MSA|AE|{control_id}".encode() in answer:
+            self.refused.add(control_id)
 
 
 class Receiver(Peer):
@@ -132,6 +148,9 @@ class Webhook(Peer):
 
 class Subscriber(Peer):
     """Records the counts that a broker receives."""
+
+    async def listen(self, port: int) -> asyncio.Server:
+        return await asyncio.get_running_loop().create_server(lambda: Broker(self.take), LOOPBACK, port)
 
     def take(self, topic: str, payload: bytes) -> None:
         """Handle a message of the topic `plant/DEVICE/TAG`."""

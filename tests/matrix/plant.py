@@ -9,16 +9,22 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
 from unittest.mock import patch
 
+from click.testing import CliRunner
+
+from drivers.hl7.connection import ReceiverConnection
+from drivers.hl7.documents import Hl7Documents
 from gateway.aio.clock import SystemClock
 from gateway.aio.patient_thread import PatientThread
 from gateway.aio.supervisor import Supervisor
+from gateway.cli.main import cli
 from gateway.config.load import load
+from gateway.core.document_transport import OutgoingDocument
 from gateway.demo.ports import free_port
 from gateway.disk.filesystem import File
 from gateway.notifications import delivery
@@ -29,7 +35,6 @@ from tests.matrix.line import GARBAGE, Line, trickle
 from tests.matrix.rows import Fault
 from tests.system.waiting import LOOPBACK
 from tests.torture.plant_surroundings import (
-    Broker,
     FailingNetwork,
     VirtualClock,
     _at_the_real_pace,
@@ -38,15 +43,38 @@ from tests.torture.plant_surroundings import (
 from tests.torture.virtual import LoopJournal, LoopWorker, SmallDisk, in_the_loop
 
 SLOW_COMMIT_S: Final = 5.0
+HL7_SOURCES: Final = ("ward", "lab", "inbox")
 _REQUESTS: Final = {
     "server/building": peers.READ_REQUEST,
     "source/ward": peers.hl7("slow"),
+    "source/ct": b"\x01\0\0\0\0\x44\0\x01\0\0"
+    + b"GATEWAY".ljust(16)
+    + b"CT".ljust(16),  # half an A-ASSOCIATE-RQ
     "service/http": peers.HTTP_REQUEST,
 }
 
 
 class InjectedCrash(Exception):
     """Stands for a bug in a task."""
+
+
+def is_poison(data: bytes) -> bool:
+    """Return whether this is the document whose processing raises."""
+    return peers.POISON.encode() in data
+
+
+def raising(
+    owner: type, name: str, is_affected: Callable[..., bool]
+) -> contextlib.AbstractContextManager[Any]:
+    """Plant a bug in a method: it raises if `is_affected` is true for its arguments."""
+    method = getattr(owner, name)
+
+    def faulty(*args: Any) -> Any:
+        if is_affected(*args):
+            raise OverflowError
+        return method(*args)
+
+    return patch.object(owner, name, faulty)
 
 
 class _JournalDisk(SmallDisk):
@@ -62,7 +90,14 @@ class _JournalDisk(SmallDisk):
 class Plant:
     """Use `running`. The peers are listed by the id of the component that they talk to."""
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(
+        self,
+        folder: Path,
+        *,
+        servers: Mapping[str, peers.Peer] | None = None,
+        clients: Mapping[str, peers.Peer] | None = None,
+    ) -> None:
+        """A subclass passes the peers of the components that it adds in `_config`."""
         self._folder: Final = folder
         self._clock, self._disk = VirtualClock(), _JournalDisk()
         self._servers: Final[dict[str, Any]] = {
@@ -74,12 +109,14 @@ class Plant:
             "destination/archive": peers.Receiver(),
             "recipient/pager": peers.Webhook(),
             "recipient/board": peers.Webhook(),
+            **(servers or {}),
         }
         self._clients: Final = {
             "server/building": peers.ModbusClient(),
             "source/ward": peers.Sender("ward"),
             "source/lab": peers.Sender("lab"),
             "service/http": peers.HttpClient(),
+            **(clients or {}),
         }
         self._peers: Final = self._servers | self._clients
         self._ports: Final = {key: free_port() for key in self._peers}
@@ -90,9 +127,13 @@ class Plant:
         self._journal_fault: Fault | None = None
         self.url: Final = f"http://{LOOPBACK}:{self._ports['service/http']}"
 
+    def _addresses(self) -> dict[str, str]:
+        """Return the address that each component listens on or connects to."""
+        ports = self._ports | {key: line.port for key, line in self._lines.items()}
+        return {key: f"{LOOPBACK}:{port}" for key, port in ports.items()}
+
     def _config(self) -> dict[str, Any]:
-        at = {key: f"{LOOPBACK}:{port}" for key, port in self._ports.items()}
-        at |= {key: f"{LOOPBACK}:{line.port}" for key, line in self._lines.items()}
+        at = self._addresses()
         count = {"count": {"at": "ir:0", "type": "uint16"}}
         steps = {
             f"step_{n}": {"at": "ir:0", "type": "uint16", "alarm": {"high": n * peers.ALARM_EVERY}}
@@ -136,6 +177,9 @@ class Plant:
                     name: {"driver": "hl7", "host": at[f"destination/{name}"]}
                     for name in ("records", "archive")
                 },
+                "routes": [  # `where` makes the sources parse each message
+                    {"from": ["ward", "lab"], "to": ["records", "archive"], "where": {"MSH-9.1": "ORU"}}
+                ],
             },
             "notify": {
                 "to": {
@@ -156,14 +200,7 @@ class Plant:
         config.write_text(json.dumps(self._config()))
         async with contextlib.AsyncExitStack() as stack:
             stack.enter_context(self._patched())
-            for key, peer in self._servers.items():
-                if isinstance(peer, peers.Subscriber):
-                    server = await loop.create_server(partial(Broker, peer.take), LOOPBACK, self._ports[key])
-                else:
-                    server = await asyncio.start_server(peer.serve, LOOPBACK, self._ports[key])
-                stack.callback(server.close)
-                await self._lines[key].repair()
-                stack.push_async_callback(self._lines[key].close)
+            await self._start_peers(stack)
             self.gateway = Gateway(config, state=self._folder / "state", clock=self._clock)
             task = asyncio.create_task(self.gateway.run(load(config, kinds())))
             try:
@@ -179,6 +216,13 @@ class Plant:
                 code = await task
             assert code == 0
         await asyncio.sleep(1)  # the sockets close
+
+    async def _start_peers(self, stack: contextlib.AsyncExitStack) -> None:
+        for key, peer in self._servers.items():
+            stack.callback((await peer.listen(self._ports[key])).close)
+        for line in self._lines.values():
+            await line.repair()
+            stack.push_async_callback(line.close)
 
     @contextlib.contextmanager
     def _patched(self) -> Iterator[None]:
@@ -233,15 +277,49 @@ class Plant:
             if fault is Fault.CRASH:
                 repairs.callback(self._crashing.clear)
                 self._crash(component)
-            elif component in self._lines:
-                repairs.push_async_callback(self._lines[component].repair)
-                await self._lines[component].block(fault)
-            elif component == "journal/values":
-                repairs.callback(self._set_journal_fault, None)
-                self._set_journal_fault(fault)
             else:
-                repairs.callback(asyncio.create_task(self._misbehave(component, fault)).cancel)
+                await self._block(component, fault, repairs)
             yield
+
+    async def _block(self, component: str, fault: Fault, repairs: contextlib.AsyncExitStack) -> None:
+        if fault is Fault.RAISES:
+            self._poison(component, repairs)
+        elif component in self._lines:
+            repairs.push_async_callback(self._lines[component].repair)
+            await self._lines[component].block(fault)
+        elif component == "journal/values":
+            repairs.callback(self._set_journal_fault, None)
+            self._set_journal_fault(fault)
+        else:
+            repairs.callback(asyncio.create_task(self._misbehave(component, fault)).cancel)
+
+    def _poison(self, component: str, repairs: contextlib.AsyncExitStack) -> None:
+        """Send one HL7 message on which the component raises. The repair stands for an update."""
+        if component.startswith("source/"):
+            repairs.callback(self._check_refused, component)
+            repairs.enter_context(raising(Hl7Documents, "look", lambda _kind, data: is_poison(data)))
+            self._peers[component].is_next_poison = True
+            return
+
+        def is_affected(connection: Any, document: OutgoingDocument) -> bool:
+            is_blocked = connection._model.host.port == self._lines[component].port
+            return is_blocked and is_poison(b"".join(document.chunks()))
+
+        repairs.push_async_callback(self._retry, component.partition("/")[2])
+        repairs.enter_context(raising(ReceiverConnection, "send", is_affected))
+        self._peers["source/ward"].is_next_poison = True
+
+    def _source(self, name: str) -> Any:
+        """Return the driver's object of a source."""
+        return dict(self.gateway.status.model._parts())["documents"].service._sources[name].transport
+
+    def _check_refused(self, source: str) -> None:
+        assert self._peers[source].refused == {peers.POISON}
+
+    async def _retry(self, destination: str) -> None:
+        words = ["documents", "retry", destination, "--state", str(self._folder / "state")]
+        result = await asyncio.to_thread(CliRunner().invoke, cli, words)
+        assert result.exit_code == 0, result.output
 
     def _crash(self, component: str) -> None:
         """Make the first task that the component lists raise, now and at each restart."""
@@ -293,10 +371,10 @@ class Plant:
         raised = range(1, min(peers.ALARMS + 1, self._servers["link/meters"].count // peers.ALARM_EVERY))
         owed = {
             "uplink": items["link/boilers"] | items["link/meters"],
-            "destination": items["source/ward"] | items["source/lab"],
+            "destination": set().union(*(items.get(f"source/{name}", ()) for name in HL7_SOURCES)),
             "recipient": {f"step_{n}" for n in raised},
         }
-        return {key: owed[kind] for key in self._servers if (kind := key.partition("/")[0]) in owed}
+        return {key: owed[kind] for key in self._peers if (kind := key.partition("/")[0]) in owed}
 
     def missing(self, accepted: dict[str, set[str]]) -> dict[str, list[str]]:
         """Return the part of `accepted` that has not arrived."""

@@ -18,7 +18,8 @@ class Fault(enum.StrEnum):
     HANG = "hang"
     TRICKLE = "trickle"
     CRASH = "crash"
-    POISON = "poison"
+    POISON = "poison"  # garbage on the wire or in a file
+    RAISES = "raises"  # a well-formed document whose processing raises
 
 
 @dataclass(frozen=True)
@@ -27,6 +28,9 @@ class Named:
 
     within_s: int
     stops: tuple[str, ...] = ()  # other components whose data passes through it
+    may_name: tuple[str, ...] = ()  # those of them that notice the fault earlier
+    keeps_working: bool = False  # its own data flows too, except for one document
+    is_steady: bool = True  # if not, each frame that gets through interrupts the finding
 
 
 @dataclass(frozen=True)
@@ -47,11 +51,12 @@ Row = Mapping[Fault, Outcome]
 RECOVERY_S: Final = 180
 """After the repair, no finding is left and the backlog has arrived within this time."""
 CRASHES: Final = Named(10)
+NO_DOCUMENTS: Final = Skipped("it processes no documents")
 
 
 def row(*, others: Outcome | None = None, **outcomes: Outcome) -> Row:
-    """Return a row. `others` is the outcome of the faults that are not named."""
-    named = {Fault(name): outcome for name, outcome in outcomes.items()}
+    """Return a row. `others` is the outcome of the faults that are not named, except for `raises`."""
+    named = {Fault.RAISES: NO_DOCUMENTS} | {Fault(name): outcome for name, outcome in outcomes.items()}
     return named if others is None else dict.fromkeys(Fault, others) | named
 
 
@@ -62,6 +67,7 @@ _INTERNAL_SERVICES: Final = (
     "alarms", "analyze", "bridges", "commands", "deliveries", "interventions", "own alarms", "surroundings",
 )  # fmt: skip
 _NO_PEER: Final = Skipped("it has no peer")
+_NO_TASK: Final = Skipped("it has no task; an exception while sending counts as a failed attempt")
 _UPLINKS: Final = ("uplink/cloud", "uplink/scada")
 _VALUES: Final = (
     "link/boilers",
@@ -75,7 +81,7 @@ _VALUES: Final = (
 PLANT: Final[Mapping[str, Row]] = {
     "link/boilers": row(crash=CRASHES, others=Named(15)),
     "server/building": _LISTENER,
-    "source/ward": _LISTENER,
+    "source/ward": {**_LISTENER, Fault.RAISES: Contained()},
     "journal/values": row(
         refuse=Named(10, stops=_VALUES),
         hang=Named(45, stops=_UPLINKS),
@@ -84,11 +90,8 @@ PLANT: Final[Mapping[str, Row]] = {
         poison=Skipped("damage is found when the journal is opened; see tests/journal"),
     ),
     "uplink/cloud": row(crash=CRASHES, trickle=Named(180), others=Named(45)),
-    "destination/records": row(crash=CRASHES, others=Named(45)),
-    "recipient/pager": row(
-        crash=Skipped("it has no task; an exception while sending counts as a failed attempt"),
-        others=Named(120),
-    ),
+    "destination/records": row(crash=CRASHES, raises=Named(45, keeps_working=True), others=Named(45)),
+    "recipient/pager": row(crash=_NO_TASK, others=Named(120)),
     "service/http": row(refuse=Named(10), crash=Skipped("it has no task"), others=Contained()),
     "service/process": row(crash=Named(10, stops=("recipient/pager", "recipient/board")), others=_NO_PEER),
     **{f"service/{name}": row(others=_INTERNAL) for name in _INTERNAL_SERVICES},
@@ -98,12 +101,63 @@ PLANT: Final[Mapping[str, Row]] = {
 }
 """One gateway in virtual time: `plant.py`."""
 
+LINKS: Final[Mapping[str, Row]] = {
+    "link/iec104": row(crash=CRASHES, refuse=Named(45), poison=Named(45), others=Named(75)),
+    "link/dnp3": row(crash=CRASHES, others=Named(45)),
+    "link/opcua": row(crash=CRASHES, others=Named(45)),
+    "link/can": row(crash=CRASHES, trickle=Named(45, is_steady=False), others=Named(45)),
+    "link/s7": row(crash=CRASHES, others=Named(45)),
+    "link/rtos": row(crash=CRASHES, others=Named(45)),
+}
+"""The same gateway with one more link, which is named after its driver: `links.py`."""
+
+_TOPIC: Final = ("recipient/topic",)
+
+RECIPIENTS: Final[Mapping[str, Row]] = {
+    "recipient/mail": row(crash=_NO_TASK, others=Named(150)),
+    "recipient/topic": row(
+        refuse=Named(120), crash=_NO_TASK, others=Skipped("its connection is that of uplink/alerts")
+    ),
+    "uplink/alerts": row(
+        crash=Named(10, stops=_TOPIC),
+        trickle=Named(180, stops=_TOPIC, may_name=_TOPIC),  # alarms are overdue before the values are
+        others=Named(45, stops=_TOPIC),
+    ),
+}
+"""The same gateway with recipients by mail and by MQTT: `recipients.py`."""
+
+DOCUMENTS: Final[Mapping[str, Row]] = {
+    "source/inbox": row(
+        refuse=Named(10), hang=Named(45), crash=CRASHES, raises=Contained(), others=Contained()
+    ),
+}
+"""The same gateway with a folder source: `documents.py`."""
+
+IMAGES: Final[Mapping[str, Row]] = {
+    "source/ct": row(
+        refuse=Named(10, stops=("index/ct",)),
+        crash=Named(10, stops=("index/ct",)),
+        raises=Contained(),
+        others=Contained(),
+    ),
+    "index/ct": row(
+        refuse=Named(45),
+        hang=Named(60),
+        trickle=Contained(),
+        crash=Skipped("it runs in the task of source/ct"),
+        poison=Skipped("a damaged file is rebuilt within 5 s, too soon for a lasting finding"),
+        raises=Named(45, keeps_working=True),
+    ),
+}
+"""The same gateway with a DICOM source that answers queries: `images.py`."""
+
 WITNESSES: Final[Mapping[str, str]] = {
     "link/meters": "link/boilers",
     "source/lab": "source/ward",
     "uplink/scada": "uplink/cloud",
     "destination/archive": "destination/records",
     "recipient/board": "recipient/pager",
+    "destination/pacs": "destination/records",
     "member/1": "member/3",
     "member/2": "member/3",
     "replica/objects": "replica/objects of member 3",
@@ -125,21 +179,27 @@ SITES: Final[Mapping[str, Row]] = {
     "index/storage labels": row(
         refuse=Named(45),
         hang=Skipped("a file that stays locked for 10 s is replaced by a new one"),
-        others=Skipped("it has no peer; tests/storage/test_index_poison.py covers entries that raise"),
+        raises=Skipped("a real process cannot be made to raise; see tests/storage/test_index_poison.py"),
+        others=_NO_PEER,
     ),
     **{f"service/{name}": row(others=_EMPTY) for name in ("links", "servers", "uplinks")},
     "service/storage": row(hang=Named(45), crash=Named(45), others=_NO_PEER),
 }
 """Two sites of one gateway each, in real time: `stores.py`."""
 
-ALL: Final[Mapping[str, Row]] = {**PLANT, **CLUSTER, **SITES}
+CACHE: Final[Mapping[str, Row]] = {
+    "replica/cache": row(crash=Skipped("a task of a real process cannot be made to raise"), others=Named(15)),
+}
+"""A gateway outside a cluster that writes to it through its cache, in real time: `stores.py`."""
+
+VIRTUAL: Final[Mapping[str, Row]] = {**PLANT, **LINKS, **RECIPIENTS, **DOCUMENTS, **IMAGES}
+REAL: Final[Mapping[str, Row]] = {**CLUSTER, **SITES, **CACHE}
+ALL: Final[Mapping[str, Row]] = {**VIRTUAL, **REAL}
 
 
 def cells(rows: Mapping[str, Row]) -> list[tuple[str, Fault]]:
     """Return the component and the fault of each cell that applies."""
-    return [
-        (key, fault) for key, one in rows.items() for fault in Fault if not isinstance(one[fault], Skipped)
-    ]
+    return [(key, fault) for key in rows for fault in Fault if not isinstance(rows[key][fault], Skipped)]
 
 
 def without_row(components: Iterable[str]) -> list[str]:

@@ -1,4 +1,4 @@
-"""A cluster of three, and two sites: real gateways with their storage processes, in real time.
+"""A cluster of three, two sites, and a cache: real gateways with their storage processes, in real time.
 
 The first gateway is the observer. It is written to, and its health model is read.
 """
@@ -22,12 +22,15 @@ from gateway.storage.generated import storage_service_pb2 as m
 from gateway.storage.generated.storage_service_pb2_grpc import StorageServiceStub
 from tests.certificates import Authority
 from tests.cluster.members import Members
+from tests.cluster.test_files import outside
 from tests.matrix.line import Line
 from tests.matrix.rows import Fault
 from tests.patience import patience
+from tests.simulate.simulator import gateway as command
 from tests.storage.objects.uploads import Content, Uploader, digest_at
 from tests.storage.sites.site_processes import RealSites
 from tests.storage.storage_process import Metadata, Storage
+from tests.system.process import Gateway
 from tests.system.waiting import LOOPBACK, Background, until
 
 OBJECT_BYTES: Final = 100_000
@@ -57,9 +60,14 @@ class Stores:
         self._stack.callback(lambda: self._background.call(line.close()))
         return line.port
 
+    @property
+    def observer(self) -> Gateway:
+        """The gateway whose health model is read."""
+        return self.near.gateway
+
     def components(self) -> list[Any]:
         """Return the observer's components."""
-        return self.near.gateway.status()["components"]
+        return self.observer.status()["components"]
 
     def findings(self) -> dict[str, str]:
         """Return the reason of each component that is degraded or down."""
@@ -215,3 +223,41 @@ class Sites(Stores):
         else:
             with self._lines_blocked(fault):
                 yield
+
+
+class Cache(Stores):
+    """A gateway with `write: back`, the observer, and its line to a cluster of one member."""
+
+    def __init__(self, folder: Path, stack: contextlib.ExitStack) -> None:
+        super().__init__(stack)
+        self.members = Members(folder, count=1)
+        stack.callback(self.members.stop)
+        self.members.begin()
+        self._line(self.members.places[1].port)
+        self._outside: Final = outside(self.members, folder / "outside", {1: self._lines[0]}, write="back")
+        stack.callback(self._outside.kill)
+        self._outside.start()
+
+    @property
+    def observer(self) -> Gateway:
+        return self._outside
+
+    def write(self) -> None:
+        """Write one more key to the cache."""
+        key = f"recipes/{next(self._numbers)}"
+        result = command("cluster", "put", key, key, "--state", str(self._outside.state))
+        assert result.returncode == 0, result.stderr
+        self._keys.append(key)
+
+    def missing(self) -> list[str]:
+        """Return the keys that the member does not have."""
+
+        async def absent() -> list[str]:
+            async with self.members.client() as client:
+                return [key for key in self._keys if not (await client.look(key.encode())).held]
+
+        return asyncio.run(absent())
+
+    def blocked(self, _component: str, fault: Fault) -> contextlib.AbstractContextManager[None]:
+        """Apply the fault, and repair it at the end of the block."""
+        return self._lines_blocked(fault)

@@ -3,12 +3,58 @@
 from __future__ import annotations
 
 import asyncio
+import re
 from pathlib import Path
 
+from gateway.config.notify import Recipient
 from gateway.core.components import ComponentKind
+from gateway.plan.plugins import drivers_with
+from gateway.plan.uplink_plugins import UplinkModels
+from gateway.runtime.service_list import SERVICES
+from tests.matrix.kinds import REPORTERS, VARIANTS, Gap
 from tests.matrix.plant import Plant
-from tests.matrix.rows import ALL, PLANT, Fault, Named, without_row
+from tests.matrix.rows import ALL, NO_DOCUMENTS, PLANT, Fault, Named, without_row
 from tests.virtual_time import Outside, run
+
+ROOT = Path(__file__).parents[2]
+DRIVER_PARTS = {
+    "link": "client",
+    "server": "server",
+    "source": "document_source",
+    "destination": "document_destination",
+}
+
+
+def test_each_driver_service_and_way_to_notify_has_a_row() -> None:
+    ways = Recipient.model_construct(mail=["a"], webhook="b", mqtt="c").ways
+    found = {
+        *(f"{kind} {driver}" for kind, part in DRIVER_PARTS.items() for driver in drivers_with(part)),
+        *(f"uplink {kind}" for kind in UplinkModels()),
+        *(f"recipient {way}" for way in ways),
+        *(f"service {service.name}" for service in SERVICES),
+    }
+    assert found == VARIANTS.keys(), "add a row to tests/matrix/rows.py, and name it in kinds.py"
+
+
+def test_each_place_that_reports_a_component_has_a_row() -> None:
+    found = {
+        path.relative_to(ROOT).as_posix(): count
+        for package in ("gateway", "drivers")
+        for path in (ROOT / package).rglob("*.py")
+        if (count := len(re.findall(rb"Component\(\s*kind=", path.read_bytes())))
+    }
+    listed = {path: len(rows) for path, rows in REPORTERS.items()}
+    assert found == listed, "add a row to tests/matrix/rows.py, and name it in kinds.py"
+
+
+def test_the_rows_that_the_kinds_name_exist() -> None:
+    named = [*VARIANTS.values(), *(key for keys in REPORTERS.values() for key in keys)]
+    assert without_row(key for key in named if not isinstance(key, Gap)) == []
+
+
+def test_each_component_with_documents_gets_one_that_raises() -> None:
+    keys = [key for key in ALL if key.partition("/")[0] in {"source", "destination", "index"}]
+    assert [key for key in keys if ALL[key][Fault.RAISES] == NO_DOCUMENTS] == []
 
 
 def test_each_kind_of_component_is_blocked_and_named() -> None:

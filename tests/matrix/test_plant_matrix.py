@@ -11,7 +11,8 @@ from click.testing import CliRunner
 
 from gateway.cli.main import cli
 from tests.matrix.plant import Plant
-from tests.matrix.rows import PLANT, RECOVERY_S, Fault, Named, cells
+from tests.matrix.plants import plant_of
+from tests.matrix.rows import RECOVERY_S, VIRTUAL, Fault, Named, cells, without_row
 from tests.virtual_time import Outside, run
 
 pytestmark = [pytest.mark.simulation, pytest.mark.long, pytest.mark.timeout(600)]
@@ -37,27 +38,32 @@ async def status_command(plant: Plant) -> tuple[int, set[str]]:
     return result.exit_code, {item["id"] for item in components if item["state"] in {"degraded", "down"}}
 
 
-@pytest.mark.parametrize(("component", "fault"), cells(PLANT))
+@pytest.mark.parametrize(("component", "fault"), cells(VIRTUAL))
 def test_cell(tmp_path: Path, component: str, fault: Fault) -> None:
-    outcome = PLANT[component][fault]
+    outcome = VIRTUAL[component][fault]
     named, stopped, within_s = set(), set(), 0
+    allowed = {component, *outcome.may_name} if isinstance(outcome, Named) else set()
+    is_steady = not isinstance(outcome, Named) or outcome.is_steady
     if isinstance(outcome, Named):
         named, stopped, within_s = {component}, {component, *outcome.stops}, outcome.within_s
+        if outcome.keeps_working:
+            stopped = set()
 
     async def main() -> None:
-        plant = Plant(tmp_path)
+        plant = plant_of(component, tmp_path)
         async with plant.running():
             await asyncio.sleep(WARM_UP_S)
-            assert plant.findings() == {}
+            assert (plant.findings(), without_row(plant.components())) == ({}, [])
             async with plant.blocked(component, fault):
-                await watch(plant, within_s, allowed=named, required=set())
+                await watch(plant, within_s, allowed=allowed, required=set())
                 before = plant.progress()
-                await watch(plant, HOLD_S, allowed=named, required=named)
+                await watch(plant, 1, allowed=allowed, required=named)
+                await watch(plant, HOLD_S - 1, allowed=allowed, required=named if is_steady else set())
                 assert {key for key, count in plant.progress().items() if count == before[key]} <= stopped
                 assert await status_command(plant) == (len(named), named)
             accepted, before = plant.accepted(), plant.progress()
             for _ in range(RECOVERY_S):
-                await watch(plant, 1, allowed=named, required=set())
+                await watch(plant, 1, allowed=allowed, required=set())
                 idle = [key for key, count in plant.progress().items() if count == before[key]]
                 if not (idle or plant.findings() or plant.missing(accepted)):
                     break

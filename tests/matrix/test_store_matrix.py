@@ -1,4 +1,4 @@
-"""Block a member, a replica, an index and a site: it alone is named, writes go on, and nothing is lost."""
+"""Block a member, replica, cache, index or site: it alone is named, writes go on, and nothing is lost."""
 
 from __future__ import annotations
 
@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.matrix.rows import ALL, CLUSTER, RECOVERY_S, SITES, Fault, Named, cells, without_row
-from tests.matrix.stores import Cluster, Sites
+from tests.matrix.rows import CACHE, CLUSTER, REAL, RECOVERY_S, Fault, Named, cells, without_row
+from tests.matrix.stores import Cache, Cluster, Sites
 from tests.simulate.simulator import gateway
 from tests.system.waiting import until
 
@@ -19,12 +19,12 @@ pytestmark = [pytest.mark.kills, pytest.mark.long, pytest.mark.timeout(900)]
 HOLD_WRITES = 10
 
 
-@pytest.mark.parametrize(("component", "fault"), cells({**CLUSTER, **SITES}))
+@pytest.mark.parametrize(("component", "fault"), cells(REAL))
 def test_cell(tmp_path: Path, component: str, fault: Fault) -> None:
-    outcome = ALL[component][fault]
+    outcome = REAL[component][fault]
     assert isinstance(outcome, Named)
     with contextlib.ExitStack() as stack:
-        plant = (Cluster if component in CLUSTER else Sites)(tmp_path, stack)
+        plant = (Cluster if component in CLUSTER else Cache if component in CACHE else Sites)(tmp_path, stack)
 
         def write_and_check() -> bool:
             """Return whether the component is named. No other one may be."""
@@ -43,7 +43,7 @@ def test_cell(tmp_path: Path, component: str, fault: Fault) -> None:
             until(write_and_check, f"{component} is named", within_s=outcome.within_s)
             for _ in range(HOLD_WRITES):
                 assert write_and_check()
-            result = gateway("status", "--json", "--url", "http://{}:{}".format(*plant.near.gateway.http))
+            result = gateway("status", "--json", "--url", "http://{}:{}".format(*plant.observer.http))
             states = {one["id"]: one["state"] for one in json.loads(result.stdout)["components"]}
             assert (result.returncode, states[component] in {"degraded", "down"}) == (1, True)
         until(lambda: not plant.findings(), lambda: f"no finding: {plant.findings()}", within_s=RECOVERY_S)

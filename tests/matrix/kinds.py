@@ -1,0 +1,97 @@
+"""Every kind of component in the product, with the row that stands for it.
+
+`test_matrix_rows.py` compares these tables with the code, so that a new kind fails until it is listed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Final
+
+from tests.matrix.rows import LINKS
+
+
+@dataclass(frozen=True)
+class Gap:
+    """A kind that has no row yet. A new kind gets a row, not an entry like this."""
+
+    why: str
+
+
+_NO_PLANT: Final = Gap("no plant of the matrix has it")
+
+VARIANTS: Final[Mapping[str, str | Gap]] = {
+    "link modbus": "link/boilers",
+    **{key.replace("/", " "): key for key in LINKS},
+    "server modbus": "server/building",
+    "server dnp3": _NO_PLANT,
+    "server iec104": _NO_PLANT,
+    "server opcua": _NO_PLANT,
+    "source hl7": "source/ward",
+    "source folder": "source/inbox",
+    "source dicom": "source/ct",
+    "source fhir": _NO_PLANT,
+    "destination hl7": "destination/records",
+    "destination folder": _NO_PLANT,
+    "destination dicom": _NO_PLANT,
+    "destination fhir": _NO_PLANT,
+    "uplink mqtt": "uplink/cloud",
+    "uplink documents": _NO_PLANT,
+    "uplink sparkplug": _NO_PLANT,
+    "recipient webhook": "recipient/pager",
+    "recipient mail": "recipient/mail",
+    "recipient mqtt": "recipient/topic",
+    **{
+        f"service {name}": f"service/{name}"
+        for name in (
+            "alarms",
+            "analyze",
+            "bridges",
+            "history",
+            "http",
+            "management",
+            "servers",
+            "storage",
+            "uplinks",
+        )
+    },
+    "service cache": "replica/cache",
+    "service cluster": "member/3",
+    "service documents": "source/ward",
+    "service notify": "recipient/pager",
+    "service fleet": _NO_PLANT,
+    "service sync": _NO_PLANT,
+    "service windows": _NO_PLANT,
+}
+"""By driver, kind of uplink, way to notify, and service."""
+
+REPORTERS: Final[Mapping[str, tuple[str | Gap, ...]]] = {
+    "drivers/dicom/index_keeper.py": ("index/ct",),
+    "gateway/api/http_service.py": ("service/http",),
+    "gateway/management/service.py": (_NO_PLANT,),  # the console's listener
+    "gateway/notifications/recipient.py": ("recipient/pager",),
+    "gateway/runtime/cache.py": ("replica/cache",),
+    "gateway/runtime/cluster_status.py": ("member/1", "member/3"),
+    "gateway/runtime/document_components.py": ("source/ward", "destination/records"),
+    "gateway/runtime/fleet.py": (_NO_PLANT,),
+    "gateway/runtime/link_components.py": ("link/boilers", "server/building"),
+    "gateway/runtime/process.py": ("service/process",),
+    "gateway/runtime/services.py": ("service/alarms",),  # any service while it starts
+    "gateway/runtime/storage.py": ("service/storage",),
+    "gateway/runtime/storage_components.py": (
+        _NO_PLANT,  # the listeners of the storage process
+        "index/storage labels",
+        "replica/objects",
+        "replica/objects of member 3",
+        "site/north",
+        "site/south",
+    ),
+    "gateway/runtime/store.py": ("journal/values",),
+    "gateway/runtime/uplink_health.py": ("uplink/cloud",),
+    "gateway/runtime/uplinks.py": ("uplink/cloud",),
+    "gateway/status/history.py": ("service/history",),
+    "gateway/status/model.py": ("task/new feature", "service/alarms", "service/alarms"),
+    "gateway/sync/service.py": (_NO_PLANT,),
+}
+"""By file: one entry for each call of `Component`."""

@@ -1,0 +1,24 @@
+"""Chooses the plant in virtual time that has a component."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from tests.matrix.documents import FolderPlant
+from tests.matrix.links import LinkPlant
+from tests.matrix.plant import Plant
+from tests.matrix.recipients import RecipientPlant
+from tests.matrix.rows import DOCUMENTS, IMAGES, LINKS, RECIPIENTS
+
+
+def plant_of(component: str, folder: Path) -> Plant:
+    """Return the smallest plant that has the component."""
+    if component in LINKS:
+        return LinkPlant(folder, driver=component.partition("/")[2])
+    if component in IMAGES:
+        from tests.matrix.images import ImagePlant  # it imports pynetdicom
+
+        return ImagePlant(folder)
+    if component in RECIPIENTS:
+        return RecipientPlant(folder)
+    return FolderPlant(folder) if component in DOCUMENTS else Plant(folder)
