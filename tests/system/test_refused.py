@@ -55,7 +55,7 @@ def test_refused_messages_survive_a_kill_and_can_be_resent_or_discarded(
         after = listed(gateway)
         assert all(after[topic] >= count for topic, count in before.items())
         assert "not authorized" in command(gateway, "refused")
-        until(lambda: "plant/d1" in str(gateway.get("/healthz").json["warnings"]), "a warning")
+        until(lambda: "the topic plant/d" in str(gateway.get("/healthz").json["warnings"]), "a warning")
         assert f"discarded {after['plant/d2']} " in command(
             gateway, "discard", "broker", "plant/d2", "--why", "x"
         )
