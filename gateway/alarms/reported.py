@@ -56,6 +56,14 @@ class ReportedFaults:
             reading = Reading(value=fault.value, source_time_ns=fault.source_time_ns)
             self._register.judge(found, reading, now, holds=True)
 
+    def active(self, device: str, part: str) -> list[Fault]:
+        """As `ActiveFaults.active_faults`."""
+        return [
+            Fault(code=code, text=alarm.spec.text, priority=alarm.spec.priority)
+            for code, alarm in self._sets.get((device, part), {}).items()
+            if alarm.state.is_active
+        ]
+
     def lost(self, device: str, now: ClockReading) -> None:
         """As `ReportedAlarms.lost`."""
         for (name, _part), known in self._sets.items():

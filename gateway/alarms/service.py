@@ -208,6 +208,10 @@ class AlarmService(FlowService[AlarmPlan]):
         self._reported.lost(device, self._now())
         self._settle()
 
+    def active_faults(self, device: str, *, part: str = "") -> Collection[Fault]:
+        """As `ActiveFaults.active_faults`."""
+        return self._reported.active(device, part)
+
     def fault_sources(self) -> Collection[str]:
         """As `FaultSources.fault_sources`."""
         return self._fault_sources

@@ -211,6 +211,15 @@ class ReportedAlarms(Protocol):
 
 
 @runtime_checkable
+class ActiveFaults(Protocol):
+    """An alarm engine that keeps reported faults across a restart."""
+
+    def active_faults(self, device: str, *, part: str = "") -> Collection[Fault]:
+        """Return the set that was reported last, in this run or the previous one."""
+        ...
+
+
+@runtime_checkable
 class FaultSources(Protocol):
     """An alarm engine that knows which sources may report faults."""
 

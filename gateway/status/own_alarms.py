@@ -3,21 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 import msgspec
 
 from gateway.config.site import Site
-from gateway.core.alarms import Fault, ReportedAlarms, link_source, site_source, uplink_source
+from gateway.core.alarms import ActiveFaults, Fault, ReportedAlarms
 from gateway.core.clock import NS_PER_S, Clock
-from gateway.core.components import STALL_NS, ComponentKind
 from gateway.core.service import Part
 from gateway.plan.alarms import has_own_alarms
 from gateway.status.model import HealthReport
+from gateway.status.restored_alarms import Group, Key, RestoredAlarms
 from gateway.status.system_faults import (
     HOLD_NS,
-    UPLINK_NS,
-    UPLINK_PART,
     SystemFault,
     backlog_faults,
     component_faults,
@@ -27,9 +25,6 @@ from gateway.status.system_faults import (
 
 CHECK_EVERY_NS: Final = 5 * NS_PER_S
 CLOCK_NS: Final = 900 * NS_PER_S  # synchronising the clock takes a while after a start
-
-_Group: TypeAlias = tuple[str, str]
-"""Source and part. The engine replaces the faults of one group at a time."""
 
 
 class _Seen(msgspec.Struct):
@@ -60,9 +55,9 @@ class OwnAlarms(Part):
         self._service: Final = service
         self._alarms: Final = alarms
         self._clock: Final = clock
-        self._seen: dict[tuple[_Group, str], _Seen] = {}
+        self._seen: dict[Key, _Seen] = {}
         self._check_ns = 0
-        self._restored: dict[_Group, int] | None = None  # until when alarms of the previous run are kept
+        self._restored: Final = RestoredAlarms()
 
     def each_second(self) -> None:
         """Report the current faults to the engine, if a check is due."""
@@ -70,26 +65,26 @@ class OwnAlarms(Part):
         if now_ns < self._check_ns or alarms is None or not has_own_alarms(self._site()):
             return
         self._check_ns = now_ns + CHECK_EVERY_NS
-        if self._restored is None:
-            self._restored = {group: now_ns + wait_ns for group, wait_ns in self._restart_waits()}
-        restored = self._restored
-        groups: dict[_Group, list[Fault]] = {group: [] for group, _ in self._seen}
-        for group, until_ns in list(restored.items()):
-            if now_ns > until_ns:
-                del restored[group]
-                groups[group] = []
-        self._update(now_ns)
-        for (group, code), seen in self._seen.items():
-            if seen.is_alarm:
-                fault = Fault(code=code, text=seen.fault.text, priority=seen.fault.priority)
-                groups.setdefault(group, []).append(fault)
-        for group, faults in groups.items():
-            if faults or group not in restored:
-                restored.pop(group, None)
-                alarms.report(group[0], faults, part=group[1])
-
-    def _update(self, now_ns: int) -> None:
+        if isinstance(alarms, ActiveFaults):
+            self._restored.adopt(alarms, self._site(), now_ns, raised=self._raised())
+        groups: dict[Group, list[Fault]] = {group: [] for group, _ in self._seen}
+        groups |= {group: [] for group, _ in self._restored.faults()}
         report = self._report()
+        self._update(report, now_ns)
+        raised = self._raised()
+        current = {key: seen.fault for key, seen in self._seen.items() if seen.last_ns == now_ns}
+        self._restored.update(report, now_ns, faults=current, raised=raised)
+        for group, fault in self._restored.faults():
+            groups[group].append(fault)
+        for (group, code), found in raised.items():
+            groups.setdefault(group, []).append(Fault(code=code, text=found.text, priority=found.priority))
+        for (source, part), faults in groups.items():
+            alarms.report(source, faults, part=part)
+
+    def _raised(self) -> dict[Key, SystemFault]:
+        return {key: seen.fault for key, seen in self._seen.items() if seen.is_alarm}
+
+    def _update(self, report: HealthReport, now_ns: int) -> None:
         for fault in self._faults(report):
             key = (fault.source, fault.part), fault.code
             known = self._seen.get(key)
@@ -103,17 +98,6 @@ class OwnAlarms(Part):
                 continue
             if seen.last_ns < now_ns and (not seen.is_alarm or now_ns - seen.last_ns >= HOLD_NS):
                 del self._seen[key]
-
-    def _restart_waits(self) -> Iterator[tuple[_Group, int]]:
-        """Yield how long each group needs after a start to raise an alarm of the previous run again."""
-        site = self._site()
-        yield (site.name, ""), CLOCK_NS
-        yield from (((site.name, kind.value), 2 * STALL_NS + HOLD_NS) for kind in ComponentKind)
-        yield from (((link_source(name), ""), HOLD_NS) for name in site.links)
-        yield from (((uplink_source(name), UPLINK_PART), UPLINK_NS) for name in site.uplinks)
-        if site.sites is not None:
-            names = (site.site, *site.sites.section.others)
-            yield from (((site_source(name), ""), UPLINK_NS) for name in names)
 
     def _faults(self, report: HealthReport) -> Iterator[SystemFault]:
         site = self._site()

@@ -55,6 +55,11 @@ def unwell_components(report: HealthReport) -> set[str]:
     return {verdict.facts.id for verdict in report.verdicts if verdict.state not in _WELL}
 
 
+def component_code(name: str) -> str:
+    """Return the name of a component in the form that the code of an alarm allows."""
+    return name.replace("/", " ")[:CODE_CHARACTERS_MAX]
+
+
 def _fault_of(verdict: Verdict, site: Site) -> SystemFault | None:
     kind, name = verdict.facts.kind, verdict.facts.name
     is_down = verdict.state in _NOT_CONNECTED
@@ -94,7 +99,7 @@ def _fault_of(verdict: Verdict, site: Site) -> SystemFault | None:
     if is_uplink:
         return SystemFault(source=uplink_source(name), part=UPLINK_PART, code="degraded", text=text)
     priority = AlarmPriority.HIGH if is_down else AlarmPriority.MEDIUM
-    code = name.replace("/", " ")[:CODE_CHARACTERS_MAX]
+    code = component_code(name)
     return SystemFault(source=site.name, part=kind.value, code=code, text=text, priority=priority)
 
 

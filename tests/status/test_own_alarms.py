@@ -65,6 +65,9 @@ class Surroundings(Part):
     def report(self, device: str, faults: Collection[Fault], *, part: str = "") -> None:
         self.reported[device, part] = {fault.code for fault in faults}
 
+    def active_faults(self, device: str, *, part: str = "") -> list[Fault]:
+        return [Fault(code=code, text=code) for code in self.reported.get((device, part), ())]
+
     def lost(self, device: str) -> None:
         raise AssertionError(device)
 
@@ -115,18 +118,6 @@ def test_a_short_pause_is_none_and_a_full_disk_is_one_at_once(tmp_path: Path) ->
     assert one.after(10) == {"gw1:disk", "gw1:certificate"}
     one.is_clock_right = False
     assert one.after(1000) == {"gw1:disk", "gw1:certificate", "gw1:clock"}
-
-
-def test_what_was_wrong_before_a_restart_is_over_if_it_does_not_come_again(tmp_path: Path) -> None:
-    one = surroundings(tmp_path, "alarms: {flood: 20}\n")
-    one.link = "down"
-    one.after(30)
-    assert not one.reported, "nobody can know yet"
-    assert one.after(10) == {"link plc:down"}
-    one.after(300)
-    assert one.reported["uplink cloud", "line"] == set()
-    one.after(600)
-    assert one.reported["gw1", ""] == set()
 
 
 def test_other_sites_that_are_away_and_what_is_wrong_between_them(tmp_path: Path) -> None:
