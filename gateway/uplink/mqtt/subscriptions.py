@@ -30,6 +30,9 @@ class Subscriptions:
         self._uplink: Final = uplink
         self._session: Final = session
         self._filters_max = filters_max
+        self.is_searching = False  # the broker hung up at a request, and not all filters are settled yet
+        self.deferred: Final[list[Subscription]] = []  # each may cost the connection; see `resume`
+        self._accepted: set[str] = set()
         self._wanted: dict[str, Subscription] = {}
         self._queued: list[Subscription] = []
         self._requested: tuple[Subscription, ...] = ()
@@ -40,19 +43,38 @@ class Subscriptions:
         """Whether a request has no response yet."""
         return bool(self._requested)
 
-    def connected(self, subscriptions: Iterable[Subscription], now_ns: int) -> None:
-        """Subscribe on a new connection."""
+    def connected(self, subscriptions: Iterable[Subscription], now_ns: int, *, defer: bool = False) -> None:
+        """Subscribe on a new connection.
+
+        With `defer`, a search requests only the filters that the broker has accepted before. The others wait
+        for `resume`, so that the connection can deliver messages first.
+        """
         self._queued, self._requested, self._wanted = [], (), {}
-        self.add(subscriptions, now_ns)
+        self.deferred.clear()
+        self._enqueue(subscriptions)
+        self._accepted.intersection_update(self._wanted)
+        if defer and self.is_searching:
+            self.deferred.extend(wanted for wanted in self._queued if wanted.filter not in self._accepted)
+            self._queued = [wanted for wanted in self._queued if wanted.filter in self._accepted]
+        self._request_next(now_ns)
         self.denied.retain(self._wanted)
+
+    def resume(self, now_ns: int) -> None:
+        """Request the deferred filters."""
+        self._queued += self.deferred
+        self.deferred.clear()
+        self._request_next(now_ns)
 
     def add(self, subscriptions: Iterable[Subscription], now_ns: int) -> None:
         """Subscribe to further filters, except those that would cost the connection."""
+        self._enqueue(subscriptions)
+        self._request_next(now_ns)
+
+    def _enqueue(self, subscriptions: Iterable[Subscription]) -> None:
         for subscription in subscriptions:
             self._wanted[subscription.filter] = subscription
             if not (self.denied.is_disruptive(subscription.filter) or subscription.filter in self._omitted):
                 self._queued.append(subscription)
-        self._request_next(now_ns)
 
     def subscribed(self, event: Subscribed, now_ns: int) -> None:
         """Handle the response, and send the next request."""
@@ -64,6 +86,8 @@ class Subscriptions:
                     "broker accepts the subscription now",
                     extra={"uplink": self._uplink, "filter": subscription.filter},
                 )
+            if result < FAILURE:
+                self._accepted.add(subscription.filter)
             if subscription.filter == self._suspect[0]:
                 self._suspect = ("", 0)
         self._requested = ()
@@ -71,7 +95,7 @@ class Subscriptions:
 
     def retry(self, now_ns: int) -> None:
         """Request a refused filter again if that is due. Call it every second while connected."""
-        if self.denied.reasons and not self._requested:
+        if self.denied.reasons and not self._requested and not self.deferred:
             due = self.denied.next_due(now_ns)
             if due is not None:
                 self._queued.append(self._wanted[due])
@@ -92,6 +116,8 @@ class Subscriptions:
         if len(requested) == 1 and self.denied.is_disruptive(first):
             self._deny(first, HANG_UP, now_ns, is_disruptive=True)
             return True
+        self.is_searching = True
+        self._accepted.difference_update(subscription.filter for subscription in requested)
         if len(requested) > 1:
             self._filters_max = (len(requested) + 1) // 2
             _log.warning(
@@ -113,6 +139,8 @@ class Subscriptions:
             self._requested = tuple(self._queued[: self._filters_max])
             del self._queued[: self._filters_max]
             self._session.subscribe(self._requested, now_ns)
+        elif not self._requested and not self.deferred:
+            self.is_searching = False
 
     def _deny(self, topic_filter: str, reason: str, now_ns: int, *, is_disruptive: bool) -> None:
         if topic_filter in self._optional:

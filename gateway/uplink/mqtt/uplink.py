@@ -47,6 +47,7 @@ from gateway.uplink.set_aside import SetAside
 __all__ = ["GATHER_NS", "REPLIES_MAX", "STATUS_EVERY_NS", "Announcing", "MqttUplink"]
 
 STATUS_EVERY_NS: Final = 60_000_000_000
+PROBE_AFTER_NS: Final = 5_000_000_000  # the longest that a backlog defers the search for forbidden filters
 GATHERED_MIN: Final = 32  # acknowledgements under way, each of which may come by itself
 GATHER_READING_S: Final = 0.002  # how long they are left to come, to be read in one piece
 
@@ -368,10 +369,10 @@ class MqttUplink:
         self._is_connected = True
         now_ns = self._clock.monotonic_ns()
         self._hangups.connected(now_ns)
-        self._records.qos_min = int(self._hangups.is_repeated)
         self._subscriptions.connected(
-            self._adapted((*self._wanted, *self._announcements.subscriptions())), now_ns
+            self._adapted((*self._wanted, *self._announcements.subscriptions())), now_ns, defer=True
         )
+        self._set_minimum_qos()
         self._flow.connected(now_ns - self._asked_ns)
         self._messages.connected(now_ns)
         self.session.put_first(self._values.is_urgent)
@@ -379,6 +380,10 @@ class MqttUplink:
         self._values.connected()
         if self._alarm is not None:
             self._alarm.set(now_ns + LOOK_EVERY_NS)
+
+    def _set_minimum_qos(self) -> None:
+        """While hang-ups are expected, only an acknowledgement shows that a value arrived and caused none."""
+        self._records.qos_min = int(self._hangups.is_repeated or self._subscriptions.is_searching)
 
     def _adapted(self, subscriptions: Sequence[Subscription]) -> Sequence[Subscription]:
         """Remove the options that MQTT 3.1.1 lacks: retained commands then arrive, and are refused."""
@@ -400,7 +405,7 @@ class MqttUplink:
             self.endpoint.drop("the broker owes too many acknowledgements: connecting again")
             return
         self._hangups.check(now_ns)
-        self._records.qos_min = int(self._hangups.is_repeated)
+        self._set_minimum_qos()
         if self.session.state is State.CONNECTED and not self._messages.must_wait:
             self._refusals.retry_own(self._messages.publish, now_ns)
             if not self._messages.must_wait:
@@ -417,10 +422,23 @@ class MqttUplink:
         if not self._is_connected:
             return
         now_ns = self._clock.monotonic_ns()
-        self._values.send_due(now_ns)
+        if self._subscriptions.deferred:
+            self._send_then_probe(now_ns)
+        else:
+            self._values.send_due(now_ns)
         if self._hangups.is_careful and self.session.state is State.CONNECTED:
             sent = list(self.session.unacknowledged().values())
             self._hangups.watch(sent[0] if len(sent) == 1 else None, now_ns)
+
+    def _send_then_probe(self, now_ns: int) -> None:
+        """Deliver the backlog, then request the deferred filters with nothing else in flight."""
+        is_overdue = now_ns >= self._asked_ns + PROBE_AFTER_NS
+        if self._values.is_catching_up and not is_overdue:
+            self._values.send_due(now_ns)
+        if (is_overdue or not self._values.is_catching_up) and self.session.state is State.CONNECTED:
+            self._hangups.is_careful = True
+            if not self._messages.must_wait:
+                self._subscriptions.resume(now_ns)
 
     def _later(self, at_ns: int) -> None:
         if self._soon is not None:

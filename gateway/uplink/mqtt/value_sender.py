@@ -57,6 +57,11 @@ class ValueSender:
         self._is_catching_up = False
         self._sent_ns = 0  # when values were last sent
 
+    @property
+    def is_catching_up(self) -> bool:
+        """Whether part of the backlog is still to be sent."""
+        return self._is_catching_up
+
     def connected(self) -> None:
         """Begin with the backlog on a new connection."""
         self._is_catching_up, self.is_drained = True, False
