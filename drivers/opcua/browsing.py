@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import itertools
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Generator, Iterator, Mapping
 from typing import Final
 
 from drivers.opcua import structures
@@ -90,40 +90,41 @@ class Browsing(ServiceSet):
         size = min(request.requested_max_references_per_node or REFERENCES_MAX, REFERENCES_MAX)
         results = list[structures.BrowseResult]()
         response.results = results
-        found = since = 0
-        for one in request.nodes_to_browse:
-            if since >= TURN:
+        found, steps = 0, itertools.count(1)
+        for asked in request.nodes_to_browse:
+            if not next(steps) % TURN:
                 yield
-                since = 0
-            if found >= ANSWER_MAX:
-                results.append(structures.BrowseResult(status_code=StatusCode.BadNoContinuationPoints))
-                continue
-            results.append(self._begin(session, one, size))
-            count = 1 + len(results[-1].references)
-            found, since = found + count, since + count
+            fault = StatusCode.BadNoContinuationPoints if found >= ANSWER_MAX else self._fault(asked)
+            if fault is None:
+                rest = RemainingReferences(self._found(asked), asked.result_mask, size)
+                results.append((yield from self._page(session, rest, steps)))
+            else:
+                results.append(structures.BrowseResult(status_code=fault))
+            found += 1 + len(results[-1].references)
 
-    def browse_next(self, session: Session, request: structures.BrowseNextRequest, _now_ns: int) -> Structure:
-        """What did not fit into the last answer; or none of it, and it is forgotten."""
+    def browse_next(
+        self, session: Session, request: structures.BrowseNextRequest, _now_ns: int
+    ) -> Structure | None:
+        """Return the references that did not fit into the last response, or release them."""
         check_count(len(request.continuation_points))
-        own = self._rest.get(session, {})
+        response = structures.BrowseNextResponse()
+        turns = self._continue_each(session, request, response)
+        return answer_in_turns(session, request, response, turns, self._launch)
+
+    def _continue_each(
+        self, session: Session, request: structures.BrowseNextRequest, response: structures.BrowseNextResponse
+    ) -> Iterator[None]:
+        """As `_browse_each`."""
+        own, steps = self._rest.get(session, {}), itertools.count(1)
         results = []
-        for name in request.continuation_points:
-            rest = own.pop(name or b"", None)
+        for rest in [own.pop(name or b"", None) for name in request.continuation_points]:
             if rest is None:
                 results.append(structures.BrowseResult(status_code=StatusCode.BadContinuationPointInvalid))
             elif request.release_continuation_points:
                 results.append(structures.BrowseResult())
             else:
-                results.append(self._page(session, rest))
-        return structures.BrowseNextResponse(results=results)
-
-    def _begin(
-        self, session: Session, asked: structures.BrowseDescription, size: int
-    ) -> structures.BrowseResult:
-        fault = self._fault(asked)
-        if fault is not None:
-            return structures.BrowseResult(status_code=fault)
-        return self._page(session, RemainingReferences(self._found(asked), asked.result_mask, size))
+                results.append((yield from self._page(session, rest, steps)))
+        response.results = results
 
     def _fault(self, asked: structures.BrowseDescription) -> StatusCode | None:
         if self._space.find(asked.node_id) is None:
@@ -136,20 +137,14 @@ class Browsing(ServiceSet):
                 return StatusCode.BadReferenceTypeIdInvalid
         return None
 
-    def _found(self, asked: structures.BrowseDescription) -> Iterator[tuple[Reference, Node]]:
-        """One by one, as pages need them."""
+    def _found(self, asked: structures.BrowseDescription) -> Iterator[tuple[Reference, Node] | None]:
+        """Yield each matching reference lazily, and None for each other, which also takes time."""
         is_wanted = self._filter(asked.reference_type_id, has_subtypes=asked.include_subtypes)
+        direction, mask = asked.browse_direction, asked.node_class_mask
         for reference in self._space.references(asked.node_id):
-            if asked.browse_direction != BOTH and reference.is_forward is not (
-                asked.browse_direction == FORWARD
-            ):
-                continue
-            if is_wanted(reference):
-                node = self._space.find(reference.target)
-                if node is not None and (
-                    not asked.node_class_mask or asked.node_class_mask & node.node_class
-                ):
-                    yield reference, node
+            has_direction = direction == BOTH or reference.is_forward is (direction == FORWARD)
+            node = self._space.find(reference.target) if has_direction and is_wanted(reference) else None
+            yield (reference, node) if node is not None and (not mask or mask & node.node_class) else None
 
     def _filter(self, kind: NodeId, *, has_subtypes: bool) -> Callable[[Reference], bool]:
         if kind == NULL_NODE_ID:
@@ -158,14 +153,23 @@ class Browsing(ServiceSet):
             return lambda reference: reference.type == kind.identifier
         return lambda reference: self._space.is_subtype(NodeId(0, reference.type), kind)
 
-    def _page(self, session: Session, rest: RemainingReferences) -> structures.BrowseResult:
-        found = [
-            _description(reference, node, rest.mask)
-            for reference, node in itertools.islice(rest.found, rest.size)
-        ]
-        more = next(rest.found, None)
-        if more is None:
+    def _page(
+        self, session: Session, rest: RemainingReferences, steps: Iterator[int]
+    ) -> Generator[None, None, structures.BrowseResult]:
+        """Return the next page. `steps` counts the work of the whole request."""
+        found: list[structures.ReferenceDescription] = []
+        for more in rest.found:
+            if not next(steps) % TURN:
+                yield
+            if more is None:
+                continue
+            if len(found) == rest.size:
+                break
+            found.append(_description(*more, rest.mask))
+        else:
             return structures.BrowseResult(references=found)
+        if not session.is_connected:  # it may have been closed between two turns
+            return structures.BrowseResult(status_code=StatusCode.BadNoContinuationPoints)
         own = self._rest.setdefault(session, {})
         if len(own) >= CONTINUATION_POINTS_MAX:
             return structures.BrowseResult(status_code=StatusCode.BadNoContinuationPoints)
@@ -198,7 +202,9 @@ class Browsing(ServiceSet):
                 yield
                 since = 0
             results.append(self._follow(path))
-            since += 1 + len(path.relative_path.elements)
+            elements = path.relative_path.elements
+            is_open = bool(elements) and not elements[-1].target_name.name  # scans all references of a node
+            since += PATHS_TURN if is_open else 1 + len(elements)
 
     def _follow(self, path: structures.BrowsePath) -> structures.BrowsePathResult:
         elements = path.relative_path.elements
@@ -259,7 +265,7 @@ class RemainingReferences:
 
     __slots__ = ("found", "mask", "size")
 
-    def __init__(self, found: Iterator[tuple[Reference, Node]], mask: int, size: int) -> None:
+    def __init__(self, found: Iterator[tuple[Reference, Node] | None], mask: int, size: int) -> None:
         self.found: Final = found
         self.mask: Final = mask
         self.size: Final = size

@@ -210,6 +210,10 @@ class PointServices:
         """Whom to tell of writes that were refused."""
         self.writing.on_refused = refused
 
+    def subscribers(self) -> set[object]:
+        """Return the sessions that have a subscription."""
+        return {session for session, _ in self.subscribing.subscriptions.owned() if session is not None}
+
     def levels(self) -> tuple[Level, ...]:
         """As `PointServer.levels`."""
         return (

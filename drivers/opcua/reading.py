@@ -43,6 +43,9 @@ LOOK_S: Final = 0.1
 TURN: Final = 500
 """Attributes that are read before others have their turn."""
 
+VALUES_TURN: Final = 2_000
+"""The same for values of tags, which are cheaper. Those of one scan are always read in one turn."""
+
 VALUE: Final = int(AttributeId.VALUE)
 _DEFAULT_BINARY: Final = "Default Binary"
 
@@ -115,7 +118,7 @@ class Reading(ServiceSet):
         count = len(request.nodes_to_read)
         results = [b""] * count
         blocks: dict[Layout, tuple[list[int], list[int]]] = {}  # where in the answer, and which columns
-        find, since = self._space.place, 0
+        find, since, points = self._space.place, 0, self._space.points
         for at, one in enumerate(request.nodes_to_read):
             if (
                 one.attribute_id == VALUE
@@ -134,7 +137,15 @@ class Reading(ServiceSet):
             if since == TURN:
                 yield
                 since = 0
+        since = count  # finding the tags was work too
         for layout, (places, columns) in blocks.items():
+            if since > VALUES_TURN:
+                yield
+                since = 0
+            if self._space.points is not points:  # a reload between two turns has moved the tags
+                yield from self._read_each(reader, request, response, now_ns)
+                return
+            since += len(columns)
             kinds = self._space.points.points.kinds(layout)
             found = self.last_values(layout).encoded(kinds, columns, times=wanted, now_ns=now_ns)
             for at, octets in zip(places, found, strict=True):

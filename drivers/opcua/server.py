@@ -6,7 +6,7 @@ import asyncio
 import logging
 import secrets
 from collections import Counter
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 from types import MappingProxyType
 from typing import Final
@@ -35,12 +35,15 @@ from gateway.core.command import Command, CommandResult
 from gateway.core.driver import CompiledServer, DeviceReader, LinkReport, PastValues
 from gateway.core.errors import ConfigError
 from gateway.core.frames import FrameLog
+from gateway.core.fullness import TableLoad, with_tables
 from gateway.core.ports import ServerEventLog
 from gateway.core.tasks import Launch
 from gateway.flow.delivery_queue import DeliveryQueue
 from gateway.flow.point_in_time import Look
 from gateway.users.store import Role, UsersError, UserStore
 
+# Limit (OPC UA): One request to the server.
+# Beyond: The connection is closed with `BadTcpMessageTooLarge`.
 MESSAGE_SIZE_MAX: Final = 4 << 20
 LOGINS_MAX: Final = 20  # passwords that wait for their comparison
 RETRY_S: Final = 30.0  # for a folder of certificates that cannot be used
@@ -54,7 +57,7 @@ SESSIONS: Final = Bound(
     noun="opcua_server_sessions",
     unit="sessions",
     what="sessions of clients, also of those that lost their connection",
-    beyond="a new one takes the place of one whose client is gone or never activated it, else it is refused",
+    beyond="one that is unactivated, disconnected or idle is closed, else the new one is refused",
     lost="refused",
     labels=("server",),
 )
@@ -67,7 +70,14 @@ _USUAL: Final = frozenset(
         StatusCode.BadTimeout,
     }
 )
+_UNITS: Final = MappingProxyType({"items": "monitored items", "reads": "history reads"})
 _log = logging.getLogger("gateway.opcua")
+
+
+def _table(level: Level) -> TableLoad:
+    unit = _UNITS.get(level.bound.unit, level.bound.unit)
+    name = f"{unit.removesuffix('s')} table"
+    return TableLoad(name=name, unit=unit, used=level.depth, limit=level.limit, turned_away=level.lost)
 
 
 class OpcUaServer:
@@ -195,12 +205,19 @@ class OpcUaServer:
             last_error=self._fault or self.listener.last_error,
             requests=self.requests,
             refusals=dict(sorted(self._refusals.items())),
-            listener=self.listener.load(),
+            listener=with_tables(self.listener.load(), tuple(self._tables())),
             counters={
                 "largest message in octets": self._message_size_max,
                 "most chunks of a message": most_chunks(self._message_size_max),
             },
         )
+
+    def _tables(self) -> Iterator[TableLoad]:
+        """Yield the load of everything besides connections that clients can fill."""
+        sessions = getattr(self, "sessions", None)
+        if sessions is not None:
+            yield _table(SESSIONS.at(len(sessions), self._sessions_max, sessions.refused + sessions.evicted))
+        yield from map(_table, self._point_services.levels())
 
     def levels(self) -> tuple[Level, ...]:
         """As `PointServer.levels`."""
@@ -251,6 +268,7 @@ class OpcUaServer:
             self._users,
             random=secrets.token_bytes,
             closed=self._on_session_closed,
+            subscribers=self._point_services.subscribers,
             sessions_max=self._sessions_max,
             message_size_max=self._message_size_max,
         )

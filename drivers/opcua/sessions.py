@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 from collections import Counter
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Container, Iterator, Sequence
 from typing import Final, NamedTuple, Protocol
 
 from cryptography import x509
@@ -15,19 +15,32 @@ from drivers.opcua.endpoints import Endpoints
 from drivers.opcua.logins import Login, Password, Proof, Users, check_client, read_token
 from drivers.opcua.security_policies import NONCE_SIZE, POLICIES, sign, verify
 from drivers.opcua.services import ServiceError
+from drivers.opcua.session_eviction import choose_evicted
 from drivers.opcua.structures import Structure
 from drivers.opcua.wire.security import SecurityMode
 from drivers.opcua.wire.status_codes import StatusCode
 from drivers.opcua.wire.values import NodeId
+from gateway.core.peer_log import PeerLog
 from gateway.core.role import Role
 
 _log = logging.getLogger("gateway.opcua")
 # Limit (OPC UA): Sessions at the server.
-# Beyond: `BadTooManySessions`, unless an unused session can be closed.
+# Beyond: The longest idle session of the peer that holds most is closed, one with a subscription last.
+# `BadTooManySessions` if each session is the only one of its peer and has a subscription.
 SESSIONS_MAX: Final = 100
-UNACTIVATED_NS: Final = 10_000_000_000  # what a client has between creating and activating
-TIMEOUT_MS: Final = (10_000.0, 3_600_000.0)
-WAITING_MAX: Final = 200  # requests of a session that are answered later
+# Limit (OPC UA): Further sessions that wait for activation while the session table is full.
+# Beyond: The oldest of the peer that holds most is closed.
+RESERVE_MAX: Final = 8
+# Limit (OPC UA): Time between creating and activating a session.
+# Beyond: The session is closed.
+UNACTIVATED_NS: Final = 10_000_000_000
+TIMEOUT_MIN_MS: Final = 10_000.0
+# Limit (OPC UA): Timeout of an idle session.
+# Beyond: The requested timeout is revised.
+TIMEOUT_MAX_MS: Final = 3_600_000.0
+# Limit (OPC UA): Requests of one session that wait for their response.
+# Beyond: `BadTooManyOperations`.
+WAITING_MAX: Final = 200
 
 
 class Call(NamedTuple):
@@ -100,6 +113,11 @@ class ServerSession:
         self._waiting: dict[int, _Waiting] = {}  # by id() of the request, at most WAITING_MAX
 
     @property
+    def host(self) -> str:
+        """The address of its client, without the port."""
+        return self.client.rpartition(":")[0]
+
+    @property
     def is_connected(self) -> bool:
         return self.link is not None
 
@@ -159,16 +177,22 @@ class Sessions:
         *,
         random: Callable[[int], bytes],
         closed: Callable[[ServerSession, bool], None],
+        subscribers: Callable[[], Container[object]],
         sessions_max: int = SESSIONS_MAX,
         message_size_max: int = 0,
     ) -> None:
         """`closed(session, delete_subscriptions)` is told of each that ends.
 
+        `subscribers()`: the sessions that have a subscription.
         `message_size_max`: octets that a request may have, as clients are told.
         """
         self._message_size_max: Final = message_size_max
         self.sessions_max: Final = sessions_max
         self.refused = 0
+        self.evicted = 0
+        self._subscribers: Final = subscribers
+        self._peer_log: Final = PeerLog()
+        self._login_log: Final = PeerLog()  # separate, so that logins cannot suppress warnings
         self._endpoints: Final = endpoints
         self._users: Final = users
         self._random: Final = random
@@ -211,7 +235,7 @@ class Sessions:
         session = ServerSession(
             self._count, token, (request.session_name or "")[:256], link, self._random(NONCE_SIZE)
         )
-        low, high = TIMEOUT_MS
+        low, high = TIMEOUT_MIN_MS, TIMEOUT_MAX_MS
         timeout_ms = request.requested_session_timeout
         timeout_ms = min(max(timeout_ms, low), high) if timeout_ms > 0 else high  # also for NaN
         session.timeout_ns = int(timeout_ms * 1e6)
@@ -280,11 +304,14 @@ class Sessions:
             raise ServiceError(StatusCode.BadSessionClosed, "it ended meanwhile")
         if session.is_activated and session.link is not link and session.user != login.user:
             raise ServiceError(StatusCode.BadIdentityTokenRejected, "a session of another user")
+        if not session.is_activated:
+            self._make_room_to_activate(session, now_ns)
         if session.link is not link:
             session.leave()
             session.link = link
             session.client = link.name
-        if not session.is_activated or session.user != login.user:
+        is_login = not session.is_activated or session.user != login.user
+        if is_login and self._login_log.is_due(session.host, (login, link.mode), now_ns):
             facts = {"client": link.name, "user": login.user or "anonymous", "role": login.role.name.lower()}
             _log.info("an OPC UA client logged in", extra=facts | {"security": link.mode.name.lower()})
         session.user, session.role = login
@@ -349,20 +376,41 @@ class Sessions:
                 self.close(session, delete_subscriptions=False)
 
     def _make_room(self, now_ns: int) -> None:
-        """A new one takes the place of one never activated, or of that whose client is gone longest."""
+        """Make room for a session that is not activated yet, and so may not displace a connected user."""
         self.expire(now_ns)
-        if len(self._by_token) < self.sessions_max:
+        if len(self) < self.sessions_max:
             return
-        sessions = self._by_token.values()
-        idle = next((one for one in sessions if not one.is_activated), None)
-        gone = min(
-            (one for one in sessions if not one.is_connected), key=lambda one: one.heard_ns, default=None
-        )
-        self.aborted += idle is not None or gone is not None
-        if idle is not None:
-            self.close(idle, delete_subscriptions=True)
-        elif gone is not None:
-            self.close(gone, delete_subscriptions=False)
-        else:
-            self.refused += 1
-            raise ServiceError(StatusCode.BadTooManySessions, f"{self.sessions_max} are there")
+        unactivated = [session for session in self if not session.is_activated]
+        if len(self) > self.sessions_max and len(unactivated) < RESERVE_MAX:
+            return
+        if (chosen := choose_evicted(unactivated) or self._longest_disconnected()) is not None:
+            self._evict(chosen)
+        elif choose_evicted(list(self), self._subscribers()) is None:
+            raise self._refusal()
+
+    def _make_room_to_activate(self, new: ServerSession, now_ns: int) -> None:
+        activated = [session for session in self if session.is_activated]
+        if len(activated) < self.sessions_max:
+            return
+        chosen = self._longest_disconnected() or choose_evicted(activated, self._subscribers())
+        if chosen is None:
+            self.close(new, delete_subscriptions=True)
+            raise self._refusal()
+        if self._peer_log.is_due(chosen.host, "evicted", now_ns):
+            facts = {"client": chosen.client, "limit": self.sessions_max}
+            _log.warning("OPC UA session closed to make room, logged once an hour per peer", extra=facts)
+        self._evict(chosen)
+
+    def _longest_disconnected(self) -> ServerSession | None:
+        gone = (session for session in self if not session.is_connected)
+        return min(gone, key=lambda session: session.heard_ns, default=None)
+
+    def _evict(self, session: ServerSession) -> None:
+        """Close a session. Its subscriptions remain for a transfer."""
+        self.aborted += 1
+        self.evicted += 1
+        self.close(session, delete_subscriptions=not session.is_activated)
+
+    def _refusal(self) -> ServiceError:
+        self.refused += 1
+        return ServiceError(StatusCode.BadTooManySessions, f"all {self.sessions_max} sessions are in use")

@@ -8,10 +8,14 @@ from typing import Final
 
 from drivers.opcua.services import ServiceError, Session
 from drivers.opcua.structures import Structure
+from drivers.opcua.wire.binary import BROKEN
 from drivers.opcua.wire.status_codes import StatusCode
+from drivers.opcua.wire.values import EncodedArray
 from gateway.core.tasks import Launch
 
 _FILLED: Final = object()
+ENCODED_PARTS_TURN: Final = 5_000
+"""Fields that are encoded in one turn: a few milliseconds."""
 
 
 def answer_in_turns(
@@ -29,6 +33,8 @@ def answer_in_turns(
         try:
             for _ in turns:
                 await asyncio.sleep(0)
+            for _ in encode_results(response):
+                await asyncio.sleep(0)
             answer = response
         except ServiceError as error:
             answer = error
@@ -37,3 +43,23 @@ def answer_in_turns(
 
     launch("opcua long answer", finish())
     return None
+
+
+def encode_results(response: Structure) -> Iterator[None]:
+    """Replace a list of result structures by its encoding, which can take longer than computing it."""
+    results = getattr(response, "results", None)
+    if not (isinstance(results, list) and results and isinstance(results[0], Structure)):
+        return
+    yield
+    encoded: list[bytes] = []
+    parts: list[bytes] = []
+    for result in results:
+        try:
+            type(result).write(result, parts.append)
+        except BROKEN:
+            return  # the connection meets the same error, logs it and responds with BadEncodingError
+        if len(parts) >= ENCODED_PARTS_TURN:
+            encoded.append(b"".join(parts))
+            parts.clear()
+            yield
+    response.results = EncodedArray(len(results), b"".join(encoded + parts))  # type: ignore[attr-defined] # checked above

@@ -28,6 +28,9 @@ NODES_MAX: Final = 1_000
 UNDER_WAY_MAX: Final = 2_000
 """Commands of all clients."""
 
+TURN: Final = 50
+"""Commands for one device before other tasks run. A command that is refused at once never waits."""
+
 COMMANDS: Final = Bound(
     noun="opcua_server_commands",
     unit="commands",
@@ -139,7 +142,9 @@ class WriteService(ServiceSet):
         self, session: Session, own: Sequence[tuple[int, ServedPoint, Any]], results: list[int]
     ) -> None:
         issuer = issuer_of(self._server, session)
-        for place, found, value in own:
+        for count, (place, found, value) in enumerate(own, 1):
+            if not count % TURN:
+                await asyncio.sleep(0)
             result = await self._command_service.command(
                 found.point.device, found.point.tag, value, issuer=issuer, role=session.role
             )

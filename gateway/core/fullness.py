@@ -1,8 +1,10 @@
-"""Decides from successive samples whether a listener counts as full. No I/O and no timers."""
+"""Decides from successive samples whether a listener or a table counts as full. No I/O and no timers."""
 
 from __future__ import annotations
 
 from typing import Final
+
+import msgspec
 
 from gateway.core.clock import NS_PER_S
 from gateway.core.components import ListenerLoad
@@ -13,24 +15,72 @@ TURNED_AWAY_NS: Final = 30 * NS_PER_S
 """A listener counts as full for this long after it last turned a connection away."""
 
 
+class TableLoad(msgspec.Struct, frozen=True, kw_only=True):
+    """How full a table is that the clients of a server can fill."""
+
+    name: str  # "session table"
+    unit: str  # what it holds, in the plural: "sessions"
+    used: int
+    limit: int
+    turned_away: int = 0  # total of entries refused or evicted for lack of room
+
+
+class ServerLoad(ListenerLoad, frozen=True, kw_only=True):
+    """The load of a listener and of its server's other tables, which are judged by the same rule."""
+
+    tables: tuple[TableLoad, ...] = ()
+
+
+def with_tables(load: ListenerLoad, tables: tuple[TableLoad, ...]) -> ServerLoad:
+    """Return `load` together with further tables of its server."""
+    return ServerLoad(**msgspec.structs.asdict(load), tables=tables)
+
+
 class Fullness:
-    """The state of one listener between two samples."""
+    """The state of one listener, and of its server's tables, between two samples."""
 
     def __init__(self) -> None:
-        self._turned_away = 0
-        self._full_until_ns = 0
+        self._turned_away: Final[dict[str, int]] = {}  # both by the name of the table
+        self._full_until_ns: Final[dict[str, int]] = {}
 
     def observe(self, load: ListenerLoad, now_ns: int) -> None:
         """Record a sample."""
-        if load.turned_away > self._turned_away:
-            self._full_until_ns = now_ns + TURNED_AWAY_NS
-        self._turned_away = load.turned_away
+        for table in _tables(load):
+            if table.turned_away > self._turned_away.get(table.name, 0):
+                self._full_until_ns[table.name] = now_ns + TURNED_AWAY_NS
+            self._turned_away[table.name] = table.turned_away
 
     def reason(self, load: ListenerLoad, now_ns: int) -> str:
-        """Return the finding for the last sample, or an empty string if the listener has room."""
-        usage = f"{load.connections} of {load.limit} connections"
-        if now_ns < self._full_until_ns:
-            return f"the listener is full and turns connections away ({usage})"
-        if load.connections >= load.limit > DEDICATED_MAX:
-            return f"the listener is full ({usage})"
+        """Return the findings for the last sample, or an empty string if there is room."""
+        findings = (
+            _describe(table, has_turned_away=now_ns < self._full_until_ns.get(table.name, 0))
+            for table in _tables(load)
+        )
+        return "; ".join(filter(None, findings))
+
+
+def _tables(load: ListenerLoad) -> tuple[TableLoad, ...]:
+    listener = TableLoad(
+        name="listener",
+        unit="connections",
+        used=load.connections,
+        limit=load.limit,
+        turned_away=load.turned_away,
+    )
+    return (listener, *load.tables) if isinstance(load, ServerLoad) else (listener,)
+
+
+def _describe(table: TableLoad, *, has_turned_away: bool) -> str:
+    used, limit, unit = table.used, table.limit, table.unit
+    if not (has_turned_away or used >= limit > DEDICATED_MAX):
         return ""
+    if used < limit:
+        return (
+            f"the {table.name} was full, in total or for one client, and turned {unit} away"
+            f" in the last {TURNED_AWAY_NS // NS_PER_S} s (now {used} of {limit} {unit})"
+        )
+    usage = f"{used} of {limit} {unit}"
+    if used > limit:  # new ones are held until they have proved themselves or are closed
+        usage = f"{used} {unit}, {used - limit} over the limit of {limit}"
+    action = f" and turns {unit} away" if has_turned_away else ""
+    return f"the {table.name} is full{action} ({usage})"

@@ -5,10 +5,12 @@ from __future__ import annotations
 import asyncio
 import enum
 import logging
+import time
 from collections.abc import Callable
 from typing import Any, Final, Protocol
 
 from gateway.core.errors import LinkError, RemoteProtocolError
+from gateway.core.peer_log import PeerLog
 from gateway.core.tasks import Launch
 from gateway.management.request import Answer, Refused, Request
 from gateway.management.wire import (
@@ -82,6 +84,7 @@ class Channel(asyncio.Protocol):
         speaks_for: Callable[[asyncio.BaseTransport], ProgramRole] = lambda _: ProgramRole.PEOPLE,
         gateway: str,
         settings: Settings,
+        peer_log: PeerLog,
     ) -> None:
         """`admits(transport)`: why the user at the other end may not come; empty for one who may."""
         self._find_speaker: Final = speaks_for
@@ -89,6 +92,7 @@ class Channel(asyncio.Protocol):
         self._management: Final = management
         self._launch: Final = launch
         self._admits: Final = admits
+        self._peer_log: Final = peer_log
         self._first: Final = Welcome(VERSION, gateway), settings
         self._reader: Final = FrameReader(frame_bytes_max=ASK_BYTES_MAX)
         self._transport: asyncio.Transport | None = None
@@ -99,7 +103,8 @@ class Channel(asyncio.Protocol):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         if objection := self._admits(transport):
-            _log.warning("a console is refused", extra={"reason": objection})
+            if self._peer_log.is_due("", objection, time.monotonic_ns()):
+                _log.warning("a console is refused", extra={"reason": objection})
             transport.close()
             return
         self._speaks_for = self._find_speaker(transport)
@@ -114,7 +119,8 @@ class Channel(asyncio.Protocol):
             for message in self._reader.receive(data):
                 self._take(message)
         except RemoteProtocolError as error:
-            _log.warning("a console is disconnected", extra={"reason": str(error)})
+            if self._peer_log.is_due("", "protocol error", time.monotonic_ns()):
+                _log.warning("a console is disconnected", extra={"reason": str(error)})
             self.close()
 
     def connection_lost(self, _exc: Exception | None) -> None:

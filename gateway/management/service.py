@@ -22,6 +22,7 @@ from gateway.core.alarms import AlarmPriority, Alarms
 from gateway.core.clock import Clock
 from gateway.core.components import Component, ComponentKind
 from gateway.core.errors import GatewayError
+from gateway.core.peer_log import PeerLog
 from gateway.core.role import Role
 from gateway.core.service import Service, ServiceHealth
 from gateway.core.tasks import Launch
@@ -135,6 +136,7 @@ class ManagementService(Service[Compiled]):
         self._compiled: Compiled
         self._server: asyncio.Server | None = None
         self._channels: Final[set[Channel]] = set()
+        self._peer_log: Final = PeerLog()
         self._followers: Final[set[Channel]] = set()
         self._consoles: Final[dict[Channel, ConsoleState]] = {}
         self._resources: Resources | None = None
@@ -177,6 +179,7 @@ class ManagementService(Service[Compiled]):
             self,
             launch=self._launch,
             admits=self._objection,
+            peer_log=self._peer_log,
             speaks_for=_speaks_for,
             gateway=self._compiled.site.name,
             settings=_settings(self._compiled.site),

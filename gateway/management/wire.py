@@ -14,6 +14,7 @@ import msgspec
 from gateway.core.components import ListenerLoad
 from gateway.core.decoding import DECODE_ERRORS
 from gateway.core.errors import RemoteProtocolError
+from gateway.core.fullness import TableLoad
 
 VERSION: Final = 1
 FRAME_BYTES_MAX: Final = 64 << 20  # the list of 100,000 tags has some 20 MB
@@ -298,6 +299,7 @@ class StorageState(msgspec.Struct, frozen=True, array_like=True, tag=11):
     sites: SitesState = SitesState()
     listeners: dict[str, ListenerLoad] = {}  # by protocol
     crashes: tuple[str, ...] = ()  # a description of each task that crashes repeatedly
+    tables: tuple[TableLoad, ...] = ()  # that clients of any protocol can fill
 
 
 class AccessNote(msgspec.Struct, frozen=True, array_like=True, tag=12):

@@ -8,7 +8,9 @@ from __future__ import annotations
 import asyncio
 import logging
 import os
+import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from functools import partial
 from pathlib import Path
 from typing import Any, Final, Literal, Protocol
 from urllib.parse import parse_qs
@@ -24,6 +26,7 @@ from gateway.core.clock import Clock
 from gateway.core.components import Component, ComponentKind
 from gateway.core.errors import LinkError, StorageError
 from gateway.core.metrics import Family, Sample
+from gateway.core.peer_log import PeerLog
 from gateway.core.service import Service, ServiceHealth
 from gateway.core.tasks import Launch, RunInThread
 from gateway.flow.access_audit import AccessAudit, AccessLine
@@ -140,7 +143,7 @@ class StorageAccess(Service[Site]):
         self._missed_ns = self._clock.monotonic_ns()
         await self._use(section)
         self._server = await open_control_socket(
-            lambda: _Entrance(self._member), self._socket, backlog=BACKLOG, mode=MODE
+            partial(_Entrance, self._member, PeerLog()), self._socket, backlog=BACKLOG, mode=MODE
         )
 
     async def reload(self, section: Site) -> bool:
@@ -366,8 +369,9 @@ def _of_sites(state: SitesState) -> Iterable[Family]:
 class _Entrance(asyncio.Protocol):
     """Judges who connects, then hands the connection to the member."""
 
-    def __init__(self, member: Callable[[], StoreMember | None]) -> None:
+    def __init__(self, member: Callable[[], StoreMember | None], peer_log: PeerLog) -> None:
         self._member: Final = member
+        self._peer_log: Final = peer_log
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         is_known = uid_behind(transport) in {0, os.geteuid()} or user_behind(transport) == STORAGE_USER
@@ -377,7 +381,8 @@ class _Entrance(asyncio.Protocol):
             why = (
                 "this gateway is no member" if is_known else f"{user_behind(transport)} may not use the store"
             )
-            _log.warning("a program is refused at the store", extra={"reason": why})
+            if self._peer_log.is_due("", why, time.monotonic_ns()):
+                _log.warning("a program is refused at the store", extra={"reason": why})
             transport.close()
             return
         transport.set_protocol(pump)

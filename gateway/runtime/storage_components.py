@@ -9,6 +9,7 @@ from typing import Final
 from gateway.api.source import ClusterView
 from gateway.core.clock import NS_PER_S
 from gateway.core.components import Component, ComponentKind, ComponentState, component_id
+from gateway.core.fullness import with_tables
 from gateway.management.wire import ObjectState, SitesState, SiteState, StorageState
 
 SITE_AWAY_S: Final = 60.0  # a site that is unreachable for a shorter time is only reconnecting
@@ -54,7 +55,8 @@ def storage_components(
 ) -> Iterator[Component]:
     """Yield the components of a storage process. `cluster` is None if this gateway is no member."""
     for name, load in state.listeners.items():
-        yield Component(kind=ComponentKind.SERVER, name=f"storage {name}", listener=load)
+        tables = state.tables if name == "grpc" else ()  # shared by all protocols, and reported once
+        yield Component(kind=ComponentKind.SERVER, name=f"storage {name}", listener=with_tables(load, tables))
     if state.address:
         yield _index(state)
     yield from _replicas(state.objects, cluster)

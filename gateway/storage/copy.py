@@ -14,6 +14,7 @@ import msgspec
 
 from gateway.cluster.wire.changes import Change, Item, end_of
 from gateway.core.errors import GatewayError
+from gateway.core.fullness import TableLoad
 from gateway.storage.engine import Compacted, Engine, Update
 from gateway.storage.entries import DETAILS, Details
 from gateway.storage.errors import Failure
@@ -63,6 +64,7 @@ class StoreCopy:
         self._gathering: asyncio.Future[None] | None = None
         self._asking: asyncio.Task[int] | None = None  # the engine, up to where all is confirmed
         self._asked_next: asyncio.Task[int] | None = None
+        self._watches_refused = 0
         self._loads = 0  # how often it was read whole
         self.revision = 0
         self.oldest = 0  # the first revision whose changes are remembered
@@ -177,6 +179,7 @@ class StoreCopy:
     async def _wait(self, first: bytes, end: bytes) -> bool:
         """For a change of these keys; False where a word is due before."""
         if len(self._waiting) >= WATCHES_MAX:
+            self._watches_refused += 1
             raise Failure(
                 REASON_FULL, f"found {WATCHES_MAX} watches at this member, expected fewer: ask another"
             )
@@ -192,6 +195,16 @@ class StoreCopy:
     def watches(self) -> int:
         """How many wait."""
         return len(self._waiting)
+
+    def watch_load(self) -> TableLoad:
+        """Return how full the table of watches is, for the health model."""
+        return TableLoad(
+            name="watch table",
+            unit="watches",
+            used=self.watches,
+            limit=WATCHES_MAX,
+            turned_away=self._watches_refused,
+        )
 
     # Following
 

@@ -265,6 +265,7 @@ class StorageProcess:
                 revision=copy.revision,
                 keys=len(copy),
                 watches=copy.watches,
+                tables=(copy.watch_load(),),
                 objects=offer.objects.status(),
                 applications=offer.applications.status(),
                 sites=SitesState() if offer.sites is None else offer.sites.status(),

@@ -22,7 +22,7 @@ from drivers.opcua.subscriptions.sampling import Source
 from drivers.opcua.subscriptions.sources import MonitoredSource, Sources
 from drivers.opcua.subscriptions.subscription import Subscription
 from drivers.opcua.subscriptions.subscriptions import Subscriptions
-from drivers.opcua.turns import answer_in_turns
+from drivers.opcua.turns import answer_in_turns, encode_results
 from drivers.opcua.wire.status_codes import StatusCode
 from gateway.core.role import Role
 from gateway.core.tasks import Launch
@@ -95,10 +95,13 @@ class Monitoring:
                 reporting.append(item)
 
         yield from self._do_each(session, request.subscription_id, request.items_to_create, create)
+        response.results = results
+        if len(results) > TURN:  # encode first: no turn may pass between reporting and the response
+            yield from encode_results(response)
+            self._find(session, request.subscription_id)
         for item in reporting:
             if item.mode is MonitoringMode.SAMPLING:
                 item.set_mode(MonitoringMode.REPORTING)
-        response.results = results
 
     def _do_each(
         self, session: Session, id_: int, asked: Sequence[T], do: Callable[[Subscription, T], None]
@@ -108,12 +111,16 @@ class Monitoring:
         for first in range(0, len(asked), TURN):
             if first:
                 yield
-            try:
-                subscription = self._subscriptions.find(session, id_)
-            except Refused as refused:
-                raise ServiceError(refused.status) from None
+            subscription = self._find(session, id_)
             for one in asked[first : first + TURN]:
                 do(subscription, one)
+
+    def _find(self, session: Session, id_: int) -> Subscription:
+        """Raise ServiceError if the subscription does not exist, or was deleted between two turns."""
+        try:
+            return self._subscriptions.find(session, id_)
+        except Refused as refused:
+            raise ServiceError(refused.status) from None
 
     def _created(
         self,

@@ -129,6 +129,9 @@ class Nodes:
     def warn(self, text: str) -> None:
         """Nobody is told."""
 
+    def subscribers(self) -> set[object]:
+        return set()
+
     def levels(self) -> tuple[()]:
         return ()
 

@@ -332,6 +332,7 @@ def test_nobody_makes_the_server_decrypt_for_long():
     assert client.errors[0].startswith("BadTcpMessageTooLarge: an OpenSecureChannel message of 48")
 
 
+@reaches("drivers.opcua.server.MESSAGE_SIZE_MAX")
 def test_chunks_without_end_are_cut_off():
     client, server = opened(message_size_max=100_000)
     endless = client.conversation.send(MESSAGE, 5, bytes(3_000_000))[:-1]

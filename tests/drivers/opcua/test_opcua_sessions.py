@@ -141,13 +141,6 @@ def test_a_request_that_waits_can_be_cancelled(server):
     assert not session.answer(request, structures.ReadResponse())
 
 
-@reaches("drivers.opcua.sessions.SESSIONS_MAX")
-def test_one_session_too_many_is_refused(server):
-    for _ in range(5):
-        server.connect().log_in()
-    assert server.connect().log_in() == StatusCode.BadTooManySessions
-
-
 def test_an_unactivated_session_answers_nothing_and_ends(server):
     client = server.connect()
     client.client.created(client.ask(client.client.create_session()))

@@ -117,7 +117,8 @@ def test_many_items_are_created_in_turns_and_report_after_the_answer(site):
     assert len(client.answers) == 1  # that the subscription lives: the client knows no item yet
     assert client.values == []
     site.finish()
-    assert [one.status_code for one in client.answers[-1].results] == [0] * (2 * TURN + 1)
+    results = structures.decode(structures.encode(client.answers[-1])).results
+    assert [result.status_code for result in results] == [0] * (2 * TURN + 1)
     client.publish()
     pass_time(site, 1)
     assert client.values == [20.0] * (2 * TURN + 1)
@@ -144,7 +145,8 @@ def test_many_items_are_modified_in_turns(site):
     site.put("press-1/temp", 21.0)  # the last item still has its old settings, and gets both
     site.put("press-1/temp", 22.0)
     site.finish()
-    assert [one.revised_sampling_interval for one in client.answers[-1].results] == [5000.0] * (TURN + 1)
+    results = structures.decode(structures.encode(client.answers[-1])).results
+    assert [result.revised_sampling_interval for result in results] == [5000.0] * (TURN + 1)
     client.publish()
     pass_time(site, 6)
     assert sorted(client.values) == [20.0] * (TURN + 1) + [21.0] + [22.0] * (TURN + 1)
