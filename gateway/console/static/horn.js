@@ -57,6 +57,7 @@ function render() {
   const problem = !ticker ? "" : isBlocked() ? "Click to allow sound" : isOffline() ? "Sound has no connection" : "";
   body.classList.toggle("horn-sounding", Boolean(ticker) && isSounding && !isOffline());
   body.classList.toggle("horn-offline", Boolean(ticker) && isOffline());
+  body.classList.toggle("horn-blocked", Boolean(ticker) && hasSession && isBlocked());
   if (!button) return;
   button.setAttribute("aria-pressed", String(Boolean(ticker)));
   button.classList.toggle("uncertain", Boolean(problem));

@@ -59,6 +59,7 @@ async function goOn() {
     <h1></h1><p>This page is locked. It goes on where you were.</p><p class="notice bad" role="alert" hidden></p>
     <p class="notice bad if-horn-sounding">An alarm is not acknowledged. Enter your password to see it.</p>
     <p class="notice uncertain if-horn-offline">New alarms cannot sound: the session has ended, or the gateway does not answer.</p>
+    <p class="notice uncertain if-horn-blocked">The browser blocks the horn. Click on this page to allow sound.</p>
     <input name="name" autocomplete="username" hidden>
     <label>Password <input name="password" type="password" autocomplete="current-password" required autofocus></label>
     <button class="main">Go on</button> <a class="hint" href="${new URL("login", base)}">I am somebody else</a></form>`;
