@@ -10,6 +10,7 @@ from gateway.consensus.strategy import Kind, Members, Record
 from gateway.core.decoding import DECODE_ERRORS
 
 _MEMBERS_KIND: Final = int(Kind.MEMBERS)
+_OTHER_ENTRY_KINDS: Final = frozenset({int(Kind.COMMAND), int(Kind.NOTHING)})
 _MEMBERS: Final = msgspec.msgpack.Decoder(Members)
 
 
@@ -23,11 +24,13 @@ def decode_members(data: bytes) -> Members:
     return _MEMBERS.decode(data)
 
 
-def has_invalid_members(entries: tuple[Record, ...]) -> bool:
-    """Return whether a membership entry cannot be decoded. Such an entry must never reach the log."""
+def has_invalid_entries(entries: tuple[Record, ...]) -> bool:
+    """Return whether an entry has an unknown kind or unreadable members. It must never reach the log."""
     try:
         for entry in entries:
-            if entry.kind == _MEMBERS_KIND:
+            if entry.kind not in _OTHER_ENTRY_KINDS:
+                if entry.kind != _MEMBERS_KIND:
+                    return True
                 _MEMBERS.decode(entry.data)
     except DECODE_ERRORS:
         return True

@@ -19,7 +19,8 @@ from drivers.fhir.server.http_session import Response, ServerSession
 from drivers.iec104.wire.asdu import Codec
 from drivers.iec104.wire.files import Fetch
 from gateway.cluster.wire import frames
-from gateway.consensus.strategy import Kind
+from gateway.consensus.paxos.slots import Slots
+from gateway.consensus.strategy import Kind, Record
 from gateway.core.errors import RemoteProtocolError
 from gateway.fleet.errors import SourceUnavailable, UpdateRefused
 from gateway.management import wire as management
@@ -130,15 +131,26 @@ def test_deeply_nested_json_from_a_fleet_server_is_refused() -> None:
 
 
 @pytest.mark.parametrize("name", ["raft", "paxos", "zab"])
-def test_a_membership_entry_that_cannot_be_decoded_is_dropped(name: str) -> None:
+@pytest.mark.parametrize("kind", [Kind.MEMBERS, Kind.TRUNCATE, -1, 2**63 - 1])
+def test_an_entry_of_unknown_kind_or_with_unreadable_members_is_dropped(name: str, kind: int) -> None:
     group = Group(name)
     while (found := group.next_message()) and not getattr(found[2], "entries", ()):
         group.deliver(*found)
     assert found is not None
     sender, to, message = found
-    entry = msgspec.structs.replace(message.entries[0], kind=Kind.MEMBERS, data=b"\1")
+    entry = msgspec.structs.replace(message.entries[0], kind=kind, data=b"\1")
     group.cores[to].step(sender, msgspec.structs.replace(message, entries=(entry,)), group.now_ns)
     assert group.cores[to].ready(group.now_ns) is None
     group.deliver(*found)
     group.run(60)
     assert group.cores[to].audit().committed
+
+
+def test_a_distant_paxos_slot_is_listed_and_compacted_without_walking_the_gap() -> None:
+    slots = Slots()
+    records = [Record(Kind.NOTHING, index, 1) for index in (1, 2**61, 2**62)]
+    for record in reversed(records):
+        slots.accept(record)
+    assert list(slots.since(1)) == records
+    slots.compact(2**61)
+    assert list(slots.since(1)) == records[2:]

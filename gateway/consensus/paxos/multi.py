@@ -14,7 +14,7 @@ import msgspec
 
 from gateway.consensus import quorum
 from gateway.consensus.agenda import Agenda
-from gateway.consensus.membership import has_invalid_members
+from gateway.consensus.membership import has_invalid_entries
 from gateway.consensus.paxos.leader import Leader
 from gateway.consensus.paxos.messages import (
     Accept,
@@ -75,7 +75,7 @@ class MultiPaxos:
     def step(self, sender: NodeId, message: Any, now_ns: int) -> None:
         """As `Strategy.step`."""
         entries = message.accepted if type(message) is Promise else getattr(message, "entries", ())
-        if entries and has_invalid_members(entries):
+        if entries and has_invalid_entries(entries):
             return
         handle = self._HANDLERS.get(type(message))
         if handle is not None and sender != self._id:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Final
 
 import msgspec
@@ -113,7 +113,13 @@ class Slots:
 
     def since(self, first: int) -> Iterator[Record]:
         """What was accepted from there on, gaps left out."""
-        return (self._accepted[slot] for slot in range(first, self.last + 1) if slot in self._accepted)
+        return (self._accepted[slot] for slot in self._between(first, self.last) if slot in self._accepted)
+
+    def _between(self, first: int, last: int) -> Iterable[int]:
+        """Return ascending slots that include all accepted ones in a range, without walking a wide gap."""
+        if last - first <= len(self._accepted):
+            return range(first, last + 1)
+        return sorted(slot for slot in self._accepted if first <= slot <= last)
 
     def part(self, first: int, bytes_max: int) -> tuple[tuple[Record, ...], int]:
         """The first of them, at least one, up to so many bytes.
@@ -130,7 +136,7 @@ class Slots:
 
     def compact(self, upto: int) -> None:
         """A snapshot has them."""
-        for slot in range(self.base + 1, min(upto, self.last) + 1):
+        for slot in self._between(self.base + 1, min(upto, self.last)):
             self._accepted.pop(slot, None)
         self.base = max(self.base, upto)
         self.committed = max(self.committed, upto)

@@ -13,7 +13,7 @@ from collections.abc import Callable, Sequence
 from typing import Any, Final
 
 from gateway.consensus import quorum
-from gateway.consensus.membership import has_invalid_members
+from gateway.consensus.membership import has_invalid_entries
 from gateway.consensus.raft.core import Core
 from gateway.consensus.raft.leadership import Leadership
 from gateway.consensus.raft.messages import (
@@ -78,7 +78,7 @@ class Raft:
     def step(self, sender: NodeId, message: Any, now_ns: int) -> None:
         """A message of another member."""
         entries = getattr(message, "entries", ())
-        if entries and has_invalid_members(entries):
+        if entries and has_invalid_entries(entries):
             return
         handle = self._HANDLERS.get(type(message))
         if handle is None or sender == self._core.id:

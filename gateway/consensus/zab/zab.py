@@ -14,7 +14,7 @@ import msgspec
 
 from gateway.consensus import quorum
 from gateway.consensus.agenda import Agenda
-from gateway.consensus.membership import has_invalid_members
+from gateway.consensus.membership import has_invalid_entries
 from gateway.consensus.reads import PendingReads
 from gateway.consensus.replicated_log import Mark, ReplicatedLog
 from gateway.consensus.strategy import (
@@ -133,7 +133,7 @@ class Zab:
     def step(self, sender: NodeId, message: Any, now_ns: int) -> None:
         """As `Strategy.step`."""
         entries = getattr(message, "entries", ())
-        if entries and has_invalid_members(entries):
+        if entries and has_invalid_entries(entries):
             return
         handle = self._HANDLERS.get(type(message))
         if handle is not None and sender != self._id:

@@ -13,7 +13,7 @@ from gateway.cluster.wire import commands, frames
 from gateway.cluster.wire.client import ClientSession
 from gateway.cluster.wire.sessions import Receiver, Sender
 from gateway.core.decoding import DECODE_ERRORS
-from gateway.core.errors import GatewayError, RemoteProtocolError
+from gateway.core.errors import GatewayError, InvariantError, RemoteProtocolError
 from gateway.management import wire as management
 from gateway.storage.sites.changes.messages import Changed, decode_units, encode_units
 from gateway.storage.sites.wire import frames as site_frames
@@ -84,9 +84,16 @@ def own_process(data: bytes) -> None:
         list(reader.receive(piece))
 
 
-def _handling(run: Callable[..., object], seeds: list[bytes]) -> list[Entry]:
+def _handling(run: Callable[..., object], seeds: list[bytes], *errors: type[Exception]) -> list[Entry]:
     """Return an entry that replaces a message, and one that edits its fields."""
-    return [Entry(run, seeds), Entry(partial(run, is_edit=True), [seed[:1] + b"\1\1" for seed in seeds])]
+    edits = [seed[:1] + b"\1\1" for seed in seeds]
+    return [Entry(run, seeds, errors), Entry(partial(run, is_edit=True), edits, errors)]
+
+
+def _group(name: str) -> list[Entry]:
+    """Only PBFT tolerates a member that lies. The others stop rather than store a contradiction."""
+    errors = () if name == "pbft" else (InvariantError,)
+    return _handling(partial(consensus, name), consensus_seeds(name), *errors)
 
 
 MEMBER_STREAMS = [
@@ -114,6 +121,6 @@ ENTRIES = [
         [management.frame_of(management.Ask(number=1, method="GET", path="/"))],
         (RemoteProtocolError,),
     ),
-    *(entry for name in ALGORITHMS for entry in _handling(partial(consensus, name), consensus_seeds(name))),
+    *(entry for name in ALGORITHMS for entry in _group(name)),
     *_handling(exchange, exchange_seeds()),
 ]
