@@ -10,7 +10,7 @@ from pydantic import BeforeValidator, Field, PlainValidator, WithJsonSchema
 
 from drivers.dicom.wire.terms import PROCEDURE_STEP
 from drivers.dicom.worklist.attributes import KNOWN
-from gateway.config.document_models import DestinationModel, SourceModel, Texts
+from gateway.config.document_models import DestinationModel, ProbeTarget, SourceModel, Texts
 from gateway.config.installing import lacking
 from gateway.config.kinds import DocumentModels
 from gateway.config.model import Model
@@ -210,6 +210,12 @@ class DicomDestination(TlsKeys, DestinationModel):
 
     def place(self) -> str | None:
         return f"dicom {self.host}" if self.worklist is None else None
+
+    def probe_target(self) -> ProbeTarget | None:
+        if self.worklist is not None:
+            return None
+        files = self.ca, self.cert, self.key_file
+        return ProbeTarget(self.host.host, self.host.port, self.transport == "tls", files)
 
     def wanted(self) -> Mapping[str, tuple[str, ...]]:
         if self.fetch is not None or self.worklist is not None:

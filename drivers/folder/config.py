@@ -7,7 +7,7 @@ from typing import Annotated, Final, Literal
 
 from pydantic import BeforeValidator, Field
 
-from gateway.config.document_models import DestinationModel, SourceModel, Texts
+from gateway.config.document_models import DestinationModel, ProbeTarget, SourceModel, Texts
 from gateway.config.kinds import DocumentModels
 from gateway.config.scalars import shown
 from gateway.config.values import Duration, fault
@@ -64,6 +64,9 @@ class FolderDestination(DestinationModel):
 
     def place(self) -> str:
         return os.path.realpath(self.path)
+
+    def probe_target(self) -> ProbeTarget:
+        return ProbeTarget(folder=str(self.path))
 
 
 MODELS: Final = DocumentModels(source=FolderSource, destination=FolderDestination)

@@ -8,7 +8,7 @@ from pydantic import BeforeValidator, Field
 
 from drivers.hl7.wire.answers import AckMode
 from drivers.hl7.wire.message import CHARACTER_SETS
-from gateway.config.document_models import DestinationModel, SourceModel
+from gateway.config.document_models import DestinationModel, ProbeTarget, SourceModel
 from gateway.config.kinds import DocumentModels
 from gateway.config.networks import NetworkField
 from gateway.config.scalars import choice, shown
@@ -124,6 +124,10 @@ class Hl7Destination(TlsKeys, DestinationModel):
 
     def place(self) -> str | None:
         return f"mllp {self.host}"
+
+    def probe_target(self) -> ProbeTarget | None:
+        files = self.ca, self.cert, self.key_file
+        return ProbeTarget(self.host.host, self.host.port, self.transport == "tls", files)
 
     def at_once(self) -> int:
         return self.connections

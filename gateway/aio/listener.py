@@ -28,6 +28,7 @@ from gateway.aio.udp_server import DatagramServer
 from gateway.core.admission import RECEIVE_NS, ConnectionTable, Phase
 from gateway.core.admission import EvictionPolicy as EvictionPolicy  # noqa: PLC0414 - as above
 from gateway.core.bounded import Level
+from gateway.core.client_log import ClientLog
 from gateway.core.clock import Clock
 from gateway.core.components import ListenerLoad
 from gateway.core.errors import InvariantError
@@ -126,6 +127,8 @@ class Listener:
             peer_connections_max=self.limits.peer_connections_max,
             refresh=self._refresh,
         )
+        self._clients: Final = ClientLog(host, port, medium=over.value, allow=self.limits.allow)
+        self._dialled: Final[dict[Connection, str]] = {}  # our address, of each open connection
         self._refreshed_ns = 0
         self._reserve_check: asyncio.TimerHandle | None = None
 
@@ -139,12 +142,16 @@ class Listener:
         return (CONNECTIONS.at(len(self._table), self.limits.connections_max, sum(self.refused.values())),)
 
     def load(self) -> ListenerLoad:
-        """Return how full the listener is, for the health model."""
-        return self._table.load()
+        """Return how full the listener is and who uses it, for the health model."""
+        connected = {connection.peer.host: dialled for connection, dialled in self._dialled.items()}
+        entrance = self._clients.entrance(connected, self._clock.monotonic_ns())
+        return msgspec.structs.replace(self._table.load(), entrance=entrance)
 
     def validate(self, connection: Connection) -> None:
         """See `ConnectionPolicy.validate`."""
-        self._evict(self._table.validate(connection, self._clock.monotonic_ns()))
+        now_ns = self._clock.monotonic_ns()
+        self._clients.served(connection.peer.host, self._dialled.get(connection, ""), now_ns)
+        self._evict(self._table.validate(connection, now_ns))
 
     def release(self, connection: Connection) -> None:
         """See `ConnectionPolicy.release`."""
@@ -295,6 +302,7 @@ class Listener:
             return None
         pump = connection.start(owner, self._clock)
         self.connections.add(connection)
+        self._dialled[connection] = plain_host((transport.get_extra_info("sockname") or ("",))[0])
         self.accepted += 1
         pump.lost.add_done_callback(lambda _lost: self._leave(connection, pump))
         return pump
@@ -302,6 +310,11 @@ class Listener:
     def _leave(self, connection: Connection, pump: Pump) -> None:
         self.connections.discard(connection)
         self._table.remove(connection)
+        dialled = self._dialled.pop(connection, "")
+        if connection.is_valid:
+            self._clients.served(connection.peer.host, dialled, self._clock.monotonic_ns())
+        else:
+            self._clients.refused(connection.peer.host, "its connections end without a valid request")
         if pump.error is not None:
             self.crashes += 1
             if connection.is_log_due(type(pump.error).__name__):
@@ -325,6 +338,7 @@ class Listener:
     def _refuse(self, why: Refusal, host: str, more: str) -> None:
         """Count a refusal, and log it once for each host."""
         self.refused[why] += 1
+        self._clients.refused(host, why.value)
         if self.is_log_due(host, why):
             facts = {"listener": self.name, "peer": host, "reason": f"{why.value}{more and f': {more}'}"}
             _log.warning("connection refused, said once for this peer", extra=facts)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Mapping
-from typing import Annotated, Any, Final, Generic, Literal, TypeVar
+from typing import Annotated, Any, Final, Generic, Literal, NamedTuple, TypeVar
 
 import msgspec
 from pydantic import AfterValidator, Field, PlainValidator, WithJsonSchema
@@ -40,6 +40,16 @@ Texts = Annotated[
         {"anyOf": [{"type": "string"}, {"type": "array", "items": {"type": "string"}, "minItems": 1}]}
     ),
 ]
+
+
+class ProbeTarget(NamedTuple):
+    """What to connect to, or which folder to check, to find out whether a destination is reachable."""
+
+    host: str = ""
+    port: int = 0
+    has_tls: bool = False
+    files: tuple[str | None, str | None, str | None] = (None, None, None)  # ca, cert and key_file
+    folder: str = ""
 
 
 class EndOfRoutes(Model):
@@ -97,6 +107,10 @@ class DestinationModel(EndOfRoutes):
     def wanted(self) -> Mapping[str, tuple[str, ...]]:
         """Place → patterns, as `where` of routes: it gets no other documents, whatever routes say."""
         return {}
+
+    def probe_target(self) -> ProbeTarget | None:
+        """Return what is tested before and after a change of the configuration. None: it is not tested."""
+        return None
 
     def at_once(self) -> int:
         """How many documents it gets at the same time. Above 1, they may overtake each other."""

@@ -52,12 +52,24 @@ class ComponentState(enum.StrEnum):
         return self in {ComponentState.DEGRADED, ComponentState.DOWN}
 
 
+class Entrance(msgspec.Struct, frozen=True, kw_only=True):
+    """Where a listener accepts connections, and who uses it. See `gateway.core.client_log`."""
+
+    host: str
+    port: int  # as configured
+    medium: str = "tcp"  # or tls, udp
+    allow: tuple[str, ...] = ()  # networks; empty admits every address
+    clients: dict[str, str] = {}  # current and recent ones, each with the address that it connected to
+    refused: dict[str, str] = {}  # hosts that have tried and were never served, each with the reason
+
+
 class ListenerLoad(msgspec.Struct, frozen=True, kw_only=True):
     """How full a listener is. It is full at `limit`, unless that is 1 or 2, or when `turned_away` rises."""
 
     connections: int
     limit: int
     turned_away: int = 0  # total of connections rejected or evicted for lack of room
+    entrance: Entrance | None = None
 
 
 class Component(msgspec.Struct, frozen=True, kw_only=True):

@@ -6,7 +6,7 @@ import base64
 import contextlib
 import datetime
 import smtplib
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from email.message import EmailMessage
 from email.utils import format_datetime, make_msgid
 from pathlib import Path
@@ -55,6 +55,22 @@ def send_mail(server: MailServer, to: Sequence[str], subject: str, text: str) ->
 
     Raises `NotSent` if the session fails as a whole.
     """
+    with _session(server) as link:
+        refused = _submit(link, server.sender, to, subject, text)
+    return {
+        address: Rejection(f"{server.server} refuses {address}: {_reply(code, said)}", code >= _PERMANENT)
+        for address, (code, said) in refused.items()
+    }
+
+
+def check_server(server: MailServer) -> None:
+    """Connect and log in, without sending a mail. Raises `NotSent`."""
+    with _session(server):
+        pass
+
+
+@contextlib.contextmanager
+def _session(server: MailServer) -> Iterator[smtplib.SMTP]:
     host, port = server.server.host, server.server.port
     try:
         context = trusting(file=server.ca)
@@ -65,16 +81,12 @@ def send_mail(server: MailServer, to: Sequence[str], subject: str, text: str) ->
             link.ehlo_or_helo_if_needed()
             if server.username is not None and server.password_file is not None:
                 _log_in(link, server.username, read_secret(Path(server.password_file)))
-            refused = _submit(link, server.sender, to, subject, text)
+            yield link
             with contextlib.suppress(OSError):  # the mail is accepted; a retry would duplicate it
                 link.quit()
     except (OSError, UnicodeError) as error:  # SMTPException is an OSError
         failure = ContentRefused if _is_about_content(error) else NotSent
         raise failure(f"{server.server}: {_reason(error)}") from error
-    return {
-        address: Rejection(f"{server.server} refuses {address}: {_reply(code, said)}", code >= _PERMANENT)
-        for address, (code, said) in refused.items()
-    }
 
 
 def read_secret(path: Path) -> bytes:

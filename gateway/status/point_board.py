@@ -46,6 +46,20 @@ class PointBoard:
 
         return make
 
+    def good_tags(self, views: Sequence[View]) -> Callable[[], dict[str, bool]]:
+        """Return a function, for any thread, that says of each point in `views` whether it is good."""
+        scans, now_ns = self._scans, self._clock.monotonic_ns()
+
+        def make() -> dict[str, bool]:
+            found = {}
+            for view in views:
+                every_ns = _every_ns(view, scans)
+                for reading in view.readings():
+                    found[reading.point.name] = not _quality(reading, every_ns, now_ns) & LEVEL_MASK
+            return found
+
+        return make
+
     def counts(self, views: Iterable[View]) -> PointCounts:
         """By level; a layout of one quality and one time costs no more than one point."""
         now_ns = self._clock.monotonic_ns()

@@ -160,6 +160,10 @@ class Status:
         """Changes are found by comparing with what was shown last: nothing is done while nobody looks."""
         return self._board.points(since, self._hub.image.views(), epoch=self._hub.position[0])
 
+    def good_tags(self) -> Callable[[], dict[str, bool]]:
+        """Return a function, for any thread, that says of each point whether it is good now."""
+        return self._board.good_tags(self._hub.image.views())
+
     def frames(self, link: str, since: int) -> api.Frames | None:
         """What went over a link while somebody looked."""
         return self._wires.frames(link, since)

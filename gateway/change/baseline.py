@@ -1,0 +1,42 @@
+"""What worked before a change. It is stored as JSON, so fields are only added, with defaults."""
+
+from __future__ import annotations
+
+import msgspec
+
+from gateway.change.snapshot import ComponentSnapshot, DeviceSnapshot, GatewaySnapshot
+
+
+class Baseline(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The state to compare with. The baseline of a gateway that did not run is empty."""
+
+    run: str = ""
+    good: frozenset[str] = frozenset()
+    not_good: frozenset[str] = frozenset()
+    uplinks: frozenset[str] = frozenset()
+    delivering: frozenset[str] = frozenset()  # of `uplinks`: connected, and something was acknowledged
+    busy: frozenset[str] = frozenset()  # of those: within the last seconds
+    is_well: bool = False
+    has_cluster: bool = False  # with all its members
+    devices: dict[str, DeviceSnapshot] = {}
+    components: dict[str, ComponentSnapshot] = {}
+
+    @classmethod
+    def of(cls, snapshot: GatewaySnapshot | None) -> Baseline:
+        """Return the baseline for the last snapshot before a change, taken with `Probing.ALL`."""
+        if snapshot is None:
+            return cls()
+        uplinks = snapshot.uplinks
+        delivering = {name for name, uplink in uplinks.items() if not uplink.trouble and uplink.acknowledged}
+        return cls(
+            run=snapshot.run,
+            good=snapshot.good,
+            not_good=snapshot.tags - snapshot.good,
+            uplinks=frozenset(uplinks),
+            delivering=frozenset(delivering),
+            busy=frozenset(name for name in delivering if uplinks[name].is_sending),
+            is_well=not snapshot.illness,
+            has_cluster=snapshot.cluster_trouble == "",
+            devices=snapshot.devices,
+            components=snapshot.components,
+        )

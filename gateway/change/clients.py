@@ -1,0 +1,42 @@
+"""Finds the clients that a change has shut out. A client that could connect but does not is no finding."""
+
+from __future__ import annotations
+
+import ipaddress
+from collections.abc import Iterator, Sequence
+
+from gateway.core.components import Entrance
+
+
+def shut_out(before: Entrance, candidates: Sequence[Entrance], *, has_changed: bool) -> Iterator[str]:
+    """Yield a text for each earlier client that none of the candidates admits.
+
+    Failed attempts count only if the settings have changed: a health check from the same host looks like one.
+    """
+    for client, dialled in sorted(before.clients.items()):
+        obstacles = [_obstacle(client, dialled, before, now, has_changed=has_changed) for now in candidates]
+        if obstacles and all(obstacles):
+            yield f"{client} ({obstacles[0]})"
+
+
+def _obstacle(client: str, dialled: str, before: Entrance, now: Entrance, *, has_changed: bool) -> str:
+    if now.allow and not _is_allowed(client, now.allow):
+        return "not in `allow`"
+    if client in now.clients and client not in now.refused:
+        return ""
+    if before.port not in {0, now.port}:
+        return f"the port has moved from {before.port} to {now.port}"
+    if before.medium != now.medium:
+        return f"it used {before.medium}, and the server now expects {now.medium}"
+    if now.host != before.host and not _accepts(now.host, dialled or before.host):
+        return f"it connected to {dialled or before.host}, and the server now listens on {now.host}"
+    return now.refused.get(client, "") if has_changed and client not in before.refused else ""
+
+
+def _is_allowed(client: str, networks: Sequence[str]) -> bool:
+    address = ipaddress.ip_address(client.partition("%")[0])
+    return any(address in ipaddress.ip_network(network) for network in networks)
+
+
+def _accepts(listening: str, dialled: str) -> bool:
+    return listening in {"::", dialled} or (listening == "0.0.0.0" and ":" not in dialled)  # noqa: S104 - only compared

@@ -1,0 +1,139 @@
+"""Compares the components of a snapshot with a baseline."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Mapping
+from typing import Final
+
+from gateway.change.baseline import Baseline
+from gateway.change.clients import shut_out
+from gateway.change.findings import Finding, first_few, subject_of
+from gateway.change.snapshot import (
+    CONSOLE,
+    FLEET_PROXY,
+    FLEET_SERVER,
+    ComponentSnapshot,
+    GatewaySnapshot,
+    Reach,
+)
+
+EXPECTED_DOCUMENTS_MIN: Final = 10  # a destination that gets none of so many has lost its route
+_RENAMEABLE: Final = frozenset({"server", "source", "destination", "recipient"})
+_SENDERS: Final = frozenset({"destination", "recipient"})
+# A new device may degrade a link, and any warning degrades a service.
+_ONLY_WHEN_DOWN: Final = frozenset({"link", "service"})
+
+
+class ComponentComparison:
+    """Compares one snapshot. `progress` is the work that each component has completed during the trial."""
+
+    def __init__(self, before: Baseline, now: GatewaySnapshot, progress: Mapping[str, int]) -> None:
+        self._before: Final = before
+        self._now: Final = now
+        self._progress: Final = progress
+        self._added: Final = [key for key in now.components if key not in before.components]
+
+    def findings(self, waived: Collection[str]) -> Iterator[Finding]:
+        """Yield each component that is worse than before. A removed component is no finding."""
+        for key, old in self._before.components.items():
+            successors = self._successors(key, old)
+            if key == CONSOLE and not successors and old.state == "ok" and subject_of(key) not in waived:
+                yield Finding((subject_of(key),), "the console does not run")
+            subjects = tuple(map(subject_of, successors))
+            if successors and not any(subject in waived for subject in subjects):
+                faults = [self._fault(successor, old) for successor in successors]
+                if fault := (all(faults) and faults[0]) or self._client_fault(old, successors):
+                    yield Finding(subjects, f"{subjects[0]} {fault}")
+        for key in self._added if self._before.components else ():
+            new = self._now.components[key]
+            if subject_of(key) in waived:
+                continue
+            if key == FLEET_PROXY and new.reach is Reach.FAILED and FLEET_SERVER in self._before.components:
+                yield Finding((subject_of(key),), f"{subject_of(key)} fails: {new.reach_error}")
+            elif _kind_of(key) == "task":
+                yield Finding((subject_of(key),), f"{subject_of(key)} crashes: {new.reason}")
+
+    def awaited(self) -> Iterator[Finding]:
+        """Yield the changed components and devices whose first attempt has not ended."""
+        for key, new in self._now.components.items():
+            is_trying = new.state == "starting" or new.reach is Reach.PENDING
+            if is_trying and self._is_affected(self._before.components.get(key), new):
+                yield Finding((subject_of(key),), f"{subject_of(key)} is starting")
+        for name, device in self._now.devices.items():
+            link, old = self._now.components.get(f"link/{device.link}"), self._before.devices.get(name)
+            is_link_up = link is not None and link.state in {"ok", "degraded"}
+            if device.state == "unknown" and is_link_up and (old is None or old.state != "unknown"):
+                yield Finding((f"device {name}",), f"device {name} has not been read yet")
+
+    def _successors(self, key: str, old: ComponentSnapshot) -> list[str]:
+        """Return the component itself, or else the new ones that it may have been renamed to."""
+        new = self._now.components.get(key)
+        if new is not None and (new.driver or not old.driver):  # a removed destination leaves its queue
+            return [key]
+        if _kind_of(key) not in _RENAMEABLE or key == CONSOLE:
+            return []
+        return [
+            added
+            for added in self._added
+            if _kind_of(added) == _kind_of(key) and self._now.components[added].driver == old.driver
+        ]
+
+    def _is_affected(self, old: ComponentSnapshot | None, new: ComponentSnapshot) -> bool:
+        return old is None or _has_changed(old, new) or self._now.run != self._before.run
+
+    def _fault(self, key: str, old: ComponentSnapshot) -> str:
+        new, kind = self._now.components[key], _kind_of(key)
+        if kind == "member":  # see `GatewaySnapshot.cluster_trouble`
+            return ""
+        was_working = old.state in {"ok", "degraded"} and not _is_failing(kind, old)
+        if not was_working or (old.reach is Reach.FAILED and not old.progress):
+            return self._path_fault(key, old, new)
+        is_degraded = (old.state, new.state) == ("ok", "degraded") and kind not in _ONLY_WHEN_DOWN
+        if new.state in {"down", "starting"} or (is_degraded and self._is_affected(old, new)):
+            return f"is {new.state}: {new.reason}" if new.reason else f"is {new.state}"
+        if _is_failing(kind, new):
+            return f"fails: {new.reason}"
+        return self._path_fault(key, old, new) or self._route_fault(key, old, new)
+
+    def _path_fault(self, key: str, old: ComponentSnapshot, new: ComponentSnapshot) -> str:
+        """A peer that goes down while its settings stay the same is not the fault of the change."""
+        is_lost = new.reach is Reach.FAILED and not self._progress.get(key)
+        if is_lost and (old.reach is Reach.REACHED or key == FLEET_PROXY) and _has_changed(old, new):
+            return f"{'fails' if _kind_of(key) == 'path' else 'cannot be reached'}: {new.reach_error}"
+        return ""
+
+    def _route_fault(self, key: str, old: ComponentSnapshot, new: ComponentSnapshot) -> str:
+        """Find a destination that gets nothing, although its usual share of the documents is large enough."""
+        if _kind_of(key) != "destination" or new.pending or self._progress.get(key):
+            return ""
+        earlier = sum(
+            source.progress for name, source in self._before.components.items() if _kind_of(name) == "source"
+        )
+        arrived = sum(count for name, count in self._progress.items() if _kind_of(name) == "source")
+        share = min(1.0, old.progress / earlier) if earlier else 0.0
+        if new.state == "ok" and _has_changed(old, new) and share * arrived >= EXPECTED_DOCUMENTS_MIN:
+            return f"got none of the last {arrived:,} documents"
+        return ""
+
+    def _client_fault(self, old: ComponentSnapshot, successors: list[str]) -> str:
+        if old.entrance is None:
+            return ""
+        servers = [self._now.components[key] for key in successors]
+        entrances = [server.entrance for server in servers if server.entrance is not None]
+        has_changed = any(server.settings != old.settings for server in servers)
+        clients = list(shut_out(old.entrance, entrances, has_changed=has_changed))
+        return f"shuts out {first_few(clients)}" if clients else ""
+
+
+def _kind_of(key: str) -> str:
+    return key.partition("/")[0]
+
+
+def _has_changed(old: ComponentSnapshot, new: ComponentSnapshot) -> bool:
+    """Unknown settings may have changed."""
+    return not old.settings or old.settings != new.settings
+
+
+def _is_failing(kind: str, component: ComponentSnapshot) -> bool:
+    """Return whether a sender's last attempt failed. The health model reports that only much later."""
+    return kind in _SENDERS and component.state == "ok" and bool(component.pending and component.reason)

@@ -1,0 +1,26 @@
+"""The result of comparing a snapshot with a baseline."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final, NamedTuple
+
+_NAMED_MAX: Final = 3
+
+
+class Finding(NamedTuple):
+    """Something that is worse than before, or whose result is still awaited."""
+
+    subjects: tuple[str, ...]  # such as "device meter" or "uplink cloud"
+    text: str
+
+
+def subject_of(component_id: str) -> str:
+    """Return "link plc" for `link/plc`."""
+    return component_id.replace("/", " ", 1)
+
+
+def first_few(names: Sequence[str]) -> str:
+    """Return the first names, and the number of the others."""
+    more = len(names) - _NAMED_MAX
+    return ", ".join(names[:_NAMED_MAX]) + (f" and {more:,} more" if more > 0 else "")

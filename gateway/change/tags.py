@@ -1,0 +1,69 @@
+"""Compares the tags and devices of a snapshot with a baseline."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Collection, Iterable, Iterator
+
+from gateway.change.baseline import Baseline
+from gateway.change.findings import Finding, first_few
+from gateway.change.snapshot import GatewaySnapshot
+
+
+def tag_findings(before: Baseline, now: GatewaySnapshot, waived: Collection[str]) -> Iterator[Finding]:
+    """Yield what is lost. New tags hide no loss, and removed tags are none unless bad ones replace them."""
+    ignored = _waived_devices(now, waived)
+    bad = frozenset(tag for tag in now.tags - now.good if _device_of(tag) not in ignored)
+    lost, recovered = bad & before.good, now.good & before.not_good
+    if len(lost) > len(recovered):
+        wanted = len(before.good & now.tags)
+        found = wanted - len(lost) + len(recovered)
+        yield _about(lost, f"{found:,} tags are good, {wanted:,} were before; not good: {_few(lost)}")
+    elif before.good and bad and not now.good:
+        yield _about(bad, f"no tag is good, {len(before.good):,} were before")
+    elif replacements := _bad_replacements(before, now, bad):
+        text = f"good tags were replaced by tags that are not good: {_few(replacements)}"
+        yield _about(replacements, text)
+    else:
+        for name, device in now.devices.items():
+            was_ok = name in before.devices and before.devices[name].state == "ok"
+            if was_ok and device.state == "demoted" and name not in ignored:
+                yield Finding((f"device {name}",), f"device {name} does not respond")
+
+
+def _bad_replacements(before: Baseline, now: GatewaySnapshot, bad: frozenset[str]) -> frozenset[str]:
+    """Return the new bad tags that stand in for removed good ones.
+
+    New good tags account for removed good ones, and removed bad tags for new bad ones. This is counted for
+    each tag name without its device, which finds a renamed device among other changes, and then in total.
+    """
+    removed_good, new_bad = before.good - now.tags, bad - before.good - before.not_good
+    if not removed_good or not new_bad:
+        return frozenset()
+    new_good, removed_bad = now.good - before.good - before.not_good, before.not_good - now.tags
+    names = (_names(removed_good) - _names(new_good)) & (_names(new_bad) - _names(removed_bad))
+    if names:
+        return frozenset(tag for tag in new_bad if tag.partition("/")[2] in names)
+    is_loss = len(removed_good) > len(new_good) and len(new_bad) > len(removed_bad)
+    return new_bad if is_loss else frozenset()
+
+
+def _waived_devices(now: GatewaySnapshot, waived: Collection[str]) -> set[str]:
+    named = {subject.removeprefix("device ") for subject in waived if subject.startswith("device ")}
+    return named | {name for name, device in now.devices.items() if f"link {device.link}" in waived}
+
+
+def _names(tags: Iterable[str]) -> Counter[str]:
+    return Counter(tag.partition("/")[2] for tag in tags)
+
+
+def _device_of(tag: str) -> str:
+    return tag.partition("/")[0]
+
+
+def _few(tags: Iterable[str]) -> str:
+    return first_few(sorted(tags))
+
+
+def _about(tags: Iterable[str], text: str) -> Finding:
+    return Finding(tuple(sorted({f"device {_device_of(tag)}" for tag in tags})), text)

@@ -1,0 +1,62 @@
+"""Follows the deliveries of the uplinks during a trial."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Collection, Iterator
+from typing import Final
+
+from gateway.change.baseline import Baseline
+from gateway.change.findings import Finding
+from gateway.change.snapshot import GatewaySnapshot
+
+QUIET_S_MAX: Final = 30.0  # without an acknowledgement while values change, for an uplink that was busy
+
+
+class UplinkComparison:
+    """An uplink that delivered values before must be connected and deliver again."""
+
+    def __init__(self, before: Baseline) -> None:
+        self._before: Final = before
+        self._acknowledged: Final[dict[str, int]] = {}
+        self._acknowledged_s: Final[dict[str, float]] = {}  # when that last rose
+
+    def observe(self, now_s: float, now: GatewaySnapshot) -> None:
+        """Record a snapshot."""
+        for name, uplink in now.uplinks.items():
+            if uplink.acknowledged > self._acknowledged.get(name, uplink.acknowledged):
+                self._acknowledged_s[name] = now_s
+            self._acknowledged[name] = uplink.acknowledged
+
+    def findings(self, now_s: float, now: GatewaySnapshot, waived: Collection[str]) -> Iterator[Finding]:
+        """Yield the uplinks that are worse than before."""
+        for name, was_busy in self._judged(now, waived):
+            uplink, subject = now.uplinks[name], f"uplink {name}"
+            is_stuck = was_busy and self._is_quiet(name, now, now_s - QUIET_S_MAX)
+            is_new_run = now.run != self._before.run  # each start sends all values once
+            if uplink.trouble:
+                yield Finding((subject,), f"{subject} is not connected: {uplink.trouble}")
+            elif is_stuck or (is_new_run and not uplink.acknowledged):
+                yield Finding((subject,), f"{subject} delivers no values")
+
+    def awaited(self, since_s: float, now: GatewaySnapshot, waived: Collection[str]) -> Iterator[Finding]:
+        """Yield the busy uplinks that have had no acknowledgement since that time."""
+        for name, was_busy in self._judged(now, waived):
+            if was_busy and self._is_quiet(name, now, since_s):
+                yield Finding((f"uplink {name}",), f"uplink {name} has not delivered a value yet")
+
+    def _is_quiet(self, name: str, now: GatewaySnapshot, since_s: float) -> bool:
+        has_work = now.has_changes or now.uplinks[name].backlog > 0
+        return has_work and self._acknowledged_s.get(name, -math.inf) < since_s
+
+    def _judged(self, now: GatewaySnapshot, waived: Collection[str]) -> Iterator[tuple[str, bool]]:
+        """Yield names, and whether each was busy. A new uplink may be a removed one under another name."""
+        before = self._before
+        gone = before.delivering.difference(now.uplinks)
+        for name in sorted(now.uplinks):
+            if f"uplink {name}" in waived:
+                continue
+            if name in before.delivering:
+                yield name, name in before.busy
+            elif gone and name not in before.uplinks:
+                yield name, gone <= before.busy

@@ -1,0 +1,105 @@
+"""Test connections to peers that the gateway contacts only when it has something to send."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import socket
+from collections.abc import Callable, Mapping
+from pathlib import Path
+from typing import Final, TypeAlias
+
+from gateway.aio.blocking_call import BlockingCall
+from gateway.aio.pump import explain
+from gateway.aio.tcp import socket_address
+from gateway.aio.tls import TlsFault, TlsFiles, client_context
+from gateway.change.snapshot import Probing, Reach
+from gateway.config.document_models import ProbeTarget
+from gateway.core.clock import NS_PER_S, Clock
+from gateway.core.errors import GatewayError
+from gateway.core.tasks import Launch
+
+CONNECT_S: Final = 5.0
+PROBE_S: Final = 20.0  # for a whole probe, with its name lookup
+BASELINE_WAIT_S: Final = 7.0  # less than the installer waits for a response
+RETRY_S_FIRST: Final = 2  # doubled each time: a probe may log in, and a wrong password can lock an account
+RETRY_S_LAST: Final = 120
+
+Check: TypeAlias = Callable[[], None]
+"""Blocks, and raises `OSError` or a `GatewayError` if the peer cannot be used."""
+
+
+class _Probe:
+    def __init__(self, check: Check) -> None:
+        self._check: Final = check
+        self.call: Final = BlockingCall("probe", self._error)
+        self.result: tuple[Reach, str] = Reach.PENDING, ""
+        self.idle: Final = asyncio.Event()
+        self.idle.set()
+        self.retry_s = RETRY_S_FIRST
+        self.due_ns = 0
+
+    def _error(self) -> str:
+        try:
+            self._check()
+        except (OSError, GatewayError) as error:
+            return str(error) or type(error).__name__
+        return ""
+
+
+class Probes:
+    """Runs checks in the background, and keeps their results while their settings stay the same."""
+
+    def __init__(self, clock: Clock, launch: Launch) -> None:
+        self._clock: Final = clock
+        self._launch: Final = launch
+        self._probes: dict[str, _Probe] = {}
+
+    async def results(self, checks: Mapping[str, Check], probing: Probing) -> dict[str, tuple[Reach, str]]:
+        """Return the result and the error of each check. The keys are digests of their settings."""
+        if probing is Probing.NONE:
+            return {}
+        probes = self._probes = {key: self._probes.get(key) or _Probe(check) for key, check in checks.items()}
+        now_ns = self._clock.monotonic_ns()
+        for probe in probes.values():
+            is_due = probe.result[0] is not Reach.REACHED and now_ns >= probe.due_ns
+            if probe.idle.is_set() and (is_due or probing is Probing.ALL):
+                probe.idle.clear()
+                self._launch("probe", self._run(probe))
+        if probing is Probing.ALL:
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(BASELINE_WAIT_S):
+                    for probe in probes.values():
+                        await probe.idle.wait()
+        return {key: probe.result for key, probe in probes.items()}
+
+    async def _run(self, probe: _Probe) -> None:
+        error = f"no response within {PROBE_S:g} s"
+        try:
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(PROBE_S):
+                    error = await probe.call.result()
+        finally:
+            probe.result = Reach.FAILED if error else Reach.REACHED, error
+            probe.due_ns = self._clock.monotonic_ns() + probe.retry_s * NS_PER_S
+            probe.retry_s = min(2 * probe.retry_s, RETRY_S_LAST) if error else RETRY_S_FIRST
+            probe.idle.set()
+
+
+def check_target(target: ProbeTarget) -> None:
+    """Connect, with a TLS handshake if it has TLS, and send nothing. A folder must be writable."""
+    if target.folder:
+        if not Path(target.folder).is_dir() or not os.access(target.folder, os.W_OK | os.X_OK):
+            raise OSError(f"{target.folder} is not a folder that the gateway may write to")
+        return
+    try:
+        with socket.create_connection((target.host, target.port), CONNECT_S) as connection:
+            if target.has_tls:
+                ca, cert, key = (Path(name) if name else None for name in target.files)
+                context = client_context(TlsFiles(ca=ca, cert=cert, key_file=key))
+                context.wrap_socket(connection, server_hostname=target.host).close()
+    except OSError as error:
+        raise OSError(f"{socket_address(target.host, target.port)}: {explain(error)}") from error
+    except (TlsFault, UnicodeError) as error:
+        raise OSError(f"{socket_address(target.host, target.port)}: {error}") from error
