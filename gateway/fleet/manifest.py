@@ -66,6 +66,7 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     content: Content | None = None  # all kinds but `configuration`
     configuration: Piece | None = None  # for every gateway that has none in `configurations`
     configurations: dict[Name, Piece] = {}  # by gateway: with its own values, or encrypted for it
+    recipients: dict[Name, str] = {}  # by gateway: the start of the public key that it is encrypted for
     formats: dict[str, tuple[int, int]] = {}  # of a release: oldest and newest version of each stored format
     notes: str = ""  # for the person who approves
 

@@ -60,6 +60,16 @@ class Rollout(msgspec.Struct, frozen=True, kw_only=True):
         """For people: `maps meters 1.4`."""
         return f"{self.kind} {self.name} {self.version}"
 
+    def replaces(self, kind: Kind, name: str) -> bool:
+        """Return whether it takes the place of that. A gateway has one release and one configuration."""
+        return kind == self.kind and (kind in {"release", "configuration"} or name == self.name)
+
+    def continues(self, other: Rollout) -> bool:
+        """Return whether both are the same roll-out. A configuration may have been extended in between."""
+        if self.kind != "configuration":
+            return self == other
+        return msgspec.structs.replace(self, manifests=other.manifests) == other
+
 
 class GroupPlan(msgspec.Struct, frozen=True, kw_only=True):
     """The target `groups/GROUP.json`: the newest roll-out of each kind and name."""
@@ -67,6 +77,12 @@ class GroupPlan(msgspec.Struct, frozen=True, kw_only=True):
     group: Name
     rollouts: tuple[Rollout, ...] = ()
     moves: dict[Name, Name] = {}  # gateways that belong to another group from now on
+    earlier: tuple[Rollout, ...] | msgspec.UnsetType = msgspec.UNSET  # older plans must encode as signed
+
+    @property
+    def fallbacks(self) -> tuple[Rollout, ...]:
+        """Replaced roll-outs, oldest first, for gateways that join while the newest one is stopped."""
+        return () if self.earlier is msgspec.UNSET else self.earlier
 
 
 def plan_path(group: str) -> str:

@@ -18,6 +18,7 @@ from gateway.fleet.agent.memory import InboxContents, Memory, RolloutNotes
 from gateway.fleet.agent.staging import SMALL_BYTES
 from gateway.fleet.agent.swarm import usable_neighbours
 from gateway.fleet.errors import FleetError
+from gateway.fleet.rollout import Rollout
 from gateway.fleet.trust.layout import TIMESTAMP_PATH
 
 _log = logging.getLogger("gateway.fleet")
@@ -179,10 +180,9 @@ class Supply:
     def _take_plan(self, state: JobState) -> None:
         memory, verified = self._memory, state.verified
         assert verified is not None  # the job has not failed
-        before = set() if memory.verified is None else {one.rollout for one in memory.verified.offers}
         memory.notes = {
-            one.rollout.number: memory.notes[one.rollout.number] if one.rollout in before else RolloutNotes()
-            for one in verified.offers
+            offer.rollout.number: _notes_for(offer.rollout, memory)
+            for offer in (*verified.offers, *verified.fallbacks)
         }
         if memory.verified is None or verified.publication != memory.verified.publication:
             _log.info("a publication is verified", extra={"publication": verified.publication})
@@ -243,6 +243,15 @@ class Supply:
 
     def _now_s(self) -> float:
         return self._clock.monotonic_ns() / 1e9
+
+
+def _notes_for(rollout: Rollout, memory: Memory) -> RolloutNotes:
+    """Return the notes of a roll-out in a new plan. An extended configuration may need another piece."""
+    for known in () if memory.verified is None else memory.verified.offers:
+        if rollout.continues(known.rollout):
+            notes = memory.notes[rollout.number]
+            return notes if rollout == known.rollout else replace(notes, stock=None)
+    return RolloutNotes()
 
 
 def _is_sizing(task: Fetch) -> bool:

@@ -19,6 +19,8 @@ from gateway.fleet.agent.shared_metadata import SharedMetadata
 from gateway.fleet.agent.swarm import Swarm
 from gateway.fleet.agent.upstream import Upstream
 from gateway.fleet.errors import FleetError, UpdateRefused
+from gateway.fleet.identity import Identity
+from gateway.fleet.recipients import EXTEND_ADVICE, why_not_included
 from gateway.fleet.source import FolderSource, Source
 from gateway.fleet.trust.layout import root_versions
 from gateway.fleet.trust.verified import Offer
@@ -69,17 +71,22 @@ def _verify(gateway: Gateway, source: Source, state: JobState) -> None:
         now_ms=time.time_ns() // 1_000_000,
         mirror=locations.inbox,
     )
-    offers = tuple(_own_part(offer, gateway.identity.gateway) for offer in verified.offers)
-    state.verified = replace(verified, offers=offers)
+    state.verified = replace(
+        verified,
+        offers=tuple(_own_part(offer, gateway.identity) for offer in verified.offers),
+        fallbacks=tuple(_own_part(offer, gateway.identity) for offer in verified.fallbacks),
+    )
     state.has_new_keys = trusted_root(locations.agent_trust) != trusted_root(locations.trust)
 
 
-def _own_part(offer: Offer, gateway: str) -> Offer:
+def _own_part(offer: Offer, identity: Identity) -> Offer:
     """Without what is for other gateways: the agent keeps it in memory."""
-    manifest = offer.manifest
+    manifest, gateway = offer.manifest, identity.gateway
     if manifest is not None:
+        if reason := why_not_included(manifest, gateway, identity.encryption_key):
+            return Offer(offer.rollout, None, f"{reason}: {EXTEND_ADVICE}")
         own = {name: piece for name, piece in manifest.configurations.items() if name == gateway}
-        manifest = replace(manifest, configurations=own)
+        manifest = replace(manifest, configurations=own, recipients={})
     return replace(offer, manifest=manifest, manifests=())
 
 

@@ -111,6 +111,7 @@ class Coordinator:
         self._set_member(member)
         if before is not None and (before.signing_key != member.signing_key or before.is_shut_out):
             self._state.registry.forget_contact(member.gateway)
+            self._state.clones.forget(member.gateway)
             self._state.forget_turns(member.gateway, everywhere=True)
             self._unsaved[f"reports/{member.gateway}"] = None
         self._note(member.admitted_by, f"admitted {member.gateway} to the group {member.group}")
@@ -122,7 +123,9 @@ class Coordinator:
         self._note(by, _with_reason(f"shut out {gateway}", why))
         await self._save()
 
-    async def check_in(self, gateway: str, report: Report, *, by_stick: bool = False) -> Orders:
+    async def check_in(
+        self, gateway: str, report: Report, *, by_stick: bool = False, address: str = ""
+    ) -> Orders:
         """`gateway`: who has proved to be the sender. Raises `FleetError` for a stranger."""
         state, now = self._state, self._now()
         member = state.registry.known(gateway)
@@ -134,6 +137,8 @@ class Coordinator:
         last = state.registry.contacts.get(gateway)
         if by_stick and last is not None and report.serial <= last.report.serial:
             return orders
+        if not by_stick and (clone := state.clones.observe(report, address, now.running_s)):
+            self._note(SERVER, clone)
         contact = Contact(report=report, heard_ms=now.wall_ms, by_stick=by_stick)
         if state.registry.set_contact(contact, now):
             self._unsaved[f"reports/{gateway}"] = msgspec.json.encode(contact)
@@ -251,8 +256,11 @@ class Coordinator:
 
     def _note_change(self, before: RolloutRecord | None, progress: RolloutProgress) -> None:
         record, name = progress.record, _name_of(progress.record)
-        if before is None or before.rollout != record.rollout:
+        if before is None or not record.rollout.continues(before.rollout):
             self._note(record.rollout.published_by, f"published {name} to {', '.join(record.groups)}")
+        elif before.rollout != record.rollout:
+            self._note(SERVER, f"found {name} extended to new or replaced gateways")
+            self._is_changed = True
         elif record.course == "stopped" and before.course != "stopped":
             self._note(SERVER, f"stopped {name}: {record.reason}")
             self._untold.append(_event("stopped", record))

@@ -14,6 +14,7 @@ from msgspec.structs import replace
 
 from gateway.core.figures import duration
 from gateway.fleet.errors import FleetError
+from gateway.fleet.recipients import awaits_configuration
 from gateway.fleet.report import FAILURES, UNDER_WAY, Phase, Update
 from gateway.fleet.rollout import Rollout
 
@@ -51,6 +52,8 @@ class GatewayProgress(msgspec.Struct, frozen=True, kw_only=True):
     since_ms: int = 0
     is_excused: bool = False  # a person has seen this failure, and let the roll-out go on
     is_overdue: bool = False  # it failed by the server's verdict, not by its own report
+    awaits_configuration: bool = False  # the configuration has nothing for it; the outcome is `open`
+    is_outdated: bool = False  # the configuration was extended after its turn began
 
 
 def stage_size(stage: str, gateways: int) -> int:
@@ -73,6 +76,7 @@ class RolloutProgress:
         stages = record.rollout.policy.stages
         self.stages: Final = stages if stages[-1:] in {("all",), ("100%",)} else (*stages, "all")
         self._failures: Final = {name for name, turn in turns.items() if _counts_as_failure(turn)}
+        self.awaiting_configuration: Final = {name for name in turns if turns[name].awaits_configuration}
         # Of those under way: when their phase began. After a restart the wait begins again.
         self._began_s: Final = {name: now.running_s for name in turns if turns[name].outcome == "under way"}
         self._pause_ends_s: float | None = None
@@ -87,11 +91,30 @@ class RolloutProgress:
         """None outside the pause between two stages."""
         return None if self._pause_ends_s is None else max(0.0, self._pause_ends_s - now.running_s)
 
+    def included(self, gateways: int) -> int:
+        """Return how many of so many gateways count: not those that the configuration has nothing for."""
+        return gateways - len(self.awaiting_configuration)
+
+    def extended(self, rollout: Rollout, now: BothClocks) -> None:
+        """Continue with a configuration that was extended. Installers that could not open it try again."""
+        if rollout == self.record.rollout:
+            return
+        self.record = replace(self.record, rollout=rollout)
+        for gateway, turn in tuple(self.turns.items()):
+            if turn.awaits_configuration and turn.attempt:
+                self._set(gateway, replace(turn, attempt=turn.attempt + 1), now)
+            elif turn.outcome == "under way":
+                self.turns[gateway] = replace(turn, is_outdated=True)
+                self.unsaved.add(gateway)
+
     # What gateways say
 
     def reported(self, gateway: str, update: Update, now: BothClocks) -> None:
         """Take over what a gateway says of itself. What it says of an earlier attempt is ignored."""
         turn = self.turns.get(gateway)
+        if awaits_configuration(update):
+            self._await_configuration(gateway, update, now)
+            return
         has_begun = update.phase in UNDER_WAY or update.phase in {"kept", "returned", "failed"}
         if turn is None and not has_begun and update.phase != "refused":
             return
@@ -99,7 +122,8 @@ class RolloutProgress:
         outcome = self._outcome_of(update, turn)
         if outcome is None or (outcome != "kept" and has_begun and update.attempt < attempt):
             return
-        if turn is not None and (turn.outcome, turn.phase) == (outcome, update.phase):
+        is_same = turn is not None and (turn.outcome, turn.phase) == (outcome, update.phase)
+        if is_same and gateway not in self.awaiting_configuration:
             return
         self._set(
             gateway,
@@ -109,9 +133,28 @@ class RolloutProgress:
                 phase=update.phase,
                 reason=update.reason,
                 since_ms=now.wall_ms,
+                is_outdated=turn is not None and turn.is_outdated and outcome == "under way",
             ),
             now,
         )
+
+    def _await_configuration(self, gateway: str, update: Update, now: BothClocks) -> None:
+        """`update.attempt` is 0 where the agent noticed it, and higher where the installer did."""
+        turn = self.turns.get(gateway)
+        attempt = update.attempt
+        if turn is not None:
+            if 0 < attempt < turn.attempt or (turn.awaits_configuration and attempt <= turn.attempt):
+                return
+            attempt = max(turn.attempt, attempt + turn.is_outdated)
+        waiting = GatewayProgress(
+            outcome="open",
+            attempt=attempt,
+            phase="waiting",
+            reason=update.reason,
+            since_ms=now.wall_ms,
+            awaits_configuration=True,
+        )
+        self._set(gateway, waiting, now)
 
     def _outcome_of(self, update: Update, turn: GatewayProgress | None) -> Outcome | None:
         """None where the report changes nothing."""
@@ -134,7 +177,7 @@ class RolloutProgress:
     def may_begin(self, gateway: str, update: Update) -> bool:
         """Whether a gateway waits for a permit."""
         turn = self.turns.get(gateway)
-        if turn is None:
+        if turn is None or (awaits_configuration(update) and not update.attempt):
             return update.phase == "ready"
         is_second_try = update.phase in FAILURES and update.attempt < turn.attempt
         return turn.outcome in {"open", "under way"} and (update.phase == "ready" or is_second_try)
@@ -146,7 +189,7 @@ class RolloutProgress:
         if self.record.stage == len(self.stages) - 1:
             return True
         begun = self.outcomes["kept"] + self.outcomes["under way"]
-        return begun < stage_size(self.stages[self.record.stage], gateways)
+        return begun < stage_size(self.stages[self.record.stage], max(1, self.included(gateways)))
 
     def begin(self, gateway: str, now: BothClocks) -> None:
         """It is a gateway's turn."""
@@ -164,6 +207,7 @@ class RolloutProgress:
         if turn is not None:
             self.outcomes[turn.outcome] -= 1
             self._failures.discard(gateway)
+            self.awaiting_configuration.discard(gateway)
             self._began_s.pop(gateway, None)
             self.unsaved.add(gateway)
 
@@ -185,7 +229,7 @@ class RolloutProgress:
 
     def advance(self, gateways: int, now: BothClocks) -> None:
         """Begin the next stage once this one is complete and its pause is over; note the end."""
-        record, outcomes = self.record, self.outcomes
+        record, outcomes, gateways = self.record, self.outcomes, self.included(gateways)
         if record.course == "returning":
             self._finish(is_finished=not outcomes["kept"] + outcomes["under way"], now=now)
         if record.course != "running":
@@ -225,7 +269,7 @@ class RolloutProgress:
         self._expect(*(("stopped", "running") if retry else ("stopped",)))
         self._set_course("running", "", now)
         for gateway, turn in tuple(self.turns.items()):
-            if turn.outcome == "failed" and retry:
+            if retry and (turn.outcome == "failed" or (turn.awaits_configuration and turn.attempt)):
                 again = replace(turn, outcome="open", attempt=turn.attempt + 1, is_overdue=False)
                 self._set(gateway, again, now)
             elif turn.outcome == "failed":
@@ -260,6 +304,8 @@ class RolloutProgress:
         self.unsaved.add(gateway)
         if turn.outcome == "under way":
             self._began_s[gateway] = now.running_s
+        if turn.awaits_configuration:
+            self.awaiting_configuration.add(gateway)
         if _counts_as_failure(turn):
             self._failures.add(gateway)
             self._stop_at_too_many_failures(now)

@@ -29,7 +29,8 @@ async def hand_in(coordinator: Coordinator, question: Question, now_ms: int) -> 
     signed = open_report(question.argument("report").encode())
     name = signed.member.gateway
     known = coordinator.member(name)
-    is_known = known is not None and known.signing_key == signed.member.signing_key
+    keys = signed.member.signing_key, signed.member.encryption_key
+    is_known = known is not None and (known.signing_key, known.encryption_key) == keys
     if not is_known:
         if "fingerprint" not in question.arguments:
             return "unknown" if known is None else "other_key"

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Sequence
 from typing import TypeVar
 
 import msgspec
 from tuf.api.metadata import TargetFile
 
-from gateway.fleet.errors import UpdateRefused
+from gateway.fleet.errors import NotPublished, UpdateRefused
 from gateway.fleet.manifest import MANIFEST_BYTES_MAX, Manifest, Needs
 from gateway.fleet.rollout import PLAN_BYTES_MAX, GroupPlan, Rollout, plan_path
 from gateway.fleet.trust.client import TufClient
@@ -28,6 +29,15 @@ def read_offers(
     if plan.group != group:
         raise UpdateRefused(f"{target.path}: found the plan of the group {plan.group}, expected {group}")
     return plan, tuple(_offer(client, rollout, group, machine, python) for rollout in plan.rollouts)
+
+
+def read_fallbacks(client: TufClient, plan: GroupPlan, *, machine: str, python: str) -> tuple[Offer, ...]:
+    """Return the earlier roll-outs of a plan that fit the gateway, and whose versions are still there."""
+    offers = []
+    for rollout in plan.fallbacks:
+        with contextlib.suppress(NotPublished):  # sticks, and the inboxes of older agents, do not have them
+            offers.append(_offer(client, rollout, plan.group, machine, python))
+    return tuple(offer for offer in offers if offer.manifest is not None)
 
 
 def _offer(client: TufClient, rollout: Rollout, group: str, machine: str, python: str) -> Offer:

@@ -26,3 +26,4 @@ class Verified(msgspec.Struct, frozen=True):
     plan: GroupPlan  # empty where the repository does not have the group yet
     offers: tuple[Offer, ...]  # in the order of the plan
     files: tuple[str, ...] = ()  # the paths that a mirror got; it needs no other metadata or targets
+    fallbacks: tuple[Offer, ...] = ()  # of `GroupPlan.fallbacks`; installed only when the fleet server asks

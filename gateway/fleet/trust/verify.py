@@ -29,6 +29,7 @@ def verify(
     python: str,
     now_ms: int,
     mirror: Path | None = None,
+    with_fallbacks: bool = True,
 ) -> Verified:
     """What `source` offers to a gateway of this group, processor and series of Python. Blocks.
 
@@ -40,13 +41,14 @@ def verify(
     """
     require_tuf()
     from gateway.fleet.trust.client import TufClient
-    from gateway.fleet.trust.offers import read_offers
+    from gateway.fleet.trust.offers import read_fallbacks, read_offers
 
     root = trusted_root(trust)
     with _writing(trust), _locked(trust):
         client = TufClient(source, trust, root, now_ms=now_ms)
         client.refresh()
         plan, offers = read_offers(client, group=group, machine=machine, python=python)
+        fallbacks = read_fallbacks(client, plan, machine=machine, python=python) if with_fallbacks else ()
         roots = [metadata_path(ROOT, version) for version in root_versions(trust)]
         files = {path: (trust / path).read_bytes() for path in roots} | client.files
         _write(trust, files)
@@ -54,7 +56,9 @@ def verify(
     if mirror is not None:
         with _writing(mirror):
             _write(mirror, files)
-    return Verified(client.publication, client.published_ms, client.expires_ms, plan, offers, tuple(files))
+    return Verified(
+        client.publication, client.published_ms, client.expires_ms, plan, offers, tuple(files), fallbacks
+    )
 
 
 def begin_trust(trust: Path, root: bytes) -> None:
