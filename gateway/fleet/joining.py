@@ -12,6 +12,7 @@ import re
 import shutil
 from collections.abc import Iterator
 from pathlib import Path
+from typing import Final
 
 import msgspec
 
@@ -25,6 +26,10 @@ from gateway.fleet.installer.record import RecordFile
 from gateway.fleet.locations import Locations
 from gateway.fleet.manifest import NAME_PATTERN
 from gateway.fleet.trust.verify import begin_trust, require_tuf
+
+# In `Locations.updates`, which only root can write: a token chooses the root of trust.
+ENROLMENT_TOKEN: Final = "enrolment.token"  # noqa: S105 - a file name; an image pairs with it
+ENROLMENT_KEYS: Final = "enrolment.key"  # see `gateway.fleet.pairing.pending`
 
 
 class GatewayKeys(msgspec.Struct, frozen=True, kw_only=True):
@@ -97,6 +102,17 @@ def keys_for_joining(locations: Locations) -> GatewayKeys:
     )
 
 
+def enrolment_files(locations: Locations) -> tuple[Path, Path]:
+    """Return the secret files that exist only until an enrolment has succeeded."""
+    return locations.updates / ENROLMENT_TOKEN, locations.updates / ENROLMENT_KEYS
+
+
+def read_authority(locations: Locations) -> bytes:
+    """Return the certificate of a paired gateway's authority, in PEM. Raises `FleetError`."""
+    with _explained("the fleet's authority cannot be read"), GatewayUser.of(locations.state).acting():
+        return locations.authority.read_bytes()
+
+
 def join(
     locations: Locations,
     identity: Identity,
@@ -134,6 +150,7 @@ def join(
             _write(locations.decryption_key, keys.private_decryption_key, 0o600)
             begin_trust(locations.trust, root)
         _write(locations.identity, msgspec.json.encode(identity), 0o644)
+        (locations.updates / ENROLMENT_KEYS).unlink(missing_ok=True)
     return _member(identity, keys.signing_key)
 
 
@@ -155,7 +172,8 @@ def leave(locations: Locations) -> None:
     """Forget the fleet and the gateway's keys. What was installed stays. Raises `FleetError`."""
     with _explained("the gateway cannot leave its fleet"):
         _forget_fleet(locations)
-        locations.decryption_key.unlink(missing_ok=True)
+        for path in (locations.decryption_key, *enrolment_files(locations)):
+            path.unlink(missing_ok=True)
         with GatewayUser.of(locations.state).acting():
             locations.signing_key.unlink(missing_ok=True)
 

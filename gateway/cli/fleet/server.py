@@ -7,6 +7,7 @@ from typing import Final
 
 import click
 
+from gateway.cli.fleet.tokens import token
 from gateway.terminal.control_options import state_option
 
 _STATE: Final = state_option()
@@ -25,25 +26,54 @@ def serve(state: Path | None) -> None:
 
 
 @click.command(short_help="Have this gateway join the fleet of a fleet server.")
-@click.argument("url")
+@click.argument("url", required=False, default="")
+@click.option(
+    "--token-file", metavar="FILE", help="Pair with the enrolment token in FILE; - is standard input."
+)
+@click.option("--wait", is_flag=True, help="With a token: retry until the server is reachable.")
+@click.option("--remove-token", is_flag=True, help="Remove the token's file once the gateway is paired.")
 @_NAME
 @_AGAIN
 @_STATE
-def pair(url: str, name: str, state: Path | None, *, again: bool) -> None:
+def pair(
+    url: str,
+    token_file: str | None,
+    name: str,
+    state: Path | None,
+    *,
+    again: bool,
+    wait: bool,
+    remove_token: bool,
+) -> None:
     """Show a code, and wait until somebody types it at the fleet server at URL. Needs root.
 
     The code is valid once, for ten minutes.
+
+    With --token-file no code is needed, and the token supplies the defaults for URL and --name. A gateway
+    that is in the token's fleet already stays as it is. --name may contain {hostname} and {machine-id}.
     """
     from gateway.cli.fleet.server_client import pair_gateway
+    from gateway.cli.fleet.token_pairing import pair_with_token
 
-    pair_gateway(state, url, name, again=again)
+    if remove_token and token_file in {None, "-"}:
+        raise click.UsageError("--remove-token needs --token-file with the path of a file.")
+    if token_file is not None:
+        pair_with_token(
+            state, token_file, url=url, name=name, again=again, wait=wait, remove_token=remove_token
+        )
+    elif wait:
+        raise click.UsageError("--wait needs --token-file.")
+    elif not url:
+        raise click.UsageError("Missing argument 'URL'.")
+    else:
+        pair_gateway(state, url, name, again=again)
 
 
 @click.command(short_help="Admit the gateway that shows a code.")
 @click.argument("code", nargs=-1)
 @click.option("--group", default="", help="Its group: updates are published to groups.")
 @click.option("--name", default="", help="Its name in the fleet. Default: the one that it asks for.")
-@click.option("--replace", is_flag=True, help="It takes the place of the gateway that has this name.")
+@click.option("--replace", is_flag=True, help="Accept other keys than those registered for this name.")
 @_STATE
 def admit(code: tuple[str, ...], group: str, name: str, state: Path | None, *, replace: bool) -> None:
     """At the fleet server: admit the gateway at which `gateway fleet pair` shows CODE.
@@ -91,4 +121,4 @@ def leave(state: Path | None, *, yes: bool) -> None:
     leave_fleet(state, is_sure=yes)
 
 
-COMMANDS: Final[tuple[click.Command, ...]] = (serve, pair, admit, join, leave)
+COMMANDS: Final[tuple[click.Command, ...]] = (serve, pair, admit, token, join, leave)

@@ -26,6 +26,7 @@ from gateway.fleet.locations import Locations
 from gateway.fleet.pairing.code import VALID_S, PairingCode
 from gateway.fleet.pairing.connection import fleet_server_url, web_server_url
 from gateway.fleet.pairing.first_root import root_with_fingerprint, roots_at_url, roots_in_folder
+from gateway.fleet.pairing.names import expand_name
 from gateway.fleet.server import server_view
 from gateway.fleet.server.server_view import ServerView, WaitingGateway
 from gateway.fleet.stick.reports import member_fingerprint
@@ -55,7 +56,7 @@ def pair_gateway(state: Path | None, typed_url: str, name: str, *, again: bool) 
         echo("Type it in the console of the fleet server, or run there:")
         echo(f"\n    sudo gateway fleet admit {code} --group GROUP\n\nWaiting …")
 
-    _tell_joined(pair(locations, url, name, show=show), locations)
+    report_joined(pair(locations, url, name, show=show), locations)
 
 
 def admit_gateway(state: Path | None, code: str, *, group: str, name: str, replace: bool) -> None:
@@ -65,11 +66,14 @@ def admit_gateway(state: Path | None, code: str, *, group: str, name: str, repla
     )
     echo(f"{member.gateway} is admitted to the group {member.group}.")
     echo(f"Its fingerprint is {member_fingerprint(member)}.")
+    warn_of_unpublished_group(state, member.group)
+
+
+def warn_of_unpublished_group(state: Path | None, group: str) -> None:
+    """Warn if the group may be mistyped. Raises `FleetError`."""
     groups = ask_server(state, server_view.ACTION, ServerView).groups
-    if groups and member.group not in groups:
-        echo(
-            f"Nothing is published to {member.group} yet. The repository has: {', '.join(groups)}.", err=True
-        )
+    if groups and group not in groups:
+        echo(f"Nothing is published to {group} yet. The repository has: {', '.join(groups)}.", err=True)
 
 
 def list_waiting(state: Path | None) -> None:
@@ -115,13 +119,13 @@ def join_fleet(
         echo(f"The root of this repository has the fingerprint\n\n    {root_fingerprint(root)}\n")
         echo("Whoever has its keys can replace all software on this gateway.")
         _confirm("Is it the fingerprint that you got from the repository's owner?", "--fingerprint")
-    _tell_joined(joining.join(locations, identity, root=root, authority=authority), locations)
+    report_joined(joining.join(locations, identity, root=root, authority=authority), locations)
 
 
 def leave_fleet(state: Path | None, *, is_sure: bool) -> None:
     """Raises `FleetError`."""
     locations = _locations(state)
-    if not locations.identity.exists():
+    if not any(map(Path.exists, (locations.identity, *joining.enrolment_files(locations)))):
         raise FleetError("this gateway is in no fleet")
     if not is_sure:
         _confirm("This gateway will get no more updates, and its keys are deleted. Leave the fleet?", "--yes")
@@ -140,8 +144,10 @@ def _name_for_joining(locations: Locations, typed: str, *, again: bool) -> str:
             f"this gateway is in a fleet already, as {known.gateway} in the group {known.group}: "
             "add --again, or run `sudo gateway fleet leave` first"
         )
-    if typed or known is not None:
-        return joining.read_name("name", typed or (known.gateway if known else ""))
+    if typed:
+        return expand_name(typed)
+    if known is not None:
+        return known.gateway
     name = socket.gethostname()
     with contextlib.suppress(GatewayError):  # the gateway does not run
         name = msgspec.json.decode(call("GET", "/v1/status", locations.state, {}), type=_Status).gateway
@@ -169,7 +175,8 @@ def _confirm(question: str, option: str) -> None:
     click.confirm(question, abort=True)
 
 
-def _tell_joined(member: Member, locations: Locations) -> None:
+def report_joined(member: Member, locations: Locations) -> None:
+    """Print the name, the group and the fingerprints of a gateway that has just joined."""
     echo(f"This gateway has joined the fleet as {member.gateway}, in the group {member.group}.")
     echo(f"Its fingerprint is {member_fingerprint(member)}.")
     echo(f"It trusts the root {root_fingerprint(trusted_root(locations.trust))}.")

@@ -11,6 +11,7 @@ from urllib.parse import urlsplit
 from gateway.aio.bounded_http import BoundedHttp
 from gateway.fleet.errors import FleetError
 from gateway.fleet.locations import Locations
+from gateway.fleet.pairing.token import PREFIX
 from gateway.fleet.settings import FleetSettings, ProxySettings, read_settings
 
 # Limit (Fleet): Time by which a request for pairing or a certificate may fall behind 50 bytes per second.
@@ -19,6 +20,9 @@ ANSWER_S: Final = 30.0
 # Limit (Fleet): One response during pairing or the renewal of a certificate.
 # Beyond: The request fails.
 RESPONSE_BYTES_MAX: Final = 2_000_000
+# Limit (Fleet): A whole request of pairing by code, during which the server is not authenticated.
+# Beyond: The request fails.
+UNAUTHENTICATED_S: Final = 60.0
 _BYTES_PER_S_MIN: Final = 50
 SERVER_PORT: Final = 7443
 _URL: Final = re.compile(
@@ -30,6 +34,8 @@ _URL: Final = re.compile(
 
 def fleet_server_url(typed: str) -> str:
     """`fleet.example` is `https://fleet.example:7443`. Raises `FleetError`."""
+    if typed.strip().startswith(PREFIX):
+        raise FleetError("found an enrolment token, expected an address: pass a token with --token-file")
     found = _URL.fullmatch(typed.strip())
     if found is None or _is_unusable(found) or (found["scheme"] or "https").lower() != "https":
         raise FleetError(f"found {typed[:200]!r}, expected an address such as https://fleet.example:7443")
@@ -55,16 +61,20 @@ def _is_unusable(url: re.Match[str]) -> bool:
 
 
 def connection_to(url: str, context: ssl.SSLContext, locations: Locations) -> BoundedHttp:
-    """Not open yet. It goes through the proxy of `fleet: proxy`. Raises `FleetError`."""
+    """Return an unopened connection through the proxy of `fleet: proxy`. Raises `FleetError`.
+
+    If `context` verifies no certificate, the peer cannot extend the deadline by sending slowly.
+    """
+    is_verified = context.verify_mode != ssl.CERT_NONE
     server = urlsplit(url)
     proxy = (read_settings(locations.settings, FleetSettings) or FleetSettings()).proxy
     first = server.netloc if proxy is None else str(proxy.address)
     connection = BoundedHttp(
         first,
-        timeout_s=ANSWER_S,
+        timeout_s=ANSWER_S if is_verified else UNAUTHENTICATED_S,
         bytes_max=RESPONSE_BYTES_MAX,
         context=context if server.scheme == "https" else None,
-        bytes_per_s_min=_BYTES_PER_S_MIN,
+        bytes_per_s_min=_BYTES_PER_S_MIN if is_verified else 0,
     )
     if proxy is not None:
         connection.set_tunnel(server.netloc, headers=proxy_login(proxy))

@@ -6,11 +6,10 @@ from collections import Counter, defaultdict
 from typing import Final
 
 import msgspec
-from msgspec.structs import replace
 
 from gateway.fleet.errors import FleetError
 from gateway.fleet.identity import Member
-from gateway.fleet.report import Report
+from gateway.fleet.report import Report, lasting_part
 from gateway.fleet.server.progress import BothClocks
 
 GATEWAYS_MAX: Final = 10_000
@@ -110,10 +109,4 @@ class Registry:
 
 
 def _is_news(before: Report, report: Report) -> bool:
-    return _lasting(before) != _lasting(report)
-
-
-def _lasting(report: Report) -> Report:
-    """Without what changes from each report to the next."""
-    updates = tuple([replace(update, fetched_bytes=0) for update in report.updates])
-    return replace(report, written_ms=0, serial=0, updates=updates)
+    return lasting_part(before) != lasting_part(report)

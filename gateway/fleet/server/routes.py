@@ -11,18 +11,22 @@ import msgspec
 
 from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError
-from gateway.fleet.errors import FleetError
+from gateway.fleet.diagnostics import UPLOAD_PATH, Chunk
+from gateway.fleet.errors import FleetError, SourceUnavailable
 from gateway.fleet.identity import Member
 from gateway.fleet.pairing.exchange import CONFIRMATION_PATH, HELLO_PATH, Confirmation, Hello
 from gateway.fleet.pairing.tls import CERTIFICATE_PATH
+from gateway.fleet.pairing.token import ENROLMENT_PATH, EnrolmentRequest
 from gateway.fleet.report import Report
 from gateway.fleet.server.authority import Authority, CertificateSubject, holder_of
 from gateway.fleet.server.coordinator import Coordinator
+from gateway.fleet.server.enrolments import Enrolments
 from gateway.fleet.server.http_messages import JSON, Request, Response, refusal
 from gateway.fleet.server.https import Peer
 from gateway.fleet.server.pairings import Pairings
 from gateway.fleet.server.records import HeldRecords
 from gateway.fleet.server.repository_files import RepositoryFiles
+from gateway.fleet.server.requested_files import RequestedFiles
 
 _log = logging.getLogger("gateway.fleet")
 
@@ -31,7 +35,8 @@ CHECK_IN_PATH: Final = "/v1/check-in"
 # Beyond: 429.
 POSTS_A_SECOND_MAX: Final = 20  # of one gateway: each may cost a write to the store
 HOLDERS_MAX: Final = 20_000  # certificates that are remembered as read
-_POSTED: Final = frozenset({CHECK_IN_PATH, CERTIFICATE_PATH, HELLO_PATH, CONFIRMATION_PATH})
+_PAIRING: Final = frozenset({HELLO_PATH, CONFIRMATION_PATH, ENROLMENT_PATH})
+_POSTED: Final = frozenset({CHECK_IN_PATH, CERTIFICATE_PATH, UPLOAD_PATH, *_PAIRING})
 _RENEW: Final = "Renew-Certificate: yes\r\n"
 _LATER: Final = "Retry-After: 5\r\n"
 _REPORT: Final = msgspec.json.Decoder(Report)
@@ -47,6 +52,7 @@ class FleetRoutes:
         records: HeldRecords,
         authority: Authority,
         pairings: Pairings,
+        enrolments: Enrolments,
         files: RepositoryFiles,
         serves_anybody: bool,
         clock: Clock,
@@ -55,9 +61,11 @@ class FleetRoutes:
         self._records: Final = records
         self._authority: Final = authority
         self._pairings: Final = pairings
+        self._enrolments: Final = enrolments
         self._files: Final = files
         self._serves_anybody: Final = serves_anybody
         self._clock: Final = clock
+        self.requested_files: Final = RequestedFiles(coordinator, clock)
         self._holders: Final[dict[bytes, CertificateSubject]] = {}
         self._posts: Final[Counter[str]] = Counter()
 
@@ -77,7 +85,7 @@ class FleetRoutes:
             return refusal(405, f"expected {' or '.join(allowed)}", f"Allow: {', '.join(allowed)}\r\n")
         if not self._records.is_held:
             return refusal(503, "this server has lost its store", _LATER)
-        if request.path in {HELLO_PATH, CONFIRMATION_PATH}:
+        if request.path in _PAIRING:
             return self._pair(peer, request)
         if self._serves_anybody and request.method != "POST":
             return self._files.answer(request)
@@ -95,7 +103,9 @@ class FleetRoutes:
             reason = f"the certificate of {member.gateway} has ended: it gets a new one at {CERTIFICATE_PATH}"
             return refusal(401, reason, "WWW-Authenticate: Certificate\r\n" + _RENEW)
         if request.path == CHECK_IN_PATH:
-            return self._check_in(member, request, _RENEW if holder.is_due(now_s) else "")
+            return self._check_in(member, peer, request, _RENEW if holder.is_due(now_s) else "")
+        if request.path == UPLOAD_PATH:
+            return self._upload(member, request)
         return self._files.answer(request)
 
     def _member(self, peer: Peer) -> Member | str:
@@ -123,14 +133,25 @@ class FleetRoutes:
         certificate = self._authority.issue(member, now_s).encode()
         return Response(200, certificate, "Content-Type: application/pem-certificate-chain\r\n")
 
-    async def _check_in(self, member: Member, request: Request, fields: str) -> Response:
+    async def _check_in(self, member: Member, peer: Peer, request: Request, fields: str) -> Response:
         try:
-            orders = await self._coordinator.check_in(member.gateway, _REPORT.decode(request.body))
+            report = _REPORT.decode(request.body)
+            orders = await self._coordinator.check_in(member.gateway, report, address=peer.address)
         except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
             return refusal(400, f"found no report, expected one in JSON: {error}")
         except GatewayError as error:
             return _refusal_for(error)
+        orders = self.requested_files.add_requests(member.gateway, orders)
         return Response(200, msgspec.json.encode(orders), JSON + fields)
+
+    async def _upload(self, member: Member, request: Request) -> Response:
+        try:
+            await self.requested_files.receive(member.gateway, msgspec.json.decode(request.body, type=Chunk))
+        except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
+            return refusal(400, f"found no chunk of a file, expected one in JSON: {error}")
+        except GatewayError as error:
+            return _refusal_for(error)
+        return Response(204)
 
     async def _pair(self, peer: Peer, request: Request) -> Response:
         answer: object
@@ -138,6 +159,9 @@ class FleetRoutes:
             if request.path == HELLO_PATH:
                 hello = msgspec.json.decode(request.body, type=Hello)
                 answer = self._pairings.hello(hello, peer.address, self._authority.server_sha256)
+            elif request.path == ENROLMENT_PATH:
+                enrolment = msgspec.json.decode(request.body, type=EnrolmentRequest)
+                answer = await self._enrolments.enrol(enrolment, peer.address)
             else:
                 confirmation = msgspec.json.decode(request.body, type=Confirmation)
                 answer = await self._pairings.confirm(confirmation, peer.address)
@@ -149,6 +173,8 @@ class FleetRoutes:
 
 
 def _refusal_for(error: GatewayError) -> Response:
+    if isinstance(error, SourceUnavailable):
+        return refusal(503, str(error), _LATER)
     if isinstance(error, FleetError):
         return refusal(403, str(error))
     return refusal(503, f"the fleet server's store does not answer: {error}", _LATER)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import socket
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
@@ -23,10 +24,11 @@ from gateway.fleet.local_socket import Action, Question
 from gateway.fleet.pairing.code import read_code
 from gateway.fleet.pairing.exchange import Admission
 from gateway.fleet.repository.published import Published
-from gateway.fleet.server.admission import check_admission
+from gateway.fleet.server.admission import check_admission, describe_replacement
 from gateway.fleet.server.announcements import Announcements
 from gateway.fleet.server.authority import Authority
 from gateway.fleet.server.coordinator import Coordinator
+from gateway.fleet.server.enrolments import Enrolments
 from gateway.fleet.server.https import HttpsServer, Limits
 from gateway.fleet.server.pairings import Invitation, Pairings
 from gateway.fleet.server.publications import Publications
@@ -70,11 +72,21 @@ class FleetServer:
         self._coordinator: Final = Coordinator(records, clock, announcements.news, announcements.rollout)
         self._publications: Final = Publications(Path(settings.repository), records)
         self._pairings: Final = Pairings(clock, check=self._check_admission, admit=self._admit)
+        self._enrolments: Final = Enrolments(
+            records=records,
+            coordinator=self._coordinator,
+            authority=authority,
+            repository=Path(settings.repository),
+            clock=clock,
+            default_url=self._default_url,
+            read_group=self._read_group,
+        )
         self._routes: Final = FleetRoutes(
             coordinator=self._coordinator,
             records=records,
             authority=authority,
             pairings=self._pairings,
+            enrolments=self._enrolments,
             files=RepositoryFiles(Path(settings.repository)),
             serves_anybody=settings.serves_anybody,
             clock=clock,
@@ -90,6 +102,7 @@ class FleetServer:
     async def serving(self) -> AsyncIterator[None]:
         """Raises `GatewayError` where store, repository or address cannot be used."""
         await self._coordinator.load()
+        await self._enrolments.load()
         await self._take_publication()
         async with AsyncExitStack() as at_end:
             await self._tasks.__aenter__()
@@ -101,6 +114,7 @@ class FleetServer:
             self._repeat("connections", self._each_second, self._tick_s)
             self._repeat("roll-outs", self._coordinator.each_second, self._tick_s)
             self._repeat("repository", self._take_publication, self._tick_s)
+            self._repeat("requested files", self._routes.requested_files.expire, self._tick_s)
             self._repeat("certificate", self._renew_certificate, CERTIFICATE_LOOK_S)
             yield
 
@@ -208,6 +222,8 @@ class FleetServer:
             "status": status,
             "shut-out": self._dropping(actions["shut-out"]),
             "admit": self._invite,
+            **self._enrolments.actions(),
+            **self._routes.requested_files.actions(),
             "hand-in": self._dropping(self._hand_in),
             "pairings": _telling(self._pairings.waiting),
             "members": _telling(coordinator.members),
@@ -235,27 +251,39 @@ class FleetServer:
 
     async def _invite(self, question: Question) -> Member:
         """Arguments: `code`, `group`; optionally `name`, and `replace` as `yes`."""
-        group = read_name("group", question.argument("group"))
+        group = self._read_group(question.argument("group"))
         name = question.arguments.get("name", "").strip()
-        groups = self.view().groups
-        alike = [known for known in groups if known.lower() == group.lower()]
         invitation = Invitation(
             code=read_code(question.argument("code")),
-            group=alike[0] if alike and group not in groups else group,
+            group=group,
             by=question.by,
             name=name and read_name("name", name),
             may_replace=question.arguments.get("replace") == "yes",
         )
         return await self._pairings.invite(invitation)
 
+    def _read_group(self, typed: str) -> str:
+        """Return the group as the repository spells it. Raises `FleetError`."""
+        group, groups = read_name("group", typed), self.view().groups
+        alike = [known for known in groups if known.lower() == group.lower()]
+        return alike[0] if alike and group not in groups else group
+
+    def _default_url(self) -> str:
+        host, _, port = self._address.rpartition(":")
+        is_wildcard = host in {"", "0.0.0.0", "[::]"}  # noqa: S104 - only compared
+        return f"{socket.gethostname()}:{port}" if is_wildcard else self._address
+
     def _check_admission(self, member: Member, invitation: Invitation) -> None:
         check_admission(member, self._coordinator.members(), may_replace=invitation.may_replace)
 
     async def _admit(self, member: Member) -> Admission:
+        replacement = describe_replacement(self._coordinator.member(member.gateway), member)
         try:
             await self._coordinator.admit(member)
         finally:
             self._drop_former_members()
+        if replacement:
+            await self._coordinator.audit(member.admitted_by, replacement)
         return Admission(
             gateway=member.gateway,
             group=member.group,

@@ -1,0 +1,134 @@
+"""The gateway's end of pairing with an enrolment token. Blocking."""
+
+from __future__ import annotations
+
+import contextlib
+import hashlib
+import http.client
+import random
+import ssl
+import time
+from collections.abc import Callable, Iterator
+from typing import Final
+
+import msgspec
+from msgspec.structs import replace
+
+from gateway.core.decoding import DECODE_ERRORS
+from gateway.fleet.errors import FleetError, SourceUnavailable
+from gateway.fleet.identity import Identity, Member
+from gateway.fleet.joining import check_can_join, join, read_authority, read_identity
+from gateway.fleet.locations import Locations
+from gateway.fleet.pairing.connection import connection_to, reason_of
+from gateway.fleet.pairing.exchange import Admission
+from gateway.fleet.pairing.names import check_template, expand_name
+from gateway.fleet.pairing.pending import load_pending, store_pending
+from gateway.fleet.pairing.tls import fleet_context
+from gateway.fleet.pairing.token import ENROLMENT_PATH, EnrolmentRequest, EnrolmentToken
+
+RETRY_FIRST_S: Final = 2.0
+RETRY_MAX_S: Final = 60.0
+_HEADERS: Final = {"Content-Type": "application/json"}
+
+
+def is_enrolled(locations: Locations, token: EnrolmentToken) -> bool:
+    """Return whether this gateway is paired with the fleet that issued the token. Raises `FleetError`."""
+    identity = read_identity(locations)
+    if identity is None or not identity.is_paired:
+        return False
+    return read_authority(locations).split() == ssl.DER_cert_to_PEM_cert(token.authority).encode().split()
+
+
+def enrol(locations: Locations, token: EnrolmentToken, *, url: str, template: str) -> Member:
+    """Join the token's fleet at `url`, with the name that `template` gives.
+
+    A call after a lost response repeats the request, and costs no further use of the token. Raises
+    `SourceUnavailable` if a retry may succeed, otherwise `FleetError`.
+    """
+    check_template(template)
+    check_can_join(locations)
+    pending = load_pending(locations)
+    keys = pending.keys
+    with _connected(locations, url, token) as connection:
+        name = pending.names.get(template) or expand_name(template)  # only now has DHCP set the host name
+        request = EnrolmentRequest(
+            secret=token.secret,
+            gateway=name,
+            signing_key=keys.signing_key,
+            encryption_key=keys.encryption_key,
+        )
+        store_pending(locations, replace(pending, names={template: name}))
+        connection.request("POST", ENROLMENT_PATH, msgspec.json.encode(request), _HEADERS)
+        with connection.getresponse() as response:
+            status, body = response.status, response.read()
+    if status == http.client.FORBIDDEN:  # the name is not taken by this gateway, so the next may differ
+        store_pending(locations, replace(pending, names={}))
+    admission = _parse_response(url, status, body)
+    if hashlib.sha256(admission.root).digest() != token.root_sha256:
+        raise FleetError(f"{url} has sent another root of the repository than the one that the token pins")
+    if (admission.gateway, admission.group) != (name, token.group):
+        raise FleetError(
+            f"{url} has admitted {admission.gateway} to the group {admission.group}, "
+            f"expected {name} in the group {token.group}"
+        )
+    return join(
+        locations,
+        Identity(gateway=name, group=token.group, url=url, is_paired=True),
+        root=admission.root,
+        authority=ssl.DER_cert_to_PEM_cert(token.authority).encode(),
+        certificate=admission.certificate.encode(),
+        keys=keys,
+    )
+
+
+def retry_while_unavailable(
+    attempt: Callable[[], Member],
+    *,
+    on_new_error: Callable[[str], None],
+    sleep: Callable[[float], None] = time.sleep,
+) -> Member:
+    """Call `attempt` until it no longer raises `SourceUnavailable`, with exponential backoff and jitter."""
+    delay_s, last_error = RETRY_FIRST_S, ""
+    while True:
+        try:
+            return attempt()
+        except SourceUnavailable as error:
+            if str(error) != last_error:
+                last_error = str(error)
+                on_new_error(last_error)
+        sleep(random.uniform(delay_s / 2, delay_s))  # noqa: S311 - jitter
+        delay_s = min(2 * delay_s, RETRY_MAX_S)
+
+
+@contextlib.contextmanager
+def _connected(locations: Locations, url: str, token: EnrolmentToken) -> Iterator[http.client.HTTPConnection]:
+    """Yield a connection whose peer has a server certificate from the token's authority."""
+    try:
+        context = fleet_context(ssl.PROTOCOL_TLS_CLIENT, ssl.DER_cert_to_PEM_cert(token.authority))
+    except ssl.SSLError:
+        raise FleetError(
+            "found no certificate in the token, expected that of the fleet's authority"
+        ) from None
+    try:
+        with contextlib.closing(connection_to(url, context, locations)) as connection:
+            connection.connect()
+            yield connection
+    except ssl.SSLCertVerificationError as error:  # a captive portal or a wrong DNS record may go away
+        raise SourceUnavailable(
+            f"{url} is not the server that issued the token, or a proxy opens TLS "
+            f"({error.verify_message}). The token was not sent"
+        ) from error
+    except (OSError, http.client.HTTPException) as error:
+        raise SourceUnavailable(f"{url} is not reached: {reason_of(error)}") from error
+
+
+def _parse_response(url: str, status: int, body: bytes) -> Admission:
+    if status == http.client.METHOD_NOT_ALLOWED:  # another member of its cluster may be newer
+        raise SourceUnavailable(f"{url} runs a version without enrolment tokens: update the fleet server")
+    if status != http.client.OK:
+        kind = SourceUnavailable if status >= http.client.INTERNAL_SERVER_ERROR else FleetError
+        raise kind(f"{url} refuses: {body[:500].decode(errors='replace').strip()}")
+    try:
+        return msgspec.json.decode(body, type=Admission)
+    except DECODE_ERRORS as error:
+        raise FleetError(f"{url} has sent an invalid response: {error}") from None

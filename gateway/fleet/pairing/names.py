@@ -1,0 +1,54 @@
+"""Name templates, which give the gateways made from one image distinct names: `pump-{machine-id}`."""
+
+from __future__ import annotations
+
+import hmac
+import re
+import socket
+from pathlib import Path
+from typing import Final
+
+from gateway.fleet.errors import FleetError
+from gateway.fleet.joining import read_name
+
+HOSTNAME: Final = "{hostname}"
+MACHINE_ID: Final = "{machine-id}"
+MACHINE_ID_FILE: Final = Path("/etc/machine-id")
+_DIGITS: Final = 12
+
+
+def check_template(template: str) -> str:
+    """Return the template without surrounding blanks. Raises `FleetError` if it cannot give a valid name."""
+    try:
+        read_name("name", template.replace(HOSTNAME, "h").replace(MACHINE_ID, "0" * _DIGITS))
+    except FleetError:
+        raise FleetError(
+            f"found the name {template[:80]!r}, expected up to 64 letters, digits and - _ . + ~ with a "
+            f"letter or digit first, in which {HOSTNAME} and {MACHINE_ID} may stand"
+        ) from None
+    return template.strip()
+
+
+def expand_name(template: str) -> str:
+    """Return this machine's name. Raises `FleetError`."""
+    name = check_template(template).replace(HOSTNAME, socket.gethostname())
+    if MACHINE_ID in name:
+        digits = machine_digits()
+        if not digits:
+            raise FleetError(
+                f"found no machine id in {MACHINE_ID_FILE}, expected one for the name {template}: "
+                "run `sudo systemd-machine-id-setup`"
+            )
+        name = name.replace(MACHINE_ID, digits)
+    return read_name("name", name)
+
+
+def machine_digits() -> str:
+    """Return a keyed hash of the machine id, which machine-id(5) forbids to expose; empty without one."""
+    try:
+        machine_id = MACHINE_ID_FILE.read_bytes().strip()
+    except OSError:
+        return ""
+    if not re.fullmatch(rb"[0-9a-f]{32}", machine_id):  # empty or `uninitialized` in an image
+        return ""
+    return hmac.digest(machine_id, b"edge-gateway fleet name", "sha256").hex()[:_DIGITS]

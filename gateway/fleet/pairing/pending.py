@@ -1,0 +1,45 @@
+"""An enrolment that has no response yet. It is stored, so that a retry repeats the same request."""
+
+from __future__ import annotations
+
+import contextlib
+
+import msgspec
+
+from gateway.core.decoding import DECODE_ERRORS
+from gateway.disk.filesystem import RealFileSystem
+from gateway.disk.whole import replace_file
+from gateway.fleet.errors import FleetError
+from gateway.fleet.joining import ENROLMENT_KEYS, GatewayKeys, keys_for_joining, read_identity
+from gateway.fleet.locations import Locations
+from gateway.fleet.pairing.names import machine_digits
+
+
+class PendingEnrolment(msgspec.Struct, frozen=True, kw_only=True):
+    """`names` maps a template to the name that the server may have admitted already."""
+
+    machine: str
+    keys: GatewayKeys
+    names: dict[str, str] = {}
+
+
+def load_pending(locations: Locations) -> PendingEnrolment:
+    """Return the stored enrolment, or a new one. A copy of this disk gets other keys. Raises `FleetError`."""
+    path, machine = locations.updates / ENROLMENT_KEYS, machine_digits()
+    try:
+        with contextlib.suppress(FileNotFoundError, *DECODE_ERRORS):  # damaged keys are of no use
+            pending = msgspec.json.decode(path.read_bytes(), type=PendingEnrolment)
+            if pending.machine == machine and read_identity(locations) is None:
+                return pending
+    except OSError as error:
+        raise FleetError(f"{path} cannot be read: {error.strerror}") from error
+    return PendingEnrolment(machine=machine, keys=keys_for_joining(locations))
+
+
+def store_pending(locations: Locations, pending: PendingEnrolment) -> None:
+    """Write it durably. Joining or leaving a fleet removes it. Raises `FleetError`."""
+    path = locations.updates / ENROLMENT_KEYS
+    try:
+        replace_file(RealFileSystem(), path, msgspec.json.encode(pending), mode=0o600)
+    except OSError as error:
+        raise FleetError(f"{path} cannot be written: {error.strerror}") from error
