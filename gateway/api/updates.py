@@ -1,9 +1,20 @@
-"""What the fleet's installer asks of the gateway, over the socket `control`."""
+"""What the fleet's installer and agent request from the gateway, over the socket `control`."""
 
 from __future__ import annotations
 
 from typing import Final
 
+import msgspec
+
 PATH: Final = "/v1/updates/"
 RESTART_PATH: Final = f"{PATH}restart"  # POST
 FIRMWARE_PATH: Final = f"{PATH}firmware"  # GET ?device=NAME, PUT ?device=NAME&version=VERSION
+CONFIGURATION_PATH: Final = f"{PATH}configuration"  # GET: `LoadedConfiguration`
+LOG_PATH: Final = f"{PATH}log"  # GET: the lines in memory, oldest first
+
+
+class LoadedConfiguration(msgspec.Struct, frozen=True, kw_only=True):
+    """The files from which the running configuration was read."""
+
+    main_file: str  # absolute
+    files: dict[str, str]  # SHA-256 in hex, by name relative to the folder of the main file

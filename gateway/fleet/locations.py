@@ -85,6 +85,11 @@ class Locations(msgspec.Struct, frozen=True, kw_only=True):
         return self.updates / "status.json"
 
     @property
+    def sent_files(self) -> Path:
+        """`SentFiles`, as JSON. Only the gateway's user reads it: it has digests of files with secrets."""
+        return self.updates / "sent.json"
+
+    @property
     def decryption_key(self) -> Path:
         """For configurations. Only root reads it."""
         return self.updates / "decryption.key"

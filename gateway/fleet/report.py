@@ -7,10 +7,13 @@ from typing import Annotated, Final, Literal, TypeAlias
 import msgspec
 from msgspec.structs import replace
 
+from gateway.fleet.condition import Condition, problem_types
+from gateway.fleet.diagnostics import FileRequest
 from gateway.fleet.manifest import Count, Kind, Name, Sha256
 
 REPORT_BYTES_MAX: Final = 256_000
 REASON_CHARACTERS_MAX: Final = 2000
+NO_DISK_SPACE: Final = "there is no room for it"  # starts the reason of an update; the server matches it
 Reason: TypeAlias = Annotated[str, msgspec.Meta(max_length=REASON_CHARACTERS_MAX)]
 Milliseconds: TypeAlias = Annotated[int, msgspec.Meta(ge=0, le=10**14)]  # since 1970; any of them is a date
 Short: TypeAlias = Annotated[str, msgspec.Meta(max_length=256)]
@@ -76,14 +79,24 @@ class Report(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     cluster: ClusterPresence | None = None
     shares_at: Short = ""  # URL at which neighbours get its pieces
     trouble: Reason = ""  # not about one roll-out: an expired repository, a wrong clock
+    condition: Condition | None = None  # None: unknown; older agents send none of the following fields
+    run: Short = ""  # random, and new at each start of the agent: it tells clones apart
+    host: Short = ""  # names the machine for operators
+    ask_s: Count = 0  # the usual interval between reports
+    remote_support: bool | None = None  # whether the agent uploads logs and support files
+
+    @property
+    def valid_s(self) -> int | None:
+        """The age at which the next report is clearly overdue; None if the interval is unknown."""
+        return 2 * self.ask_s + 60 if self.ask_s else None
 
 
 def has_news(last: Report | None, report: Report) -> bool:
-    """Whether more has changed than dates and counts of bytes."""
+    """Whether more has changed than dates, counts of bytes and the condition."""
 
     def gist(one: Report) -> Report:
         updates = tuple(replace(each, since_ms=0, fetched_bytes=0, total_bytes=0) for each in one.updates)
-        return replace(one, written_ms=0, serial=0, updates=updates)
+        return replace(one, written_ms=0, serial=0, updates=updates, condition=None, run="")
 
     return last is None or gist(last) != gist(report)
 
@@ -104,3 +117,13 @@ class Orders(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     neighbours: tuple[Short, ...] = ()  # `shares_at` of all gateways of its site; empty: as told before
     ask_again_s: Count = 0  # 0: at the usual time
     turn_in_s: dict[Count, Count] = {}  # by roll-out: its turn comes no sooner, so fetching can wait
+    fallbacks: tuple[Count, ...] = ()  # of `GroupPlan.fallbacks`: it joined while a roll-out is not running
+    recalled: tuple[Count, ...] = ()  # roll-outs that were sent back before it began: nothing waits for them
+    upload: tuple[FileRequest, ...] = ()  # logs and support files that an administrator has requested
+
+
+def lasting_part(report: Report) -> tuple[Report, frozenset[str] | None]:
+    """Return what the server must persist when it changes: no dates and no counters."""
+    updates = tuple([replace(update, fetched_bytes=0) for update in report.updates])
+    bare = replace(report, written_ms=0, serial=0, updates=updates, condition=None, run="")
+    return bare, problem_types(report.condition)

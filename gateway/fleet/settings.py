@@ -56,6 +56,7 @@ class FleetSettings(msgspec.Struct, frozen=True, kw_only=True):
     share: ShareSettings | None = None
     stick: StickRule = "ask"
     stream: Address | None = None  # of the fleet server
+    remote_support: bool = True
 
 
 class WebhookSettings(msgspec.Struct, frozen=True, kw_only=True):

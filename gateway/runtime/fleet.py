@@ -244,6 +244,7 @@ def agent_settings(spec: FleetSpec) -> FleetSettings:
         share=None if section.share is None else _share(section.share),
         stick=section.stick,
         stream=None if section.stream is None else _address(section.stream),
+        remote_support=section.remote_support,
     )
 
 

@@ -3,21 +3,26 @@
 from __future__ import annotations
 
 import asyncio
+import os
 from collections.abc import Callable
+from pathlib import Path
 from typing import Final
 from urllib.parse import parse_qsl
 
 import msgspec
 
 from gateway.api.answers import Response, refusal
-from gateway.api.updates import FIRMWARE_PATH, RESTART_PATH
+from gateway.api.source import rfc3339
+from gateway.api.updates import CONFIGURATION_PATH, FIRMWARE_PATH, LOG_PATH, RESTART_PATH, LoadedConfiguration
 from gateway.commands.dispatcher import CommandDispatcher
+from gateway.config.site import Site
 from gateway.core.command import Outcome
 from gateway.core.firmware import FirmwareDriver, FirmwareLink, FirmwareState
 from gateway.core.quality import LEVEL_MASK
 from gateway.core.tasks import Launch
 from gateway.flow.image import Reading
 from gateway.runtime.links import Links
+from gateway.status.recent_logs import keep_recent_logs
 from gateway.translate.command import ParsedCommand
 
 ISSUER: Final = "fleet"  # as the audit has it
@@ -34,7 +39,9 @@ class InstallerRequests:
         commands: CommandDispatcher,
         launch: Launch,
         restart: Callable[[], None],
+        site: Callable[[], Site],
     ) -> None:
+        self._site: Final = site
         self._links: Final = links
         self._read: Final = read
         self._commands: Final = commands
@@ -50,6 +57,10 @@ class InstallerRequests:
         if (method, path) == (b"POST", RESTART_PATH):
             asyncio.get_running_loop().call_soon(self._restart)
             return Response(200, b"{}")
+        if (method, path) == (b"GET", CONFIGURATION_PATH):
+            return Response(200, msgspec.json.encode(_loaded_configuration(self._site())))
+        if (method, path) == (b"GET", LOG_PATH):
+            return Response(200, msgspec.json.encode(_log_lines()))
         if path != FIRMWARE_PATH or method not in {b"GET", b"PUT"}:
             return refusal(404, f"expected POST of {RESTART_PATH}, or GET or PUT of {FIRMWARE_PATH}")
         fields = dict(parse_qsl(query))
@@ -94,3 +105,30 @@ class InstallerRequests:
                 self._refusals[device] = result.reason
         finally:
             self._commanded.discard(device)
+
+
+def _loaded_configuration(site: Site) -> LoadedConfiguration:
+    home = Path(os.path.normpath(site.directory.absolute()))
+    digests = {
+        Path(os.path.normpath(path.absolute())): digest for path, digest in site.sources.digests.items()
+    }
+    return LoadedConfiguration(
+        main_file=_encodable(str(next(iter(digests)))),
+        files={
+            _encodable(str(path.relative_to(home))): digest.hex()
+            for path, digest in digests.items()
+            if digest is not None and path.is_relative_to(home)
+        },
+    )
+
+
+def _log_lines() -> list[str]:
+    return [
+        _encodable(f"{rfc3339(line.time_ms * 1_000_000)} {line.level.upper():<7} {line.text}")
+        for line in reversed(keep_recent_logs().after(0))
+    ]
+
+
+def _encodable(text: str) -> str:
+    """Replace the surrogates of a file name that is not UTF-8."""
+    return text.encode(errors="replace").decode()

@@ -4,16 +4,68 @@ from __future__ import annotations
 
 import contextlib
 
+from msgspec.structs import replace
+
 from gateway.fleet.agent.views import AgentView, OfferView
+from gateway.fleet.condition import Condition
 from gateway.fleet.identity import Identity
 from gateway.fleet.local_socket import serve
 from gateway.fleet.locations import Locations
 from gateway.fleet.report import Installed, Report, Update
 from gateway.fleet.rollout import GroupPlan
+from gateway.fleet.server.requested_files import RequestedFiles
 from tests.fleet.coordinated_fleet import START_MS, CoordinatedFleet, rollout
 from tests.system.waiting import Background
 
 FEWER_TAGS = "12 tags fewer are good than before: meter-2/energy and 11 more"
+HEALTHY = Condition(
+    process="running",
+    uptime_s=86_400,
+    health="ok",
+    good_tags=48,
+    bad_tags=0,
+    tags=48,
+    backlog=0,
+    backlog_bytes=0,
+    free_bytes=5_200_000_000,
+    drift=(),
+)
+
+
+def live_report(gateway, condition=HEALTHY, **fields):
+    """Return a report of a current agent."""
+    report = Report(gateway=gateway, group="plants", condition=condition, ask_s=900, remote_support=True)
+    return replace(report, **{"run": "first", **fields})
+
+
+def troubled_fleet():
+    """36 pumping stations, of which the first few have one problem each."""
+    names = [f"pump-{number:02}" for number in range(1, 37)]
+    fleet = CoordinatedFleet(names, rollout(1, kind="configuration", name="site", version="7"))
+    installed = (
+        Installed(kind="release", name="gateway", version="0.2.0"),
+        Installed(kind="configuration", name="site", version="7", rollout=1, since_ms=START_MS),
+    )
+
+    def report(gateway, condition=HEALTHY, **fields):
+        site = ("north", "harbour", "hills")[int(gateway[-1]) % 3]
+        fleet.check_in(live_report(gateway, condition, site=site, installed=installed, **fields))
+
+    report(names[0])
+    fleet.wait(3000)
+    report(names[1], Condition(process="stopped", free_bytes=4_900_000_000, drift=()))
+    finding = "link meters is down: 10.0.3.7:502: connection refused"
+    report(names[2], replace(HEALTHY, health="degraded", findings=(finding,), good_tags=36, bad_tags=12))
+    report(names[3], replace(HEALTHY, backlog=9100, backlog_bytes=41_000_000, backlog_age_s=11_000))
+    report(names[4], replace(HEALTHY, free_bytes=199_000_000))
+    report(names[5], replace(HEALTHY, drift=("gateway.yaml was changed",)))
+    for host in ("pump-07", "pump-37") * 3:
+        report(names[6], run=host, host=host)
+    report(names[7], None, run="", ask_s=0, remote_support=None)
+    for number, gateway in enumerate(names[8:]):
+        fleet.wait(11)
+        report(gateway, replace(HEALTHY, free_bytes=3_000_000_000 + number * 37 % 29 * 10**8))
+    return fleet
 
 
 def busy_fleet(failure=FEWER_TAGS):
@@ -38,9 +90,7 @@ def busy_fleet(failure=FEWER_TAGS):
             ),
         )
         site = ("north", "harbour", "hills")[int(gateway[-1]) % 3]
-        fleet.check_in(
-            Report(gateway=gateway, group="plants", site=site, installed=installed, updates=updates)
-        )
+        fleet.check_in(live_report(gateway, site=site, installed=installed, updates=updates))
 
     says(names[-1], "fetching", "fetching")  # and no more after that
     fleet.wait(3 * 3600)
@@ -101,4 +151,5 @@ def served(path, actions):
 
 
 def served_at(state, fleet):
-    return served(Locations.of(state).server_socket, fleet.coordinator.actions())
+    fleet.files = RequestedFiles(fleet.coordinator, fleet.clock)
+    return served(Locations.of(state).server_socket, fleet.coordinator.actions() | fleet.files.actions())

@@ -13,6 +13,15 @@ from gateway.terminal.text import echo, write_out
 _STATE: Final = state_option()
 _NUMBER: Final = click.argument("number")
 _WHY: Final = click.option("--why", default="", metavar="TEXT", help="The reason, for the audit.")
+_WAIT: Final = click.option(
+    "--wait",
+    "wait_s",
+    type=click.FloatRange(min=0),
+    default=1500,
+    show_default=True,
+    metavar="SECONDS",
+    help="How long to wait for the gateway.",
+)
 
 
 @click.command(short_help="Show who runs what, and how far each roll-out is.")
@@ -90,4 +99,28 @@ def audit(state: Path | None, *, as_json: bool) -> None:
     write_out("\n".join(audit_lines(state, as_json=as_json)))
 
 
-COMMANDS: Final[tuple[click.Command, ...]] = (status, stop, resume, send_back, shut_out, audit)
+@click.command(short_help="Fetch the log of a gateway.")
+@click.argument("name")
+@_WAIT
+@_STATE
+def log(name: str, wait_s: float, state: Path | None) -> None:
+    """Print the log of the gateway NAME. Its agent uploads it after its next report."""
+    from gateway.cli.fleet.files_client import fetch_file
+
+    write_out(fetch_file(state, name, "log", wait_s).decode(errors="replace").rstrip("\n"))
+
+
+@click.command(short_help="Fetch the support file of a gateway.")
+@click.argument("name")
+@click.argument("file", type=click.Path(path_type=Path, dir_okay=False))
+@_WAIT
+@_STATE
+def support(name: str, file: Path, wait_s: float, state: Path | None) -> None:
+    """Write the support file of the gateway NAME to FILE (zip). It arrives after the next report."""
+    from gateway.cli.fleet.files_client import save_support_file
+
+    save_support_file(state, name, file, wait_s)
+    echo(f"wrote {file}")
+
+
+COMMANDS: Final[tuple[click.Command, ...]] = (status, stop, resume, send_back, shut_out, audit, log, support)

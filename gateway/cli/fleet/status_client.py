@@ -12,6 +12,7 @@ import msgspec
 
 from gateway.core.figures import counted, duration
 from gateway.fleet.agent.views import EXPIRY_WARNING_S
+from gateway.fleet.condition_text import format_condition
 from gateway.fleet.errors import FleetError
 from gateway.fleet.local_socket import NotRunning, Question, ask
 from gateway.fleet.locations import Locations
@@ -22,6 +23,7 @@ from gateway.terminal.text import table
 
 GATEWAYS_SHOWN: Final = 10
 FAILURES_SHOWN: Final = 5
+_COLUMNS: Final = ("GATEWAY", "GROUP", "HEARD", "STATE", "GOOD TAGS", "BACKLOG", "FREE DISK", "DRIFT")
 
 T = TypeVar("T")
 
@@ -69,8 +71,11 @@ def status_lines(view: FleetView, *, is_all: bool, words: Sequence[str]) -> Iter
     if not words:
         yield from _summary(view, is_all=is_all)
     if view.gateways:
-        rows = [row for gateway in view.gateways for row in _gateway_rows(gateway, view.now_ms)]
-        yield from table([("GATEWAY", "GROUP", "HEARD", "RUNS AND WAITS FOR"), *rows])
+        header, *rows = table([_COLUMNS, *(_gateway_row(gateway, view.now_ms) for gateway in view.gateways)])
+        yield header
+        for gateway, row in zip(view.gateways, rows, strict=True):
+            yield row
+            yield from _gateway_details(gateway)
     elif words:
         yield f"no gateway has {' and '.join(words)} in its name, group, site, versions or reasons"
     elif not view.matching:
@@ -115,20 +120,31 @@ def _rollout_lines(one: RolloutView) -> Iterator[str]:
         yield f"    and {one.failed - FAILURES_SHOWN} more: gateway fleet status failed"
 
 
-def _gateway_rows(one: GatewayView, now_ms: int) -> Iterator[tuple[str, ...]]:
-    heard = "never" if one.heard_ms is None else f"{duration((now_ms - one.heard_ms) / 1000)} ago"
-    remark = "shut out" if one.is_shut_out else "by stick" if one.by_stick else "silent" * one.is_silent
-    lines = [
-        f"{part.kind} {part.name} {part.version}" + f", since {_time(part.since_ms)}" * bool(part.since_ms)
-        for part in one.installed
-    ]
-    lines += [
-        f"{update.title}: {update.phase}" + f", {update.reason}" * bool(update.reason)
-        for update in one.updates
-    ]
-    first, *more = map(_one_line, [*lines, one.trouble] if one.trouble or not lines else lines)
-    yield one.gateway, one.group, f"{heard}, {remark}" if remark else heard, first
-    yield from (("", "", "", line) for line in more)
+def _gateway_row(gateway: GatewayView, now_ms: int) -> tuple[str, ...]:
+    heard = "never" if gateway.heard_ms is None else f"{duration((now_ms - gateway.heard_ms) / 1000)} ago"
+    remark = (
+        "shut out"
+        if gateway.is_shut_out
+        else "by stick"
+        if gateway.by_stick
+        else "silent" * gateway.is_silent
+    )
+    text = format_condition(gateway.condition)
+    state = f"was {text.state}" if gateway.is_outdated and gateway.condition is not None else text.state
+    heard = f"{heard}, {remark}" if remark else heard
+    return gateway.gateway, gateway.group, heard, state, text.tags, text.backlog, text.free_disk, text.drift
+
+
+def _gateway_details(gateway: GatewayView) -> Iterator[str]:
+    """Yield why it needs attention, what it runs, and what it waits for."""
+    reasons = gateway.attention or ((gateway.trouble,) if gateway.trouble else ())  # of an older server
+    yield from (f"  ! {_one_line(reason)}" for reason in reasons)
+    for part in gateway.installed:
+        since = f", since {_time(part.since_ms)}" if part.since_ms else ""
+        yield f"    {part.kind} {part.name} {part.version}{since}"
+    for update in gateway.updates:
+        if update.summary not in reasons:
+            yield f"    {_one_line(update.summary)}"
 
 
 def audit_lines(state: Path | None, *, as_json: bool) -> Iterator[str]:

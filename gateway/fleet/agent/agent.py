@@ -5,6 +5,9 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
+import math
+import os
+import platform
 from typing import Final
 
 from msgspec.structs import replace
@@ -26,6 +29,7 @@ from gateway.fleet.agent.requests import Requests
 from gateway.fleet.agent.sharing import ShareServer
 from gateway.fleet.agent.sticks import Sticks
 from gateway.fleet.agent.supply import Supply
+from gateway.fleet.agent.uploads import Uploads
 from gateway.fleet.agent.upstream import certificate_end_ms
 from gateway.fleet.agent.views import AgentView
 from gateway.fleet.errors import FleetError
@@ -35,6 +39,7 @@ from gateway.fleet.releases.allowance import warning_of_allowance
 from gateway.fleet.report import REASON_CHARACTERS_MAX, UNDER_WAY, Orders, Report, Update, has_news
 from gateway.fleet.settings import Address
 from gateway.fleet.trust.verified import Offer
+from gateway.fleet.wrong_clock import is_clock_behind
 
 _log = logging.getLogger("gateway.fleet")
 
@@ -62,6 +67,8 @@ class Agent:
         self._wake: Final = asyncio.Event()
         self._requests: Final = Requests(gateway.locations, clock)
         self._watch: Final = GatewayWatch(gateway, self._memory, clock, self._zone)
+        self._run: Final = os.urandom(8).hex()
+        self._uploads: Final = Uploads(gateway, clock, lambda: self._memory.main_file)
         self._plan: Final = FetchPlan(self._zone)
         self._supply: Final = Supply(
             gateway, self._memory, clock, launch=self._group.create_task, changed=self._wake.set
@@ -99,6 +106,8 @@ class Agent:
                 self._is_started = True
                 if self.gateway.identity.url:
                     self._group.create_task(self._contact.run())
+                if self.gateway.identity.is_paired:
+                    self._group.create_task(self._uploads.run())
                 if self._share is not None:
                     self._group.create_task(self._keep_sharing(self._share))
                 if self.gateway.settings.stream is not None and self.gateway.identity.is_paired:
@@ -189,6 +198,11 @@ class Agent:
             cluster=self._watch.presence,
             shares_at=self.gateway.shares_at,
             trouble=self._trouble(),
+            condition=self._watch.condition,
+            run=self._run,
+            host=self._host(),
+            ask_s=math.ceil(self.gateway.settings.ask_s),
+            remote_support=self.gateway.settings.remote_support,
         )
         last = self._memory.report
         report = following(last, report, max(0, self._clock.wall_ns() // 1_000_000))
@@ -200,6 +214,10 @@ class Agent:
             if self._is_started:
                 self._contact.changed()
         return report
+
+    def _host(self) -> str:
+        name, host = self.gateway.settings.gateway, platform.node().encode(errors="replace").decode()
+        return (f"{name} on {host}" if name and name != host else host)[:256]
 
     def _situation(self, release: str) -> Situation:
         now_ms, offers, memory = self._now_ms(), self._offers(), self._memory
@@ -215,6 +233,8 @@ class Agent:
             expires_ms=0 if memory.verified is None else memory.verified.expires_ms,
             postponed=postponed if self.gateway.identity.url else {},
             cluster=self._watch.seat,
+            recalled=memory.recalled,
+            is_clock_behind=is_clock_behind(self._clock.wall_ns() // 1_000_000, now_ms),
         )
 
     def _is_inbox_in_use(self) -> bool:
@@ -262,7 +282,8 @@ class Agent:
         verified = self._memory.verified
         if verified is None or verified.plan.group != self.gateway.identity.group or self._has_moved():
             return ()
-        return verified.offers
+        fallbacks = (offer for offer in verified.fallbacks if offer.rollout.number in self._memory.fallbacks)
+        return (*verified.offers, *fallbacks)
 
     def _has_moved(self) -> bool:
         """Whether the plan sends it to a group that the installer has not made it join yet."""
@@ -324,6 +345,8 @@ class Agent:
         self._orders = None if orders is None else (orders, self._clock.monotonic_ns())
         if orders is not None:
             note_orders(self._memory.notes, report.updates, orders)
+            self._uploads.set_requests(orders.upload)
+            self._memory.fallbacks, self._memory.recalled = orders.fallbacks, orders.recalled
             self._plan.expect_turns(orders.turn_in_s, self._now_ms())
             self._memory.neighbours = orders.neighbours or self._memory.neighbours
             self._certificate_end_ms = certificate_end_ms(self.gateway.locations)
@@ -335,6 +358,7 @@ class Agent:
             await asyncio.sleep(LOOK_S)
             if await self._watch.look():
                 self._save()
+            self._contact.observe(self._watch.condition)
 
     async def _follow_news(self, server: Address) -> None:
         if advice := what_to_install("grpc"):

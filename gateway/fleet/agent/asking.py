@@ -13,6 +13,8 @@ GAP_S: Final = 0.5  # between two reports of changes
 NOTIFIED_S_MAX: Final = 2.0  # all gateways hear a notification in the same moment
 NOTIFICATION_S: Final = 20.0  # it follows one notification in this time
 NOTIFICATIONS_IN_A_ROW: Final = 5
+CONDITION_S: Final = 600.0  # a condition that keeps changing causes one extra report in this time
+CONDITIONS_IN_A_ROW: Final = 4
 
 
 class AskingTimes:
@@ -28,11 +30,14 @@ class AskingTimes:
         self._failures = 0
         self._notified_s = float("-inf")  # when all notifications so far have had their time
         self._is_notified = False  # since the last question began
+        self._condition_s = float("-inf")  # as `_notified_s`, for changes of the condition
+        self._is_condition_new = False  # since the last question began
         self.due_s = now_s + uniform(0, min(usual_s, first_s_max))
 
     def begin(self, now_s: float) -> None:
         """A question begins. What is asked for from now on needs another one."""
         self._asked_s, self._is_notified, self.due_s = now_s, False, float("inf")
+        self._is_condition_new = False
 
     def answered(self, now_s: float, again_s: float = 0) -> None:
         """`again_s`: as `Orders.ask_again_s`."""
@@ -50,6 +55,18 @@ class AskingTimes:
     def changed(self, now_s: float) -> None:
         """There is something new to report. While the server is away, it waits for the next try."""
         self._not_after(now_s + HURRIED_RETRY_S_MAX if self._failures else self._asked_s + GAP_S)
+
+    def condition_changed(self, now_s: float) -> None:
+        """Schedule a report of a new or resolved problem. The rate is limited: a device may flap."""
+        if not self._is_condition_new:
+            self._is_condition_new = True
+            self._condition_s = max(self._condition_s, now_s) + CONDITION_S
+            allowed_s = self._condition_s - CONDITIONS_IN_A_ROW * CONDITION_S
+            self._condition_s = min(
+                self._condition_s, now_s + CONDITIONS_IN_A_ROW * CONDITION_S + CONDITION_S
+            )
+            if not self._failures:  # else the next retry carries it
+                self._not_after(max(allowed_s, self._asked_s + GAP_S))
 
     def notified(self, now_s: float) -> None:
         """Anybody may send a notification, so many of them make few questions. The last is never lost."""

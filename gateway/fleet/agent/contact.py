@@ -18,6 +18,7 @@ from gateway.fleet.agent.asking import AskingTimes
 from gateway.fleet.agent.jobs import Gateway
 from gateway.fleet.agent.memory import Memory
 from gateway.fleet.agent.upstream import Upstream
+from gateway.fleet.condition import Condition, problem_types
 from gateway.fleet.errors import FleetError
 from gateway.fleet.report import UNDER_WAY, Orders, Report, has_news
 from gateway.fleet.trust.layout import TIMESTAMP_BYTES_MAX, TIMESTAMP_PATH
@@ -54,6 +55,7 @@ class Contact:
         self._waiters: list[asyncio.Future[None]] = []
         self._asked_s = self._now_s()
         self._told: Report | None = None  # the last report that the server has answered
+        self._sent_problems: frozenset[str] | None = None  # of the newest report; None before the first
         self.trouble = ""  # why the last question failed
 
     @property
@@ -66,6 +68,12 @@ class Contact:
         """The report says something new."""
         if self._gateway.identity.is_paired:
             self._times.changed(self._now_s())
+            self._wake.set()
+
+    def observe(self, condition: Condition | None) -> None:
+        """Report early if the gateway's problems are no longer those of the last report."""
+        if self._gateway.identity.is_paired and self._sent_problems not in {None, problem_types(condition)}:
+            self._times.condition_changed(self._now_s())
             self._wake.set()
 
     def notified(self) -> None:
@@ -101,6 +109,7 @@ class Contact:
         report = await self._report()
         before_s, self._asked_s = self._asked_s, self._now_s()
         self._times.begin(self._asked_s)
+        self._sent_problems = problem_types(report.condition)
         call = BlockingCall("server", partial(self._question, report))
         try:
             mark, orders = await call.result()

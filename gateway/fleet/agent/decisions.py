@@ -15,10 +15,12 @@ from gateway.fleet.errors import UpdateRefused
 from gateway.fleet.install_request import InstallerStatus, InstallRequest
 from gateway.fleet.installer.rules import check_needs
 from gateway.fleet.manifest import KINDS, Needs
+from gateway.fleet.recipients import means_not_included
 from gateway.fleet.report import REASON_CHARACTERS_MAX, UNDER_WAY, Orders, Phase, Update
 from gateway.fleet.rollout import Policy
 from gateway.fleet.schedule import is_open, waiting_reason
 from gateway.fleet.trust.verified import Offer
+from gateway.fleet.wrong_clock import CLOCK_IS_BEHIND
 
 RETRY_S_MIN: Final = 5
 RETRY_S_MAX: Final = 86_400
@@ -49,6 +51,8 @@ class Situation(msgspec.Struct, frozen=True, kw_only=True):
     expires_ms: int = 0  # of the repository's signatures
     postponed: Mapping[int, str] = {}  # roll-outs that are not fetched now, and why
     cluster: ClusterSeat | None = None
+    recalled: tuple[int, ...] = ()  # as `Orders.recalled`
+    is_clock_behind: bool = False  # then `now_ms` stands still at the date of the newest publication
 
 
 def updates_of(situation: Situation) -> tuple[Update, ...]:
@@ -133,7 +137,8 @@ def _before_installing(situation: Situation, offer: Offer, earlier: list[tuple[O
     stock = situation.notes[number].stock
     phase: Phase
     if offer.manifest is None:
-        phase, reason = "refused", offer.unfit
+        reason = offer.unfit
+        phase = "waiting" if situation.is_paired and means_not_included(reason) else "refused"
     elif stock is not None and stock.is_complete:
         reason = _obstacle(situation, offer, earlier)
         phase = "waiting" if reason else "ready"
@@ -158,6 +163,8 @@ def _obstacle(situation: Situation, offer: Offer, earlier: list[tuple[Offer, Upd
         return "the repository's signatures have expired"
     if notes.demanded_by:
         policy = replace(policy, windows=())
+    if situation.is_clock_behind and (policy.windows or policy.not_before_ms > situation.now_ms):
+        return CLOCK_IS_BEHIND
     if not is_open(policy, situation.now_ms, situation.zone):
         return _waiting_reason(policy, situation.now_ms // 60_000 * 60_000, situation.zone)
     for other, update in earlier:
@@ -170,6 +177,8 @@ def _obstacle(situation: Situation, offer: Offer, earlier: list[tuple[Offer, Upd
 
 def _builds_on(situation: Situation, offer: Offer, other: Offer) -> bool:
     """Nothing else waits: a release for next Sunday must not hold up a configuration for today."""
+    if other.rollout.number in situation.recalled and other.rollout.kind != "release":
+        return False
     if other.rollout.kind == "release":
         return not _runs_on(offer, situation.release)
     is_older = other.rollout.number < offer.rollout.number

@@ -19,8 +19,10 @@ from gateway.fleet.agent.upstream import Upstream
 from gateway.fleet.content.pieces import AlteredPiece
 from gateway.fleet.content.store import FileStore
 from gateway.fleet.content.unpacking import needed_pieces, room_needed
+from gateway.fleet.disk_space import check_room_for_update
 from gateway.fleet.errors import FleetError, NotPublished, SourceUnavailable, UpdateRefused
 from gateway.fleet.manifest import Piece
+from gateway.fleet.report import NO_DISK_SPACE
 from gateway.fleet.source import FolderSource
 
 TELL_S: Final = 1.0  # between two lines about its progress
@@ -89,9 +91,12 @@ class Fetcher:
 
     def _check_room(self, size_bytes: int) -> None:
         try:
-            check_room(RealFileSystem(), self._gateway.locations.agent, size_bytes)
+            if self._task.manifest.kind == "configuration":
+                check_room_for_update(self._gateway.locations.agent, size_bytes)
+            else:  # the installer would refuse it
+                check_room(RealFileSystem(), self._gateway.locations.agent, size_bytes)
         except (StorageFull, OSError) as error:
-            raise FleetError(f"there is no room for it: {error}") from error
+            raise FleetError(f"{NO_DISK_SPACE}: {error}") from error
 
     def _fetch_piece(self, piece: Piece) -> None:
         with self._inbox.receiving(piece) as partial:

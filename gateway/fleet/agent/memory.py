@@ -54,7 +54,10 @@ class Memory(msgspec.Struct, kw_only=True):
     contact_ms: int = 0
     unreached_s: float = 0.0  # running time
     neighbours: tuple[str, ...] = ()  # as the fleet server has named them
+    fallbacks: tuple[int, ...] = ()  # as in the last `Orders`
+    recalled: tuple[int, ...] = ()
     cluster: str = ""  # as `ClusterPresence.name`
+    main_file: str = ""  # of the configuration that the gateway last ran
     traffic: Traffic = msgspec.field(default_factory=Traffic)
     line_bytes_per_s: float = 0.0  # at which the last large fetch went
 

@@ -86,7 +86,8 @@ def view_of(identity: Identity, settings: FleetSettings, memory: Memory) -> Agen
                 version=one.rollout.version,
                 notes="" if one.manifest is None else one.manifest.notes,
             )
-            for one in (() if verified is None else verified.offers)
+            for one in (() if verified is None else (*verified.offers, *verified.fallbacks))
+            if one.rollout.number in memory.fallbacks or (verified is not None and one in verified.offers)
         ),
         publication=0 if verified is None else verified.publication,
         repository_expires_ms=0 if verified is None else verified.expires_ms,

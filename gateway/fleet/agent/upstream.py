@@ -15,6 +15,7 @@ import msgspec
 from gateway.core.clock import Clock
 from gateway.core.decoding import DECODE_ERRORS
 from gateway.fleet.agent.web import Downloader, Reply, Sink, WebClient
+from gateway.fleet.diagnostics import UPLOAD_PATH, Chunk
 from gateway.fleet.errors import FleetError, NotPublished, SourceUnavailable
 from gateway.fleet.identity import Identity
 from gateway.fleet.locations import Locations
@@ -114,6 +115,13 @@ class Upstream:
             raise SourceUnavailable(
                 f"{self._identity.url}: found no orders in its answer: {error}"
             ) from error
+
+    def upload(self, chunk: Chunk) -> None:
+        """Send a part of a file that the fleet server has requested."""
+        path = UPLOAD_PATH.removeprefix("/")
+        reply = self._client().post(path, msgspec.json.encode(chunk), bytes_max=ORDERS_BYTES_MAX)
+        if reply.status != http.client.NO_CONTENT:
+            raise SourceUnavailable(f"{self._identity.url}: {_refusal(reply)}")
 
     def close(self) -> None:
         """The next request connects again, with the certificates as they are then."""

@@ -7,8 +7,10 @@ from typing import Any, Final
 
 import msgspec
 
+from gateway.core.errors import StorageError
 from gateway.fleet.installer.machine import Machine
 from gateway.fleet.installer.record import Record, RecordFile
+from gateway.fleet.installer.sent_record import write_sent_files
 from gateway.fleet.report import REASON_CHARACTERS_MAX, Phase, Update
 
 _log = logging.getLogger("gateway.fleet")
@@ -23,7 +25,7 @@ class Progress:
         self._machine: Final = machine
         self._file: Final = RecordFile(machine.filesystem, machine.locations)
         self.record: Record = self._file.read()
-        self._file.publish(self.record)
+        self._publish()
 
     def change(self, **fields: Any) -> None:
         """Give fields of the record other values."""
@@ -31,7 +33,14 @@ class Progress:
         if record != self.record:
             self._file.write(record)
             self.record = record
-            self._file.publish(record)
+            self._publish()
+
+    def _publish(self) -> None:
+        try:
+            write_sent_files(self._machine, self.record)
+        except (StorageError, OSError) as error:  # no reason to fail an update: the agent reports "unknown"
+            _log.warning("changes by hand cannot be detected", extra={"reason": str(error)})
+        self._file.publish(self.record)
 
     def tell(
         self, slot: str, rollout: int, attempt: int, phase: Phase, reason: str = "", **fields: Any

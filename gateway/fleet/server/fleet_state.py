@@ -11,6 +11,8 @@ from gateway.fleet.errors import FleetError
 from gateway.fleet.manifest import KINDS
 from gateway.fleet.report import UNDER_WAY, Orders, Permit, Report, Update
 from gateway.fleet.rollout import GroupPlan, Rollout
+from gateway.fleet.server.clones import Clones
+from gateway.fleet.server.fallbacks import fallbacks_for
 from gateway.fleet.server.progress import BothClocks, RolloutProgress, RolloutRecord
 from gateway.fleet.server.registry import Registry
 
@@ -23,6 +25,7 @@ class FleetState:
     def __init__(self, started: BothClocks) -> None:
         self.started: Final = started
         self.registry: Final = Registry()
+        self.clones: Final = Clones()
         self.rollouts: Final[dict[int, RolloutProgress]] = {}
         self.publication = 0
         self.expires_ms = 0
@@ -60,11 +63,13 @@ class FleetState:
                 _replace(progress, now)
         for number, (rollout, groups) in planned.items():
             known = self.rollouts.get(number)
-            if known is not None and known.record.rollout == rollout and known.record.course != "replaced":
+            is_known = known is not None and rollout.continues(known.record.rollout)
+            if known is not None and is_known and known.record.course != "replaced":
+                known.extended(rollout, now)
                 known.record = replace(known.record, groups=tuple(groups))
                 continue
             record = RolloutRecord(rollout=rollout, groups=tuple(groups), since_ms=now.wall_ms)
-            if known is not None and known.record.rollout == rollout:  # an older copy of the folder is back
+            if is_known:  # an older copy of the folder is back
                 record = replace(record, course="stopped", reason="it was replaced, and is in the plan again")
             self.rollouts[number] = RolloutProgress(record, {}, now)
             if known is not None:
@@ -111,6 +116,7 @@ class FleetState:
         gateway = report.gateway
         start: list[Permit] = []
         go_back: list[int] = []
+        recalled: list[int] = []
         waits_s: list[int] = []
         for progress, update in self.updates_of(report):
             rollout, outcome = progress.record.rollout, progress.outcome(gateway)
@@ -128,10 +134,20 @@ class FleetState:
                 if progress.outcome(gateway) == "under way":
                     start.append(Permit(rollout=rollout.number, attempt=progress.turns[gateway].attempt))
             elif outcome != "under way":
+                if progress.record.course == "returning" and outcome == "open":
+                    recalled.append(rollout.number)
                 continue
             policy = rollout.policy
             waits_s.append(max(1, min(ASK_AGAIN_S_MAX, policy.silent_s // 4, policy.watch_s // 2)))
+        fallbacks = tuple([rollout.number for rollout in fallbacks_for(self, report)])
+        for update in report.updates:
+            if update.rollout in fallbacks and update.phase == "ready":
+                waits_s.append(ASK_AGAIN_S_MAX)
+                if not start and not self.obstacle(report):
+                    start.append(Permit(rollout=update.rollout))
         return Orders(
+            fallbacks=fallbacks,
+            recalled=tuple(recalled),
             publication=self.publication,
             start=tuple(start),
             go_back=tuple(go_back),

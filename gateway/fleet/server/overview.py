@@ -2,13 +2,18 @@
 
 from __future__ import annotations
 
+import re
 from collections import Counter
 from collections.abc import Iterator
 from typing import Final
 
+from msgspec.structs import replace
+
 from gateway.core.figures import counted, duration
 from gateway.fleet.identity import Member
+from gateway.fleet.recipients import EXTEND_ADVICE, awaits_configuration
 from gateway.fleet.report import FAILURES, Report, Update
+from gateway.fleet.server.attention import attention_reasons
 from gateway.fleet.server.fleet_state import FleetState
 from gateway.fleet.server.progress import BothClocks, RolloutProgress, stage_size
 from gateway.fleet.server.views import (
@@ -59,7 +64,8 @@ def overview(state: FleetState, wanted: GatewayFilter, now: BothClocks) -> Fleet
 def _has_words(gateway: GatewayView, words: list[str]) -> bool:
     if not words:
         return True
-    texts = [gateway.gateway, gateway.group, gateway.site, gateway.trouble]
+    texts = [gateway.gateway, gateway.group, gateway.site, gateway.trouble, *gateway.attention]
+    texts += () if gateway.condition is None else gateway.condition.findings
     texts += [f"{one.kind} {one.name} {one.version}" for one in gateway.installed]
     texts += [f"{one.phase} {one.reason}" for one in gateway.updates]
     text = " ".join(texts).casefold()
@@ -129,7 +135,11 @@ def _state_of(state: FleetState, progress: RolloutProgress, now: BothClocks) -> 
     gateways = state.size(progress)
     if not gateways:
         return "running", f"no gateway is in {' or '.join(record.groups)}"
-    missing = stage_size(progress.stages[record.stage], gateways) - progress.outcomes["kept"]
+    if not progress.included(gateways):
+        return "running", "it has nothing for any gateway yet"
+    missing = (
+        stage_size(progress.stages[record.stage], progress.included(gateways)) - progress.outcomes["kept"]
+    )
     if record.stage == len(progress.stages) - 1:
         missing -= progress.outcomes["failed"] + progress.outcomes["returned"]
     if missing <= 0:
@@ -141,6 +151,20 @@ def _state_of(state: FleetState, progress: RolloutProgress, now: BothClocks) -> 
 
 
 def _gateway(state: FleetState, member: Member, now: BothClocks) -> GatewayView:
+    view, contact = _last_report(state, member, now), state.registry.contacts.get(member.gateway)
+    is_overdue = False
+    if contact is not None:
+        valid_s = contact.report.valid_s or SILENT_S
+        silence_s = state.silence_s(member.gateway, now)
+        is_overdue = not contact.by_stick and silence_s > valid_s
+        # After a restart of the server, the stored report is older than the silence that it has measured.
+        is_stored = member.gateway not in state.registry.heard_s
+        is_old = is_stored and (now.wall_ms - contact.heard_ms) / 1000 > valid_s
+        view = replace(view, is_outdated=contact.by_stick or is_overdue or is_old)
+    return replace(view, attention=tuple(attention_reasons(view, now.wall_ms, is_overdue=is_overdue)))
+
+
+def _last_report(state: FleetState, member: Member, now: BothClocks) -> GatewayView:
     contact = state.registry.contacts.get(member.gateway)
     is_silent = state.silence_s(member.gateway, now) > SILENT_S
     if contact is None:
@@ -162,10 +186,29 @@ def _gateway(state: FleetState, member: Member, now: BothClocks) -> GatewayView:
         installed=report.installed,
         updates=tuple(_updates(state, report, now)) if is_in_its_group and not member.is_shut_out else (),
         trouble=report.trouble if is_in_its_group else wrong_group,
+        condition=report.condition,
+        clones=state.clones.machines(member.gateway, now.running_s),
+        remote_support=report.remote_support,
     )
 
 
+def _fallback_updates(state: FleetState, report: Report) -> Iterator[UpdateView]:
+    """Yield the earlier roll-outs that a gateway installs because it joined during a stopped one."""
+    plan = state.plans.get(report.group)
+    titles = {rollout.number: rollout.title for rollout in (() if plan is None else plan.fallbacks)}
+    for update in report.updates:
+        if update.rollout in titles and update.phase != "kept":
+            yield UpdateView(
+                rollout=update.rollout,
+                title=titles[update.rollout],
+                phase=update.phase,
+                reason=update.reason,
+                since_ms=update.since_ms,
+            )
+
+
 def _updates(state: FleetState, report: Report, now: BothClocks) -> Iterator[UpdateView]:
+    yield from _fallback_updates(state, report)
     for progress, said in state.updates_of(report):
         rollout, turn = progress.record.rollout, progress.turns.get(report.gateway)
         update = said or Update(rollout=rollout.number, phase="waiting", reason="it has not seen it yet")
@@ -178,6 +221,8 @@ def _updates(state: FleetState, report: Report, now: BothClocks) -> Iterator[Upd
                 reason = reason or state.obstacle_to_return(report, progress, now) or "it is to return"
         elif phase == "kept":
             continue
+        elif awaits_configuration(update) and not progress.may_begin(report.gateway, update):
+            phase, reason = "waiting", f"{re.split(r'[.:] ', reason)[0]}: {EXTEND_ADVICE}"
         elif turn is not None and turn.outcome == "failed" and phase not in FAILURES:
             phase, reason = "failed", turn.reason
         elif progress.may_begin(report.gateway, update):

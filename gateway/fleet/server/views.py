@@ -6,6 +6,7 @@ from typing import Annotated, Literal, TypeAlias
 
 import msgspec
 
+from gateway.fleet.condition import Condition
 from gateway.fleet.manifest import Kind
 from gateway.fleet.report import Installed, Phase
 
@@ -66,6 +67,11 @@ class UpdateView(msgspec.Struct, frozen=True, kw_only=True):
     reason: str
     since_ms: int = 0
 
+    @property
+    def summary(self) -> str:
+        """One line: `maps meters 1.4: failed, REASON`."""
+        return f"{self.title}: {self.phase}" + f", {self.reason}" * bool(self.reason)
+
 
 class GatewayView(msgspec.Struct, frozen=True, kw_only=True):
     """One gateway, as it last reported."""
@@ -81,12 +87,17 @@ class GatewayView(msgspec.Struct, frozen=True, kw_only=True):
     installed: tuple[Installed, ...] = ()
     updates: tuple[UpdateView, ...] = ()
     trouble: str = ""
+    condition: Condition | None = None  # as of the last report; null: unknown
+    is_outdated: bool = False  # the report is overdue or came by stick, so the condition may have changed
+    clones: tuple[str, ...] = ()  # the machines that report with its key, if there are several
+    remote_support: bool | None = None  # whether its log and support file can be fetched; null: unknown
+    attention: tuple[str, ...] = ()  # all reasons why it needs attention
 
     @property
     def needs_attention(self) -> bool:
         """Whether a person should look at it."""
         has_failed = any(update.phase in {"failed", "refused"} for update in self.updates)
-        return not self.is_shut_out and (has_failed or self.is_silent or bool(self.trouble))
+        return not self.is_shut_out and (has_failed or self.is_silent or bool(self.trouble or self.attention))
 
 
 class VersionCount(msgspec.Struct, frozen=True, kw_only=True):
@@ -102,7 +113,7 @@ class GatewayFilter(msgspec.Struct, frozen=True, kw_only=True):
     """Which gateways are listed."""
 
     find: Annotated[str, msgspec.Meta(max_length=200)] = ""  # words: of name, group, site, version, reason
-    attention: bool = False  # only those that failed, are silent, or tell of trouble
+    attention: bool = False  # only those that need attention
     limit: Annotated[int, msgspec.Meta(ge=0, le=10_000)] = 10_000
 
 

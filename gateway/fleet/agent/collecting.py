@@ -1,0 +1,127 @@
+"""Collects the gateway's log and support file inside the agent's sandbox. Functions raise `FleetError`."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import io
+import sys
+import tempfile
+import zipfile
+from functools import partial
+from pathlib import Path
+from typing import Any, Final
+
+import msgspec
+
+from gateway.aio.blocking_call import BlockingCall
+from gateway.api.control_socket import SOCKET
+from gateway.api.updates import LOG_PATH
+from gateway.config.hidden_secrets import hide_secrets
+from gateway.fleet.agent.gateway_client import REQUEST_ERRORS, get
+from gateway.fleet.errors import FleetError
+from gateway.fleet.locations import Locations
+
+COLLECT_S_MAX: Final = 240.0
+LOG_BYTES_MAX: Final = 2_000_000  # the newest lines are kept
+_PYTHON: Final = (sys.executable, "-I" if sys.flags.isolated else "-P", "-m")
+_JOURNAL: Final = (
+    *("journalctl", "--no-pager", "--quiet", "--output=short-iso", "--lines=5000"),
+    *(f"--unit=edge-gateway{part}.service" for part in ("", "-agent", "-installer")),
+)
+_POINT_FIELDS: Final = frozenset({"name", "unit", "quality", "time", "time_origin", "age_s"})
+_NOTE: Final = b"""
+The fleet's agent made this file. points.json has no values. The agent cannot read credentials/, so check.txt
+may report credentials as missing that the gateway does have.
+"""
+
+
+async def collect_log(locations: Locations, main_file: str) -> bytes:
+    """Return the journal of an installed gateway, or else the lines that a running one keeps in memory."""
+    text, problem = "", "it is not an installed service, so it has no journal"
+    if locations.is_installed:
+        try:
+            text = (await _run("journalctl", *_JOURNAL)).decode(errors="replace")
+            problem = "the agent sees no journal entries: is it in the group systemd-journal?"
+        except FleetError as error:
+            problem = str(error)
+    if not text.strip():
+        try:
+            lines = await BlockingCall("gateway log", partial(get, locations, LOG_PATH, list[str])).result()
+        except REQUEST_ERRORS as error:
+            raise FleetError(f"the gateway does not provide its log ({error}), and {problem}") from error
+        text = "".join(f"{line}\n" for line in lines)
+    arguments = (str(locations.state), main_file)
+    data = await _run("redaction", *_PYTHON, "gateway.fleet.agent.redaction", *arguments, data=text.encode())
+    return data if len(data) <= LOG_BYTES_MAX else data[-LOG_BYTES_MAX:].partition(b"\n")[2]
+
+
+async def collect_support(locations: Locations, main_file: str) -> bytes:
+    """Return the archive that `gateway support` writes, without the values of tags."""
+    if not main_file:
+        raise FleetError("the agent does not know where the configuration is: start the gateway once")
+    try:
+        with tempfile.TemporaryDirectory(prefix="support-") as folder:
+            file = Path(folder, "support.zip")
+            await _run(
+                "gateway support",
+                *(*_PYTHON, "gateway.cli.main", "support", str(file), f"--config={main_file}"),
+                f"--url=unix:{locations.state / SOCKET}",
+            )
+            return await BlockingCall("support file", partial(without_values, file)).result()
+    except (OSError, zipfile.BadZipFile) as error:
+        raise FleetError(f"the support file cannot be written: {error}") from error
+
+
+def without_values(file: Path) -> bytes:
+    """Return a copy of a support file without the values of tags, which may be a patient's."""
+    result = io.BytesIO()
+    with zipfile.ZipFile(file) as source, zipfile.ZipFile(result, "w", zipfile.ZIP_DEFLATED) as archive:
+        for name in source.namelist():
+            data = source.read(name)
+            if name == "points.json":
+                data = _qualities(data)
+            archive.writestr(name, data + _NOTE if name == "README.txt" else data)
+    return result.getvalue()
+
+
+class _Points(msgspec.Struct):
+    points: list[dict[str, Any]]
+
+
+def _qualities(data: bytes) -> bytes:
+    try:
+        points = msgspec.json.decode(data, type=_Points).points
+    except msgspec.DecodeError:
+        return b'{"error": "the gateway did not return a list of points"}'
+    kept = [{key: value for key, value in point.items() if key in _POINT_FIELDS} for point in points]
+    return msgspec.json.encode(_Points(kept))
+
+
+async def _run(name: str, *command: str, data: bytes = b"") -> bytes:
+    """Return the standard output of a command, which is killed on timeout or cancellation."""
+    try:
+        process = await asyncio.create_subprocess_exec(
+            *command,
+            stdin=asyncio.subprocess.PIPE,
+            stdout=asyncio.subprocess.PIPE,
+            stderr=asyncio.subprocess.PIPE,
+        )
+    except OSError as error:
+        raise FleetError(f"{name} cannot be started: {error.strerror}") from error
+    try:
+        async with asyncio.timeout(COLLECT_S_MAX):
+            output, errors = await process.communicate(data)
+    except TimeoutError:
+        raise FleetError(f"{name} did not finish within {COLLECT_S_MAX:g} s") from None
+    finally:
+        if process.returncode is None:
+            with contextlib.suppress(ProcessLookupError):
+                process.kill()
+            await process.wait()
+    if process.returncode:
+        last_line = errors.decode(errors="replace").strip().rpartition("\n")[2]
+        raise FleetError(
+            f"{name} exited with {process.returncode}: {hide_secrets(last_line, lambda _: '***')}"
+        )
+    return output

@@ -1,0 +1,89 @@
+"""Compares the configuration on disk, and the one that runs, with what the fleet has sent. Blocks."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from gateway.api.updates import LoadedConfiguration
+from gateway.config.whole_file import digest_of_file
+from gateway.fleet.agent.memory import read_record
+from gateway.fleet.errors import FleetError
+from gateway.fleet.install_request import InstallerStatus
+from gateway.fleet.locations import Locations
+from gateway.fleet.report import UNDER_WAY
+from gateway.fleet.sent_files import SentFiles, with_files
+
+
+class DriftDetector:
+    """A file is hashed again only after its metadata has changed."""
+
+    def __init__(self, locations: Locations) -> None:
+        self._locations: Final = locations
+        self._digests: dict[Path, tuple[tuple[int, ...], str]] = {}
+
+    def differences(self, installer: InstallerStatus, loaded: LoadedConfiguration | None) -> list[str] | None:
+        """Return a line for each difference, or None if that is unknown, as during an update.
+
+        `loaded` is None if the gateway does not run, or is too old to report its files.
+        """
+        installed = with_files(installer.installed)
+        if not installed:
+            return []
+        if any(update.phase in UNDER_WAY for update in installer.updates):
+            return None
+        try:
+            sent = read_record(self._locations.sent_files, SentFiles)
+        except (FleetError, msgspec.DecodeError):
+            return None
+        if sent is None or sent.installed != installed:  # an older installer has written none
+            return None
+        return [*self._on_disk(sent, loaded), *self._running(sent, loaded)]
+
+    def _on_disk(self, sent: SentFiles, loaded: LoadedConfiguration | None) -> Iterator[str]:
+        home, running = Path(sent.home), {} if loaded is None else loaded.files
+        self._digests = {path: self._digest(path) for path in (home / name for name in sent.files)}
+        for name, expected in sent.files.items():
+            digest = self._digests[home / name][1]
+            if not digest:
+                yield f"{name} is missing or unreadable"
+            elif digest != expected:
+                yield f"{name} was changed" + " (not loaded yet)" * (running.get(name) == expected)
+            elif running.get(name, expected) != expected:
+                yield f"the gateway runs another version of {name}"
+        for name, target in sent.links.items():
+            if os.path.realpath(home / name) != os.path.realpath(target):
+                yield f"{name} was replaced or removed"
+
+    def _running(self, sent: SentFiles, loaded: LoadedConfiguration | None) -> Iterator[str]:
+        if loaded is None or not sent.configuration:
+            return
+        home = Path(sent.home)
+        if os.path.realpath(Path(loaded.main_file).parent) != os.path.realpath(home):
+            yield f"the gateway runs {loaded.main_file}, not the configuration in {home}"
+            return
+        changed = [
+            name
+            for name, digest in loaded.files.items()
+            if name not in sent.files and sent.local_files.get(name) != digest
+        ]
+        if changed:
+            from gateway.config.yaml_files import yaml_files  # rarely needed
+
+            comparable = set(yaml_files(home, self._locations.state))  # as the installer has listed them
+            for name in changed:
+                if home / name in comparable:
+                    yield f"{name} was {'changed' if name in sent.local_files else 'added'}"
+
+    def _digest(self, path: Path) -> tuple[tuple[int, ...], str]:
+        try:
+            status = path.stat()
+        except OSError:
+            return (), ""
+        stamp = (status.st_ino, status.st_size, status.st_mtime_ns, status.st_ctime_ns)
+        cached = self._digests.get(path)
+        return cached if cached is not None and cached[0] == stamp else (stamp, digest_of_file(str(path)))

@@ -1,0 +1,172 @@
+"""Samples the gateway's status, its disk and its configuration for the agent's report. Blocks."""
+
+from __future__ import annotations
+
+import logging
+from typing import Final
+
+import msgspec
+from msgspec.structs import replace
+
+from gateway.api.updates import CONFIGURATION_PATH, LoadedConfiguration
+from gateway.disk.filesystem import RealFileSystem
+from gateway.fleet.agent.drift import DriftDetector
+from gateway.fleet.agent.gateway_client import REQUEST_ERRORS, get
+from gateway.fleet.agent.reporting import read_installer_status
+from gateway.fleet.condition import Condition, limit_lines
+from gateway.fleet.errors import FleetError
+from gateway.fleet.install_request import InstallerStatus
+from gateway.fleet.locations import Locations
+
+_log = logging.getLogger("gateway.fleet")
+
+_OWN_FINDING: Final = "fleet: "  # the gateway repeats the agent's warnings, which the report has already
+
+
+# Of `gateway.api.source` only what is needed here: the gateway may be of another release than its agent.
+
+
+class _Budget(msgspec.Struct, frozen=True):
+    used_bytes: int
+    limit_bytes: int
+
+
+class Uplink(msgspec.Struct, frozen=True):
+    """The fields of `UplinkStatus` that the agent uses."""
+
+    name: str
+    sent_bytes_total: int = 0
+    received_bytes_total: int = 0
+    line: str = "good"
+    line_bytes_per_s: float | None = None
+    line_at_least: bool = False
+    budget: _Budget | None = None
+    backlog: int = 0
+    backlog_bytes: int = 0
+    backlog_age_s: float | None = None
+
+
+class _Member(msgspec.Struct, frozen=True):
+    number: int
+    role: str
+    is_connected: bool
+
+
+class _Cluster(msgspec.Struct, frozen=True):
+    name: str
+    member: int
+    members: tuple[_Member, ...] = ()
+
+
+class _Points(msgspec.Struct, frozen=True):
+    good: int = 0
+    uncertain: int = 0
+    bad: int = 0
+
+
+class _Health(msgspec.Struct, frozen=True):
+    reasons: tuple[str, ...] = ()
+    warnings: tuple[str, ...] = ()
+
+
+class _Journal(msgspec.Struct, frozen=True):
+    free_bytes: int | None = None
+
+
+class Status(msgspec.Struct, frozen=True):
+    """The fields of `/v1/status` that the agent uses."""
+
+    uptime_s: float = 0.0
+    points: _Points = _Points()
+    health: _Health | None = None
+    journal: _Journal = _Journal()
+    site: str = ""
+    uplinks: tuple[Uplink, ...] = ()
+    cluster: _Cluster | None = None
+
+
+class Observation(msgspec.Struct, frozen=True, kw_only=True):
+    """One sample."""
+
+    status: Status | None  # None: the gateway did not answer
+    condition: Condition
+    main_file: str  # of the running configuration; empty if unknown
+
+
+class Observer:
+    """Call `observe` from one thread at a time."""
+
+    def __init__(self, locations: Locations) -> None:
+        self._locations: Final = locations
+        self._drift: Final = DriftDetector(locations)
+
+    def observe(self) -> Observation:
+        """Take a sample. What cannot be determined is None in it."""
+        installer = self._installer()
+        status: Status | None = None
+        try:
+            status = get(self._locations, "/v1/status", Status)
+        except (FileNotFoundError, ConnectionRefusedError):
+            condition = Condition(process="stopped")
+        except REQUEST_ERRORS as error:
+            _log.debug("the gateway does not report its status", extra={"reason": str(error)})
+            condition = Condition(process="unresponsive")
+        else:
+            condition = _condition_of(status)
+        loaded = None if status is None else self._loaded()
+        drift = None if installer is None else self._drift.differences(installer, loaded)
+        is_valid = drift is not None and installer == self._installer()  # no update has run meanwhile
+        free = [amount for amount in (condition.free_bytes, self._free_bytes()) if amount is not None]
+        return Observation(
+            status=status,
+            condition=replace(
+                condition,
+                free_bytes=min(free, default=None),
+                drift=limit_lines(drift or []) if is_valid else None,
+            ),
+            main_file="" if loaded is None else loaded.main_file,
+        )
+
+    def _installer(self) -> InstallerStatus | None:
+        try:
+            return read_installer_status(self._locations)
+        except FleetError:  # the agent reports this as its trouble
+            return None
+
+    def _loaded(self) -> LoadedConfiguration | None:
+        try:
+            return get(self._locations, CONFIGURATION_PATH, LoadedConfiguration)
+        except REQUEST_ERRORS as error:  # an older gateway does not have the route
+            _log.debug("the gateway does not report its files", extra={"reason": str(error)})
+            return None
+
+    def _free_bytes(self) -> int | None:
+        try:
+            return RealFileSystem().free_bytes(self._locations.state)
+        except OSError:
+            return None
+
+
+def _condition_of(status: Status) -> Condition:
+    points, uplinks = status.points, status.uplinks
+    ages_s = [uplink.backlog_age_s for uplink in uplinks if uplink.backlog_age_s is not None]
+    condition = Condition(
+        process="running",
+        uptime_s=max(0, int(status.uptime_s)),
+        good_tags=points.good,
+        bad_tags=points.bad,
+        tags=points.good + points.uncertain + points.bad,
+        backlog=sum(uplink.backlog for uplink in uplinks),
+        backlog_bytes=sum(uplink.backlog_bytes for uplink in uplinks),
+        backlog_age_s=max(0, int(max(ages_s))) if ages_s else None,
+        free_bytes=status.journal.free_bytes,
+    )
+    if status.health is None:
+        return condition
+    reasons = status.health.reasons
+    warnings = [warning for warning in status.health.warnings if not warning.startswith(_OWN_FINDING)]
+    return replace(
+        condition,
+        health="down" if reasons else "degraded" if warnings else "ok",
+        findings=limit_lines([*reasons, *warnings]),
+    )

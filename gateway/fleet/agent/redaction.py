@@ -1,0 +1,29 @@
+"""`python -m gateway.fleet.agent.redaction STATE [CONFIGURATION]`: a filter that removes secrets.
+
+It is a separate process because reading the configuration loads the drivers, which the agent does not need.
+"""
+
+from __future__ import annotations
+
+import sys
+from pathlib import Path
+
+from gateway.config.inventory import read_inventory
+from gateway.config.known_secrets import hide_known, secret_values
+from gateway.core.errors import ConfigError
+from gateway.plan.kinds import kinds
+
+
+def main(state: str, configuration: str = "") -> None:
+    """Copy standard input to standard output, with stars in place of secrets."""
+    try:
+        values = (
+            secret_values(read_inventory(Path(configuration), kinds()), Path(state)) if configuration else []
+        )
+    except ConfigError:  # the log of a broken configuration is needed most; the patterns still apply
+        values = []
+    sys.stdout.buffer.write(hide_known(sys.stdin.buffer.read(), values))
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])

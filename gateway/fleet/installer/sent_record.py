@@ -1,0 +1,83 @@
+"""Writes `SentFiles`, from which the agent detects changes by hand."""
+
+from __future__ import annotations
+
+import hashlib
+import os
+
+import msgspec
+
+from gateway.config.credentials import FOLDER
+from gateway.config.maps import FLEET_DIRECTORY
+from gateway.config.whole_file import digest_of_file
+from gateway.config.yaml_files import yaml_files
+from gateway.core.errors import StorageError
+from gateway.disk.file_set import BY_HAND
+from gateway.disk.whole import WholeFile, replace_file
+from gateway.fleet.installer.configuration_update import SNAPSHOTS
+from gateway.fleet.installer.machine import Machine
+from gateway.fleet.installer.record import Record
+from gateway.fleet.sent_files import SentFiles, with_files
+
+
+def write_sent_files(machine: Machine, record: Record) -> None:
+    """Bring the file up to date with the kept updates. Raises `StorageError` and `OSError`."""
+    installed, previous = with_files(record.status().installed), _read(machine)
+    if installed == (() if previous is None else previous.installed):
+        return
+    kept = record.kept.get("configuration")
+    snapshot = "" if kept is None else kept.switch.after.target
+    if previous is not None and previous.configuration == snapshot:
+        files, local_files = previous.files, previous.local_files
+    elif snapshot:
+        files = _sent_digests(machine, snapshot)
+        local_files = {name: digest for name, digest in _yaml_digests(machine).items() if name not in files}
+    else:
+        files, local_files = {}, {}
+    sent = SentFiles(
+        installed=installed,
+        home=str(machine.home.absolute()),
+        configuration=snapshot,
+        files=files,
+        local_files=local_files,
+        links={
+            f"{FLEET_DIRECTORY}/{version.installed.name}": version.switch.after.target
+            for version in record.kept.values()
+            if version.installed.kind == "maps"
+        },
+    )
+    path = machine.locations.sent_files
+    replace_file(machine.filesystem, path, msgspec.json.encode(sent), mode=0o640)
+    if machine.user.is_another:
+        os.chown(path, -1, machine.user.gid)
+
+
+def _read(machine: Machine) -> SentFiles | None:
+    """Return None if the file is missing or has to be written again."""
+    path = machine.locations.sent_files
+    try:
+        if machine.user.is_another and path.stat().st_gid != machine.user.gid:
+            return None
+        return msgspec.json.decode(path.read_bytes(), type=SentFiles)
+    except (FileNotFoundError, msgspec.DecodeError):
+        return None
+
+
+def _sent_digests(machine: Machine, snapshot: str) -> dict[str, str]:
+    path = machine.locations.installer / SNAPSHOTS / snapshot
+    data = WholeFile(machine.filesystem, path).read()
+    if data is None:
+        raise StorageError(f"{path} is missing, expected a configuration")
+    return {
+        name: hashlib.sha256(content).hexdigest()
+        for name, content in msgspec.msgpack.decode(data, type=dict[str, bytes | None]).items()
+        if content is not None and BY_HAND not in name and not name.startswith(f"{FOLDER}/")
+    }
+
+
+def _yaml_digests(machine: Machine) -> dict[str, str]:
+    with machine.user.acting():
+        return {
+            str(path.relative_to(machine.home)).encode(errors="replace").decode(): digest_of_file(str(path))
+            for path in yaml_files(machine.home, machine.locations.state)
+        }
