@@ -18,7 +18,7 @@ def described(data: bytes) -> Sequence[ShownPart]:
     """Of a file that may end early. Blocks for about a second. Raises ValueError, for people."""
     try:
         done = subprocess.run(
-            [sys.executable, "-m", "drivers.dicom.child.describing"],
+            [sys.executable, "-P", "-m", "drivers.dicom.child.describing"],
             input=data,
             stdout=subprocess.PIPE,
             stderr=subprocess.DEVNULL,  # it may quote what it cannot read

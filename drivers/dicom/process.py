@@ -96,7 +96,7 @@ class DicomProcess:
         near.setblocking(False)
         for one in (near, far):
             one.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 4 * MESSAGE_BYTES_MAX)
-        command = [sys.executable, "-m", "drivers.dicom.child", str(far.fileno())]
+        command = [sys.executable, "-P", "-m", "drivers.dicom.child", str(far.fileno())]
         try:
             self._process = await asyncio.create_subprocess_exec(
                 *command, pass_fds=(far.fileno(),), stdin=asyncio.subprocess.DEVNULL, start_new_session=True

@@ -58,6 +58,7 @@ class ServerTls:
     async def _ask(self, what: str, data: bytes = b"") -> CertificateInfo:
         program = await asyncio.create_subprocess_exec(
             sys.executable,
+            "-P",
             "-m",
             "gateway.api.certificates",
             what,

@@ -86,7 +86,7 @@ def start(kind: BrokerKind, *, directory: Path, port: int) -> Broker:
     else:
         path = directory / "broker.toml"
         path.write_text(_rumqttd_toml(port))
-        command = [sys.executable, "-m", "gateway.demo.embedded_broker", str(path)]
+        command = [sys.executable, "-P", "-m", "gateway.demo.embedded_broker", str(path)]
     return Broker(kind, Child("broker", command, log=directory / "broker.log"), port=port)
 
 

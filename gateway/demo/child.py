@@ -20,7 +20,7 @@ _TAIL_BYTES: Final = 16384
 
 def _python_path() -> str:
     """Where this very `gateway` was found, so that a child finds the same one whatever its directory."""
-    root = str(Path(guard.__file__).parents[3])
+    root = str(Path(guard.__file__).parents[2])
     return os.pathsep.join(filter(None, (root, os.environ.get("PYTHONPATH"))))
 
 

@@ -156,7 +156,7 @@ class _Demo:
             self._launch(member)
 
     def _launch(self, member: Member) -> None:
-        command = [sys.executable, "-m", "gateway.cli.main", "run", str(member.config)]
+        command = [sys.executable, "-P", "-m", "gateway.cli.main", "run", str(member.config)]
         os.environ["STATE_DIRECTORY"] = str(member.state)  # as systemd would give it
         member.child = Child(member.name, command, log=self._folder / f"{member.name}.log")
 

@@ -36,7 +36,7 @@ STOP_TIMEOUT_S: Final = 8.0
 LOOK_S: Final = 0.25
 WRITE_AFTER_S: Final = 3.0  # of values arriving
 WRITE_EVERY_S: Final = 60.0
-CONSOLE: Final = (sys.executable, "-m", "gateway.cli.main", "console")
+CONSOLE: Final = (sys.executable, "-P", "-m", "gateway.cli.main", "console")
 FOLLOW_S: Final = 10.0  # left for the water to move; with less, a run's end does not judge it
 
 
@@ -85,7 +85,7 @@ def demo(
 
 def gateway_command(config: Path) -> list[str]:
     """How a user starts the gateway."""
-    return [sys.executable, "-m", "gateway.cli.main", "run", str(config)]
+    return [sys.executable, "-P", "-m", "gateway.cli.main", "run", str(config)]
 
 
 class _Demo:
@@ -116,7 +116,7 @@ class _Demo:
         if place.remark:
             self._say(place.remark)
         plant = self._child(
-            "plant", [sys.executable, "-m", "gateway.demo.server", "--port", str(ports.plant)]
+            "plant", [sys.executable, "-P", "-m", "gateway.demo.server", "--port", str(ports.plant)]
         )
         broker = brokers.start(kind or brokers.choose(), directory=self._directory, port=ports.mqtt)
         self._children.append(broker.child)

@@ -214,7 +214,7 @@ class DiscoveryResource:
 
 async def _ask_for_discovery() -> Discovery:
     process = await asyncio.create_subprocess_exec(
-        "nice", "-n", "15", sys.executable, "-m", "gateway.management.discovery_options",
+        "nice", "-n", "15", sys.executable, "-P", "-m", "gateway.management.discovery_options",
         stdin=asyncio.subprocess.DEVNULL,
         stdout=asyncio.subprocess.PIPE,
     )  # fmt: skip

@@ -34,6 +34,7 @@ async def try_out_apart(path: Path, instead: Mapping[Path, bytes | None], *, sta
     asked = _Asked(str(path), str(state), {str(one): data for one, data in instead.items()})
     process = await asyncio.create_subprocess_exec(
         sys.executable,
+        "-P",
         "-m",
         "gateway.plan.trial_apart",
         stdin=asyncio.subprocess.PIPE,

@@ -62,7 +62,7 @@ def _missing(message: bytes) -> list[str] | None:
     text = message.decode(named_codec(header.character_set, header.delimiters) or "latin-1", "replace")
     try:
         done = subprocess.run(  # noqa: S603 - our own words; the message is its input
-            [sys.executable, "-c", _CHILD],
+            [sys.executable, "-P", "-c", _CHILD],
             input=text.encode(),
             capture_output=True,
             timeout=WAIT_S,
