@@ -9,6 +9,7 @@ import fcntl
 import grp
 import os
 import pwd
+import stat
 import struct
 import termios
 import threading
@@ -215,8 +216,25 @@ def _forbidden(path: str) -> str:
         me = _name(pwd.getpwuid, os.geteuid())
     except OSError:
         return f"the user may not open {path}"
+    mode = stat.S_IMODE(status.st_mode)
+    groups = {os.getegid(), *os.getgroups()}
+    denied = f"user {me} may not open {path}"
+    if status.st_uid == os.geteuid():
+        needed = stat.S_IRUSR | stat.S_IWUSR
+    elif status.st_gid or 0 in groups:
+        needed = stat.S_IRGRP | stat.S_IWGRP
+    else:
+        needed = stat.S_IROTH | stat.S_IWOTH  # nobody should join the group root for a port
+    if mode & needed != needed:
+        owner = _name(pwd.getpwuid, status.st_uid)
+        return (
+            f"{denied}: it has mode {mode:o} and belongs to {owner}:{group}, expected mode 660 and a group"
+            ' such as dialout; set both with a udev rule: MODE="0660", GROUP="dialout"'
+        )
+    if status.st_uid == os.geteuid() or status.st_gid in {0, *groups}:
+        return f"{denied}, although its mode {mode:o} allows it: a service needs DeviceAllow= in its unit"
     return (
-        f"user {me} may not open {path}: it belongs to group {group}; join it with "
+        f"{denied}: it belongs to group {group}; join it with "
         f"'usermod -a -G {group} {me}', or SupplementaryGroups={group} in the unit"
     )
 

@@ -319,10 +319,28 @@ def test_what_is_no_port_is_said(tmp_path: Path) -> None:
         assert opening(path) == f"{path} is not a serial port"
 
 
-def test_a_port_that_belongs_to_a_group_says_how_to_join_it(tmp_path: Path) -> None:
-    said = explain(PermissionError(errno.EACCES, "Permission denied"), str(tmp_path), LINE)
-    assert " may not open " in said
-    assert "usermod -a -G " in said
+@pytest.mark.parametrize(
+    ("mode", "group", "words"),
+    [
+        (0o660, 20, "usermod -a -G "),
+        (0o600, 0, "it has mode 600 and belongs to root:root"),
+        (0o600, 20, "it has mode 600"),
+        (0o640, 20, "it has mode 640"),
+        (0o660, 0, "it has mode 660 and belongs to root:root"),
+        (0o660, 1000, "DeviceAllow="),
+        (0o666, 0, "DeviceAllow="),
+    ],
+)
+def test_a_forbidden_port_gets_advice_that_helps(monkeypatch, mode: int, group: int, words: str) -> None:
+    with monkeypatch.context() as patch:  # only root could make such ports, and root may open them
+        patch.setattr(Path, "stat", lambda _: os.stat_result((mode, 0, 0, 1, 0, group, 0, 0, 0, 0)))
+        patch.setattr(os, "geteuid", lambda: 1000)
+        patch.setattr(os, "getegid", lambda: 1000)
+        patch.setattr(os, "getgroups", list)
+        said = explain(PermissionError(errno.EACCES, "Permission denied"), "/dev/ttyUSB0", LINE)
+    assert " may not open /dev/ttyUSB0" in said
+    assert words in said
+    assert ("usermod" in said) == ("usermod" in words)
 
 
 @pytest.mark.parametrize(
