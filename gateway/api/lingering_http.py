@@ -56,7 +56,7 @@ class LingeringHttp(H11Protocol):
             self.transport.close()
         elif self._discarded_bytes is None:
             self._discarded_bytes = 0
-            self.cycle.body.clear()
+            self.cycle.body = self.cycle.body[:0]  # bytes in older versions of uvicorn, else a bytearray
             self.flow.resume_reading()
             self._restart_timeout()
             if self.transport.can_write_eof():  # not with TLS
