@@ -20,6 +20,7 @@ class DicomPlugin(DriverPlugin):
     """See `gateway.core.plugin`."""
 
     contract = 1
+    secret_files = (("dicom/pseudonyms.key*", "is a secret key"),)
     document_types = ("dicom",)
 
     def document(self, kind: str) -> DocumentKind:  # noqa: ARG002 - there is one

@@ -20,6 +20,7 @@ class OpcUaPlugin(DriverPlugin):
     """See `gateway.core.plugin`."""
 
     contract = 1
+    secret_files = (("opcua/*/key.pem", "holds a private key"),)
 
     def models(self) -> DriverModels:
         from drivers.opcua.models import MODELS

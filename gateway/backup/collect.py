@@ -23,26 +23,37 @@ import msgspec
 
 from gateway.backup.archive import BackupError
 from gateway.backup.summed import CHUNK_BYTES
+from gateway.backup.without_secrets import (
+    KEY_SUFFIXES,
+    has_private_key,
+    is_yaml_name,
+    shadows_without_secrets,
+    undeclared_secret,
+)
 from gateway.config.credentials import FOLDER as CREDENTIALS
 from gateway.config.inventory import Inventory
+from gateway.config.kinds import Kinds
+from gateway.config.left_out_secrets import leave_out as leave_out_inline
+from gateway.config.maps import FLEET_DIRECTORY, OWN_DIRECTORY
+from gateway.core.errors import StorageError
+from gateway.disk.secret_files import secret_file, with_drivers
 from gateway.disk.state_directory import (
     DOCUMENTS,
+    JOBS,
     JOURNAL,
     PATIENTS,
-    TOKENS,
     VERSION_CONTROL,
     is_backed_up,
     is_ours,
     journal_home,
 )
-from gateway.users.store import FILE as USERS
+from gateway.sync.storage import FILE as SHADOWS
 
-PRIVATE_KEY: Final = b"PRIVATE KEY-----"  # RFC 7468 §10, §11 and the older kinds
-KEY_SUFFIXES: Final = (".key", ".p12", ".pfx")  # of files that are a secret, whatever they hold
 DATABASE: Final = b"SQLite format 3\0"
 BESIDE_DATABASES: Final = ("-wal", "-shm")  # what they say is in the copy
 ATTEMPTS_MAX: Final = 100  # to open all files of a directory before one of them is gone
-PRIVATE_KEY_LOOK_BYTES: Final = 1 << 18
+_STORE: Final = ("state/cluster", "state/cluster-files")
+_MAPS: Final = (f"config/{OWN_DIRECTORY}", f"config/{FLEET_DIRECTORY}")
 
 
 class OpenFile(msgspec.Struct, frozen=True, kw_only=True):
@@ -73,6 +84,7 @@ class Collected:
         self.directories: dict[str, int] = {}
         self.outside: dict[str, str] = {}  # member → path
         self.secrets: dict[str, str] = {}  # left out: path → where it is named
+        self.inline: dict[str, tuple[str, ...]] = {}  # member → keys whose secrets became placeholders
         self.personal: tuple[str, ...] = ()  # left out: directories and files with patients' data
 
     def close(self) -> None:
@@ -100,7 +112,6 @@ def collect_config(
 
     `leave_out(path)`: what lies in it and is none of it, such as the state. Raises `BackupError`, `OSError`.
     """
-    secrets = {_identity(file.path): file.key for file in inventory.named if file.is_secret}
     wanted: dict[str, Path] = {}
     if config.is_dir():
         for path in _below(config, leave_out, into, "config"):
@@ -116,14 +127,37 @@ def collect_config(
             wanted[f"config/{absolute.relative_to(directory.absolute())}"] = path
         else:
             wanted[f"outside/{str(absolute).lstrip('/')}"] = path
+    _open_config(into, wanted, inventory, with_secrets=with_secrets)
+
+
+def _open_config(
+    into: Collected, wanted: dict[str, Path], inventory: Inventory, *, with_secrets: bool
+) -> None:
+    """Open the files of `wanted`, which are paths by member name, or note them as secrets."""
+    secrets = {_identity(file.path): file.key for file in inventory.named if file.is_secret}
+    for name, path in wanted.items():  # also the targets of links in that folder
+        if name.startswith(f"config/{CREDENTIALS}/"):
+            secrets.setdefault(_identity(path), "is a credential")
+    maps = set(map(_identity, inventory.maps))
+    own = set(map(_identity, inventory.files)) - maps
     for name, path in wanted.items():
-        key = secrets.get(_identity(path)) or _secret_in(path)
-        if key and not with_secrets:
-            into.secrets[name.removeprefix("config/") if name.startswith("config/") else str(path)] = key
+        reason = "" if with_secrets else secrets.get(_identity(path), "")
+        if not reason:  # a declared secret is not opened: it may be readable only by root
+            file = _open(name, path, has_owner=True)
+            into.files.append(file)
+            if reason := "" if with_secrets else undeclared_secret(name, file.descriptor):
+                os.close(into.files.pop().descriptor)
+        if reason:
+            into.secrets[name.removeprefix("config/") if name.startswith("config/") else str(path)] = reason
             continue
         if name.startswith("outside/"):
             into.outside[name] = str(path)
-        into.files.append(_open(name, path, has_owner=True))
+        is_map = _identity(path) in maps or _is_in(name, _MAPS)
+        if not with_secrets and (_identity(path) in own or (is_yaml_name(name) and not is_map)):
+            data, keys = leave_out_inline(b"".join(file.chunks()), inventory.kinds)
+            into.files[-1] = _with_content(file, data)  # what was searched, even if the file changes now
+            if keys:
+                into.inline[name] = keys
 
 
 def collect_state(
@@ -143,6 +177,8 @@ def collect_state(
     if state.is_dir():
         for path in sorted(state.iterdir()):
             entry = path.name
+            if entry == JOBS:  # earlier backups; the gateway empties it at each start
+                continue
             if is_backed_up(entry) and _identity(path) != _identity(journal) and not leave_out(path):
                 if path.is_dir():
                     _collect_tree(into, path, f"state/{entry}")
@@ -152,26 +188,55 @@ def collect_state(
         where = str(state) if journal.parent == state else f"{state} and {journal}"
         raise BackupError(f"no state in {where}: say where it is with --state")
     if not with_secrets:
-        _leave_out_secrets(into, journal_files)
+        _leave_out_secrets(into, journal_files, inventory.kinds)
 
 
-def _leave_out_secrets(into: Collected, begin: int) -> None:
-    """Keys and passwords that servers keep in the state. The files before `begin` are the journal's."""
-    for file in into.files[begin:]:
-        if file.name == f"state/{USERS}":
-            into.secrets[file.name] = "passwords of users"
-        elif file.name.startswith(f"state/{CREDENTIALS}/"):
-            into.secrets[file.name] = "was set over the console"
-        elif file.name == f"state/{TOKENS}":
-            into.secrets[file.name] = "tokens of programs"
-        elif PRIVATE_KEY in os.pread(file.descriptor, PRIVATE_KEY_LOOK_BYTES, 0):
-            into.secrets[file.name] = "holds a private key"
-        elif file.name.endswith(KEY_SUFFIXES):
-            into.secrets[file.name] = "is a secret key"
+def _leave_out_secrets(into: Collected, begin: int, kinds: Kinds) -> None:
+    """Close the secret files of the state. The files before `begin` are the journal's."""
+    declared = with_drivers(kinds.secret_files())
+    files, kept = into.files[begin:], []
+    # A cluster's log and snapshots are valid only together, and a key can be anywhere in them.
+    store = [file for file in files if _is_in(file.name, _STORE)]
+    is_store_secret = any(has_private_key(file.descriptor, file.size) for file in store)
+    if is_store_secret:
+        into.secrets[f"{_STORE[0]}/"] = "the cluster's store holds a private key"
+    for file in files:
+        entry = secret_file(file.name.removeprefix("state/"), declared)
+        if _is_in(file.name, _STORE):
+            is_secret = is_store_secret
+        elif entry is not None:
+            is_secret = True
+            if entry.is_needed:
+                into.secrets[file.name] = entry.reason
+        elif is_secret := bool(reason := undeclared_secret(file.name, file.descriptor)):
+            into.secrets[file.name] = reason
+        if is_secret:
+            os.close(file.descriptor)
         else:
-            continue
-        os.close(file.descriptor)
-        into.files.remove(file)
+            kept.append(file)
+    into.files[begin:] = kept
+    for name in list(into.directories) if is_store_secret else ():
+        if _is_in(name, _STORE):
+            del into.directories[name]
+    for index, file in enumerate(into.files):
+        if file.name == f"state/{SHADOWS}":
+            try:
+                data = shadows_without_secrets(b"".join(file.chunks()), kinds)
+            except StorageError:
+                into.secrets[file.name] = "is damaged, so it cannot be searched for secrets"
+                os.close(into.files.pop(index).descriptor)
+            else:
+                into.files[index] = _with_content(file, data)
+            break
+
+
+def _with_content(file: OpenFile, data: bytes) -> OpenFile:
+    """Return `file` with other content, which is in memory. Closes its descriptor."""
+    with open(os.memfd_create("backup"), "wb") as memory:
+        memory.write(data)
+        descriptor = os.dup(memory.fileno())
+    os.close(file.descriptor)
+    return msgspec.structs.replace(file, descriptor=descriptor, size=len(data))
 
 
 def leave_out_personal(into: Collected, drivers: Iterable[str]) -> None:
@@ -306,14 +371,6 @@ def _below(directory: Path, leave_out: Callable[[Path], bool], into: Collected, 
                 ways.append((path, f"{member}/{entry}"))
             elif path.is_file():
                 yield path
-
-
-def _secret_in(path: Path) -> str:
-    """What makes a file a secret that nobody names; empty where nothing does."""
-    with path.open("rb") as file:
-        if PRIVATE_KEY in file.read(PRIVATE_KEY_LOOK_BYTES):
-            return "holds a private key"
-    return "is a secret key" if path.suffix.lower() in KEY_SUFFIXES else ""
 
 
 def _identity(path: Path) -> Path:

@@ -18,10 +18,13 @@ from typing import Final
 
 from gateway.cli.backup import configuration
 from gateway.config.files import main_file
-from gateway.config.hidden_secrets import hide_secrets
-from gateway.config.inventory import read_inventory
+from gateway.config.hidden_secrets import STARS
+from gateway.config.inline_secrets import find_secrets, replace_secrets
+from gateway.config.inventory import Inventory, read_inventory
+from gateway.config.known_secrets import hide_known, secret_values
 from gateway.config.whole_file import read_whole
 from gateway.core.errors import ConfigError, GatewayError
+from gateway.disk.state_directory import usual_state
 from gateway.plan.kinds import kinds
 from gateway.terminal.http_client import open_connection
 from gateway.terminal.text import echo
@@ -53,15 +56,21 @@ def write_support(file: Path, *, config: Path | None, url: str) -> None:
     where = configuration(config)
     missing: list[str] = []
     names: list[str] = []
+    inventory: Inventory | ConfigError
+    try:
+        inventory = read_inventory(where, kinds())
+    except ConfigError as error:
+        inventory = error
+    values = secret_values(inventory, usual_state(where)) if isinstance(inventory, Inventory) else []
     try:
         with zipfile.ZipFile(file, "x", zipfile.ZIP_DEFLATED) as archive:
             Path(file).chmod(0o600)
-            for part in (_versions, lambda: _answers(url), lambda: _configuration(where), _system):
+            for part in (_versions, lambda: _answers(url), lambda: _configuration(where, inventory), _system):
                 for name, said in part():
                     if isinstance(said, Exception):
                         missing.append(f"{name}: {said}")
                     else:
-                        archive.writestr(name, without_secrets(said))
+                        archive.writestr(name, hide_known(said, values))
                         names.append(name)
             lines = [*sorted(names), *(["", "not there:", *missing] if missing else [])]
             archive.writestr("README.txt", _README + "\n".join(lines) + "\n")
@@ -72,12 +81,6 @@ def write_support(file: Path, *, config: Path | None, url: str) -> None:
     echo(f"wrote {file}: {len(names) + 1} files, without passwords and keys")
     for line in missing:
         echo(f"not in it: {line}", err=True)
-
-
-def without_secrets(data: bytes) -> bytes:
-    """As `hide_secrets`: they are three stars."""
-    text = data.decode("latin-1")  # every byte stays as it is
-    return hide_secrets(text, lambda _: "***").encode("latin-1")
 
 
 Part = Iterator[tuple[str, bytes | Exception]]
@@ -111,20 +114,26 @@ def _answers(url: str) -> Part:
             connection.close()
 
 
-def _configuration(where: Path) -> Part:
+def _configuration(where: Path, inventory: Inventory | ConfigError) -> Part:
     """The files that are read as YAML, and what `gateway check` says. Nothing that they only name."""
     files: tuple[Path, ...] = (main_file(where),)
-    try:
-        files = read_inventory(where, kinds()).files
-    except ConfigError as error:
-        yield "configuration", error
+    if isinstance(inventory, Inventory):
+        files = inventory.files
+    else:
+        yield "configuration", inventory
     home = main_file(where).parent.absolute()
     for path in files:
         whole = path.absolute()
         is_inside = whole.is_relative_to(home)
         name = whole.relative_to(home) if is_inside else Path("elsewhere", *whole.parts[1:])
-        yield f"configuration/{name}", _tried(partial(read_whole, path))
-    yield "check.txt", _output(sys.executable, "-m", "gateway.cli.main", "check", str(where))
+        yield f"configuration/{name}", _tried(partial(_without_secrets, path))
+    yield "check.txt", _output(sys.executable, "-P", "-m", "gateway.cli.main", "check", str(where))
+
+
+def _without_secrets(path: Path) -> bytes:
+    text = read_whole(path).decode(errors="surrogateescape")
+    hidden = replace_secrets(text, find_secrets(text, kinds()), lambda _: STARS)
+    return hidden.encode(errors="surrogateescape")
 
 
 def _system() -> Part:

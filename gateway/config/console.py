@@ -11,6 +11,7 @@ from pydantic import Field
 
 from gateway.config.installing import lacking
 from gateway.config.model import Model
+from gateway.config.secret_marks import NotSecret, SecretInUrl
 from gateway.config.values import Duration, FileRef, Host, HostPort, Text
 from gateway.core.errors import Problem
 
@@ -23,7 +24,7 @@ class ConsoleProxy(Model):
         description="Addresses of the proxy, such as 10.0.0.5 or 10.0.0.0/28. The header is ignored from "
         "other addresses.",
     )
-    user_header: Text = Field(
+    user_header: Annotated[Text, NotSecret("the name of a header")] = Field(
         "X-Forwarded-User",
         description="Header with the name of a user that the gateway has.",
     )
@@ -39,7 +40,7 @@ class ConsoleProxy(Model):
 class ConsoleOpenId(Model):
     """Where people log in instead: a provider of OpenID Connect."""
 
-    issuer: Text = Field(
+    issuer: Annotated[Text, SecretInUrl()] = Field(
         description="The provider's issuer URL, exactly as in its tokens: "
         "`https://login.plant.example/realms/ot`."
     )
@@ -47,7 +48,7 @@ class ConsoleOpenId(Model):
     secret_file: Annotated[str, FileRef(secret=True)] | None = Field(
         None, description="File with the secret of this client, or credential:NAME. Default: it has none."
     )
-    url: Text = Field(
+    url: Annotated[Text, SecretInUrl()] = Field(
         description="Address of the console as browsers see it. The provider must allow `URL/openid-return`."
     )
     groups: dict[str, Literal["viewer", "operator", "engineer", "administrator"]] = Field(

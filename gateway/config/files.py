@@ -8,6 +8,7 @@ from typing import Final
 from gateway.config.faults import Collector, unknown_key_expected
 from gateway.config.reader import read
 from gateway.config.scalars import clip, shown
+from gateway.config.secret_marks import LEFT_OUT
 from gateway.config.sources import Sources
 from gateway.config.tree import FilePosition, Mapping, Node, Scalar, Sequence, is_null
 from gateway.core.errors import ConfigError
@@ -85,6 +86,8 @@ class _Files:
             place = FilePosition(str(path), 1, 1) if node is None else node.place
             self._faults.unreadable((place, found, f"sections: {', '.join(SECTIONS)}"))
             return
+        if LEFT_OUT.encode() in data:
+            _warn_of_left_out(node, self._faults)
         if known is None:
             refuse_variables(node, self._faults)
             if not faults:
@@ -193,6 +196,14 @@ def refuse_variables(node: Node, faults: Collector) -> None:
             )
         )
         faults.silence(node.place)
+
+
+def _warn_of_left_out(node: Node, faults: Collector) -> None:
+    if not isinstance(node, Scalar):
+        for child in node.items.values() if isinstance(node, Mapping) else node.items:
+            _warn_of_left_out(child, faults)
+    elif isinstance(node.value, str) and LEFT_OUT in node.value:
+        faults.warn((node.place, f"{LEFT_OUT}, from a backup without secrets", "the secret: enter it again"))
 
 
 def _shape(node: Node) -> str:

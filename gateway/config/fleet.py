@@ -18,6 +18,7 @@ from gateway.config.models import GatewaySection
 from gateway.config.notify import MessageTopic
 from gateway.config.rules import Rules
 from gateway.config.scalars import choice, clip
+from gateway.config.secret_marks import Secret, SecretInUrl
 from gateway.config.slow_lines import DayHours
 from gateway.config.tree import Mapping, Node, Sequence
 from gateway.config.values import Duration, FileRef, Host, HostPort, Size, Text
@@ -35,7 +36,9 @@ _WEB_ADDRESS: Final = re.compile(
 class FleetProxy(Model):
     """The HTTP proxy through which this gateway reaches the repository."""
 
-    address: Annotated[HostPort, Host()] = Field(description="Host and port: `proxy.plant.example:3128`.")
+    address: Annotated[HostPort, Host(), SecretInUrl()] = Field(
+        description="Host and port: `proxy.plant.example:3128`."
+    )
     username: Text | None = Field(None, description="User name, if the proxy wants one.")
     password_file: Annotated[str, FileRef(secret=True)] | None = Field(
         None, description="File with the password, or credential:NAME."
@@ -72,7 +75,7 @@ class FleetShare(Model):
 class FleetWebhook(Model):
     """A web server that is told of news, and of roll-outs that stop or end."""
 
-    url: Text = Field(description="Address to which messages are posted as JSON.")
+    url: Annotated[Text, Secret()] = Field(description="Address to which messages are posted as JSON.")
     secret_file: Annotated[str, FileRef(secret=True)] | None = Field(
         None, description="File with the secret that signs them, or credential:NAME."
     )
@@ -146,6 +149,11 @@ class FleetSection(Model):
         "ask",
         description="Updates on a stick. ask: a person imports them; automatic: they are imported when it is "
         "plugged in.",
+    )
+    remote_support: bool = Field(
+        True,
+        description="Whether administrators of the fleet server can fetch this gateway's log and support "
+        "file.",
     )
     server: FleetServer | None = Field(None, description="This gateway keeps the fleet: see fleet.md.")
 

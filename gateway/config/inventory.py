@@ -7,20 +7,16 @@ from pathlib import Path
 
 import msgspec
 
-from gateway.config.cache import CacheSection
-from gateway.config.cluster import ClusterSection
-from gateway.config.console import ConsoleOpenId
 from gateway.config.document_maps import DocumentMaps, names_in_routes
 from gateway.config.faults import Collector
 from gateway.config.files import main_file, read_files
-from gateway.config.fleet import FleetProxy
 from gateway.config.kinds import Kinds
-from gateway.config.links import file_reference
 from gateway.config.maps import Maps
-from gateway.config.model import Model
-from gateway.config.models import HttpCaller
-from gateway.config.notify import MailServer, Recipient
+from gateway.config.secret_fields import marked_keys, root_shape
+from gateway.config.secrets_in_errors import hide_in_errors
 from gateway.config.tree import Mapping, Node, Scalar, Sequence, walk
+from gateway.config.values import FileRef
+from gateway.config.whole_file import read_regular
 from gateway.core.errors import ConfigError, PathPart
 
 
@@ -39,6 +35,8 @@ class Inventory(msgspec.Struct, frozen=True, kw_only=True):
     journal_directory: str | None  # `journal: directory`, as written
     files: tuple[Path, ...]  # the main file, everything it includes, and the site's own maps that it uses
     named: tuple[NamedFile, ...]
+    maps: tuple[Path, ...]  # those of `files` that are maps
+    kinds: Kinds  # with which it was read
 
 
 def read_inventory(path: Path, kinds: Kinds) -> Inventory:
@@ -50,36 +48,28 @@ def read_inventory(path: Path, kinds: Kinds) -> Inventory:
     taken: list[Path] = []
     file = main_file(path)
     root = read_files(file, faults, taken)
+    own = len(taken)
     if faults.is_readable:
         taken += Maps.of_site(file, kinds.maps).use(root, faults)
         taken += DocumentMaps(file.parent, kinds.maps).own_of(dict.fromkeys(names_in_routes(root)))
     if not faults.is_readable:
-        raise ConfigError("\n".join(faults.errors()))
+        raise ConfigError("\n".join(hide_in_errors(faults.errors(), read_regular, kinds)))
     return Inventory(
         gateway=_text(root, ("gateway", "name")) or "",
         journal_directory=_text(root, ("journal", "directory")),
         files=tuple(taken),
         named=tuple(_named(root, (), _file_keys(kinds))),
+        maps=tuple(taken[own:]),
+        kinds=kinds,
     )
 
 
 def _file_keys(kinds: Kinds) -> dict[str, bool]:
     """Every key of any model that names a file → whether that is a secret."""
-    models: list[type[Model]] = [
-        *(ClusterSection, CacheSection, HttpCaller, MailServer, Recipient, ConsoleOpenId, FleetProxy),
-        *kinds.uplinks.values(),
-    ]
-    for one in kinds.drivers.values():
-        models += [one.link, one.device, one.tag, *(() if one.server is None else (one.server.link,))]
-    for documents in kinds.documents.values():
-        models += [model for model in (documents.source, documents.destination) if model is not None]
     keys: dict[str, bool] = {}
-    for model in models:
-        for name, field in model.model_fields.items():
-            reference = file_reference(field)
-            if reference is not None:
-                key = field.alias or name
-                keys[key] = keys.get(key, False) or reference.secret
+    for path, mark in marked_keys(root_shape(kinds, [*kinds.drivers, *kinds.documents])):
+        if isinstance(mark, FileRef):
+            keys[path[-1]] = keys.get(path[-1], False) or mark.secret
     return keys
 
 

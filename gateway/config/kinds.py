@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -51,6 +51,8 @@ class Kinds(msgspec.Struct, frozen=True, kw_only=True):
     `document_types`: readers by type of document. `maps`: folders of the device maps that come with the
     gateway. `state`: the state directory of the gateway with a configuration, for tags that were found at
     devices. `tried`: files of such tags that are not written yet, by device. `instead`: as for `Sources`.
+    `installed()`: the names of all drivers, without loading them. `shipped`: the gateway's own.
+    `secret_files()`: `DriverPlugin.secret_files` of all drivers.
     """
 
     drivers: Mapping[str, DriverModels]
@@ -64,3 +66,6 @@ class Kinds(msgspec.Struct, frozen=True, kw_only=True):
     state: Callable[[Path], Path] | None = None
     tried: Mapping[str, bytes] = {}
     instead: Mapping[Path, bytes | None] = {}
+    installed: Callable[[], Iterable[str]] = tuple
+    shipped: Collection[str] = ()
+    secret_files: Callable[[], Mapping[str, str]] = dict

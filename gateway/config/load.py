@@ -107,12 +107,20 @@ def check(path: Path, kinds: Kinds, *, before: Site | None = None) -> Report:
     if faults.is_readable:
         maps.use(root, faults)
     if not faults.is_readable:
-        return Report(tuple(faults.errors()), tuple(faults.warnings()))
+        return Report(_errors(faults, sources, kinds), tuple(faults.warnings()))
     found = FoundTags(None if kinds.state is None else kinds.state(file.parent), kinds.tried, sources)
     found.add_to(root, faults)
     site = _assemble(file, root, kinds, maps, found, faults, sources, before)
-    errors = tuple(faults.errors())
+    errors = _errors(faults, sources, kinds)
     return Report(errors, tuple(faults.warnings()), None if errors else site, tuple(faults.left_out))
+
+
+def _errors(faults: Collector, sources: Sources, kinds: Kinds) -> tuple[str, ...]:
+    if not faults:
+        return ()
+    from gateway.config.secrets_in_errors import hide_in_errors  # it imports every section's model
+
+    return hide_in_errors(faults.errors(), sources.read, kinds)
 
 
 def _assemble(

@@ -15,6 +15,7 @@ from gateway.config.faults import Collector
 from gateway.config.links import with_files
 from gateway.config.model import Model, Name
 from gateway.config.publish import Patterns
+from gateway.config.secret_marks import Secret, SecretEntries
 from gateway.config.slow_lines import DayHours
 from gateway.config.tree import Mapping as MappingNode
 from gateway.config.tree import Node
@@ -24,6 +25,10 @@ from gateway.core.errors import Problem
 
 _ADDRESS: Final = re.compile(r"[^@\s<>,;:\"]+@[^@\s<>,;:\"]+")
 _DAYS: Final = ("monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday")
+_SECRET_HEADERS: Final = Secret(
+    public_keys=frozenset({"accept", "content-type", "user-agent"}),
+    public_values=r"([A-Za-z]{1,12} )?\{\w+\}",  # such as `Bearer {token}`
+)
 
 
 class MailServer(Model):
@@ -67,7 +72,7 @@ class Recipient(Model):
     """Who is told, of what, and when."""
 
     mail: list[Text] = Field([], max_length=50, description="Mail addresses.")
-    webhook: Text | None = Field(
+    webhook: Annotated[Text, Secret()] | None = Field(
         None, description="Address to which messages are posted as JSON: `https://pager.example/gw1`."
     )
     secret_file: Annotated[str, FileRef(secret=True)] | None = Field(
@@ -78,12 +83,12 @@ class Recipient(Model):
         description="File with a token for the webhook. It is sent as `Authorization: Bearer`, or in the "
         "headers that contain {token}.",
     )
-    headers: dict[str, Text] = Field(
+    headers: Annotated[dict[str, Text], _SECRET_HEADERS] = Field(
         default_factory=dict,
         max_length=32,
         description="HTTP headers for the webhook. Values can contain placeholders.",
     )
-    body: Any = Field(
+    body: Annotated[Any, SecretEntries()] = Field(
         None,
         description="Template for the webhook's body: a mapping or list is sent as JSON, a string as plain "
         "text. Default: the standard JSON message.",

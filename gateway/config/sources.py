@@ -35,6 +35,11 @@ class Sources:
         self._files: dict[Path, bytes | None] = {}  # → digest; None for one that could not be read
         self._patterns: dict[tuple[Path, str], list[Path] | None] = {}
 
+    @property
+    def digests(self) -> MappingOf[Path, bytes | None]:
+        """The SHA-256 of each file that was read, the main file first; None if reading failed."""
+        return self._files
+
     def read(self, path: Path, *, may_be_pipe: bool = False) -> bytes:
         """As `read_regular`; with `may_be_pipe`, as `read_whole`."""
         self._files[path] = None

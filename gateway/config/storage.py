@@ -10,6 +10,7 @@ from pydantic import AfterValidator, Field
 from gateway.config.cluster import MEMBERS_MAX
 from gateway.config.installing import lacking
 from gateway.config.model import Model
+from gateway.config.secret_marks import NotSecret, SecretInUrl
 from gateway.config.values import FileRef, Host, HostPort, Text, url
 from gateway.core.errors import Problem
 
@@ -62,7 +63,7 @@ class NatsSection(Model):
     addresses: list[Annotated[HostPort, Host(default_port=4222)]] = Field(
         min_length=1, max_length=5, description="All its servers: 1, 3 or 5. Each keeps everything."
     )
-    monitoring: list[Annotated[str, AfterValidator(_http_url)]] = Field(
+    monitoring: list[Annotated[str, AfterValidator(_http_url), SecretInUrl()]] = Field(
         min_length=1,
         max_length=5,
         description="The monitoring address of each server: `http://10.0.0.21:8222`.",
@@ -95,7 +96,7 @@ class NatsSection(Model):
 class S3Section(Model):
     """An S3 store of the site, such as Garage or SeaweedFS."""
 
-    url: Annotated[str, AfterValidator(_http_url)] = Field(
+    url: Annotated[str, AfterValidator(_http_url), SecretInUrl()] = Field(
         description="Address of the store: `https://s3.plant.example:3900`."
     )
     bucket: Annotated[str, Field(pattern=r"^[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]$")] = Field(
@@ -104,7 +105,9 @@ class S3Section(Model):
     region: Annotated[str, Field(pattern=r"^[A-Za-z0-9-]{1,64}$")] = Field(
         "us-east-1", description="The region that is set in the store; `garage` for Garage."
     )
-    access_key: Text = Field(description="Name of the key with which the bucket is read and written.")
+    access_key: Annotated[Text, NotSecret("the name of the key in `secret_file`")] = Field(
+        description="Name of the key with which the bucket is read and written."
+    )
     secret_file: Annotated[str, FileRef(secret=True)] = Field(
         description="File with the secret of this key, or credential:NAME."
     )

@@ -16,6 +16,7 @@ from pydantic_core import CoreSchema, PydanticCustomError, core_schema
 
 from gateway.config.credentials import credential_name
 from gateway.config.scalars import clip, shown
+from gateway.config.secret_marks import KEYWORD
 
 NANOSECONDS: Final = {
     "us": 1_000,
@@ -281,7 +282,7 @@ class FileRef(msgspec.Struct, frozen=True):
     def __get_pydantic_json_schema__(
         self, schema: CoreSchema, handler: GetJsonSchemaHandler
     ) -> dict[str, Any]:
-        return {"type": "string", "minLength": 1}
+        return {"type": "string", "minLength": 1, **({KEYWORD: "file"} if self.secret else {})}
 
 
 NAME: Final = r"^[^\W_][\w.\-]*$"

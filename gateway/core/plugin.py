@@ -130,6 +130,9 @@ class DriverPlugin:
 
     contract: int = 0  # the `CONTRACT` for which it was written
     document_types: tuple[str, ...] = ()  # types of documents that `document` supports: `type:` of sources
+    # Files with secrets that it keeps in the state directory: a pattern such as "name/*/key.pem", and what
+    # they hold. Backups leave them out by default.
+    secret_files: tuple[tuple[str, str], ...] = ()
 
     def models(self) -> DriverModels | None:
         """The keys of links, devices and tags."""

@@ -3,17 +3,16 @@
 from __future__ import annotations
 
 import hashlib
-import hmac
 import re
 from collections.abc import Iterable, Mapping
 from difflib import SequenceMatcher
 from typing import Final
 
-from gateway.config.hidden_secrets import hide_secrets
+from gateway.core.errors import ConfigError
 from gateway.management.request import Refused
+from gateway.plan.kinds import kinds
 
 _MARK: Final = b"\xef\xbb\xbf"
-_HIDDEN: Final = re.compile(r"\(hidden-([0-9a-f]{12})\)")
 _LINES_COMPARED_MAX: Final = 2_000  # where a file has both kinds of line ends: more take too long
 
 
@@ -85,40 +84,21 @@ def _with_line_ends(text: str, before: str) -> str:
 
 
 class Secrets:
-    """What stands in the place of a secret leads back to it, for whoever saves the text again."""
+    """Hides the secrets of a file in the editor, and puts them back when the text is saved."""
 
     def __init__(self, key: bytes) -> None:
         """`key`: known to this gateway alone."""
-        self._key: Final = key
+        from gateway.config.secret_placeholders import SecretPlaceholders  # it imports every section's model
+
+        self._placeholders: Final = SecretPlaceholders(key, kinds())
 
     def hide(self, text: str) -> str:
-        """For people."""
-        return hide_secrets(text, self._hidden)
+        """Return the text with placeholders for its secrets."""
+        return self._placeholders.hide(text)
 
     def restore(self, name: str, text: str, known: Iterable[bytes]) -> str:
-        """The text with its secrets, which are in one of the files `known`. Raises `Refused`."""
-        if _HIDDEN.search(text) is None:
-            return text
-        secrets: dict[str, str] = {}
-
-        def note(secret: str) -> str:
-            secrets[self._hidden(secret)] = secret
-            return secret
-
-        for data in known:
-            hide_secrets(text_of(data), note)
-
-        def restored(found: re.Match[str]) -> str:
-            if found[0] not in secrets:
-                line = text.count("\n", 0, found.start()) + 1
-                raise Refused(
-                    422, f"{name}:{line}: found {found[0]}, whose secret is not known any more: type it again"
-                )
-            return secrets[found[0]]
-
-        return _HIDDEN.sub(restored, text)
-
-    def _hidden(self, secret: str) -> str:
-        if _HIDDEN.fullmatch(secret):
-            return secret
-        return f"(hidden-{hmac.new(self._key, secret.encode(errors='replace'), 'sha256').hexdigest()[:12]})"
+        """Return the text with its secrets, which are in one of the files `known`. Raises `Refused`."""
+        try:
+            return self._placeholders.restore(name, text, map(text_of, known))
+        except ConfigError as error:
+            raise Refused(422, str(error)) from error

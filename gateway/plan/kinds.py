@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from drivers.kinds import DEFAULT_DRIVER, SHIPPED_DRIVERS
 from gateway.config.kinds import DocumentModels, DriverModels, Kinds
@@ -19,6 +19,9 @@ from gateway.plan.plugins import (
     has_only_documents,
 )
 from gateway.plan.uplink_plugins import UnusableUplinks, UplinkModels
+
+if TYPE_CHECKING:
+    from gateway.disk.secret_files import SecretFile
 
 
 class _Drivers(Mapping[str, DriverModels]):
@@ -82,6 +85,18 @@ class _Documents(Mapping[str, DocumentModels]):
         return sum(1 for _ in self)
 
 
+def _secret_files() -> dict[str, str]:
+    usable = [kind for kind in driver_names() if not driver_fault(kind) or has_only_documents(kind)]
+    return dict(entry for kind in usable for entry in driver_plugin(kind).secret_files)
+
+
+def state_secrets() -> tuple[SecretFile, ...]:
+    """Return the secret files in the state directory, including those of the drivers."""
+    from gateway.disk.secret_files import with_drivers  # only for backups
+
+    return with_drivers(_secret_files())
+
+
 def kinds(
     *,
     state: Path | None = None,
@@ -104,4 +119,7 @@ def kinds(
         state=usual_state if state is None else lambda _: state,
         tried=tried or {},
         instead=instead or {},
+        installed=driver_names,
+        shipped=SHIPPED_DRIVERS,
+        secret_files=_secret_files,
     )

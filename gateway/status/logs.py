@@ -66,10 +66,12 @@ class JsonLines(logging.Formatter):
     def format(self, record: logging.LogRecord) -> str:
         """`<6>{"level":…,"logger":…,"message":…, fields…}`; journald adds the time."""
         out: dict[str, Any] = {"level": record.levelname.lower(), "logger": record.name}
-        out["message"] = record.getMessage()
-        out.update(fields_of(record))
+        out["message"] = _safe(record.getMessage())
+        out.update(
+            {key: _safe(text) if isinstance(text, str) else text for key, text in fields_of(record).items()}
+        )
         if record.exc_info:
-            out["exception"] = self.formatException(record.exc_info)
+            out["exception"] = _safe(self.formatException(record.exc_info))
         return f"<{PRIORITY.get(record.levelname, 6)}>{json.dumps(out, default=str, ensure_ascii=False)}"
 
 
@@ -94,7 +96,7 @@ class TerminalLines(logging.Formatter):
             line += f"  {facts}"
         if record.exc_info:
             line += "\n" + self.formatException(record.exc_info)
-        return line
+        return _safe(line)
 
 
 def words(record: logging.LogRecord) -> str:
@@ -102,7 +104,16 @@ def words(record: logging.LogRecord) -> str:
     text = "  ".join(part for part in (record.getMessage(), _facts(record)) if part)
     if record.exc_info:
         text += "\n" + logging.Formatter().formatException(record.exc_info)
-    return text
+    return _safe(text)
+
+
+def _safe(text: str) -> str:
+    """Return the text without logins and tokens in URLs, which exceptions of libraries may quote."""
+    if "://" not in text:
+        return text
+    from gateway.config.hidden_secrets import STARS, merge_spans, replace_spans, url_secrets
+
+    return replace_spans(text, merge_spans(url_secrets(text)), lambda _: STARS)
 
 
 def _facts(record: logging.LogRecord) -> str:

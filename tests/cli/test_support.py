@@ -9,7 +9,7 @@ import pytest
 from click.testing import CliRunner
 
 from gateway.cli.main import cli
-from gateway.cli.support import without_secrets
+from gateway.config.known_secrets import hide_known
 from tests.dead_port import dead_port
 from tests.patience import patience
 
@@ -59,4 +59,4 @@ def test_what_helps_is_in_it_and_no_secret(tmp_path: Path, monkeypatch: pytest.M
     ],
 )
 def test_secrets_are_stars(text: str, left: str) -> None:
-    assert without_secrets(text.encode()).decode() == left
+    assert hide_known(text.encode()).decode() == left

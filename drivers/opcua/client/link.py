@@ -19,6 +19,7 @@ from gateway.config.models import Device, Link
 from gateway.config.publish import Patterns
 from gateway.config.reconnect import Reconnect
 from gateway.config.scalars import shown
+from gateway.config.secret_marks import SecretInUrl
 from gateway.config.tag import Tag
 from gateway.config.values import Duration, FileRef, HostPort, Text, fault
 from gateway.core.errors import Problem
@@ -50,7 +51,9 @@ def _url(value: object) -> str:
     return f"opc.tcp://{host}:{port}{parts.path}"
 
 
-UrlField = Annotated[str, PlainValidator(_url), WithJsonSchema({"type": "string", "minLength": 1})]
+UrlField = Annotated[
+    str, PlainValidator(_url), WithJsonSchema({"type": "string", "minLength": 1}), SecretInUrl()
+]
 
 
 class OpcUaReconnect(Reconnect):

@@ -9,7 +9,7 @@ from typing import Final
 import msgspec
 
 from gateway.config.files import MAIN_FILE
-from gateway.config.hidden_secrets import hide_secrets
+from gateway.config.inline_secrets import find_suspects
 from gateway.config.scalars import did_you_mean
 from gateway.config.whole_file import read_whole
 from gateway.config.yaml_files import SUFFIXES
@@ -20,6 +20,7 @@ from gateway.fleet.repository.inputs import FAULTS_SHOWN, has_private_key, read_
 from gateway.fleet.repository.template import FileTemplate
 from gateway.fleet.repository.value_table import GATEWAY, Row, ValueTable, read_value_table
 from gateway.fleet.trust.configurations import CREDENTIALS, pack_configuration
+from gateway.plan.kinds import kinds
 
 OWN_FILES: Final = "gateways"  # gateways/NAME/… are only for that gateway
 EVERY_GATEWAY: Final = ""
@@ -52,6 +53,7 @@ class ConfigurationFolder:
     def __init__(self, folder: Path, values: Path | None, checker: ConfigurationChecker) -> None:
         self._folder = folder
         self._checker = checker
+        self._is_secret: dict[str, bool] = {}  # by text: most files are the same for all gateways
         if not (folder / MAIN_FILE).is_file():
             raise FleetError(f"{folder}: found no {MAIN_FILE} in it, expected the folder of a configuration")
         files = read_folder(folder)
@@ -88,7 +90,11 @@ class ConfigurationFolder:
         for row in self._named().values() or [Row("", {GATEWAY: GATEWAY})]:
             files = self._files_of(row)
             for path, data in files.items():
-                if path.startswith(f"{CREDENTIALS}/") or has_private_key(data) or _has_password(path, data):
+                if (
+                    path.startswith(f"{CREDENTIALS}/")
+                    or has_private_key(data)
+                    or self._has_inline(path, data)
+                ):
                     return f"{path} holds a secret"
             if named := self._checker.secret_files(files):
                 return f"{named[0]} holds a secret"
@@ -124,6 +130,13 @@ class ConfigurationFolder:
                 notes[f"{note}: write name: ${{{GATEWAY}}}"] = gateways
         return Built(packed, [*self._table.notes, *_with_gateways(notes, rows)][:FAULTS_SHOWN])
 
+    def _has_inline(self, path: str, data: bytes) -> bool:
+        """Return whether a YAML file has a secret written in it, such as the URL of a webhook."""
+        text = data.decode(errors="replace") if not SUFFIXES.isdisjoint(Path(path).suffixes) else ""
+        if text not in self._is_secret:
+            self._is_secret[text] = bool(find_suspects(text, kinds()))
+        return self._is_secret[text]
+
     def _named(self) -> dict[str, Row]:
         if self._table.rows:
             return self._table.rows
@@ -150,12 +163,6 @@ class ConfigurationFolder:
                 raise FleetError(
                     f"{self._folder / OWN_FILES / gateway}: found no row for it in the table, expected one"
                 )
-
-
-def _has_password(path: str, data: bytes) -> bool:
-    """Such as one in a URL."""
-    text = data.decode(errors="replace") if Path(path).suffix in SUFFIXES else ""
-    return hide_secrets(text, lambda _: "") != text
 
 
 def _rows_of_groups(members: Sequence[Member] | None, groups: Sequence[str]) -> dict[str, Row]:

@@ -14,6 +14,7 @@ from gateway.config.certificate_keys import pair_problems
 from gateway.config.model import Model, defaults
 from gateway.config.models import Uplink
 from gateway.config.scalars import shown
+from gateway.config.secret_marks import SecretInUrl
 from gateway.config.slow_lines import Budget, Traffic, traffic_problems
 from gateway.config.values import Duration, FileRef, HostPort, Size, Text, duration_text, fault, url
 from gateway.core.errors import Problem
@@ -88,7 +89,7 @@ class BrokerUplink(Uplink):
         description="Settings and limits of a cloud broker, used where you set none. Default: by the host "
         "of url; none: no preset. See cloud-brokers.md.",
     )
-    url: BrokerUrl = Field(
+    url: Annotated[BrokerUrl, SecretInUrl()] = Field(
         description="mqtt://HOST[:1883], or mqtts://HOST[:8883] for TLS, without user and password."
     )
     version: Annotated[

@@ -8,6 +8,7 @@ from typing import Annotated, Final, Literal
 
 from pydantic import Field
 
+from gateway.config.secret_marks import SecretInUrl
 from gateway.config.values import Duration, Text
 from gateway.core.errors import Problem
 from gateway.uplink.mqtt.config import BrokerUplink, BrokerUrl
@@ -34,7 +35,7 @@ class SparkplugUplink(BrokerUplink):
         le=65535,
         description="How many records are sent before the broker has confirmed the first.",
     )
-    more_brokers: tuple[BrokerUrl, ...] = Field(
+    more_brokers: tuple[Annotated[BrokerUrl, SecretInUrl()], ...] = Field(
         (),
         strict=False,
         max_length=8,

@@ -1,0 +1,99 @@
+"""Inline secrets in a backup without secrets: replacing them with a placeholder, and putting them back.
+
+The placeholder reveals nothing, not even a hash. It keeps the configuration valid, so that a replacement
+gateway can start before somebody has entered the secrets again.
+"""
+
+from __future__ import annotations
+
+import json
+from collections import Counter
+from collections.abc import Iterable
+from typing import Final
+
+from gateway.config.inline_secrets import InlineSecret, find_secrets, replace_secrets
+from gateway.config.kinds import Kinds
+from gateway.config.secret_marks import LEFT_OUT
+
+_Place = tuple[str, str, int]  # the key, the text around the secret, and a count of equal places
+_UNDECODED: Final = "surrogateescape"  # keeps bytes that are not UTF-8
+
+
+def leave_out(data: bytes, kinds: Kinds) -> tuple[bytes, tuple[str, ...]]:
+    """Return the YAML file with placeholders for its secrets, and the keys of these secrets."""
+    text = data.decode(errors=_UNDECODED)
+    secrets = find_secrets(text, kinds)
+    placeholders = map(_placeholder, secrets)
+    hidden = replace_secrets(text, secrets, lambda _: next(placeholders))
+    return hidden.encode(errors=_UNDECODED), _keys(text, secrets)
+
+
+def put_back(data: bytes, current: Iterable[bytes], kinds: Kinds) -> tuple[bytes, tuple[str, ...]]:
+    """Return the file with its placeholders replaced by secrets, and the keys that are still missing.
+
+    `current`: the files of the configuration that `data` replaces; the first that has a key counts. A part of
+    a value, such as the password in a URL, is put back only if the rest of the value is unchanged.
+    """
+    if LEFT_OUT.encode() not in data:
+        return data, ()
+    known: dict[_Place, str] = {}
+    for file in current:
+        text = file.decode(errors=_UNDECODED)
+        if LEFT_OUT not in text and leave_out(file, kinds)[0] == data:
+            return file, ()
+        for place, secret in _places(text, kinds).items():
+            if LEFT_OUT not in text[secret.start : secret.end]:
+                known.setdefault(place, _portable(text, secret))
+    text = data.decode(errors=_UNDECODED)
+    wanted = {
+        place: secret
+        for place, secret in _places(text, kinds).items()
+        if LEFT_OUT in text[secret.start : secret.end]
+    }
+    places = iter(wanted)
+    restored = replace_secrets(text, wanted.values(), lambda written: known.get(next(places), written))
+    missing = [secret for place, secret in wanted.items() if place not in known]
+    keys = _keys(text, missing)
+    if not keys and LEFT_OUT in restored:  # the file had a syntax error in the secret itself
+        keys = _keys(restored, [InlineSecret(restored.index(LEFT_OUT), 0)])
+    return restored.encode(errors=_UNDECODED), keys
+
+
+def _placeholder(secret: InlineSecret) -> str:
+    scheme, is_url, _ = (secret.value or "").partition("://")
+    return f"{scheme}://{LEFT_OUT}.invalid/" if is_url and scheme.isalnum() else LEFT_OUT  # RFC 2606
+
+
+def _keys(text: str, secrets: Iterable[InlineSecret]) -> tuple[str, ...]:
+    return tuple(dict.fromkeys(secret.key or f"line {_line(text, secret)}" for secret in secrets))
+
+
+def _line(text: str, secret: InlineSecret) -> int:
+    return text.count("\n", 0, secret.start) + 1
+
+
+def _places(text: str, kinds: Kinds) -> dict[_Place, InlineSecret]:
+    """Return the secrets by a description that is the same with a placeholder and after unrelated edits."""
+    secrets = find_secrets(text, kinds)
+    counts: Counter[tuple[str, str]] = Counter()
+    places: dict[_Place, InlineSecret] = {}
+    for index, secret in enumerate(secrets):
+        around = ""
+        if secret.value is None:
+            start = max(text.rfind("\n", 0, secret.start) + 1, secrets[index - 1].end if index else 0)
+            end = secrets[index + 1].start if index + 1 < len(secrets) else len(text)
+            before, after = text[start : secret.start], text[secret.end : end].partition("\n")[0]
+            if secret.key:  # only the URL counts, not the rest of its line
+                before, after = before.rpartition(" ")[2], after.partition(" ")[0].rstrip(",}]\r")
+            around = f"{before.strip()}\0{after.strip()}"
+        counts[secret.key, around] += 1
+        places[secret.key, around, counts[secret.key, around]] = secret
+    return places
+
+
+def _portable(text: str, secret: InlineSecret) -> str:
+    """Return the secret in a form that is valid at any indentation, and in flow style."""
+    written = text[secret.start : secret.end]
+    if secret.value is None or not any(character in written for character in "\n,[]{}"):
+        return written
+    return json.dumps(secret.value, ensure_ascii=False)

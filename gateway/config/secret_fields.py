@@ -1,0 +1,183 @@
+"""Where the models expect secrets: the structure of a configuration, reduced to its marks."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Iterator
+from functools import cache
+from typing import Annotated, Any, Final, Literal, get_args, get_origin
+
+import msgspec
+from pydantic import BaseModel
+
+from gateway.config.alarms import AlarmsSection
+from gateway.config.analyze import AnalyzeSection
+from gateway.config.cache import CacheSection
+from gateway.config.cluster import ClusterSection
+from gateway.config.console import ConsoleSection
+from gateway.config.document_models import DocumentsSection
+from gateway.config.fleet import FleetSection
+from gateway.config.journal import JournalSection
+from gateway.config.kinds import Kinds
+from gateway.config.models import Commands, GatewaySection, HttpSection, ScanSection
+from gateway.config.notify import NotifySection
+from gateway.config.publish import Publish
+from gateway.config.secret_marks import NotSecret, Secret, SecretMark
+from gateway.config.sites import SitesSection
+from gateway.config.storage import StorageSection
+from gateway.config.sync import Sync
+from gateway.config.values import FileRef
+
+SECRET_NAME: Final = re.compile(
+    r"(?i).*(password|passwd|passphrase|secret|token|(api|private|access)[_-]?key|authorization)"
+)
+"""Names that count as a secret where no mark decides: unknown keys, and unmarked fields of plug-ins."""
+
+SECTION_MODELS: Final[dict[str, type[BaseModel]]] = {
+    "gateway": GatewaySection,
+    "http": HttpSection,
+    "journal": JournalSection,
+    "cluster": ClusterSection,
+    "cache": CacheSection,
+    "storage": StorageSection,
+    "sites": SitesSection,
+    "documents": DocumentsSection,
+    "alarms": AlarmsSection,
+    "analyze": AnalyzeSection,
+    "console": ConsoleSection,
+    "notify": NotifySection,
+    "fleet": FleetSection,
+}
+_LISTED_MODELS: Final[dict[str, type[BaseModel]]] = {
+    "scan": ScanSection,
+    "publish": Publish,
+    "commands": Commands,
+    "sync": Sync,
+}
+
+
+class Shape(msgspec.Struct, frozen=True, kw_only=True):
+    """What the models say about one place in a configuration."""
+
+    models: tuple[type[BaseModel], ...] = ()  # any of them describes the keys of a mapping
+    keys: dict[str, Shape] = {}  # keys that the loader handles without a model
+    entries: Shape | None = None  # of a list, or of a mapping with names of the user's
+    mark: SecretMark | FileRef | NotSecret | None = None
+    is_text: bool = False
+
+    def child(self, key: str) -> Shape | None:
+        """Return the shape of the value of `key`, or None if the key is unknown."""
+        if key in self.keys:
+            return self.keys[key]
+        found = [shape for model in self.models if (shape := fields_of(model).get(key)) is not None]
+        return _union(found) if found else self.entries
+
+
+@cache
+def fields_of(model: type[BaseModel]) -> dict[str, Shape]:
+    """Return the shapes of a model's fields, by the keys that users write."""
+    fields: dict[str, Shape] = {}
+    for name, field in model.model_fields.items():
+        key, shape = field.alias or name, _shape(field.annotation, field.metadata)
+        if shape.mark is None and shape.is_text and SECRET_NAME.fullmatch(key):
+            shape = msgspec.structs.replace(shape, mark=Secret())
+        fields[key] = shape
+    return fields
+
+
+def _shape(annotation: Any, metadata: Iterable[Any] = ()) -> Shape:
+    origin, arguments = get_origin(annotation), get_args(annotation)
+    if origin is Annotated:
+        shape = _shape(arguments[0], arguments[1:])
+    elif origin is Literal:
+        shape = Shape()
+    elif origin is dict:
+        shape = Shape(entries=_shape(arguments[1]))
+    elif origin in {list, tuple, set, frozenset}:
+        shape = Shape(entries=_union([_shape(argument) for argument in arguments]))
+    elif arguments:
+        shape = _union([_shape(argument) for argument in arguments])
+    elif isinstance(annotation, type) and issubclass(annotation, BaseModel):
+        shape = Shape(models=(annotation,))
+    else:
+        shape = Shape(is_text=annotation is str)
+    marks = [item for item in metadata if isinstance(item, SecretMark | FileRef | NotSecret)]
+    return msgspec.structs.replace(shape, mark=marks[-1]) if marks else shape
+
+
+def _union(shapes: list[Shape]) -> Shape:
+    """Combine alternatives. If they disagree, the mark that hides most wins."""
+    if len(shapes) == 1:
+        return shapes[0]
+    entries = [shape.entries for shape in shapes if shape.entries is not None]
+    marks = [shape.mark for shape in shapes if shape.mark is not None]
+    return Shape(
+        models=tuple(dict.fromkeys(model for shape in shapes for model in shape.models)),
+        entries=_union(entries) if entries else None,
+        mark=max(
+            marks, key=lambda mark: (isinstance(mark, Secret), isinstance(mark, SecretMark)), default=None
+        ),
+        is_text=any(shape.is_text for shape in shapes),
+    )
+
+
+def root_shape(kinds: Kinds, named: Iterable[str]) -> Shape:
+    """Return the shape of a configuration file.
+
+    `named`: the drivers that the file names. Of the shipped drivers only these are imported. That is
+    enough because they declare secrets only in links, sources and destinations, which name their driver.
+    """
+    wanted = {*named, kinds.implicit_driver}
+
+    def is_wanted(kind: str) -> bool:
+        return kind in wanted or kind not in kinds.shipped
+
+    names = dict.fromkeys([*wanted, *kinds.installed()])
+    drivers = [kinds.drivers[kind] for kind in names if is_wanted(kind) and kind in kinds.drivers]
+    documents = [kinds.documents[kind] for kind in names if is_wanted(kind) and kind in kinds.documents]
+    servers = [driver.server for driver in drivers if driver.server is not None]
+    tag = _any_of(driver.tag for driver in drivers)
+    device = Shape(
+        models=tuple(driver.device for driver in drivers), keys={"tags": Shape(entries=tag), "defaults": tag}
+    )
+    exposures, point = tuple(server.exposure for server in servers), _any_of(end.point for end in servers)
+    ends = {
+        "sources": Shape(entries=_any_of(models.source for models in documents)),
+        "destinations": Shape(entries=_any_of(models.destination for models in documents)),
+    }
+    links = [*(driver.link for driver in drivers), *(server.link for server in servers)]
+    return Shape(
+        keys={
+            **{key: Shape(models=(model,)) for key, model in SECTION_MODELS.items()},
+            **{key: Shape(entries=Shape(models=(model,))) for key, model in _LISTED_MODELS.items()},
+            "documents": Shape(models=(DocumentsSection,), keys=ends),
+            "links": Shape(entries=_any_of(links)),
+            "uplinks": Shape(entries=_any_of(kinds.uplinks.values())),
+            "templates": Shape(entries=device),
+            "devices": Shape(entries=device),
+            "expose": Shape(entries=Shape(models=exposures, keys={"points": Shape(entries=point)})),
+            "bridge": Shape(entries=Shape(keys={"to": Shape(models=(*exposures, *point.models))})),
+        }
+    )
+
+
+def _any_of(models: Iterable[type[BaseModel] | None]) -> Shape:
+    return Shape(models=tuple(model for model in models if model is not None))
+
+
+def marked_keys(root: Shape) -> Iterator[tuple[tuple[str, ...], SecretMark | FileRef | NotSecret]]:
+    """Yield the keys that lead to each marked field, and its mark. Each model is visited once."""
+    seen: set[type[BaseModel]] = set()
+    waiting: list[tuple[tuple[str, ...], Shape]] = [((), root)]
+    while waiting:
+        path, shape = waiting.pop()
+        if shape.mark is not None:
+            yield path, shape.mark
+        if shape.entries is not None:
+            waiting.append((path, shape.entries))
+        children = list(shape.keys.items())
+        for model in shape.models:
+            if model not in seen:
+                seen.add(model)
+                children += fields_of(model).items()
+        waiting += [((*path, key), child) for key, child in children]

@@ -1,0 +1,105 @@
+"""YAML as a tree whose scalars know their offsets in the text, so that they can be replaced in place.
+
+Unlike `reader`, it accepts anchors, tags, repeated keys and several documents, and it keeps what comes
+before a syntax error: a file that the gateway refuses can still hold secrets.
+"""
+
+from __future__ import annotations
+
+import re
+from typing import Any, Final
+
+import msgspec
+import yaml
+
+from gateway.config.reader import DEPTH_MAX
+
+_BREAK: Final = re.compile("\r\n|[\r\n\x85\u2028\u2029]")  # as the parser counts lines
+_PROPERTIES: Final = re.compile(r"(?:[&!]\S*\s+)*")  # an anchor and a tag before a scalar
+
+
+class Leaf(msgspec.Struct, frozen=True, gc=False):
+    """A scalar. `start` and `end` include its quotes, or the header of a block scalar."""
+
+    value: str
+    start: int
+    end: int
+    is_plain: bool
+
+
+class Branch(msgspec.Struct, frozen=True):
+    """A list, or a mapping with its keys and values in turn. An alias is the node of its anchor."""
+
+    is_mapping: bool
+    items: list[Leaf | Branch]
+
+
+class Parsed(msgspec.Struct, frozen=True):
+    """The result of `parse`."""
+
+    documents: list[Leaf | Branch]
+    leaves: list[Leaf]  # in the order of the text
+    is_whole: bool  # False: the parser stopped at an error
+
+
+def parse(text: str) -> Parsed:
+    """Parse as much of `text` as possible. Never raises for bad text."""
+    skipped = int(text.startswith("\ufeff"))
+    lines = [skipped, *(found.end() for found in _BREAK.finditer(text)), len(text)]
+    stack = [Branch(False, [])]
+    leaves: list[Leaf] = []
+    anchors: dict[str, Leaf | Branch] = {}
+
+    def leaf(event: Any) -> Leaf:
+        start = lines[event.start_mark.line] + event.start_mark.column
+        end = lines[event.end_mark.line] + event.end_mark.column
+        if (event.anchor or event.tag) and (found := _PROPERTIES.match(text, start, end)):
+            start = found.end()
+        if event.style in {"|", ">"}:
+            end = start + len(text[start:end].rstrip())
+        return Leaf(event.value, start, end, not event.style)
+
+    try:
+        next_event = getattr(yaml, "CBaseLoader", yaml.BaseLoader)(text[skipped:]).get_event
+        while not isinstance(event := next_event(), yaml.StreamEndEvent):
+            node: Leaf | Branch
+            if isinstance(event, yaml.ScalarEvent):
+                node = leaf(event)
+                leaves.append(node)
+            elif isinstance(event, yaml.CollectionStartEvent):
+                node = Branch(isinstance(event, yaml.MappingStartEvent), [])
+            else:
+                if isinstance(event, yaml.AliasEvent):
+                    stack[-1].items.append(anchors.get(event.anchor or "", Branch(False, [])))
+                elif isinstance(event, yaml.CollectionEndEvent):
+                    stack.pop()
+                continue
+            stack[-1].items.append(node)
+            if event.anchor:
+                anchors[event.anchor] = node
+            if isinstance(node, Branch):
+                if len(stack) > DEPTH_MAX:
+                    return Parsed(stack[0].items, leaves, False)
+                stack.append(node)
+    except (yaml.YAMLError, UnicodeError):
+        return Parsed(stack[0].items, leaves, False)
+    return Parsed(stack[0].items, leaves, True)
+
+
+def comments_of(text: str, leaves: list[Leaf]) -> str:
+    """Return `text` with only the text of its comments, at the same offsets. The rest is filler."""
+    pieces: list[str] = []
+    position = 0
+    for start, end in [*((leaf.start, leaf.end) for leaf in leaves), (len(text), len(text))]:
+        gap = text[position:start]
+        if "#" in gap:
+            gap = re.sub(r"([^#\r\n]*#+)([^\r\n]*)|[^\r\n]+", _only_comment, gap)
+            pieces += gap, " " * (end - start)
+        else:  # a line of its own ends what is nested in a comment before it
+            pieces.append(f"\n{'.' * (end - position - 2)}\n"[: end - position])
+        position = end
+    return "".join(pieces)
+
+
+def _only_comment(found: re.Match[str]) -> str:
+    return " " * len(found[0]) if found[1] is None else " " * len(found[1]) + found[2]
