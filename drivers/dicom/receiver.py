@@ -14,6 +14,8 @@ from itertools import count
 from pathlib import Path
 from typing import Final
 
+import msgspec
+
 from drivers.dicom.associations import Associations
 from drivers.dicom.child.channel import Message
 from drivers.dicom.config import DicomSource
@@ -36,6 +38,7 @@ from gateway.aio.tls import TlsFault, server_context
 from gateway.client.link_keys import named_files
 from gateway.config.document_models import SourceModel
 from gateway.config.networks import Network
+from gateway.core.client_log import ClientLog
 from gateway.core.components import Component, ListenerLoad
 from gateway.core.document_transport import DocumentArchive, DocumentIntake
 from gateway.core.errors import LinkError, StorageError
@@ -69,6 +72,7 @@ class DicomReceiver:
         self._starting: Final = asyncio.Lock()
         self._numbers: Final = count(1)
         self._associations: Final = Associations(model.associations, per_caller=model.per_caller)
+        self._clients: Final = ClientLog(model.listen.host, model.listen.port, medium=model.transport)
         self._refused: Final[set[int]] = set()  # who are told why, and have not hung up yet
         self._reports = 0  # that modalities wait for
         self._incomplete: Final[dict[str, str]] = {}  # warnings about worklist answers, by caller
@@ -107,8 +111,9 @@ class DicomReceiver:
                 self._process.stop("the gateway stops")
 
     def load(self) -> ListenerLoad:
-        """Return how many associations are open, for the health model."""
-        return self._associations.load()
+        """Return how many associations are open and who has called, for the health model."""
+        entrance = self._clients.entrance({}, time.monotonic_ns())
+        return msgspec.structs.replace(self._associations.load(), entrance=entrance)
 
     def close(self) -> None:
         """As `DocumentSource.close`."""
@@ -194,6 +199,7 @@ class DicomReceiver:
                         self._say(host, _refusal("", Rejection.LIMIT))
                     else:
                         self._associations.hand_over(number)
+                        self._clients.served(host, plain_host(caller.getsockname()[0]), time.monotonic_ns())
                     message: Message = {
                         "caller": number,
                         "host": host,
@@ -210,6 +216,7 @@ class DicomReceiver:
     async def _turn_away(self, caller: socket.socket, host: str, calling: str, why: Rejection) -> None:
         """The caller hangs up then (PS3.8, 9.2.3). If we did, the reason could be lost on its way."""
         self._say(host, _refusal(calling, why))
+        self._clients.refused(host, "its association is rejected")
         number, loop = next(self._numbers), asyncio.get_running_loop()
         self._refused.add(number)
         try:

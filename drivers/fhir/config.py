@@ -9,10 +9,11 @@ from pydantic import Field, PlainValidator, WithJsonSchema
 
 from drivers.fhir.rest.address import WebAddress, read_address
 from drivers.fhir.server.search_parameters import PARAMETERS
-from gateway.config.document_models import DestinationModel, SourceModel, Texts
+from gateway.config.document_models import DestinationModel, ProbeTarget, SourceModel, Texts
 from gateway.config.kinds import DocumentModels
 from gateway.config.networks import NetworkField
 from gateway.config.scalars import choice, shown
+from gateway.config.secret_marks import SecretInUrl
 from gateway.config.values import Duration, FileRef, Host, HostPort, Size, Text, fault
 from gateway.core.errors import Problem
 
@@ -40,6 +41,7 @@ Address = Annotated[
     Any,  # WebAddress, which `read_address` makes of a text
     PlainValidator(lambda value: value if isinstance(value, WebAddress) else read_address(value)),
     WithJsonSchema({"type": "string", "pattern": "^https?://"}),
+    SecretInUrl(),
 ]
 
 
@@ -60,7 +62,7 @@ class FhirSource(SourceModel):
         description="CA certificates that verify clients (PEM). Default: clients need only a token, no "
         "certificate.",
     )
-    issuer: Text = Field(
+    issuer: Annotated[Text, SecretInUrl()] = Field(
         description="Issuer of the clients' tokens, exactly as in the tokens: "
         "`https://login.clinic.example/realms/fhir`."
     )
@@ -216,6 +218,12 @@ class FhirDestination(DestinationModel):
 
     def place(self) -> str | None:
         return None if self.url is None else f"fhir {self.url.host}"
+
+    def probe_target(self) -> ProbeTarget | None:
+        if self.url is None:
+            return None
+        files = self.ca, self.cert, self.key_file
+        return ProbeTarget(self.url.host.host, self.url.host.port, self.url.scheme == "https", files)
 
     def at_once(self) -> int:
         return self.connections

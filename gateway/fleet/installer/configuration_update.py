@@ -12,6 +12,8 @@ from typing import Final, TypeAlias
 
 import msgspec
 
+from gateway.change.baseline import Baseline
+from gateway.change.snapshot import GatewaySnapshot
 from gateway.config.credentials import FOLDER, is_credential_name
 from gateway.config.maps import FLEET_DIRECTORY
 from gateway.config.whole_file import read_whole
@@ -24,7 +26,6 @@ from gateway.fleet.content.unpacking import needed_pieces, read_piece
 from gateway.fleet.errors import UpdateRefused
 from gateway.fleet.installer.check import CheckResult
 from gateway.fleet.installer.checker import refuse_faults
-from gateway.fleet.installer.health import Baseline, GatewaySnapshot
 from gateway.fleet.installer.kind import BeforeSwitch, KindOfUpdate, UpdateFailed
 from gateway.fleet.installer.machine import Machine
 from gateway.fleet.installer.record import Side, Switch, Version

@@ -6,10 +6,11 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
+from gateway.change.snapshot import GatewaySnapshot
+from gateway.change.trial import PATIENCE_S_MAX
 from gateway.core.firmware import FirmwareState
 from gateway.fleet.errors import UpdateRefused
 from gateway.fleet.installer.checker import refuse_faults
-from gateway.fleet.installer.health import PATIENCE_S_MAX, GatewaySnapshot
 from gateway.fleet.installer.kind import BeforeSwitch, KindOfUpdate, UpdateFailed
 from gateway.fleet.installer.machine import Machine, target_of
 from gateway.fleet.installer.record import Side, Switch, Version

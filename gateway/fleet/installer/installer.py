@@ -146,7 +146,8 @@ class Installer:
                 raise UpdateRefused(_INTERRUPTED)
             progress.tell(slot, request.rollout, request.attempt, "installing")
             verified = self._preparation.verify()
-            offer = next((one for one in verified.offers if one.rollout.number == request.rollout), None)
+            offers = (*verified.offers, *verified.fallbacks)
+            offer = next((offer for offer in offers if offer.rollout.number == request.rollout), None)
             if offer is None:
                 raise UpdateRefused(
                     f"the signed plan of the group {verified.plan.group} has no roll-out {request.rollout}"

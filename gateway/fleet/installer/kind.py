@@ -7,10 +7,10 @@ from typing import Protocol
 
 import msgspec
 
+from gateway.change.snapshot import GatewaySnapshot
 from gateway.fleet.errors import FleetError
 from gateway.fleet.identity import Identity
 from gateway.fleet.installer.check import CheckResult
-from gateway.fleet.installer.health import GatewaySnapshot
 from gateway.fleet.installer.record import Switch, Version
 from gateway.fleet.manifest import Manifest
 

@@ -7,11 +7,11 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
+from gateway.change.snapshot import GatewaySnapshot
 from gateway.config.maps import FLEET_DIRECTORY
 from gateway.disk.file_set import BY_HAND
 from gateway.fleet.errors import UpdateRefused
 from gateway.fleet.installer.checker import refuse_faults
-from gateway.fleet.installer.health import GatewaySnapshot
 from gateway.fleet.installer.kind import BeforeSwitch, KindOfUpdate
 from gateway.fleet.installer.machine import Machine, make_public_folder, target_of
 from gateway.fleet.installer.record import Side, Switch, Version

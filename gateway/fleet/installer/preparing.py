@@ -10,13 +10,14 @@ from typing import Final
 
 import msgspec
 
+from gateway.change.baseline import Baseline
+from gateway.change.snapshot import GatewaySnapshot, Probing
 from gateway.config.zones import zone_of
 from gateway.disk.whole import replace_file
 from gateway.fleet.errors import FleetError, UpdateRefused
 from gateway.fleet.identity import Identity
 from gateway.fleet.install_request import InstallRequest
 from gateway.fleet.installer.check import CheckResult
-from gateway.fleet.installer.health import Baseline, GatewaySnapshot
 from gateway.fleet.installer.kind import BeforeSwitch, KindOfUpdate
 from gateway.fleet.installer.machine import Machine
 from gateway.fleet.installer.record import Job, Record, Version, slot_of
@@ -84,7 +85,9 @@ class Preparation:
         version = Version(
             installed=installed, group=group, policy=rollout.policy, switch=switch, previous=previous
         )
-        look = self._look()
+        if self._runs_already(version, present.look):
+            return Job(version=version, switch=switch, attempt=request.attempt, step="keep")
+        look = self._look(Probing.ALL)
         if look is not None and look.cluster_trouble:
             raise UpdatePostponed(look.cluster_trouble)
         return Job(version=version, switch=switch, attempt=request.attempt, baseline=Baseline.of(look))
@@ -94,7 +97,7 @@ class Preparation:
         if not kept.has_way_back:
             raise UpdateRefused("only one step back is kept: publish the older version anew")
         switch = self._kinds[kept.installed.kind].prepare_undoing(kept, self._present(kept))
-        baseline = Baseline.of(self._look())
+        baseline = Baseline.of(self._look(Probing.ALL))
         return Job(
             version=kept,
             switch=switch,
@@ -103,6 +106,13 @@ class Preparation:
             baseline=baseline,
             reason=f"{by} said so",
         )
+
+    def _runs_already(self, version: Version, look: GatewaySnapshot | None) -> bool:
+        """Return whether the update changes nothing, and so needs no trial."""
+        switch = version.switch
+        if look is None or switch.before != switch.after or switch.needs_restart:
+            return False
+        return not self._kinds[version.installed.kind].absence(switch, look)
 
     def _present(self, kept: Version | None) -> BeforeSwitch:
         try:
@@ -127,8 +137,8 @@ class Preparation:
             )
         return identity
 
-    def _look(self) -> GatewaySnapshot | None:
+    def _look(self, probing: Probing = Probing.NONE) -> GatewaySnapshot | None:
         try:
-            return self._machine.gateway.look()
+            return self._machine.gateway.look(probing)
         except NoAnswer:
             return None

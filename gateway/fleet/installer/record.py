@@ -9,11 +9,11 @@ from typing import Final, Literal, TypeAlias
 
 import msgspec
 
+from gateway.change.baseline import Baseline
 from gateway.disk.filesystem import FileSystem
 from gateway.disk.whole import WholeFile, replace_file
 from gateway.fleet.errors import FleetError
 from gateway.fleet.install_request import InstallerStatus, InstallRequest
-from gateway.fleet.installer.health import Baseline
 from gateway.fleet.locations import Locations
 from gateway.fleet.manifest import Kind
 from gateway.fleet.report import Installed, Update

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Final
 
+from gateway.change.snapshot import GatewaySnapshot
 from gateway.fleet.errors import UpdateRefused
 from gateway.fleet.installer.checker import refuse_faults
-from gateway.fleet.installer.health import GatewaySnapshot
 from gateway.fleet.installer.kind import BeforeSwitch, KindOfUpdate, UpdateFailed
 from gateway.fleet.installer.machine import Machine
 from gateway.fleet.installer.record import Side, Switch, Version

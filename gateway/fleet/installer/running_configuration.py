@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from gateway.fleet.installer.health import GatewaySnapshot
+from gateway.change.snapshot import GatewaySnapshot
 from gateway.fleet.installer.machine import Machine
 from gateway.fleet.installer.record import Switch
 

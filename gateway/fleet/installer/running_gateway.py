@@ -19,10 +19,11 @@ from gateway.aio.exchange import Exchange
 from gateway.api.answers import Refusal
 from gateway.api.control_socket import SOCKET, process_behind
 from gateway.api.updates import FIRMWARE_PATH, RESTART_PATH
+from gateway.change.from_status import StatusExcerpt, snapshot_of
+from gateway.change.snapshot import SNAPSHOT_PATH, GatewaySnapshot, Probing
 from gateway.core.firmware import FirmwareState
 from gateway.fleet.errors import FleetError
 from gateway.fleet.gateway_user import GatewayUser
-from gateway.fleet.installer.health import GatewaySnapshot, UplinkLook
 from gateway.fleet.local_socket import Question
 from gateway.fleet.locations import Locations
 from gateway.terminal.http_client import RESPONSE_BYTES_MAX, SocketConnection
@@ -42,43 +43,8 @@ class NoAnswer(FleetError):
     """The gateway does not run, hangs, or says no."""
 
 
-# Only what the installer needs of `/v1/status` and `/v1/points`: the gateway may be of another release.
-
-
-class _Uplink(msgspec.Struct):
-    name: str
-    state: str
-    reason: str
-    backlog: int
-    acknowledged_total: int
-    messages_per_s: float
-    own_acknowledged_total: int = 0  # the status message goes out also where no value does
-
-
-class _Member(msgspec.Struct):
-    number: int
-    role: str
-    is_connected: bool
-
-
-class _Cluster(msgspec.Struct):
-    name: str
-    state: str
-    reason: str
-    members: list[_Member]
-
-
-class _Health(msgspec.Struct):
-    reasons: list[str]
-
-
-class _Status(msgspec.Struct):
-    started: str
-    config_version: str
-    changes_per_s: float
-    uplinks: list[_Uplink]
-    cluster: _Cluster | None
-    health: _Health
+class NoSuchRoute(NoAnswer):
+    """The gateway responds with 404, for example because it is of an earlier release."""
 
 
 class _Point(msgspec.Struct):
@@ -101,29 +67,16 @@ class RunningGateway:
         self._user: Final = user
         self._pid = 0  # of who answered last
 
-    def look(self) -> GatewaySnapshot:
-        """How it is now."""
-        points = self._ask("GET", "/v1/points", _Points).points
-        status = self._ask("GET", "/v1/status", _Status)
-        return GatewaySnapshot(
-            pid=self._pid,
-            started=status.started,
-            configuration=status.config_version,
-            tags=frozenset(point.name for point in points),
-            good=frozenset(point.name for point in points if point.quality.startswith("good")),
-            has_changes=status.changes_per_s > 0,
-            uplinks={
-                one.name: UplinkLook(
-                    trouble="" if one.state == "up" else one.reason or one.state,
-                    acknowledged=one.acknowledged_total - one.own_acknowledged_total,
-                    is_sending=one.messages_per_s > 0,
-                    backlog=one.backlog,
-                )
-                for one in status.uplinks
-            },
-            illness="; ".join(status.health.reasons),
-            cluster_trouble=None if status.cluster is None else _trouble_of(status.cluster),
-        )
+    def look(self, probing: Probing = Probing.NONE) -> GatewaySnapshot:
+        """Return a snapshot. That of an earlier release has no probes and no clients."""
+        try:
+            snapshot = self._ask("GET", f"{SNAPSHOT_PATH}?probe={probing}", GatewaySnapshot)
+        except NoSuchRoute:
+            points = self._ask("GET", "/v1/points", _Points).points
+            status = self._ask("GET", "/v1/status", StatusExcerpt)
+            tags = {point.name: point.quality.startswith("good") for point in points}
+            return snapshot_of(status, pid=self._pid, tags=tags)
+        return msgspec.structs.replace(snapshot, pid=self._pid)  # as the kernel reports it
 
     def agent_pid(self) -> int | None:
         """Of the agent beside it; None where none listens."""
@@ -152,7 +105,7 @@ class RunningGateway:
     def reload(self) -> None:
         """Have it read its configuration again. One that does not answer is started anew."""
         try:
-            self._ask("GET", "/v1/status", _Status)
+            self._ask("GET", "/v1/status", StatusExcerpt)
             os.kill(self._pid, signal.SIGHUP)
         except (NoAnswer, ProcessLookupError):
             self.restart()
@@ -182,7 +135,8 @@ class RunningGateway:
             response = connection.getresponse()
             body = response.read()
             if response.status != 200:
-                raise NoAnswer(msgspec.json.decode(body, type=Refusal).error)
+                failure = NoSuchRoute if response.status == http.client.NOT_FOUND else NoAnswer
+                raise failure(msgspec.json.decode(body, type=Refusal).error)
             self._pid = pid
             return msgspec.json.decode(body, type=result)
         except (FileNotFoundError, ConnectionRefusedError):
@@ -193,13 +147,6 @@ class RunningGateway:
             raise NoAnswer(f"the gateway does not answer: {error}") from error
         finally:
             connection.close()
-
-
-def _trouble_of(cluster: _Cluster) -> str:
-    if cluster.state == "stopped":
-        return f"the gateway takes no part in the cluster {cluster.name}: {cluster.reason}"
-    away = [str(one.number) for one in cluster.members if not one.is_connected and one.role != "outside"]
-    return f"members of the cluster {cluster.name} are away: {', '.join(away)}" if away else ""
 
 
 def _run(command: Sequence[str], *, tries: int) -> None:

@@ -13,8 +13,9 @@ from typing import Any, Final
 
 import msgspec
 
+from gateway.change.snapshot import GatewaySnapshot, Probing
+from gateway.change.trial import Outcome, Trial, Verdict, patience_for
 from gateway.core.errors import GatewayError
-from gateway.fleet.installer.health import GatewaySnapshot, Verdict, Watch, patience_for
 from gateway.fleet.installer.kind import KindOfUpdate, UpdateFailed
 from gateway.fleet.installer.machine import Machine
 from gateway.fleet.installer.progress import Progress
@@ -91,7 +92,8 @@ class Steps:
             self.give_up(job, verdict.fault, may_be_outside=verdict.may_be_outside)
 
     def _keep(self, job: Job) -> None:
-        self._kind_of(job).keep()
+        if job.switch.before != job.switch.after:  # otherwise nothing was on trial
+            self._kind_of(job).keep()
         version, kept = job.version, dict(self._progress.record.kept)
         if job.is_undoing:
             del kept[version.slot]
@@ -112,7 +114,7 @@ class Steps:
 
     def _compare(self, job: Job) -> None:
         """An update is not to blame for what the version of before cannot do either."""
-        verdict = self._judge(job, job.switch.reversed(), 0) if job.baseline.run else Verdict()
+        verdict = self._judge(job, job.switch.reversed(), 0) if job.baseline.run else Verdict(Outcome.KEEP)
         assert verdict is not None  # nobody can order it back now
         if job.is_ordered:
             self._end(job, "returned", job.reason)
@@ -145,26 +147,26 @@ class Steps:
     def _judge(self, job: Job, switch: Switch, healthy_s: float) -> Verdict | None:
         """Of `switch.after`. None where somebody orders the update back."""
         machine, patience_s = self._machine, patience_for(job.version.policy.watch_s)
-        watch = Watch(job.baseline, healthy_s=healthy_s, patience_s=patience_s, now_s=machine.running_s())
+        trial = Trial(job.baseline, healthy_s=healthy_s, patience_s=patience_s, now_s=machine.running_s())
         while not (job.step == "watch" and not job.is_undoing and self._order_to_go_back(job)):
             began_s = machine.running_s()
-            look, absence = self._look()
+            look, absence = self._look(Probing.MISSING)
             took_s = machine.running_s() - began_s if look is not None else 0
             if look is not None and look.run == job.ending_run:
                 look, absence = None, "the gateway did not start anew"
             try:
                 absence = self._kind_of(job).absence(switch, look) or absence
             except UpdateFailed as error:
-                return Verdict(str(error))
-            verdict = watch.see(machine.running_s(), None if absence else look, absence)
-            if verdict is not None:
+                return Verdict(Outcome.ROLL_BACK, (str(error),))
+            verdict = trial.see(machine.running_s(), None if absence else look, absence)
+            if verdict.outcome is not Outcome.WAITING:
                 return verdict
             machine.sleep(min(max(LOOK_S, took_s / LOOKING_SHARE), LOOK_S_MAX))
         return None
 
-    def _look(self) -> tuple[GatewaySnapshot | None, str]:
+    def _look(self, probing: Probing = Probing.NONE) -> tuple[GatewaySnapshot | None, str]:
         try:
-            return self._machine.gateway.look(), ""
+            return self._machine.gateway.look(probing), ""
         except NoAnswer as error:
             return None, str(error)
 

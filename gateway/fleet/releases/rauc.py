@@ -11,12 +11,14 @@ from typing import Final, Literal
 
 import msgspec
 
+from gateway.change.baseline import Baseline
+from gateway.change.snapshot import GatewaySnapshot, Probing
+from gateway.change.trial import Outcome, Trial
 from gateway.core.formats import FORMATS
 from gateway.disk.filesystem import RealFileSystem
 from gateway.disk.whole import replace_file
 from gateway.fleet.errors import FleetError, UpdateRefused
 from gateway.fleet.gateway_user import GatewayUser
-from gateway.fleet.installer.health import Baseline, GatewaySnapshot, Watch
 from gateway.fleet.installer.running_gateway import NoAnswer, RunningGateway
 from gateway.fleet.locations import Locations
 
@@ -47,7 +49,7 @@ class SealedImage:
         """Note what works now, and which formats this image reads. `bootname`: of the slot that runs."""
         if (trial := self._read_trial()) is not None and trial.bootname != bootname:
             raise UpdateRefused("this image is still on trial, and the other slot is its way back: try later")
-        look, _ = self._look()
+        look, _ = self._look(Probing.ALL)
         if look is not None and look.cluster_trouble:
             raise UpdateRefused(f"{look.cluster_trouble}: update a member only while all are there")
         formats = ",".join(f"{name}={versions.newest}" for name, versions in FORMATS.items())
@@ -71,16 +73,16 @@ class SealedImage:
         return ""
 
     def _watch(self, baseline: Baseline, healthy_s: float, patience_s: float) -> str:
-        watch = Watch(baseline, healthy_s=healthy_s, patience_s=patience_s, now_s=time.monotonic())
+        trial = Trial(baseline, healthy_s=healthy_s, patience_s=patience_s, now_s=time.monotonic())
         while True:
-            look, absence = self._look()
-            if (verdict := watch.see(time.monotonic(), look, absence)) is not None:
+            look, absence = self._look(Probing.MISSING)
+            if (verdict := trial.see(time.monotonic(), look, absence)).outcome is not Outcome.WAITING:
                 return verdict.fault
             time.sleep(LOOK_S)
 
-    def _look(self) -> tuple[GatewaySnapshot | None, str]:
+    def _look(self, probing: Probing) -> tuple[GatewaySnapshot | None, str]:
         try:
-            return self._gateway.look(), ""
+            return self._gateway.look(probing), ""
         except NoAnswer as error:
             return None, str(error)
 

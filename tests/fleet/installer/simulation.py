@@ -12,11 +12,11 @@ from unittest import mock
 
 import msgspec
 
+from gateway.change.snapshot import GatewaySnapshot, Probing, UplinkSnapshot
 from gateway.config.load import check
 from gateway.core.firmware import FirmwareState
 from gateway.fleet.installer.check import CheckResult, Question, answer
 from gateway.fleet.installer.checker import Checker
-from gateway.fleet.installer.health import GatewaySnapshot, UplinkLook
 from gateway.fleet.installer.installer import Installer
 from gateway.fleet.installer.machine import Machine
 from gateway.fleet.installer.running_gateway import NoAnswer
@@ -149,14 +149,14 @@ class SimulatedGateway:
         self._site, self._version = site or self._site, self.version
         self.loaded.append("faults" if site is None else site.version)
 
-    def look(self) -> GatewaySnapshot:
+    def look(self, _probing: Probing = Probing.NONE) -> GatewaySnapshot:
         site, age_s = self._site, self._time.now_s - self._started_s
         if site is None or age_s < 0 or "hangs" in self._version:
             raise NoAnswer("the gateway does not run")
         tags = {f"{one.name}/{name}": tag for one in site.devices.values() for name, tag in one.tags.items()}
         good = {name for name, tag in tags.items() if str(NO_SUCH_REGISTER) not in repr(tag.model.at)}
         is_sending = self.is_broker_up and bool(site.publish) and "silent" not in self._version
-        uplink = UplinkLook(
+        uplink = UplinkSnapshot(
             trouble="" if self.is_broker_up else "connection refused",
             acknowledged=int(age_s) + 1 if is_sending else 0,
             is_sending=is_sending,

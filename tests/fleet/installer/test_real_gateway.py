@@ -16,8 +16,8 @@ from typing import Any
 
 import pytest
 
+from gateway.change import trial
 from gateway.demo.ports import free_port
-from gateway.fleet.installer import health
 from gateway.fleet.installer.installer import Installer
 from gateway.fleet.installer.machine import Machine
 from gateway.fleet.locations import Locations
@@ -153,7 +153,7 @@ def test_a_killed_installer_goes_on_and_a_second_one_is_refused(
 def test_a_configuration_with_a_wrong_broker_goes_back(
     gateway: Gateway, site: JoinedSite, config: dict[str, Any], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(health, "PATIENCE_S_MIN", patience(6))
+    monkeypatch.setattr(trial, "PATIENCE_S_MIN", patience(6))
     start(gateway)
     version = gateway.status()["config_version"]
     config["uplinks"]["broker"]["url"] = f"mqtt://127.0.0.1:{free_port()}"

@@ -7,7 +7,6 @@ import shutil
 import pytest
 
 from gateway.fleet.errors import FleetError
-from gateway.fleet.installer.health import Baseline, GatewaySnapshot, UplinkLook, Verdict, Watch
 from gateway.fleet.rollout import Policy
 from tests.fleet.installer.simulation import NO_SUCH_REGISTER, NOW_MS, SimulatedSite, device
 from tests.fleet.installer.sites import JoinedSite
@@ -145,59 +144,3 @@ def test_a_gateway_that_joins_another_fleet_takes_its_first_rollout(site: Simula
     join_another()
     assert [one.rollout for one in site.status().installed] == [0]
     assert (site.configure().rollout, len(site.gateway.look().tags)) == (1, 2)
-
-
-# The watch by itself
-
-
-def look(second: int, **fields: object) -> GatewaySnapshot:
-    uplinks = {"broker": UplinkLook(acknowledged=second + 1, is_sending=True)}
-    usual = {"tags": frozenset("abc"), "good": frozenset("ab"), "has_changes": True, "uplinks": uplinks}
-    usual["cluster_trouble"] = ""
-    return GatewaySnapshot(pid=1, started="", configuration="", **usual | fields)
-
-
-def watched(changes: dict[range, dict[str, object]]) -> tuple[int, Verdict]:
-    watch = Watch(Baseline.of(look(0)), healthy_s=600, patience_s=300, now_s=0)
-    for second in range(1, 2000):
-        fields = next((fields for span, fields in changes.items() if second in span), {})
-        if (verdict := watch.see(second, look(second, **fields))) is not None:
-            return second, verdict
-    raise AssertionError("it does not end")
-
-
-ALWAYS, LATER = range(2000), range(100, 2000)
-LOST = {"good": frozenset("a")}
-STUCK = {"uplinks": {"broker": UplinkLook(acknowledged=100)}}
-
-
-@pytest.mark.parametrize(
-    ("changes", "end_s", "fault"),
-    [
-        ({range(290): LOST}, 890, ""),  # a slow start
-        ({ALWAYS: LOST}, 300, "1 tags are good"),
-        ({range(100, 150): LOST}, 653, ""),  # a lapse does not count as healthy time
-        ({range(100, 140): LOST, range(300, 340): LOST}, 319, "1 tags are good"),
-        ({LATER: {"good": frozenset("ac")}}, 602, ""),  # as many as before
-        ({LATER: STUCK}, 189, "uplink broker delivers no values"),
-        (
-            {range(590, 2000): {"uplinks": {"broker": UplinkLook(acknowledged=590)}}},
-            679,
-            "uplink broker delivers",
-        ),
-        ({LATER: STUCK | {"has_changes": False}}, 602, ""),  # nothing to deliver
-        (
-            {ALWAYS: {"uplinks": {"cloud": UplinkLook(trouble="refused")}}},
-            300,
-            "uplink cloud is not connected",
-        ),
-        ({ALWAYS: {"uplinks": {}}}, 601, ""),  # removed on purpose
-        ({LATER: {"illness": "journal: it is full"}}, 159, "journal: it is full"),
-        ({ALWAYS: {"cluster_trouble": "members are away"}}, 300, "members are away"),
-    ],
-)
-def test_the_watch_adds_up_healthy_time(
-    changes: dict[range, dict[str, object]], end_s: int, fault: str
-) -> None:
-    second, verdict = watched(changes)
-    assert (second, verdict.fault[: len(fault) or None]) == (end_s, fault)

@@ -1,0 +1,236 @@
+"""A site with one component of each kind, and changes to it: one that breaks each kind, and harmless ones."""
+
+from __future__ import annotations
+
+import contextlib
+import copy
+import http.server
+import socket
+import socketserver
+import struct
+import subprocess
+import sys
+import threading
+from collections.abc import Callable
+from functools import partial
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from gateway.demo.ports import free_port
+from tests.patience import patience
+from tests.peers import mosquitto
+from tests.system.plant import Plant
+from tests.system.process import Gateway
+from tests.system.test_life import site as plant_site
+from tests.system.waiting import ROOT, until
+
+Config = dict[str, Any]
+
+
+class Change(NamedTuple):
+    """`fault` is a part of the reason for the rollback; it is empty for a change that must be kept."""
+
+    name: str
+    fault: str
+    edits: dict[str, Any]  # dotted path → new value, or a function of the site; None removes the key
+
+    def applied(self, site: Site) -> Config:
+        """Return the site's configuration with this change."""
+        config = copy.deepcopy(site.config)
+        for path, value in self.edits.items():
+            *parents, key = path.split(".")
+            section = config
+            for parent in parents:
+                section = section.setdefault(parent, {})
+            if value is None:
+                del section[key]
+            else:
+                section[key] = value(site) if callable(value) else value
+        return config
+
+
+def unused(_site: object = None) -> str:
+    return f"127.0.0.1:{free_port()}"
+
+
+def taken(site: Site) -> str:
+    return site.config["documents"]["destinations"]["lab"]["host"]
+
+
+def same(path: str, **changes: Any) -> Callable[[Site], Any]:
+    def find(site: Site) -> Any:
+        found = site.config
+        for key in path.split("."):
+            found = found[key]
+        return {**found, **{key: value(site) for key, value in changes.items()}}
+
+    return find
+
+
+def meter(host: str) -> Config:
+    return {"host": host, "unit": 1, "tags": {"power": {"at": "hr:100", "type": "uint16"}}}
+
+
+def dead_meter(_site: Site) -> Config:
+    return meter(unused())
+
+
+LAB = "documents.destinations.lab"
+WARD = "documents.sources.ward"
+CHANGES = (
+    Change("link", "not good: press/", {"links.press.host": unused}),
+    Change("device", "not good: press/", {"devices.press.unit": 9}),
+    Change("renamed device", "not good: main/power", {"devices.meter": None, "devices.main": dead_meter}),
+    Change(
+        "uplink", "uplink broker is not connected", {"uplinks.broker.url": lambda _: f"mqtt://{unused()}"}
+    ),
+    Change("server", "server scada is down", {"links.scada.listen": taken}),
+    Change("allow of a server", "server scada shuts out 127.0.0.1", {"links.scada.allow": ["127.0.0.9"]}),
+    Change("port of a server", "server scada shuts out 127.0.0.1", {"links.scada.listen": unused}),
+    Change("source", "source ward is down", {f"{WARD}.listen": lambda site: site.mail}),
+    Change("allow of a source", "source ward shuts out 127.0.0.1", {f"{WARD}.allow": ["127.0.0.9"]}),
+    Change("idle destination", "destination lab cannot be reached", {f"{LAB}.host": unused}),
+    Change(
+        "renamed destination",
+        "destination lis cannot be reached",
+        {LAB: None, "documents.destinations.lis": same(LAB, host=unused)},
+    ),
+    Change(
+        "folder", "destination files cannot be reached", {"documents.destinations.files.path": "/no/such"}
+    ),
+    Change(
+        "webhook",
+        "recipient pager cannot be reached",
+        {"notify.to.pager.webhook": lambda _: f"http://{unused()}/page"},
+    ),
+    Change("mail server", "recipient anna cannot be reached", {"notify.server.server": unused}),
+    Change("console", "server console is down", {"console.listen": taken}),
+    Change("proxy", "path to the fleet", {"fleet.proxy.address": unused}),
+    Change("proxy that is none", "path to the fleet server", {"fleet.proxy.address": lambda site: site.mail}),
+    Change("new device that is not wired", "", {"devices.spare": dead_meter}),
+    Change("device that was dead before", "", {"devices.broken.host": unused}),
+    Change("renamed dead device", "", {"devices.broken": None, "devices.old": same("devices.broken")}),
+    Change("renamed good device", "", {"devices.meter": None, "devices.main": same("devices.meter")}),
+    Change("allow that admits the idle client", "", {f"{WARD}.allow": ["127.0.0.0/8"]}),
+    Change("timeout of a destination", "", {f"{LAB}.timeout": "7s"}),
+    Change(
+        "new recipient that is not there", "", {"notify.to.spare.webhook": lambda _: f"http://{unused()}/"}
+    ),
+    Change(
+        "removals",
+        "",
+        dict.fromkeys(("devices.meter", "links.scada", "expose", LAB, "notify.to.pager")),
+    ),
+)
+
+
+class _Laboratory(socketserver.BaseRequestHandler):
+    def handle(self) -> None:
+        data = b""
+        while more := self.request.recv(4096):
+            *messages, data = (data + more).split(b"\x1c\r")
+            for message in messages:
+                header = b"\x0bMSH|^~\\&|LAB||WARD||20260101120000||ACK|a|P|2.5\r"
+                self.request.sendall(header + b"MSA|AA|%s\r\x1c\r" % message.split(b"|")[9])
+
+
+class _MailServer(socketserver.StreamRequestHandler):
+    def handle(self) -> None:
+        self.wfile.write(b"220 mail\r\n")
+        is_in_message = False
+        for line in self.rfile:
+            if not is_in_message or line == b".\r\n":
+                is_in_message = line.upper() == b"DATA\r\n"
+                self.wfile.write(b"354 go on\r\n" if is_in_message else b"250 ok\r\n")
+
+
+class _WebServer(http.server.SimpleHTTPRequestHandler):
+    def do_POST(self) -> None:
+        self.rfile.read(int(self.headers["Content-Length"]))
+        self.send_response(204)
+        self.end_headers()
+
+    def log_message(self, *_: Any) -> None:
+        """Stay quiet."""
+
+
+class _Server(socketserver.ThreadingTCPServer):
+    daemon_threads = True
+
+    def handle_error(self, *_: Any) -> None:
+        if not isinstance(sys.exception(), ConnectionError):
+            raise  # noqa: PLE0704 - it is called while the exception is handled
+
+
+class Site(contextlib.ExitStack):
+    """The peers of `config`. A gateway that has joined a fleet needs `url`, which serves `repository`."""
+
+    def __init__(self, folder: Path, plant: Plant) -> None:
+        super().__init__()
+        self.repository, self._folder = folder / "repository", folder
+        for name in ("broker", "files"):
+            (folder / name).mkdir()
+        broker = self.enter_context(mosquitto(folder / "broker"))
+        self.mail = self._serve(_MailServer)
+        self.url = f"http://{self._serve(partial(_WebServer, directory=str(self.repository)))}"
+        self.config = config = plant_site({"press": plant}, broker.port, scan={"fast": "200ms"})
+        self._scada, self._ward = free_port(), free_port()
+        config["links"]["scada"] = {
+            "driver": "modbus",
+            "role": "server",
+            "listen": f"127.0.0.1:{self._scada}",
+        }
+        config["devices"] |= {"meter": meter(f"localhost:{plant.port}"), "broken": meter(unused())}
+        config["expose"] = [
+            {"link": "scada", "unit": 1, "points": {"press/r2": {"at": "hr:0", "type": "uint16"}}}
+        ]
+        config["documents"] = {
+            "sources": {"ward": {"driver": "hl7", "listen": f"127.0.0.1:{self._ward}"}},
+            "destinations": {
+                "lab": {"driver": "hl7", "host": self._serve(_Laboratory)},
+                "files": {"driver": "folder", "path": str(folder / "files")},
+            },
+        }
+        config["notify"] = {
+            "server": {"server": self.mail, "tls": "off", "from": "gw@plant.example"},
+            "to": {"pager": {"webhook": f"{self.url}/page"}, "anna": {"mail": ["anna@plant.example"]}},
+        }
+        config["console"] = {"listen": unused(), "tls": "off"}
+        config["fleet"] = {"ask": "1h"}
+
+    def start_console(self, gateway: Gateway) -> None:
+        """Run a console beside the gateway."""
+        command = [sys.executable, "-m", "gateway.cli.main", "console", "--state", str(gateway.state)]
+        log = self.enter_context((self._folder / "console.log").open("wb"))
+        console = self.enter_context(subprocess.Popen(command, cwd=ROOT, stdout=log, stderr=log))
+        self.callback(console.kill)
+        until(lambda: _states(gateway).get("server/console") == "ok", "the console runs")
+
+    def use(self, gateway: Gateway) -> None:
+        """Wait until everything works. Then each client sends one request, and is idle from then on."""
+        expected = {"link/press", "link/meter", "server/scada", "source/ward", "uplink/broker"}
+        until(
+            lambda: {_states(gateway).get(key) for key in expected} == {"ok"}, lambda: str(_states(gateway))
+        )
+        until(lambda: gateway.status()["points"]["bad"] == 1, "all tags but one are good")
+        until(lambda: gateway.uplink()["messages_per_s"], "values reach the broker")
+        order = b"\x0bMSH|^~\\&|WARD||LAB||20260101120000||ORM^O01|%d|P|2.5\r\x1c\r" % free_port()
+        for port, request in (
+            (self._scada, struct.pack(">HHHBBHH", 1, 0, 6, 1, 3, 0, 1)),
+            (self._ward, order),
+        ):
+            with socket.create_connection(("127.0.0.1", port), patience(5)) as client:
+                client.sendall(request)
+                assert client.recv(4096)
+        queues = lambda: gateway.status()["services"]["documents"]["destinations"]  # noqa: E731
+        until(lambda: not any(queue["waiting"] for queue in queues()), "the order is delivered")
+
+    def _serve(self, handler: Any) -> str:
+        server = self.enter_context(_Server(("127.0.0.1", 0), handler))
+        threading.Thread(target=server.serve_forever, args=(0.05,), daemon=True).start()
+        self.callback(server.shutdown)
+        return f"127.0.0.1:{server.server_address[1]}"
+
+
+def _states(gateway: Gateway) -> dict[str, str]:
+    return {component["id"]: component["state"] for component in gateway.status()["components"]}

@@ -1,0 +1,54 @@
+"""Each change of the table arrives as a signed update, and the installer keeps it or rolls it back."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from gateway.change import trial
+from gateway.fleet.installer.installer import Installer
+from gateway.fleet.installer.machine import Machine
+from gateway.fleet.locations import Locations
+from gateway.fleet.rollout import Policy
+from tests.change.table import CHANGES, Change, Site
+from tests.fleet.installer.sites import JoinedSite
+from tests.fleet.repositories import SignedRepository
+from tests.patience import patience
+from tests.system.conftest import background, make_gateway, plant  # noqa: F401 - fixtures
+from tests.system.plant import Plant
+
+pytestmark = [pytest.mark.long, pytest.mark.interop]
+
+
+@pytest.mark.parametrize("change", CHANGES, ids=lambda change: change.name)
+def test_a_breaking_change_is_rolled_back_and_a_harmless_one_is_kept(
+    change: Change,
+    plant: Plant,  # noqa: F811
+    make_gateway: Any,  # noqa: F811
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(trial, "PATIENCE_S_MIN", patience(5))
+    monkeypatch.setattr(trial, "LAPSES_S_MIN", patience(5))
+    with Site(tmp_path, plant) as site:
+        gateway = make_gateway(site.config)
+        locations = Locations.of(gateway.state, gateway.config_dir)
+        fleet = JoinedSite(locations, SignedRepository(site.repository), url=site.url)
+        gateway.start()
+        if "console.listen" in change.edits:
+            site.start_console(gateway)
+        site.use(gateway)
+        before = gateway.status()["config_version"]
+
+        files = {"gateway.yaml": json.dumps(change.applied(site))}
+        number = fleet.offer("configuration", "plant", "2", files, Policy(watch_s=1))
+        Installer(Machine.of(locations)).run()
+
+        update = fleet.update(number)
+        assert update.phase == ("failed" if change.fault else "kept"), update.reason
+        assert change.fault in update.reason
+        assert "after going back" not in update.reason
+        assert (gateway.status()["config_version"] == before) == bool(change.fault)

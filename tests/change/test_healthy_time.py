@@ -1,0 +1,60 @@
+"""How a trial adds up healthy and unhealthy time."""
+
+import pytest
+
+from gateway.change.baseline import Baseline
+from gateway.change.snapshot import GatewaySnapshot, UplinkSnapshot
+from gateway.change.trial import Outcome, Trial, Verdict
+
+
+def look(second: int, **fields: object) -> GatewaySnapshot:
+    uplinks = {"broker": UplinkSnapshot(acknowledged=second + 1, is_sending=True)}
+    usual = {"tags": frozenset("abc"), "good": frozenset("ab"), "has_changes": True, "uplinks": uplinks}
+    usual["cluster_trouble"] = ""
+    return GatewaySnapshot(pid=1, started="", configuration="", **usual | fields)
+
+
+def watched(changes: dict[range, dict[str, object]]) -> tuple[int, Verdict]:
+    trial = Trial(Baseline.of(look(0)), healthy_s=600, patience_s=300, now_s=0)
+    for second in range(1, 2000):
+        fields = next((fields for span, fields in changes.items() if second in span), {})
+        if (verdict := trial.see(second, look(second, **fields))).outcome is not Outcome.WAITING:
+            return second, verdict
+    raise AssertionError("it does not end")
+
+
+ALWAYS, LATER = range(2000), range(100, 2000)
+LOST = {"good": frozenset("a")}
+STUCK = {"uplinks": {"broker": UplinkSnapshot(acknowledged=100)}}
+
+
+@pytest.mark.parametrize(
+    ("changes", "end_s", "fault"),
+    [
+        ({range(290): LOST}, 890, ""),  # a slow start
+        ({ALWAYS: LOST}, 300, "1 tags are good"),
+        ({range(100, 150): LOST}, 653, ""),  # a lapse does not count as healthy time
+        ({range(100, 140): LOST, range(300, 340): LOST}, 319, "1 tags are good"),
+        ({LATER: {"good": frozenset("ac")}}, 602, ""),  # as many as before
+        ({LATER: STUCK}, 189, "uplink broker delivers no values"),
+        (
+            {range(590, 2000): {"uplinks": {"broker": UplinkSnapshot(acknowledged=590)}}},
+            679,
+            "uplink broker delivers",
+        ),
+        ({LATER: STUCK | {"has_changes": False}}, 602, ""),  # nothing to deliver
+        (
+            {ALWAYS: {"uplinks": {"cloud": UplinkSnapshot(trouble="refused")}}},
+            300,
+            "uplink cloud is not connected",
+        ),
+        ({ALWAYS: {"uplinks": {}}}, 601, ""),  # removed on purpose
+        ({LATER: {"illness": "journal: it is full"}}, 159, "journal: it is full"),
+        ({ALWAYS: {"cluster_trouble": "members are away"}}, 300, "members are away"),
+    ],
+)
+def test_a_trial_adds_up_healthy_time(
+    changes: dict[range, dict[str, object]], end_s: int, fault: str
+) -> None:
+    second, verdict = watched(changes)
+    assert (second, verdict.fault[: len(fault) or None]) == (end_s, fault)
