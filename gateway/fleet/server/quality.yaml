@@ -21,7 +21,17 @@ pairing:
   a name is not taken over silently: {status: done, proof: [tests/fleet/server/test_pairing.py::test_a_name_is_taken_over_only_when_a_person_says_so]}
   joining by stick or web server, and leaving: {status: done, proof: [tests/fleet/server/test_joining.py]}
   through a proxy: {status: done, proof: [tests/fleet/server/test_joining.py::test_pairing_and_renewal_go_through_the_gateways_proxy]}
+  a changed encryption key needs an administrator: {status: done, proof: [tests/fleet/server/test_enrolment.py::test_a_changed_encryption_key_needs_an_administrator]}
+  a deadline for peers that are not authenticated: {status: done, proof: [tests/fleet/server/test_pairing_deadline.py]}
   reviewed by somebody from outside: {status: todo, why: "the exchange around SPAKE2 is our own, and only our two ends speak it"}
+
+enrolment tokens:
+  hashed, idempotent, expiring and revocable: {status: done, proof: [tests/fleet/server/test_enrolment.py::test_a_token_pairs_once_idempotently_and_is_stored_hashed, tests/fleet/server/test_enrolment.py::test_expired_revoked_and_unknown_tokens_are_rejected_after_a_restart]}
+  each use is counted once: {status: done, proof: [tests/fleet/server/test_enrolment.py::test_concurrent_gateways_get_exactly_the_tokens_uses, tests/fleet/server/test_enrolment.py::test_a_lost_response_does_not_waste_the_token, tests/fleet/server/test_enrolment.py::test_a_failed_write_does_not_waste_the_token, tests/fleet/server/test_cluster_records.py]}
+  server and root are pinned: {status: done, proof: [tests/fleet/server/test_enrolment.py::test_the_secret_is_not_sent_to_another_server, tests/fleet/server/test_enrolment.py::test_the_token_pins_the_root_also_across_a_rotation]}
+  no member is changed: {status: done, proof: [tests/fleet/server/test_enrolment.py::test_a_token_never_changes_a_member]}
+  in the console and its API: {status: done, proof: [tests/console/test_fleet_token_pages.py]}
+  the manual's task run by Ansible: {status: todo, why: "the command and its output are tested, Ansible itself is not run"}
 
 certificates:
   renewed in time, after their end, and with wrong clocks: {status: done, proof: [tests/fleet/server/test_https.py::test_the_server_says_when_a_certificate_is_due, tests/fleet/server/test_https.py::test_a_certificate_that_has_ended_gets_a_new_one_and_nothing_else, tests/fleet/server/test_https.py::test_a_gateway_takes_its_server_whatever_its_own_clock_says]}

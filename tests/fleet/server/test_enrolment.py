@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 import socket
 from collections.abc import Callable, Iterator
@@ -33,6 +34,7 @@ from gateway.fleet.pairing.token import (
 )
 from gateway.fleet.server import tokens
 from gateway.fleet.server.file_records import FileRecords
+from gateway.fleet.server.token_revocation import revoke_enrolment_tokens
 from gateway.fleet.server.token_views import LIFE_S_MAX, USES_MAX, EnrolmentTokenView
 from gateway.fleet.trust.verify import trusted_root
 from tests.declared_limits import reaches
@@ -141,9 +143,9 @@ def test_expired_revoked_and_unknown_tokens_are_rejected_after_a_restart(server,
             enrol(machine("a"), token, url=server.url)
         assert not isinstance(raised.value, SourceUnavailable)
     assert server.ask("members") == []
-    server.ask("tokens-revoke", created_by="otto")
+    asyncio.run(revoke_enrolment_tokens(server.locations, created_by="otto", by="root"))
     assert sorted(view.state for view in listed(server)) == ["expired", "revoked", "valid"]
-    server.ask("tokens-revoke", created_by="anna")
+    asyncio.run(revoke_enrolment_tokens(server.locations, created_by="anna", by="root"))
     assert {view.state for view in listed(server)} == {"revoked"}
 
 

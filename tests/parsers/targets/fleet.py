@@ -25,6 +25,7 @@ from gateway.fleet.errors import FleetError, SourceUnavailable, UpdateRefused
 from gateway.fleet.manifest import Content, Manifest, Needs, Piece
 from gateway.fleet.pairing.code import PairingCode, read_code
 from gateway.fleet.pairing.exchange import Challenge, Confirmation, GatewaySide, Hello, NotProved, ServerSide
+from gateway.fleet.pairing.token import EnrolmentToken, format_token, parse_token
 from gateway.fleet.report import ClusterPresence, Installed, Orders, Permit, Report, Update
 from gateway.fleet.rollout import GroupPlan, ManifestReference, Window, plan_path
 from gateway.fleet.server.http_messages import BadRequest, RequestReader
@@ -38,6 +39,7 @@ COVERS = (
     "gateway/fleet/server/http_messages.py",
     "gateway/fleet/server/coordinator.py",
     "gateway/fleet/pairing/exchange.py",
+    "gateway/fleet/pairing/token.py",
     "gateway/fleet/trust/offers.py",
     "gateway/fleet/trust/configurations.py",
     "gateway/fleet/content/recipe.py",
@@ -175,6 +177,9 @@ def metadata(data: bytes) -> None:
 
 FILES = {"gateway.yaml": b"version: 1\n", "maps/a.yaml": b""}
 ORDERS = Orders(start=(Permit(rollout=1),), neighbours=("http://127.0.0.1:1",), turn_in_s={1: 5})
+TOKEN = EnrolmentToken(
+    authority=b"0", root_sha256=bytes(32), url="https://a:1", group="g", names="n", secret=bytes(32)
+)
 ENTRIES = [
     Entry(
         requests,
@@ -196,6 +201,7 @@ ENTRIES = [
     Entry(hello, [encode(HELLO), encode(msgspec.structs.replace(HELLO, code="ABCDEF"))], (NotProved,)),
     Entry(proof, [encode(SERVER.challenge), encode(Confirmation(code=CODE.public_part, proof=bytes(32)))]),
     Entry(lambda data: read_code(text(data)), [str(CODE).encode()], (FleetError,)),
+    Entry(parse_token, [format_token(TOKEN).encode()], (FleetError,)),
     Entry(
         offers,
         [joined([encode(GroupPlan(group="plants", rollouts=(ROLLOUT,))), encode(MANIFEST)])],

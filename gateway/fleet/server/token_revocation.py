@@ -1,0 +1,25 @@
+"""Revokes the enrolment tokens of a user who is removed. Importing this loads nothing of the server."""
+
+from __future__ import annotations
+
+import msgspec
+
+from gateway.fleet.errors import FleetError
+from gateway.fleet.local_socket import Question, ask
+from gateway.fleet.locations import Locations
+
+
+async def revoke_enrolment_tokens(locations: Locations, *, created_by: str, by: str) -> None:
+    """Revoke the tokens of `created_by`, such as `user:anna`, if this gateway has a fleet server.
+
+    Raises `FleetError` if that server does not confirm it.
+    """
+    if not locations.server_settings.exists():
+        return
+    question = Question(action="tokens-revoke", by=by, arguments={"created_by": created_by})
+    try:
+        await ask(locations.server_socket, question, msgspec.Raw)
+    except FleetError as error:
+        raise FleetError(
+            f"the enrolment tokens of {created_by} are not revoked ({error}): see `gateway fleet token list`"
+        ) from error
