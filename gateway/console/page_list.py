@@ -10,6 +10,7 @@ from gateway.console.pages.applications import show_applications
 from gateway.console.pages.configuration import show_configuration
 from gateway.console.pages.documents import show_document, show_documents
 from gateway.console.pages.fleet import show_fleet, show_fleet_audit, show_updates
+from gateway.console.pages.fleet_tokens import show_fleet_tokens
 from gateway.console.pages.link import show_link
 from gateway.console.pages.overview import show_overview
 from gateway.console.pages.people import show_users, show_you
@@ -75,6 +76,13 @@ PAGES: Final = (
     Page(path="/system", template="system.html", show=show_system, menu="System"),
     Page(path="/system/cluster", template="cluster.html", show=show_cluster, scripts=("system.js",)),
     Page(path="/system/fleet", template="fleet.html", show=show_fleet, scripts=("forms.js",)),
+    Page(
+        path="/system/fleet-tokens",
+        template="fleet_tokens.html",
+        show=show_fleet_tokens,
+        role="administrator",
+        scripts=("forms.js",),
+    ),
     Page(path="/system/fleet-audit", template="fleet_audit.html", show=show_fleet_audit, role="engineer"),
     Page(path="/system/updates", template="updates.html", show=show_updates, scripts=("forms.js",)),
     Page(path="/system/logs", template="logs.html", show=show_logs, role="engineer", scripts=("system.js",)),

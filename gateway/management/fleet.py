@@ -12,6 +12,7 @@ from gateway.fleet.agent.views import AgentView
 from gateway.fleet.errors import FleetError
 from gateway.fleet.local_socket import NotRunning, Question, ask
 from gateway.fleet.locations import Locations
+from gateway.fleet.server.token_views import EnrolmentTokenView, NewEnrolmentToken
 from gateway.fleet.server.views import AuditLine, FleetView, GatewayFilter
 from gateway.management.access_log import AccessLog
 from gateway.management.request import Answer, Refused, Request, Route
@@ -32,10 +33,15 @@ class Resumption(FleetReason, frozen=True, kw_only=True, forbid_unknown_fields=T
 
 
 class Admission(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """`code`: what `gateway fleet pair` shows at the new gateway."""
+    """`code`: what `gateway fleet pair` shows at the new gateway.
+
+    `name` overrides the one that the gateway requests. `replace` accepts other keys for an existing name.
+    """
 
     code: Words
     group: Words
+    name: Words = ""
+    replace: bool = False
 
 
 class StickImport(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -118,6 +124,27 @@ class FleetRoutes:
             ),
             Route(
                 method="GET",
+                path="/fleet/tokens",
+                handle=lambda request: self._server.ask(request, "tokens"),
+                summary="List the enrolment tokens, without their secrets.",
+                gives=tuple[EnrolmentTokenView, ...],
+            ),
+            Route(
+                method="POST",
+                path="/fleet/tokens",
+                handle=self._create_token,
+                summary="Create a token with which gateways pair unattended. It is returned only once.",
+                body=NewEnrolmentToken,
+                gives=EnrolmentTokenView,
+            ),
+            Route(
+                method="DELETE",
+                path="/fleet/tokens/{id}",
+                handle=self._revoke_token,
+                summary="Revoke an enrolment token. Gateways that have paired with it stay.",
+            ),
+            Route(
+                method="GET",
                 path="/updates",
                 handle=lambda request: self._agent.ask(request, "status"),
                 summary="What this gateway runs, and which updates it waits for.",
@@ -157,8 +184,20 @@ class FleetRoutes:
 
     async def _admit(self, request: Request) -> Answer:
         said = request.json(Admission)
-        arguments = {"code": said.code, "group": said.group.strip()}
+        replace = "yes" if said.replace else "no"
+        arguments = {"code": said.code, "group": said.group.strip(), "name": said.name, "replace": replace}
         return await self._change(request, self._server, "admit", f"group {said.group}", arguments)
+
+    async def _create_token(self, request: Request) -> Answer:
+        new = request.json(NewEnrolmentToken)
+        arguments = {field: str(value) for field, value in msgspec.structs.asdict(new).items()}
+        created = await self._audited(request, self._server, "token-create", f"group {new.group}", arguments)
+        return Answer(201, created.body)
+
+    async def _revoke_token(self, request: Request) -> Answer:
+        identifier = request.variables["id"]
+        about = f"token {identifier[:20]}"  # never a whole token that was passed by mistake
+        return await self._change(request, self._server, "token-revoke", about, {"id": identifier})
 
     async def _shut_out(self, request: Request) -> Answer:
         name = request.variables["name"]
@@ -180,14 +219,19 @@ class FleetRoutes:
     async def _change(
         self, request: Request, process: _Process, action: str, whom: str, arguments: Mapping[str, str]
     ) -> Answer:
+        await self._audited(request, process, action, whom, arguments)
+        return Answer(204, b"")
+
+    async def _audited(
+        self, request: Request, process: _Process, action: str, whom: str, arguments: Mapping[str, str]
+    ) -> Answer:
         caller, did = request.caller, f"fleet-{action}"
         await self._log.change(caller, did, whom)
         try:
-            await process.ask(request, action, arguments)
+            return await process.ask(request, action, arguments)
         except Refused as refused:
             await self._log.note(caller.issuer, caller.peer, did, whom=whom, why_not=str(refused))
             raise
-        return Answer(204, b"")
 
 
 class _Process(msgspec.Struct, frozen=True, kw_only=True):
