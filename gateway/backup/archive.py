@@ -73,6 +73,12 @@ class Head(msgspec.Struct, frozen=True, kw_only=True):
     secrets: dict[str, str] = {}  # path as restored → where it is named, of files that are NOT in it
     personal: tuple[str, ...] = ()  # directories and files with patients' data that are NOT in it
     objects_left_out: int = 0  # bytes of objects that are NOT in it; -1: some, perhaps
+    # Earlier releases lack the following fields and ignore them. None means unknown.
+    inline: dict[str, tuple[str, ...]] = {}  # member → keys whose secrets were replaced by placeholders
+    origin: str = ""  # identifies the gateway and its machine
+    service_user: str = ""  # user:group of the state directory
+    has_console: bool | None = None  # whether the console had a certificate
+    fleet_key: str | None = None  # the public key of its fleet identity; "" if it had none
 
 
 class Manifest(msgspec.Struct, frozen=True, kw_only=True):
@@ -80,6 +86,7 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
 
     files: tuple[Item, ...]
     directories: dict[str, int]  # name → permissions
+    owners: dict[str, str] = {}  # name → user:group, of the directories of the configuration
 
 
 def is_backup(path: Path) -> bool:
@@ -131,9 +138,9 @@ class ArchiveWriter:
         self.raw_bytes += size
         self.items.append(Item(name=name, size=size, sha256=digest.hexdigest(), mode=mode, owner=owner))
 
-    def finish(self, directories: dict[str, int]) -> None:
+    def finish(self, directories: dict[str, int], owners: dict[str, str] | None = None) -> None:
         """Manifest and foot."""
-        manifest = Manifest(files=tuple(self.items), directories=directories)
+        manifest = Manifest(files=tuple(self.items), directories=directories, owners=owners or {})
         self._put(MANIFEST_NAME, _json(manifest), 0o600)
         self._zstd.write(bytes(2 * _BLOCK))
         self._zstd.flush(zstandard.FLUSH_FRAME)

@@ -1,77 +1,173 @@
-"""Back to as delivered: configuration, users and everything that was stored are gone, for good."""
+"""Factory reset: deletes configuration, users, keys and everything that was stored.
+
+The gateway deletes what its user may, and then writes a request for root. On an installed gateway a path unit
+sees the request and runs `finish_reset`. The request has no content, so it cannot direct root anywhere.
+"""
 
 from __future__ import annotations
 
-import logging
-from collections.abc import Iterator
+import contextlib
+import os
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Final
 
+from gateway.backup.keeping import is_key_file
+from gateway.backup.machine import console_home
 from gateway.backup.swap import locked, remove_tree
 from gateway.config.credentials import FOLDER as CREDENTIALS
 from gateway.config.files import MAIN_FILE
 from gateway.config.inventory import read_inventory
+from gateway.config.maps import FLEET_DIRECTORY
 from gateway.config.yaml_files import yaml_files
-from gateway.core.errors import ConfigError
+from gateway.core.errors import ConfigError, GatewayError
+from gateway.disk.file_set import BY_HAND
 from gateway.disk.filesystem import RealFileSystem
 from gateway.disk.state_directory import (
+    ASIDE,
     CONSOLE,
     CONSOLE_FILES,
     CONTROL,
+    INSTALLED_CONFIG,
     JOURNAL,
     LOCK,
+    RESET_REQUEST,
     RESTORE_REQUEST,
+    STAGED,
     STORE,
     journal_home,
+    storage_home,
 )
 from gateway.disk.whole import replace_file
+from gateway.fleet.locations import Locations
 from gateway.plan.kinds import kinds
 
-_log = logging.getLogger("gateway.restore")
-
 DELIVERED: Final = Path(__file__).with_name("as_delivered.yaml")
+FOR_ROOT: Final = f"{ASIDE}reset"  # suffix of what the gateway's user could rename but not delete
 _STAYS: Final = frozenset({LOCK, CONTROL, CONSOLE, CONSOLE_FILES, STORE, RESTORE_REQUEST})
+_OF_THE_IMAGE: Final = frozenset({"formats.env", "rauc.json"})  # of a system image on trial; no site data
 
 
 def back_to_as_delivered(config: Path, state: Path) -> list[str]:
-    """What could not be deleted; all the rest is. The configuration goes last: it says where the journal is.
+    """Do the gateway's part of a factory reset. Return what it could not delete and has left to root.
 
-    Root's folder `credentials` stays, and files in the configuration's directory that it does not name.
+    The configuration goes last, because it says where the journal is. Root's folder `credentials` stays.
+    Unrelated files in the configuration's directory stay too, except in that of the installed gateway.
     """
-    faults: list[str] = []
     home = config.resolve()
+    locations = Locations.of(state)
     with locked(state):
         files = list(_files(home, state))
-        for path in [*_stored(home, state), *files]:
-            try:
-                remove_tree(path)
-            except OSError as error:
-                faults.append(f"{path}: {error.strerror or error}")
-        for folder in sorted({path.parent for path in files} - {home}, reverse=True):
+        faults = _remove([*_stored(home, state), *files])
+        for path in files:
+            _leave_to_root(path, home)
+        for path in _entries(state, but=_STAYS):
+            _leave_to_root(path, state)
+        for folder in sorted({above for path in files for above in path.parents if home in above.parents})[
+            ::-1
+        ]:
             if folder.is_dir() and not any(folder.iterdir()):
-                folder.rmdir()
+                faults += _remove([folder])
+        if not locations.is_installed:
+            faults += _remove([*_entries(state / CONSOLE_FILES), *_copies_of(home)])
         replace_file(RealFileSystem(), home / MAIN_FILE, DELIVERED.read_bytes(), mode=0o644)
+        if locations.is_installed or faults:
+            replace_file(RealFileSystem(), state / RESET_REQUEST, b"")
     return faults
 
 
+def finish_reset(config: Path, state: Path) -> list[str] | None:
+    """Do root's part of a factory reset. Return what could not be deleted; None if none was requested."""
+    request = state / RESET_REQUEST
+    if not os.path.lexists(request):
+        return None
+    home, locations = config.resolve(), Locations.of(state)
+    paths = [*_copies_of(home), *home.glob(f"*{FOR_ROOT}*"), *state.glob(f"*{FOR_ROOT}*")]
+    if locations.is_installed:  # elsewhere these are inside the state
+        paths += [locations.identity, *_entries(locations.updates, but=_OF_THE_IMAGE)]
+        paths += [*_entries(console_home(state)), *_entries(storage_home(state))]
+        paths += [locations.agent, locations.firmware, locations.unpacked]
+    faults = _remove(paths)
+    if locations.is_installed and locations.store.is_dir():
+        faults += _collect_store(locations)
+    os.sync()  # after a power cut, nothing may return once the request is gone
+    return faults + _remove([request])
+
+
+def _collect_store(locations: Locations) -> list[str]:
+    """Delete the site's maps and firmware from the store of updates. Releases stay."""
+    from gateway.fleet.content.store import FileStore
+    from gateway.fleet.releases.releases import Releases
+
+    try:
+        FileStore(locations.store).collect(Releases(locations).trees_in_use())
+    except (GatewayError, OSError) as error:
+        return [str(error)]
+    return []
+
+
+def _remove(paths: Iterable[Path]) -> list[str]:
+    faults = []
+    for path in paths:
+        try:
+            remove_tree(path)
+        except OSError as error:
+            faults.append(f"{path}: {error.strerror or error}")
+    return faults
+
+
+def _leave_to_root(path: Path, home: Path) -> None:
+    """Rename the entry of `home` that contains a path that could not be deleted, so that nothing uses it."""
+    if os.path.lexists(path):
+        entry = home / path.relative_to(home).parts[0]
+        with contextlib.suppress(OSError):  # the failed deletion is reported already
+            entry.rename(entry.with_name(f".{entry.name}{FOR_ROOT}"))
+
+
+def _entries(directory: Path, *, but: frozenset[str] = frozenset()) -> list[Path]:
+    is_directory = directory.is_dir() and not directory.is_symlink()
+    return sorted(path for path in directory.iterdir() if path.name not in but) if is_directory else []
+
+
+def _copies_of(path: Path) -> list[Path]:
+    """Return the copies that restores have left next to a directory."""
+    prefixes = (path.name + ASIDE, path.name + STAGED)
+    return [other for other in path.parent.glob("*") if other.name.startswith(prefixes)]
+
+
 def _stored(home: Path, state: Path) -> Iterator[Path]:
-    yield from (path for path in state.iterdir() if path.name not in _STAYS)
+    yield from _entries(state, but=_STAYS)
     try:
         directory = read_inventory(home, kinds(state=state)).journal_directory
-    except ConfigError:  # one that is elsewhere is not known then
+    except ConfigError:  # a journal elsewhere is unknown then
         return
-    if directory is not None and (journal := journal_home(state, directory) / JOURNAL).is_dir():
-        yield journal
+    if directory is not None:
+        journal = journal_home(state, directory) / JOURNAL
+        yield from (journal, *_copies_of(journal))
 
 
 def _files(home: Path, state: Path) -> Iterator[Path]:
-    """Of the configuration: all YAML files, and what they name below their directory, such as passwords."""
+    """Yield the configuration: YAML files, the files that they name, keys, and earlier versions of all."""
+    if home == INSTALLED_CONFIG:
+        yield from _entries(home, but=frozenset({CREDENTIALS}))
+        return
+    yield from _leftovers(home, home, state.resolve())
     yield from yaml_files(home, state)
     try:
         named = read_inventory(home, kinds(state=state)).named
     except ConfigError:
         return
-    for one in named:
-        path = one.path.resolve()
+    for file in named:
+        path = file.path.resolve()
         if path.is_relative_to(home) and path.is_file() and home / CREDENTIALS not in path.parents:
             yield path
+
+
+def _leftovers(directory: Path, home: Path, state: Path) -> Iterator[Path]:
+    """Yield keys that nothing names any more, and what updates and restores have left."""
+    for path in _entries(directory):
+        is_copy = any(mark in path.name for mark in (BY_HAND, ASIDE, STAGED))
+        if is_copy or path in {home / FLEET_DIRECTORY, home / "outside"} or is_key_file(path):
+            yield path
+        elif path not in {home / CREDENTIALS, state} and not path.name.startswith("."):
+            yield from _leftovers(path, home, state) if os.access(path, os.R_OK) else ()

@@ -1,83 +1,103 @@
-"""`gateway restore FILE`: configuration and state as they were, in the place of those that are there.
+"""`gateway restore FILE`: replaces configuration and state with those of a backup.
 
-The file is read to its end before anything is touched. After that: everything is written beside its place and
-synced, then `swap` puts it there.
+The file is read to its end before anything is touched. Then its content is staged next to each target,
+together with what stays of this machine, and checked. Only then does `swap` rename the targets.
 """
 
 from __future__ import annotations
 
+import contextlib
+import enum
 import os
-import pwd
 import time
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterator
 from datetime import UTC, datetime
-from functools import partial
-from grp import getgrnam
 from pathlib import Path
 from typing import Final
 
 import msgspec
 
-from gateway.backup.archive import ArchiveReader, BackupError, Head, Item, Manifest, Member
-from gateway.backup.objects import is_object, restore_object, sync_objects
-from gateway.backup.swap import Intent, Swap, finish, locked, remove_tree, staged_path, write_intent
+from gateway.backup.accounts import ACCOUNT_BYTES_MAX, ACCOUNT_FILES, merge_accounts
+from gateway.backup.archive import ArchiveReader, BackupError, Head, Manifest
+from gateway.backup.encryption import is_encrypted
+from gateway.backup.keeping import Keeping, config_entries, units_that_stay
+from gateway.backup.layout import CONFIG, CONSOLE, Layout
+from gateway.backup.machine import FLEET_RECORDS, owner_ids, service_user
+from gateway.backup.missing import is_same_machine, still_missing
+from gateway.backup.staging import Staging
+from gateway.backup.start_check import StartCheck, check_start
+from gateway.backup.swap import Intent, Swap, finish, locked, roll_back, staged_path, write_intent
 from gateway.config.credentials import FOLDER as CREDENTIALS
-from gateway.core.errors import StorageError
+from gateway.config.inventory import Inventory, read_inventory
+from gateway.config.left_out_secrets import put_back
+from gateway.config.whole_file import read_whole
+from gateway.core.errors import ConfigError, StorageError
 from gateway.disk.filesystem import RealFileSystem
-from gateway.disk.number import NumberFile
-from gateway.disk.segment import HEADER_BYTES, parse_name, read_header
-from gateway.disk.state_directory import (
-    ASIDE,
-    DOCUMENTS,
-    JOURNAL,
-    LOCK,
-    STAGED,
-    is_backed_up,
-    journal_home,
-    storage_home,
-)
+from gateway.disk.state_directory import ASIDE, JOURNAL, LOCK, is_backed_up
+from gateway.fleet.gateway_user import GatewayUser
+from gateway.plan.kinds import kinds
 
 EPOCHS_SPARE: Final = 1_000_000
 """Left free above what the original can have used by now: the number of its starts since the backup that are
 covered even where this machine's clock is wrong."""
 EPOCH_MAX: Final = (1 << 32) - 1  # u32 in every record
-OUTSIDE: Final = "config/outside"  # what the configuration read elsewhere, where its directory stays
+ERRORS_SHOWN: Final = 10
 _PARTS_OF_A_STATE: Final = frozenset({JOURNAL, "audit"})
 
 _files = RealFileSystem()
 
 
-class RestoreTarget(msgspec.Struct, frozen=True, kw_only=True):
-    """One directory of the backup and where it goes."""
+class Check(enum.Enum):
+    """What a restore demands of the restored gateway before it switches."""
 
-    member: str  # config, journal, state/audit …
-    path: Path
+    NONE = enum.auto()
+    REPAIRABLE = enum.auto()  # it may lack files, or have any errors if it replaces nothing
+    STARTS = enum.auto()  # it must start at once, because nobody could repair it through the console
+
+
+class CannotStart(BackupError):
+    """The restored gateway would not start, so nothing was changed."""
 
 
 class Restored(msgspec.Struct, frozen=True, kw_only=True):
-    """What was put back."""
+    """The result of a restore."""
 
     head: Head
     manifest: Manifest
     epoch: int  # of the next run, at least
     places: tuple[str, ...]
     aside: tuple[str, ...]
+    kept: tuple[str, ...]  # secret files of this machine that the backup does not contain
+    missing: tuple[str, ...]  # what neither the backup nor this machine has
+    warnings: tuple[str, ...]  # about access that returns
+    errors: tuple[str, ...]  # why the gateway will not start yet
+    has_console_certificate: bool
 
 
 def verify(
-    file: Path, *, passphrase: str = "", told: Callable[[int, int], None] = lambda _done, _size: None
+    file: Path,
+    *,
+    passphrase: str = "",
+    told: Callable[[int, int], None] = lambda _done, _size: None,
+    on_accounts: Callable[[str, bytes], None] = lambda _member, _data: None,
 ) -> ArchiveReader:
-    """Read all of it; the reader is closed and knows head, manifest and sizes. Raises `BackupError`.
+    """Read all of a backup and return the closed reader, with head and manifest. Raises `BackupError`.
 
-    `told(done, size)`: bytes that were read, often.
+    `told(done, size)` is called often with the bytes read; `on_accounts` with the files of users and tokens.
     """
+    accounts: dict[str, bytes] = {}
     reader = ArchiveReader(file, passphrase=passphrase)
     try:
         for member in reader.members():
+            if member.name in ACCOUNT_FILES and member.size <= ACCOUNT_BYTES_MAX:
+                accounts[member.name] = b"".join(reader.checked(member))
+                continue
             for _chunk in reader.checked(member):
                 told(reader.read_bytes, reader.size)
     finally:
         reader.close()
+    for name, data in accounts.items():
+        on_accounts(name, data)
     return reader
 
 
@@ -89,55 +109,75 @@ def restore(
     force: bool,
     passphrase: str = "",
     in_place: bool = False,
+    check: Check = Check.NONE,
     wall_ns: Callable[[], int] = time.time_ns,
 ) -> Restored:
-    """Raises `BackupError`, with everything as it was. Needs room for the backup beside what is there.
+    """Restore a backup. Needs room for it next to what is there. Raises `BackupError` and changes nothing.
 
-    `in_place`: the directory of the configuration stays, and what is in it is replaced: see `is_fixed`.
+    `in_place`: the directory of the configuration stays, and its entries are replaced: see `is_fixed`.
     """
     home, settings = state.resolve(), config.resolve()
     if home.is_relative_to(settings) or settings.is_relative_to(home):
         raise BackupError(f"one of {config} and {state} lies in the other: choose --config and --state apart")
     read = verify(file, passphrase=passphrase)
-    manifest = read.manifest
+    head, manifest = read.head, read.manifest
     assert manifest is not None
-    head = read.head
     epoch = next_epoch(head, wall_ns())
-    places = _places(head, manifest, config=config, state=state, in_place=in_place)
-    is_begun = False
     try:
-        _files.make_directory(state)
-        _refuse_what_is_no_state(state)
-        with locked(state):
-            finish(state)  # one that was stopped in the middle
-            there = _all_places(places, state) + (_entries(config) if in_place else [])
-            taken = [path for path in dict.fromkeys(there) if _is_taken(path)]
+        units = units_that_stay(head, manifest, state)
+        layout = Layout(head, manifest, config=config, state=state, in_place=in_place, skipped=units)
+        _make_state(state, head)
+        with locked(state), _journal_locked(layout):
+            finish(state)  # one that was interrupted
+            taken = _taken(layout)
             if taken and not force:
                 raise BackupError(
                     f"{', '.join(map(str, taken))}: not empty: --force keeps what is there aside"
                 )
-            swaps = _swaps(places, taken, wall_ns())
-            with _no_gateway(places):
-                try:
-                    again = partial(ArchiveReader, file, passphrase=passphrase)
-                    _stage(again, head, manifest, places, epoch, objects=storage_home(state))
-                except BaseException:
-                    for place in places:
-                        remove_tree(staged_path(place.path))
-                    raise
-                is_begun = True
-                write_intent(state, Intent(backup=str(file.absolute()), swaps=swaps))
-                finish(state)
+            user = service_user(state)
+            current = _inventory(layout, user)
+            keeping = Keeping(layout, head, current, units=units, is_encrypted=is_encrypted(file))
+            leaving = [path for path in taken if path not in keeping.untouched] + keeping.obsolete()
+            intent = Intent(backup=str(file.absolute()), swaps=_swaps(layout, leaving, wall_ns()))
+            staging = Staging(layout, head, manifest)
+            try:
+                staging.discard()
+                staging.unpack(ArchiveReader(file, passphrase=passphrase), epoch)
+                for name, source in sorted(keeping.copies.items()):
+                    staging.keep(name, source)
+                warnings = _merge_accounts(layout, staging, user)
+                placeholders = _put_back_inline(layout, staging, head, current, user)
+                checked = _check(layout, intent, user, check, replaces_something=bool(taken))
+                staging.sync()
+            except BaseException:
+                staging.discard()
+                raise
+            _switch(state, intent, staging)
+            missing = tuple(still_missing(layout, head, checked, placeholders))
     except OSError as error:
-        what = "stopped in the middle: run `gateway restore --finish`" if is_begun else "nothing was changed"
-        raise BackupError(f"{error.filename or state}: {error.strerror or error}: {what}") from error
+        raise BackupError(
+            f"{error.filename or state}: {error.strerror or error}: nothing was changed"
+        ) from error
     return Restored(
         head=head,
         manifest=manifest,
         epoch=epoch,
-        places=tuple(str(place.path) for place in places),
-        aside=tuple(swap.aside for swap in swaps if swap.aside is not None),
+        places=tuple(sorted(str(target.path) for target in layout.targets.values())),
+        aside=tuple(swap.aside for swap in intent.swaps if swap.aside is not None),
+        kept=tuple(map(str, keeping.secrets)),
+        missing=missing,
+        warnings=(*warnings, *fleet_warnings(manifest)),
+        errors=checked.errors,
+        has_console_certificate=any(name.startswith(f"{CONSOLE}/") for name in layout.targets),
     )
+
+
+def fleet_warnings(manifest: Manifest) -> list[str]:
+    """Return a warning if the backup replaces the registry of a fleet."""
+    if all(item.name not in FLEET_RECORDS for item in manifest.files):
+        return []
+    again = "shut out again the gateways, and revoke again the enrolment tokens, that lost access since"
+    return [f"the fleet's registry returns to that of the backup: {again}"]
 
 
 def next_epoch(head: Head, now_ns: int) -> int:
@@ -156,230 +196,133 @@ def next_epoch(head: Head, now_ns: int) -> int:
     return epoch
 
 
-def _places(
-    head: Head, manifest: Manifest, *, config: Path, state: Path, in_place: bool
-) -> tuple[RestoreTarget, ...]:
-    """Every top directory of the backup, with where it goes."""
-    tops = _tops((*(item.name for item in manifest.files), *manifest.directories), in_place=in_place)
-    if not any(top.partition("/")[0] == "config" for top in tops) or JOURNAL not in tops:
-        raise BackupError("the backup holds no configuration or no journal: nothing was changed")
-    places = []
-    for top in sorted(tops):
-        if top == "config":
-            path = config.resolve()
-        elif top.startswith("config/"):
-            path = config.resolve() / top.removeprefix("config/")
-        elif top == "journal":
-            path = journal_home(state, head.journal_directory).absolute() / JOURNAL
-        else:
-            path = state.resolve() / top.removeprefix("state/")
-        if os.path.ismount(path):
-            raise BackupError(f"{path} is a mount point and cannot be replaced: unmount it first")
-        places.append(RestoreTarget(member=top, path=path))
-    return tuple(places)
-
-
-def _tops(names: Iterable[str], *, in_place: bool) -> set[str]:
-    """What is put somewhere as a whole."""
-    tops: set[str] = set()
-    for name in names:
-        parts = name.split("/")
-        if is_object(name):
-            continue
-        if parts[0] == "config" and in_place:
-            tops |= {"/".join(parts[:2])} if len(parts) > 1 else set()
-        elif parts[0] in {"config", "journal"}:
-            tops.add(parts[0])
-        elif parts[0] == "state" and len(parts) > 1:
-            if not is_backed_up(parts[1]) or parts[1] == JOURNAL:
-                raise BackupError(f"{name!r} in the backup is no part of a state: nothing was changed")
-            tops.add("/".join(parts[:2]))
-        elif parts[0] != "outside":
-            raise BackupError(f"{name!r} in the backup belongs nowhere: nothing was changed")
-        elif in_place:
-            tops.add(OUTSIDE)
-    return tops
-
-
 def is_fixed(directory: Path) -> bool:
-    """Whether a directory can be written to and not renamed, as that of a service's configuration."""
+    """Return whether a directory is writable but cannot be replaced whole, as a service's configuration."""
     where = directory.resolve()
     if not where.is_dir() or not os.access(where, os.W_OK):
         return False
-    return os.path.ismount(where) or not os.access(where.parent, os.W_OK)
+    has_foreign_secrets = (where / CREDENTIALS).exists() and not os.access(where / CREDENTIALS, os.R_OK)
+    return os.path.ismount(where) or not os.access(where.parent, os.W_OK) or has_foreign_secrets
 
 
-def _entries(config: Path) -> list[Path]:
-    """What is in a configuration's directory: all but root's credentials and what was kept aside."""
-    found = [path for path in config.resolve().iterdir() if path.name != CREDENTIALS]
-    return sorted(path for path in found if ASIDE not in path.name and STAGED not in path.name)
-
-
-def _all_places(places: tuple[RestoreTarget, ...], state: Path) -> list[Path]:
-    """Those of the backup, and what is in the state besides: it belongs to the state that goes."""
-    found = {place.path for place in places}
-    found |= {path for path in state.resolve().iterdir() if is_backed_up(path.name)}
-    return sorted(found)
-
-
-def _refuse_what_is_no_state(state: Path) -> None:
+def _make_state(state: Path, head: Head) -> None:
+    """Create the state directory for the gateway's user, or make sure that the existing one is a state."""
+    if not state.exists():
+        _files.make_directory(state)
+        if os.geteuid() == 0 and (owner := owner_ids(head.service_user)):
+            state.chmod(0o700)
+            os.chown(state, *owner)
     found = {path.name for path in state.iterdir() if is_backed_up(path.name)}
     if found and not found & _PARTS_OF_A_STATE:
         raise BackupError(f"{state} is not empty and is no state of a gateway: choose another with --state")
 
 
-def _is_taken(path: Path) -> bool:
-    if path.is_dir():
-        return any(entry.name != LOCK for entry in path.iterdir())
-    return path.exists()
+@contextlib.contextmanager
+def _journal_locked(layout: Layout) -> Iterator[None]:
+    """Hold the lock of an existing journal, which an older gateway may use without that of the state."""
+    path = layout.path(JOURNAL) / LOCK
+    with contextlib.ExitStack() as stack:
+        try:
+            if path.exists():
+                stack.callback(_files.lock(path).close)
+        except StorageError as error:
+            raise BackupError(f"a gateway is running: stop it first ({error})") from error
+        yield
 
 
-def _swaps(places: tuple[RestoreTarget, ...], taken: list[Path], now_ns: int) -> tuple[Swap, ...]:
+def _taken(layout: Layout) -> list[Path]:
+    """Return the targets that are not empty, and the rest of the state and the configuration."""
+    found = {target.path for name, target in layout.targets.items() if not name.startswith(f"{CONSOLE}/")}
+    found |= {path for path in layout.state.iterdir() if is_backed_up(path.name)}
+    found |= set(config_entries(layout.config) if layout.in_place else ())
+    return sorted(
+        path
+        for path in found
+        if (any(entry.name != LOCK for entry in path.iterdir()) if path.is_dir() else path.exists())
+    )
+
+
+def _inventory(layout: Layout, user: GatewayUser) -> Inventory | None:
+    """Return the inventory of the configuration that is replaced; None if there is no readable one."""
+    known = kinds(state=layout.state)
+    try:
+        with user.acting():
+            return read_inventory(layout.config, known)
+    except (ConfigError, PermissionError):
+        return None
+
+
+def _swaps(layout: Layout, leaving: list[Path], now_ns: int) -> tuple[Swap, ...]:
     stamp = f"{ASIDE}{datetime.fromtimestamp(now_ns / 1e9, UTC):%Y%m%dT%H%M%S}"
-    coming = {place.path for place in places}
+    coming = {target.path for target in layout.targets.values()}
     swaps = []
-    for path in sorted(coming | set(taken)):
-        aside = path.with_name(path.name + stamp) if path.exists() else None
-        while aside is not None and aside.exists():
+    for path in sorted(coming | set(leaving)):
+        aside = path.with_name(path.name + stamp) if os.path.lexists(path) else None
+        while aside is not None and os.path.lexists(aside):
             aside = aside.with_name(aside.name + "+")
         staged = str(staged_path(path)) if path in coming else None
         swaps.append(Swap(place=str(path), aside=None if aside is None else str(aside), staged=staged))
     return tuple(swaps)
 
 
-class _no_gateway:  # noqa: N801 - reads as a sentence in `with`
-    """Holds the lock of a journal that is there, which an older gateway may use without the state's."""
+def _merge_accounts(layout: Layout, staging: Staging, user: GatewayUser) -> list[str]:
+    warnings: list[str] = []
+    for name in ACCOUNT_FILES:
+        if name in layout.files:
+            with user.acting():
+                merged = merge_accounts(name, layout.staged(name).read_bytes(), layout.state)
+            staging.rewrite(name, merged.data)
+            warnings += merged.warnings
+    return warnings
 
-    def __init__(self, places: tuple[RestoreTarget, ...]) -> None:
-        self._paths = [place.path / LOCK for place in places if place.member == JOURNAL]
 
-    def __enter__(self) -> None:
+def _put_back_inline(
+    layout: Layout, staging: Staging, head: Head, current: Inventory | None, user: GatewayUser
+) -> list[str]:
+    """Replace placeholders with the secrets of the same gateway. Return the keys that remain."""
+    texts: dict[Path, bytes] = {}
+    if head.inline and current and (current.gateway == head.gateway or is_same_machine(layout.state, head)):
+        with user.acting():
+            texts = {path.resolve(): read_whole(path) for path in current.files}
+    missing: list[str] = []
+    for member in head.inline.keys() & layout.files.keys():
+        name = layout.files[member]
+        own = Path(head.outside[member]) if member in head.outside else layout.path(name)
+        in_order = sorted(texts, key=own.resolve().__ne__)
+        data, keys = put_back(layout.staged(name).read_bytes(), map(texts.__getitem__, in_order), kinds())
+        staging.rewrite(name, data)
+        missing += [f"{name.removeprefix(f'{CONFIG}/')}: {key}" for key in keys]
+    return sorted(missing)
+
+
+def _check(
+    layout: Layout, intent: Intent, user: GatewayUser, check: Check, *, replaces_something: bool
+) -> StartCheck:
+    """Check the staged gateway. Raises `CannotStart` if it does not meet `check`."""
+    if check is Check.NONE:
+        return StartCheck()
+    replaced = {Path(swap.place): None if swap.staged is None else Path(swap.staged) for swap in intent.swaps}
+    checked = check_start(layout.config, layout.state, replaced, user, starts_now=check is Check.STARTS)
+    is_repairable = check is Check.REPAIRABLE and (checked.lacks_only_files or not replaces_something)
+    if checked.errors and not is_repairable:
+        more = len(checked.errors) - ERRORS_SHOWN
+        lines = [*checked.errors[:ERRORS_SHOWN], *([f"and {more} more"] if more > 0 else [])]
+        raise CannotStart("\n  ".join(["the gateway would not start, so nothing was changed:", *lines]))
+    return checked
+
+
+def _switch(state: Path, intent: Intent, staging: Staging) -> None:
+    """Rename all targets, or none. Raises `OSError` if everything is as before, else `BackupError`."""
+    try:
+        write_intent(state, intent)
+        finish(state)
+    except OSError as error:
         try:
-            self._locks = [_files.lock(path) for path in self._paths if path.exists()]
-        except StorageError as error:
-            raise BackupError(f"a gateway is running: stop it first ({error})") from error
-
-    def __exit__(self, *_: object) -> None:
-        for lock in self._locks:
-            lock.close()
-
-
-def _stage(
-    open_again: Callable[[], ArchiveReader],
-    head: Head,
-    manifest: Manifest,
-    places: tuple[RestoreTarget, ...],
-    epoch: int,
-    *,
-    objects: Path,
-) -> None:
-    """Everything beside its place, durable. Raises `OSError`, `BackupError`."""
-    by_member = {place.member: place for place in places}
-    items = {item.name: item for item in manifest.files}
-    for place in places:
-        remove_tree(staged_path(place.path))
-        _files.make_directory(place.path.parent)
-        if place.member in {"config", JOURNAL}:
-            _make(staged_path(place.path), 0o750, place)
-    for name, mode in sorted(manifest.directories.items()):
-        where = _where(name, by_member)
-        if where is not None:
-            _make(where[1], mode, where[0])
-    reader = open_again()
-    try:
-        for member in reader.members():
-            if is_object(member.name):  # of use to nobody until its key is there, and gone after a day then
-                restore_object(objects, member, reader)
-                continue
-            where = _where(member.name, by_member)
-            if where is None:  # outside of the configuration: kept in it, under its own path
-                home = by_member.get(OUTSIDE) or by_member["config"]
-                name = member.name.partition("/")[2] if home.member == OUTSIDE else member.name
-                where = home, staged_path(home.path) / name
-            _write(where[1], where[0], member, reader, items.get(member.name))
-    finally:
-        reader.close()
-    if reader.manifest != manifest or reader.head != head:
-        raise BackupError("the backup changed while it was read: nothing was changed")
-    sync_objects(objects)
-    journal = by_member[JOURNAL]
-    for log in (staged_path(journal.path), staged_path(journal.path) / DOCUMENTS):
-        if log.is_dir():
-            NumberFile(log / "epoch", filesystem=_files).write(epoch - 1)
-            _give(log / "epoch", journal, "")
-    for place in places:
-        _sync_tree(staged_path(place.path))
-
-
-def _where(name: str, places: dict[str, RestoreTarget]) -> tuple[RestoreTarget, Path] | None:
-    """The place of a member and its path while it is prepared; None for what stood outside."""
-    top, _, below = name.partition("/")
-    if top == "outside":
-        return None
-    if top not in places:
-        if not below:  # the directory itself, which stays
-            return None
-        second, _, below = below.partition("/")
-        top = f"{top}/{second}"
-    place = places[top]
-    staged = staged_path(place.path)
-    return place, staged / below if below else staged
-
-
-def _make(path: Path, mode: int, place: RestoreTarget) -> None:
-    for step in reversed([path, *path.parents]):
-        if not step.exists():
-            step.mkdir(mode=0o750)
-            _give(step, place, "")
-    path.chmod(mode & 0o777 | 0o700)
-
-
-def _write(
-    path: Path, place: RestoreTarget, member: Member, reader: ArchiveReader, item: Item | None
-) -> None:
-    if not path.parent.is_dir():
-        _make(path.parent, 0o750, place)
-    descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC | os.O_NOFOLLOW, 0o600)
-    try:
-        head = b""
-        for chunk in reader.checked(member):
-            head = head or chunk[:HEADER_BYTES]
-            view = memoryview(chunk)
-            while view:
-                view = view[os.write(descriptor, view) :]
-        os.fchmod(descriptor, member.mode)
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)
-    _give(path, place, "" if item is None else item.owner)
-    if place.member == JOURNAL and parse_name(path.name) is not None:
-        try:
-            read_header(head, path)
-        except StorageError as error:
-            raise BackupError(f"{member.name}: {error}: nothing was changed") from error
-
-
-def _give(path: Path, place: RestoreTarget, owner: str) -> None:
-    """As root: to whom it belonged, where they exist here, else to the owner of what it comes into."""
-    if os.geteuid() != 0:
-        return
-    try:
-        user, _, group = owner.partition(":")
-        uid, gid = pwd.getpwnam(user).pw_uid, getgrnam(group).gr_gid
-    except KeyError:
-        status = (place.path if place.path.exists() else place.path.parent).stat()
-        uid, gid = status.st_uid, status.st_gid
-    os.chown(path, uid, gid)
-
-
-def _sync_tree(directory: Path) -> None:
-    if not directory.is_dir():
-        return
-    for path in _directories(directory):
-        _files.sync_directory(path)
-    _files.sync_directory(directory.parent)
-
-
-def _directories(directory: Path) -> Iterator[Path]:
-    for root, _names, _files_in_it in os.walk(directory):
-        yield Path(root)
+            roll_back(state, intent)
+        except OSError:
+            raise BackupError(
+                f"{error.filename or state}: {error.strerror or error}: stopped in the middle:"
+                " run `gateway restore --finish`"
+            ) from error
+        staging.discard()
+        raise

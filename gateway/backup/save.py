@@ -14,10 +14,19 @@ import msgspec
 from gateway.backup.archive import ArchiveWriter, BackupError, Head, is_backup
 from gateway.backup.collect import (
     Collected,
+    OpenFile,
     allow_many_files,
     collect_config,
     collect_state,
     leave_out_personal,
+)
+from gateway.backup.machine import (
+    CONSOLE_MEMBER,
+    console_certificates,
+    console_home,
+    fleet_identity,
+    origin,
+    owner_name,
 )
 from gateway.backup.objects import Copied, copy_objects, size_of
 from gateway.config.inventory import Inventory, read_inventory
@@ -38,6 +47,7 @@ class Saved(msgspec.Struct, frozen=True, kw_only=True):
     raw_bytes: int
     size: int
     objects: Copied
+    has_console_certificate: bool
 
 
 def save(
@@ -85,6 +95,8 @@ def save(
             with_secrets=with_secrets,
             leave_out=lambda path: path.resolve() in own,
         )
+        has_console = _collect_console(collected, console_home(state), with_secrets=with_secrets)
+        identity = fleet_identity(state)
         if not passphrase:
             leave_out_personal(collected, known.documents)
         head = Head(
@@ -97,9 +109,14 @@ def save(
             secrets=collected.secrets,
             personal=collected.personal,
             objects_left_out=0 if with_objects else size_of(storage_home(state)),
+            inline=collected.inline,
+            origin=origin(state),
+            service_user=owner_name(state.stat()) if state.exists() else "",
+            has_console=has_console,
+            fleet_key="" if identity is None else identity.encryption_key,
         )
         objects = storage_home(state) if with_objects else None
-        return _write(file, partial, head, collected, passphrase, objects)
+        return _write(file, partial, head, collected, passphrase, objects, owners=_owners(collected, config))
     except OSError as error:
         where = error.filename or file
         raise BackupError(f"{where}: {error.strerror or error}: no backup was made") from error
@@ -111,8 +128,35 @@ def _journal(state: Path, inventory: Inventory) -> Path:
     return journal_home(state, inventory.journal_directory) / JOURNAL
 
 
+def _owners(collected: Collected, config: Path) -> dict[str, str]:
+    """Return the owners of the directories of the configuration."""
+    names = [name for name in collected.directories if name.partition("/")[0] == "config"]
+    return {name: owner_name(config.joinpath(*name.split("/")[1:]).stat()) for name in names}
+
+
+def _collect_console(into: Collected, home: Path, *, with_secrets: bool) -> bool | None:
+    """Add the console's certificates and keys. Return whether it has any; None if only root can tell."""
+    if home.is_dir() and not os.access(home, os.R_OK | os.X_OK):
+        return None
+    paths = console_certificates(home)
+    for path in paths if with_secrets else ():
+        descriptor = os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC)
+        size = os.fstat(descriptor).st_size
+        into.files.append(
+            OpenFile(name=f"{CONSOLE_MEMBER}/{path.name}", descriptor=descriptor, size=size, mode=0o600)
+        )
+    return bool(paths)
+
+
 def _write(
-    file: Path, partial: Path, head: Head, collected: Collected, passphrase: str, objects: Path | None
+    file: Path,
+    partial: Path,
+    head: Head,
+    collected: Collected,
+    passphrase: str,
+    objects: Path | None,
+    *,
+    owners: dict[str, str],
 ) -> Saved:
     descriptor = os.open(partial, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
     try:
@@ -130,7 +174,7 @@ def _write(
                 archive.add(one.name, one.size, one.mode, one.chunks(), owner=one.owner)
             own_files = len(archive.items)
             copied = Copied() if objects is None else copy_objects(archive, objects)
-            archive.finish(collected.directories)
+            archive.finish(collected.directories, owners)
             os.fsync(descriptor)
             partial.replace(file)
         except BaseException:
@@ -148,4 +192,5 @@ def _write(
         raw_bytes=archive.raw_bytes,
         size=archive.size,
         objects=copied,
+        has_console_certificate=any(item.name.startswith(f"{CONSOLE_MEMBER}/") for item in own),
     )

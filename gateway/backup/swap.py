@@ -78,14 +78,30 @@ def finish(state: Path) -> Intent | None:
         raise BackupError(f"{path}: cannot be understood: {error}; look at it, then remove it") from error
     for swap in intent.swaps:
         place = Path(swap.place)
-        if swap.aside is not None and not Path(swap.aside).exists():
+        if swap.aside is not None and not os.path.lexists(swap.aside):
             _files.rename(place, Path(swap.aside))
-        if swap.staged is not None and Path(swap.staged).exists():
+        if swap.staged is not None and os.path.lexists(swap.staged):
             _files.rename(Path(swap.staged), place)
         _files.sync_directory(place.parent)
     _files.unlink(path)
     _files.sync_directory(state)
     return intent
+
+
+def roll_back(state: Path, intent: Intent) -> None:
+    """Undo the renames of a `finish` that failed. After a crash in here, `finish` still completes them.
+
+    Needs the lock. Raises `OSError`.
+    """
+    for swap in reversed(intent.swaps):
+        place = Path(swap.place)
+        if swap.staged is not None and not os.path.lexists(swap.staged):
+            _files.rename(place, Path(swap.staged))
+        if swap.aside is not None and os.path.lexists(swap.aside):
+            _files.rename(Path(swap.aside), place)
+        _files.sync_directory(place.parent)
+    (state / INTENT).unlink(missing_ok=True)
+    _files.sync_directory(state)
 
 
 def finish_if_begun(state: Path) -> Intent | None:
@@ -103,8 +119,8 @@ def finish_if_begun(state: Path) -> Intent | None:
 
 
 def remove_tree(path: Path) -> None:
-    """What an earlier restore prepared and never used."""
-    if path.is_dir():
+    """Remove a file, a link, or a directory with everything in it, if it exists."""
+    if path.is_dir() and not path.is_symlink():
         shutil.rmtree(path)
     else:
         path.unlink(missing_ok=True)

@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Sequence
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Final
 
 from gateway.backup.archive import BackupError, Head
+from gateway.backup.as_delivered import finish_reset
 from gateway.backup.encryption import is_encrypted
-from gateway.backup.restore import Restored, restore, verify
+from gateway.backup.missing import lacks_fleet
+from gateway.backup.restore import CannotStart, Check, Restored, restore, verify
 from gateway.backup.save import save
 from gateway.backup.swap import finish_if_begun
 from gateway.config.files import MAIN_FILE
@@ -63,6 +66,8 @@ def back_up(
     elif with_secrets:
         echo("it holds secrets: keep it as you keep them")
     _say_secrets(saved.head)
+    if saved.head.has_console is not False and not saved.has_console_certificate:
+        echo("the console's certificate and authority are not in it: they need --with-secrets, as root")
     if with_objects:
         echo(f"objects of the storage platform: {size_text(saved.objects.size)}")
     if saved.objects.damaged:
@@ -110,7 +115,8 @@ def list_backup(file: Path, *, passphrase_file: Path | None = None) -> None:
     echo(f"files    {len(items)}, {size_text(sum(item.size for item in items))}, all sound\n")
     for item in items:
         echo(f"{item.size:>12,}  {item.mode:03o}  {item.name}")
-    _say_left_out(head)
+    _say_secrets(head)
+    _say_data_left_out(head)
 
 
 def put_back(
@@ -120,6 +126,7 @@ def put_back(
     state: Path | None,
     force: bool,
     is_finish: bool,
+    is_checked: bool = True,
     passphrase_file: Path | None = None,
 ) -> None:
     """Restore, or finish one that was stopped."""
@@ -132,26 +139,49 @@ def put_back(
     if file is None:
         raise BackupError("which backup? gateway restore FILE")
     passphrase = _passphrase(file, passphrase_file)
-    _say_restored(restore(file, config=where, state=to_state, force=force, passphrase=passphrase))
+    check = Check.REPAIRABLE if is_checked else Check.NONE
+    try:
+        done = restore(file, config=where, state=to_state, force=force, passphrase=passphrase, check=check)
+    except CannotStart as error:
+        raise CannotStart(
+            f"{error}\nTo restore it anyway and correct it afterwards, add --no-check."
+        ) from error
+    _say_restored(done)
+
+
+def finish_factory_reset(*, config: Path | None, state: Path | None) -> None:
+    """Do root's part of a factory reset, if the gateway has requested it."""
+    where = configuration(config)
+    faults = finish_reset(where, state or usual_state(where))
+    if faults:
+        raise BackupError("\n  ".join(["the factory reset could not delete:", *faults]))
+    echo("nothing to finish" if faults is None else "the factory reset is finished")
 
 
 def _say_restored(done: Restored) -> None:
-    echo(f"{done.head.gateway or 'a gateway'}, as of {_time(done.head.created_ns)}, is back:")
-    for place in done.places:
-        echo(f"  {place}")
-    if done.aside:
-        echo("what was there before, until you remove it:")
-        for place in done.aside:
-            echo(f"  {place}")
+    _say_list(
+        f"{done.head.gateway or 'a gateway'}, as of {_time(done.head.created_ns)}, is back:", done.places
+    )
+    _say_list("what was there before, until you remove it:", done.aside)
+    _say_list("secrets of this machine that the backup does not contain, and that stay:", done.kept)
     echo(f"the next run's epoch is {done.epoch}, above every one used before")
     for member, path in done.head.outside.items():
         echo(f"{path} stood outside of the configuration: it is in {member} there, put it back yourself")
-    _say_left_out(done.head)
+    if done.has_console_certificate:
+        echo("restart the console, so that it uses the restored certificate")
+    _say_data_left_out(done.head)
+    _say_list("still missing:", done.missing)
+    for warning in done.warnings:
+        echo(f"warning: {warning}", err=True)
+    _say_list("warning: the gateway will not start until you correct this:", done.errors, err=True)
 
 
-def _say_left_out(head: Head) -> None:
-    """Of a backup that is there."""
-    _say_secrets(head)
+def _say_list(title: str, lines: Sequence[str], *, err: bool = False) -> None:
+    if lines:
+        echo("\n  ".join([title, *lines]), err=err)
+
+
+def _say_data_left_out(head: Head) -> None:
     if head.personal:
         echo(f"{PERSONAL} are not in it, because it was not encrypted")
     if head.objects_left_out:
@@ -165,10 +195,11 @@ def _objects(head: Head) -> str:
 
 
 def _say_secrets(head: Head) -> None:
-    if head.secrets:
-        echo("secrets that are not in it:")
-        for path, key in head.secrets.items():
-            echo(f"  {path} ({key})")
+    files = [f"{path} ({key})" for path, key in head.secrets.items()]
+    inline = [f"{name.removeprefix('config/')}: {key}" for name, keys in head.inline.items() for key in keys]
+    _say_list("secrets that are not in it:", [*files, *inline])
+    if lacks_fleet(head):
+        echo("warning: this backup cannot restore the fleet on another machine: use --with-secrets")
 
 
 def _time(wall_ns: int) -> str:

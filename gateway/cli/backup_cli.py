@@ -68,6 +68,8 @@ def backup(
 @_PASSPHRASE_FILE
 @click.option("--force", is_flag=True, help="Replace existing files, which are kept under other names.")
 @click.option("--finish", "is_finish", is_flag=True, help="Only finish an interrupted restore.")
+@click.option("--no-check", is_flag=True, help="Restore even if the gateway will not start.")
+@click.option("--finish-reset", is_flag=True, help="Only finish a factory reset, where that needs root.")
 def restore(
     file: Path | None,
     config: Path | None,
@@ -75,15 +77,21 @@ def restore(
     passphrase_file: Path | None,
     force: bool,  # noqa: FBT001
     is_finish: bool,  # noqa: FBT001
+    no_check: bool,  # noqa: FBT001
+    finish_reset: bool,  # noqa: FBT001
 ) -> None:
     """Restore configuration and state from the backup FILE. The gateway must be stopped."""
-    from gateway.cli.backup import put_back
+    from gateway.cli.backup import finish_factory_reset, put_back
 
+    if finish_reset:
+        finish_factory_reset(config=config, state=state)
+        return
     put_back(
         file,
         config=config,
         state=state,
         force=force,
         is_finish=is_finish,
+        is_checked=not no_check,
         passphrase_file=passphrase_file,
     )

@@ -19,6 +19,7 @@ CONSOLE_FILES: Final = "console-files"  # its certificate, where it has no state
 JOBS: Final = "jobs"  # what the console has made and not loaded yet
 RESTORE_REQUEST: Final = "restore-request.json"  # of the console, for the next start
 RESTORE_RESULT: Final = "restore-result.json"  # what became of it, for who asked
+RESET_REQUEST: Final = "reset-request"  # asks root for its part of a factory reset
 SESSIONS: Final = "sessions.json"  # who is logged in to the console
 FIRST_CODE: Final = "first-code.json"  # with which the first administrator comes in
 TOKENS: Final = "tokens.json"  # of programs and displays
@@ -122,6 +123,7 @@ def is_ours(name: str) -> bool:
             FIRST_CODE,
             INTENT,
             RESTORE_RESULT,
+            RESET_REQUEST,
             AUDIT_RESERVE,
         }
         and STAGED not in name

@@ -10,8 +10,7 @@ from typing import Final
 
 import msgspec
 
-from gateway.backup.archive import BackupError
-from gateway.backup.restore import verify
+from gateway.core.errors import GatewayError
 
 TOLD_EVERY_S: Final = 1.0
 
@@ -26,20 +25,43 @@ class BackupContents(msgspec.Struct, frozen=True, kw_only=True):
     size: int
     missing: tuple[str, ...]  # secrets that are not in it
     lacks_documents: bool
+    warnings: tuple[
+        str, ...
+    ] = ()  # about access that a restore would give back, and a fleet that is not in it
 
 
-def contents_of(file: Path, passphrase: str, *, told: Callable[[int, int], None]) -> BackupContents:
-    """Raises `BackupError`. `told(done, size)`: bytes of it that were read, often."""
-    read = verify(file, passphrase=passphrase, told=told)
+def contents_of(
+    file: Path, passphrase: str, *, told: Callable[[int, int], None], state: Path | None = None
+) -> BackupContents:
+    """Read all of a backup. Raises `BackupError`.
+
+    `told(done, size)` is called often with the bytes read. `state`: of the gateway that would be replaced.
+    """
+    # Imported here: the gateway itself needs only `BackupContents`.
+    from gateway.backup.accounts import merge_accounts
+    from gateway.backup.missing import lacks_fleet
+    from gateway.backup.restore import fleet_warnings, verify
+
+    warnings: list[str] = []
+
+    def compare(member: str, data: bytes) -> None:
+        if state is not None:
+            warnings.extend(merge_accounts(member, data, state).warnings)
+
+    read = verify(file, passphrase=passphrase, told=told, on_accounts=compare)
     assert read.manifest is not None
     items, head = read.manifest.files, read.head
+    warnings += fleet_warnings(read.manifest)
+    if lacks_fleet(head):
+        warnings.append("the fleet is not in it, because it was made without secrets")
     return BackupContents(
         gateway=head.gateway or "",
         version=head.version,
         created_ms=head.created_ns // 1_000_000,
         files=len(items),
         size=sum(item.size for item in items),
-        missing=tuple(head.secrets),
+        missing=(*head.secrets, *(key for keys in head.inline.values() for key in keys)),
+        warnings=tuple(warnings),
         lacks_documents=bool(head.personal),
     )
 
@@ -59,11 +81,11 @@ class _Progress:
 
 
 def main() -> int:
-    """`FILE FOUND`: writes what is in one as JSON to the other. Its passphrase is on standard input."""
-    file, found = map(Path, sys.argv[1:])
+    """`FILE FOUND STATE`: write the contents of FILE to FOUND as JSON. Reads the passphrase from stdin."""
+    file, found, state = map(Path, sys.argv[1:])
     try:
-        contents = contents_of(file, sys.stdin.readline().rstrip("\n"), told=_Progress().tell)
-    except BackupError as error:
+        contents = contents_of(file, sys.stdin.readline().rstrip("\n"), told=_Progress().tell, state=state)
+    except (GatewayError, OSError) as error:
         sys.stdout.write(str(error).replace(f"{file}: ", "") + "\n")
         return 1
     found.write_bytes(msgspec.json.encode(contents))

@@ -216,7 +216,7 @@ class Backups:
         return self._jobs.start(
             what,
             caller.name,
-            [str(upload), str(folder / FOUND)],
+            [str(upload), str(folder / FOUND), str(self._state.absolute())],
             module="gateway.management.backup_contents",
             about="uploaded backup",
             folder=folder,

@@ -11,9 +11,8 @@ from typing import Final, Literal
 
 import msgspec
 
-from gateway.backup.archive import BackupError
 from gateway.backup.as_delivered import back_to_as_delivered
-from gateway.backup.restore import is_fixed, restore
+from gateway.backup.restore import Check, is_fixed, restore
 from gateway.core.errors import GatewayError
 from gateway.disk.filesystem import RealFileSystem
 from gateway.disk.state_directory import ASIDE, JOBS, RESTORE_REQUEST, RESTORE_RESULT
@@ -49,16 +48,26 @@ def restore_at_start(config: Path, state: Path) -> None:
             force=True,
             passphrase=_passphrase(),
             in_place=is_fixed(config),
+            check=Check.STARTS,
         )
-    except BackupError as error:
+    except GatewayError as error:
         _log.error("nothing is restored", extra={"by": request.by, "reason": str(error)})
-        _tell(state, request, "failed", f"nothing is restored: {error}")
+        _tell(state, request, "failed", " ".join(f"nothing is restored: {error}".split()))
         return
     kept = [place for place in done.aside if not Path(place).name.startswith(f"{JOBS}{ASIDE}")]
     for place in set(done.aside) - set(kept):  # the uploaded backup, which nobody needs twice
         shutil.rmtree(place, ignore_errors=True)
     name = done.head.gateway or "the gateway"
-    _tell(state, request, "done", f"{name} is as it was then; what was here is kept aside on its disk")
+    notes = [
+        *(f"warning: {warning}" for warning in done.warnings),
+        *(f"still missing: {thing}" for thing in done.missing),
+    ]
+    if done.has_console_certificate:
+        notes.append("restart the console, so that it uses the restored certificate")
+    for note in notes:
+        _log.warning("the restore needs attention", extra={"reason": note})
+    summary = f"{name} is as it was then; secrets and users that the backup lacks have stayed"
+    _tell(state, request, "done", *notes, summary)
     before = ", ".join(kept)
     _log.warning("a backup is restored", extra={"by": request.by, "epoch": done.epoch, "before": before})
 
@@ -69,8 +78,8 @@ def _forget(request: Path) -> None:
     RealFileSystem().sync_directory(request.parent)
 
 
-def _tell(state: Path, request: RestoreRequest, how: Literal["done", "failed"], line: str) -> None:
-    """For who asks what became of the job."""
+def _tell(state: Path, request: RestoreRequest, how: Literal["done", "failed"], *lines: str) -> None:
+    """Record the result of the job for the console. The last line is its summary."""
     ended = EndedJob(
         id=request.job,
         what="restore",
@@ -79,7 +88,7 @@ def _tell(state: Path, request: RestoreRequest, how: Literal["done", "failed"], 
         state=how,
         begun_ms=request.begun_ms,
         ended_ms=time.time_ns() // 1_000_000,
-        lines=(line,),
+        lines=lines,
     )
     try:
         (state / RESTORE_RESULT).write_bytes(msgspec.json.encode(ended))
@@ -101,7 +110,7 @@ def _reset(config: Path, state: Path, request: RestoreRequest) -> None:
     except (GatewayError, OSError) as error:
         faults = [str(error)]
     for fault in faults:
-        _log.error("this is not as delivered", extra={"reason": fault})
+        _log.error("the factory reset needs root: `gateway restore --finish-reset`", extra={"reason": fault})
     _log.warning("back to as delivered", extra={"by": request.by, "peer": request.peer})
 
 

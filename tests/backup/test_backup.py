@@ -237,13 +237,13 @@ def test_membership_in_a_fleet_is_neither_saved_nor_replaced(box: Box, other: Bo
         (one.state / "fleet/key.pem").write_text(key)
         (one.state / "fleet/inbox" / key).write_text("a piece")
     (box.state / "fleet-server").mkdir()
-    (box.state / "fleet-server/records").write_text("the registry")
+    (box.state / "fleet-server/records.sqlite").write_text("the registry")
     os.mknod(box.state / "fleet-server/socket", stat.S_IFSOCK | 0o600)
     before = tree(other.state / "fleet")
     box.save(tmp_path / "backup", with_secrets=True)
     other.restore(tmp_path / "backup", force=True)
     assert tree(other.state / "fleet") == before
-    assert (other.state / "fleet-server/records").read_text() == "the registry"
+    assert (other.state / "fleet-server/records.sqlite").read_text() == "the registry"
 
 
 def test_secrets_are_not_guessed_where_the_configuration_cannot_be_read(box: Box, tmp_path: Path) -> None:
