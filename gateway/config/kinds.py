@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 
@@ -69,3 +69,6 @@ class Kinds(msgspec.Struct, frozen=True, kw_only=True):
     installed: Callable[[], Iterable[str]] = tuple
     shipped: Collection[str] = ()
     secret_files: Callable[[], Mapping[str, str]] = dict
+
+
+NO_PLUGINS: Final = Kinds(drivers={}, uplinks={}, implicit_driver="")

@@ -12,12 +12,14 @@ from itertools import islice
 from pathlib import Path
 from typing import Any, Final
 
+from gateway.config.kinds import Kinds
 from gateway.config.yaml_files import fault_of_name, yaml_files
 from gateway.core.errors import StorageError
 from gateway.core.tasks import RunInThread
 from gateway.disk.filesystem import FileSystem
 from gateway.disk.whole import replace_file
 from gateway.sync.both_changed import CLOUD_OF, BothChanged, Settled, names_of, read, write
+from gateway.sync.configuration_secrets import SharedSecrets
 from gateway.sync.messages import ALL_DESIRED, DesiredChange
 from gateway.sync.other_side import OtherSide
 from gateway.sync.replica import News
@@ -28,6 +30,10 @@ FILES_MAX: Final = 200
 LOOK_EVERY_MS: Final = 10_000
 ERRORS_SHOWN_MAX: Final = 5
 CONFIRM: Final = "no errors: `gateway shadow confirm configuration` takes it over"
+NOTHING_STAGED: Final = (
+    "nothing is wanted of the configuration that has no error: see `gateway shadow --delta`"
+)
+STAGED_ERRORS: Final = "the configuration has changed, and with these files it has errors:"
 Check = Callable[[Mapping[str, str]], Awaitable[Sequence[str]]]
 """`check(files)`: the errors of the configuration with these files instead of its own."""
 
@@ -43,6 +49,7 @@ class SharedConfiguration:
         rule: BothChanged = "newest",
         *,
         check: Check,
+        kinds: Kinds,
         filesystem: FileSystem,
         run_in_thread: RunInThread,
         now_ms: Callable[[], int],
@@ -55,6 +62,7 @@ class SharedConfiguration:
         self.faults: dict[str, str] = {}  # by file, why it is not as wanted
         self._home: Final = home
         self._check: Final = check
+        self._secrets: Final = SharedSecrets(filesystem, directory.parent.parent, kinds)
         self._filesystem: Final = filesystem
         self._run_in_thread: Final = run_in_thread
         self._now_ms: Final = now_ms
@@ -81,12 +89,14 @@ class SharedConfiguration:
         self._next_ms = self._now_ms() + LOOK_EVERY_MS
         files: dict[str, str] = {}
         state = self.directory.parent.parent
-        await self._run_in_thread(lambda: files.update(texts(self._home, state)))
+        await self._run_in_thread(lambda: files.update(self._secrets.report(texts(self._home, state))))
         self._note_edited(files)
         heard, self._heard = self._heard, []
         for said in heard:
             self._take(said)
-        wanted = {name: text for name, text in self._wanted() if files.get(name) != text}
+        asked = dict(self._wanted())
+        wanted: dict[str, str] = {}
+        await self._run_in_thread(lambda: wanted.update(self._secrets.changed(asked)))
         if (files, wanted) != self._checked:
             self.faults = await self._judged(wanted)
             self._checked = files, wanted
@@ -155,11 +165,13 @@ class SharedConfiguration:
     async def _judged(self, wanted: Mapping[str, str]) -> dict[str, str]:
         """Why each file is not as wanted. Those without an error are in `directory` then, all or none."""
         wrong = {name: why for name, text in wanted.items() if (why := _fault_of(name, text))}
+        restored: dict[str, str] = {}
+        await self._run_in_thread(lambda: wrong.update(self._secrets.restore(wanted, into=restored)))
         errors: Sequence[str] = ()
         if wanted and not wrong:
-            errors = await self._check(wanted)
+            errors = await self._check(restored)
         is_sound = bool(wanted) and not wrong and not errors
-        await self._run_in_thread(lambda: self._stage(wanted if is_sound else {}))
+        await self._run_in_thread(lambda: self._stage(restored if is_sound else {}))
         said = "; ".join(errors[:ERRORS_SHOWN_MAX]) or CONFIRM
         return {
             name: wrong.get(name) or ("" if wrong else said) or "another file is wrong" for name in wanted
@@ -203,6 +215,12 @@ def texts(home: Path, state: Path) -> dict[str, str]:
     except OSError as error:
         raise StorageError(f"{home}: cannot be read: {error.strerror or error}") from error
     return found
+
+
+def staged_files(state: Path) -> dict[str, bytes]:
+    """Return the wanted files that passed validation, by name. Raises `StorageError`."""
+    staged = state / "shared" / "configuration"
+    return {name: text.encode() for name, text in texts(staged, staged).items()} if staged.is_dir() else {}
 
 
 def _put_files(filesystem: FileSystem, home: Path, wanted: Mapping[str, str]) -> None:

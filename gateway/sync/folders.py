@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from gateway.api.shadows import ShadowView
+from gateway.config.kinds import Kinds
 from gateway.core.errors import StorageError
 from gateway.core.tasks import Launch, RunInThread
 from gateway.disk.filesystem import FileSystem
@@ -43,10 +44,12 @@ class SharedFolders:
         save: Callable[[bool], None],
         configuration: Path,
         check: Callable[[Mapping[str, str]], Awaitable[Sequence[str]]],
+        kinds: Kinds,
     ) -> None:
         """`tell` and `save`: see `DeviceShadows`. `check(files)`: its errors with these."""
         self._configuration: Final = configuration
         self._check: Final = check
+        self._kinds: Final = kinds
         self._home: Final = state / HOME
         self._filesystem: Final = filesystem
         self._run_in_thread: Final = run_in_thread
@@ -89,6 +92,7 @@ class SharedFolders:
                 side,
                 one.both_changed,
                 check=self._check,
+                kinds=self._kinds,
                 filesystem=self._filesystem,
                 run_in_thread=self._run_in_thread,
                 now_ms=self._now_ms,

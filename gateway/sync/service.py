@@ -14,6 +14,7 @@ import msgspec
 from gateway.api.answers import Handler
 from gateway.api.cluster import ClusterSource
 from gateway.api.shadows import ShadowView
+from gateway.config.kinds import NO_PLUGINS, Kinds
 from gateway.config.sync import CLUSTER
 from gateway.core.bounded import Bound, Level
 from gateway.core.clock import Clock
@@ -89,11 +90,13 @@ class SyncService(FlowService[SyncPlan]):
         cluster: Callable[[], ClusterSource | None],
         configuration: Path,
         check: Callable[[Mapping[str, str]], Awaitable[Sequence[str]]],
+        kinds: Kinds = NO_PLUGINS,
     ) -> None:
         """`connection(uplink)`: the number of its connection, 0 while there is none.
 
         `leads()`: whether this gateway leads its cluster. `cluster()`: the store; None while there is none.
         `configuration`: its directory. `check(files)`: its errors with these files.
+        `kinds`: the drivers and uplinks, whose models declare secrets.
         """
         self._leads: Final = leads
         self._is_leading = self._is_asking = False
@@ -129,6 +132,7 @@ class SyncService(FlowService[SyncPlan]):
             save=self._to_be_saved,
             configuration=configuration,
             check=check,
+            kinds=kinds,
         )
         self._pages: Final = ShadowPages(
             self._devices, commands, now_ms=self._now_ms, launch=launch, folders=self._folders

@@ -10,6 +10,7 @@ from click.testing import CliRunner
 
 from gateway.cli.main import cli
 from gateway.disk.filesystem import RealFileSystem
+from gateway.plan.kinds import kinds
 from gateway.plan.trial import try_out
 from gateway.sync.both_changed import BothChanged
 from gateway.sync.configuration import SharedConfiguration
@@ -38,6 +39,7 @@ class Rig:
             self.side,
             rule,
             check=self._check,
+            kinds=kinds(),
             filesystem=RealFileSystem(),
             run_in_thread=self._run,
             now_ms=self._now_ms,
@@ -128,5 +130,24 @@ def test_a_file_that_both_sides_changed(tmp_path: Path, rule: BothChanged, count
             assert staged.read_text() == "scan: {fast: 2s}\n"
             assert rig.told("delta")["more/scan.yaml"].startswith("no errors")
         assert (tmp_path / "more" / "scan.yaml").read_text() == "scan: {fast: 3s}\n"
+
+    run(main())
+
+
+def test_secrets_stay_on_the_gateway_and_survive_a_change_by_the_cloud(tmp_path: Path) -> None:
+    async def main() -> None:
+        rig = Rig(tmp_path)
+        text = SITE + "notify: {to: {chat: {webhook: 'https://chat.example/s3cret'}}}\n"
+        (tmp_path / "gateway.yaml").write_text(text)
+        await rig.shared.look()
+        reported = rig.told("reported")["gateway.yaml"]
+        assert "s3cret" not in str(rig.side.saved())
+        for same in (reported, text):
+            assert await rig.want(**{"gateway.yaml": same}) == {}
+        moved = await rig.want(**{"gateway.yaml": reported.replace("webhook", "ca")})
+        assert "where its secret would be visible" in moved["gateway.yaml"]
+        delta = await rig.want(**{"gateway.yaml": reported + "# new\n"})
+        assert delta["gateway.yaml"].startswith("no errors")
+        assert (rig.shared.directory / "gateway.yaml").read_text() == text + "# new\n"
 
     run(main())

@@ -1,0 +1,73 @@
+"""A shared configuration leaves the gateway with placeholders for its secrets, and gets them back."""
+
+from __future__ import annotations
+
+import secrets
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Final
+
+from gateway.config.kinds import Kinds
+from gateway.config.secret_placeholders import SecretPlaceholders
+from gateway.core.errors import ConfigError, StorageError
+from gateway.disk.filesystem import FileSystem
+from gateway.disk.state_directory import CONFIGURATION
+from gateway.disk.whole import WholeFile
+
+KEY_FILE: Final = "shadow.key"
+
+
+class SharedSecrets:
+    """Every method blocks and raises `StorageError`."""
+
+    def __init__(self, filesystem: FileSystem, state: Path, kinds: Kinds) -> None:
+        self._filesystem: Final = filesystem
+        self._key_file: Final = WholeFile(filesystem, state / CONFIGURATION / KEY_FILE)
+        self._kinds: Final = kinds
+        self._placeholders: SecretPlaceholders | None = None
+        self._files: dict[str, str] = {}  # as they were last reported, with their secrets
+        self._hidden: dict[str, str] = {}  # by text: files are compared every few seconds, but rarely change
+
+    def report(self, files: Mapping[str, str]) -> dict[str, str]:
+        """Return the gateway's files without secrets, and remember them for `restore`."""
+        if files != self._files:
+            self._files, self._hidden = dict(files), {}
+        return {name: self._hide(text) for name, text in files.items()}
+
+    def changed(self, wanted: Mapping[str, str]) -> dict[str, str]:
+        """Return the wanted files that differ from the gateway's, whether they have placeholders or not."""
+        texts = {*self._files.values(), *wanted.values()}
+        self._hidden = {text: hidden for text, hidden in self._hidden.items() if text in texts}
+        return {
+            name: text
+            for name, text in wanted.items()
+            if name not in self._files or self._hide(text) != self._hide(self._files[name])
+        }
+
+    def restore(self, wanted: Mapping[str, str], *, into: dict[str, str]) -> dict[str, str]:
+        """Add the wanted files with their secrets to `into`. Return, by name, why a file cannot get them."""
+        faults: dict[str, str] = {}
+        for name, text in wanted.items():
+            try:
+                into[name] = self._open().restore(name, text, self._files.values())
+            except ConfigError as error:
+                faults[name] = str(error)
+        return faults
+
+    def _hide(self, text: str) -> str:
+        if text not in self._hidden:
+            self._hidden[text] = self._open().hide(text)
+        return self._hidden[text]
+
+    def _open(self) -> SecretPlaceholders:
+        if self._placeholders is None:
+            key = self._key_file.read()
+            if key is None:
+                folder, key = self._key_file.path.parent, secrets.token_bytes(32)
+                try:
+                    self._filesystem.make_directory(folder)
+                except OSError as error:
+                    raise StorageError(f"{folder}: {error.strerror or error}") from error
+                self._key_file.write(key)
+            self._placeholders = SecretPlaceholders(key, self._kinds)
+        return self._placeholders
