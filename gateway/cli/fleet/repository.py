@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Final
 import click
 
 from gateway.cli.fleet.repository_add import add, members
+from gateway.cli.fleet.repository_deploy import copy, deploy, extend
 from gateway.cli.fleet.repository_keys import ALGORITHM, group, key, move, renew
 from gateway.cli.fleet.repository_options import (
     FOLDER,
@@ -23,21 +24,13 @@ from gateway.cli.fleet.repository_options import (
     new_passphrase,
     now_ms,
     opened,
-    parsed,
     tell,
     usual_keys,
 )
+from gateway.cli.fleet.repository_policy import policy_options, roll_out, take_policy
 from gateway.core.figures import size
 from gateway.fleet.errors import FleetError
 from gateway.fleet.manifest import Kind
-from gateway.fleet.repository.policy_text import (
-    describe_policy,
-    parse_moment_ms,
-    parse_seconds,
-    parse_stages,
-    parse_window,
-)
-from gateway.fleet.rollout import Policy
 from gateway.terminal.options import FILE
 from gateway.terminal.text import echo
 
@@ -45,8 +38,6 @@ if TYPE_CHECKING:
     from gateway.fleet.repository.editor import Change
     from gateway.fleet.repository.keys import Algorithm, KeyRing
     from gateway.fleet.repository.state import RepositoryState
-
-_SECONDS: Final = parsed("DURATION", parse_seconds)
 
 
 @click.command(short_help="Make a repository and its keys.")
@@ -93,49 +84,7 @@ def init(
 @click.argument("name", required=False, metavar="NAME")
 @click.argument("version", required=False, metavar="VERSION]")
 @click.option("--to", "groups", multiple=True, metavar="GROUP", help="One or more groups, with commas.")
-@click.option(
-    "--stages",
-    type=parsed("STAGES", parse_stages),
-    help="Such as 5,10%,all. Needs a fleet server. Default: all at once.",
-)
-@click.option("--pause", "pause_s", type=_SECONDS, help="Between two stages. Default: none.")
-@click.option(
-    "--failures",
-    "failures_max",
-    type=click.IntRange(min=0),
-    metavar="N",
-    help="So many gateways may fail; one more stops it. Default: 0.",
-)
-@click.option(
-    "--window",
-    "windows",
-    type=parsed("WINDOW", parse_window),
-    multiple=True,
-    help="When gateways may switch, by their site's time: 'Mon-Fri 22:00-05:00'.",
-)
-@click.option(
-    "--not-before",
-    "not_before_ms",
-    type=parsed("TIME", parse_moment_ms),
-    help="Such as 2027-05-01T22:00. Gateways fetch it earlier.",
-)
-@click.option(
-    "--watch", "watch_s", type=_SECONDS, help="How long a gateway must be healthy to keep it. Default: 10m."
-)
-@click.option(
-    "--silent",
-    "silent_s",
-    type=_SECONDS,
-    help="A gateway that says nothing for so long has failed. Default: 1h.",
-)
-@click.option("--no-return", is_flag=True, help="The fleet server may not send gateways back.")
-@click.option(
-    "--number",
-    type=click.IntRange(1, 10**9),
-    metavar="N",
-    help="Of the roll-out, where gateways know higher ones than REPO.",
-)
-@click.option("--by", help="Your name. Default: the user name.")
+@policy_options
 @key_options
 def publish(
     *,
@@ -144,7 +93,6 @@ def publish(
     name: str | None,
     version: str | None,
     groups: Sequence[str],
-    no_return: bool,
     number: int | None,
     by: str | None,
     keys: Sequence[Path],
@@ -155,9 +103,7 @@ def publish(
 
     With only REPO, publish the changes that others have signed meanwhile.
     """
-    from gateway.terminal.access_audit import who
-
-    given = {field: value for field, value in rules.items() if value not in {None, ()}}
+    given = [field for field, value in rules.items() if field != "no_return" and value not in {None, ()}]
     if kind is None and not groups and not given:
         _publish_waiting(repository, keys, passphrase_file)
         return
@@ -165,26 +111,9 @@ def publish(
         raise click.UsageError(
             f"say what and for whom: gateway fleet publish {repository} maps meters 1.4 --to GROUP"
         )
-    policy = Policy(may_return=not no_return, **given)
-    if not policy.stages and given.keys() & {"pause_s", "failures_max"}:
-        raise click.UsageError(
-            "--pause and --failures need --stages: without stages all gateways begin at once"
-        )
-    if policy.silent_s <= policy.watch_s:
-        raise click.UsageError(
-            "--silent must be longer than --watch: a gateway that is watched may say nothing"
-        )
+    policy = take_policy(rules)
     with opened(repository, keys, passphrase_file) as editor:
-        from gateway.fleet.repository import plans
-
-        by = by or who().removeprefix("terminal:")
-        rollout, outcome = plans.publish(
-            editor, kind, name, version, groups=listed(groups), policy=policy, by=by, number=number
-        )
-        echo(f"Roll-out {rollout.number}: {rollout.title} to {', '.join(listed(groups))}")
-        for line in describe_policy(policy):
-            echo(f"  {line}")
-        tell(editor, outcome)
+        roll_out(editor, kind, name, version, listed(groups), policy, by=by, number=number)
 
 
 def _publish_waiting(repository: Path, keys: Sequence[Path], passphrase_file: Path | None) -> None:
@@ -331,8 +260,11 @@ def remove(
 
 COMMANDS: Final[tuple[click.Command, ...]] = (
     init,
+    deploy,
+    extend,
     add,
     publish,
+    copy,
     approve,
     list_,
     withdraw,

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 import click
+import msgspec
 
 from gateway.fleet.manifest import KINDS
 from gateway.terminal.control_options import Command
@@ -17,6 +18,7 @@ from gateway.terminal.options import FILE, Read
 from gateway.terminal.text import echo
 
 if TYPE_CHECKING:
+    from gateway.fleet.identity import Member
     from gateway.fleet.repository.editor import Editor, Outcome
     from gateway.fleet.repository.keys import KeyRing
 
@@ -25,6 +27,24 @@ FOLDER: Final = click.Path(path_type=Path, file_okay=False)
 REPOSITORY: Final = click.argument("repository", type=FOLDER, metavar="REPO")
 KIND: Final = click.Choice(KINDS, case_sensitive=False)
 MONTHS: Final = click.IntRange(1, 240)
+
+
+class ConfigurationOptions(msgspec.Struct, frozen=True):
+    """The options that only a configuration has."""
+
+    values: Path | None
+    members: Path | None
+    accept_key: Sequence[str]
+    state: Path | None
+    encrypt: bool
+    no_check: bool
+
+
+def with_options(command: Command, *options: Callable[[Command], Command]) -> Command:
+    """Apply option decorators so that the help lists them in this order."""
+    for option in reversed(options):
+        command = option(command)
+    return command
 
 
 def key_options(command: Command) -> Command:
@@ -131,3 +151,16 @@ def tell(editor: Editor, outcome: Outcome) -> None:
         )
     for warning in () if outcome.waiting else expiry_warnings(state, editor.now_ms):
         echo(warning, err=True)
+
+
+def ask_for_members(state: Path | None) -> list[Member]:
+    """Return the members that the fleet server on this machine knows. Raises `FleetError`."""
+    import asyncio
+
+    from gateway.fleet.identity import Member
+    from gateway.fleet.local_socket import Question, ask
+    from gateway.fleet.locations import Locations
+    from gateway.terminal.http_client import usual_state
+
+    socket = Locations.of(state or usual_state()).server_socket
+    return asyncio.run(ask(socket, Question(action="members"), list[Member]))

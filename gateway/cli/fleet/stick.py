@@ -24,9 +24,16 @@ _PATH: Final = click.Path(path_type=Path, readable=False)  # the commands say wh
 @click.option(
     "--gateway", "gateways", multiple=True, metavar="NAME", help="Only what it lacks, by its last report."
 )
+@click.option("--force", is_flag=True, help="Also export a roll-out that was stopped or sent back.")
 @_STATE
 def export(
-    repository: Path, stick: Path, groups: tuple[str, ...], gateways: tuple[str, ...], state: Path | None
+    repository: Path,
+    stick: Path,
+    groups: tuple[str, ...],
+    gateways: tuple[str, ...],
+    state: Path | None,
+    *,
+    force: bool,
 ) -> None:
     """Make the folder edge-gateway-updates on STICK, or bring it up to date. It needs no key.
 
@@ -35,7 +42,7 @@ def export(
     """
     from gateway.cli.fleet.stick_client import export_stick
 
-    export_stick(repository, stick, groups=groups, gateways=gateways, state=state)
+    export_stick(repository, stick, groups=groups, gateways=gateways, state=state, force=force)
 
 
 @click.command("import", short_help="Install the updates on a stick.")

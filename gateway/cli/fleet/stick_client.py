@@ -10,11 +10,15 @@ from typing import Final
 from gateway.cli.fleet.status_client import ask_server
 from gateway.core.figures import size
 from gateway.fleet.errors import FleetError
+from gateway.fleet.locations import Locations
 from gateway.fleet.report import Report
+from gateway.fleet.repository.published import read_published
+from gateway.fleet.server.views import FleetView
 from gateway.fleet.stick.exporting import RolloutExport, export
 from gateway.fleet.stick.folder import update_folders
 from gateway.fleet.stick.reports import SignedReport, is_fingerprint_of, read_reports
 from gateway.fleet.trust.layout import day
+from gateway.terminal.http_client import usual_state
 from gateway.terminal.text import echo, table, tell_done
 
 _ADMIT: Final = "add --admit with the fingerprint that it showed when it joined"
@@ -22,6 +26,7 @@ _NOT_TAKEN: Final = {
     "unknown": f"the server does not know this gateway. To admit it, {_ADMIT}",
     "other_key": f"the server knows a gateway of this name with another key. If it was replaced, {_ADMIT}",
 }
+_HELD: Final = {"stopped": "is stopped", "returning": "is being sent back", "returned": "was sent back"}
 _TAKEN: Final = {
     "taken": "taken",
     "admitted": "admitted to the group {group}, and taken",
@@ -30,15 +35,45 @@ _TAKEN: Final = {
 
 
 def export_stick(
-    repository: Path, stick: Path, *, groups: Sequence[str], gateways: Sequence[str], state: Path | None
+    repository: Path,
+    stick: Path,
+    *,
+    groups: Sequence[str],
+    gateways: Sequence[str],
+    state: Path | None,
+    force: bool = False,
 ) -> None:
     """Raises `FleetError`."""
     reports = _last_reports(gateways, stick, state) if gateways else []
-    made = export(repository, stick, groups=groups, reports=reports, now_ms=time.time_ns() // 1_000_000)
+    held, unchecked = _held_rollouts(repository, state)
+    now_ms = time.time_ns() // 1_000_000
+    made = export(
+        repository, stick, groups=groups, reports=reports, held={} if force else held, now_ms=now_ms
+    )
     for line in table([("FOR", "UPDATE", "ON THE STICK"), *map(_cargo_row, made.cargo)]):
         echo(line)
     echo(f"{made.folder} has publication {made.publication}: {size(made.size_bytes)}, read back and sound.")
     echo(f"Gateways take it until {day(made.expires_ms)}.")
+    for number, title in {item.number: item.title for item in made.cargo if item.number in held}.items():
+        echo(f"warning: roll-out {number} ({title}) {held[number]}", err=True)
+    if unchecked:
+        echo(f"Not checked whether a roll-out was stopped or sent back: {unchecked}.", err=True)
+
+
+def _held_rollouts(repository: Path, state: Path | None) -> tuple[dict[int, str], str]:
+    """Return the roll-outs that the fleet server here holds back, and why it could not be asked."""
+    try:
+        view = ask_server(state, "status", FleetView, limit="0")
+    except FleetError as error:
+        has_server = Locations.of(state or usual_state()).server_settings.exists()
+        return {}, str(error) if has_server else "no fleet server runs on this machine"
+    plans = read_published(repository).plans.values()
+    published = {(rollout.number, rollout.published_ms) for plan in plans for rollout in plan.rollouts}
+    return {
+        rollout.number: f"{_HELD[rollout.state]} ({rollout.reason})"
+        for rollout in view.rollouts
+        if rollout.state in _HELD and (rollout.number, rollout.published_ms) in published
+    }, ""
 
 
 def _cargo_row(cargo: RolloutExport) -> tuple[str, str, str]:

@@ -13,6 +13,7 @@ from gateway.config.inline_secrets import find_suspects
 from gateway.config.scalars import did_you_mean
 from gateway.config.whole_file import read_whole
 from gateway.config.yaml_files import SUFFIXES
+from gateway.core.figures import first_few
 from gateway.fleet.errors import FleetError
 from gateway.fleet.identity import Member
 from gateway.fleet.repository.configuration_check import ConfigurationChecker, Findings
@@ -33,6 +34,8 @@ class Built(msgspec.Struct, frozen=True):
 
     packed: dict[str, bytes]  # by gateway, or one for `EVERY_GATEWAY`
     notes: list[str]
+    files: dict[str, dict[str, bytes]]  # the contents of `packed`
+    keys: dict[str, str]  # by gateway; empty if it is not encrypted
 
 
 def read_members(path: Path) -> list[Member]:
@@ -103,9 +106,13 @@ class ConfigurationFolder:
     def build(
         self, members: Sequence[Member] | None, groups: Sequence[str], *, is_checked: bool = True
     ) -> Built:
-        """With `members` it is encrypted: for the gateways that it names, or else for all in `groups`."""
+        """With `members` it is encrypted: for the gateways that it names, or else for all in `groups`.
+
+        A gateway without a key among `members` is checked, left out, and named in the notes.
+        """
         rows = self._named() or _rows_of_groups(members, groups)
-        keys = {} if members is None else _keys_of(rows, members)
+        keys, left_out = ({}, []) if members is None else _keys_of(rows, members)
+        contents: dict[str, dict[str, bytes]] = {}
         packed: dict[str, bytes] = {}
         faults: dict[str, list[str]] = {}  # by line: the gateways that have it
         notes: dict[str, list[str]] = {}
@@ -122,13 +129,20 @@ class ConfigurationFolder:
             names.setdefault(findings.name, []).append(gateway)
             if len(faults) > FAULTS_SHOWN:
                 break
-            packed[gateway] = pack_configuration(files, gateway=gateway, public_key=keys.get(gateway, ""))
+            if members is None or gateway in keys:
+                contents[gateway] = files
+                packed[gateway] = pack_configuration(files, gateway=gateway, public_key=keys.get(gateway, ""))
         refuse_faults(list(_with_gateways(faults, rows)))
         for name, gateways in names.items():
             if name and (len(gateways) > 1 or gateways == [EVERY_GATEWAY]):
                 note = f"several gateways would be called {name} and share its topics"
                 notes[f"{note}: write name: ${{{GATEWAY}}}"] = gateways
-        return Built(packed, [*self._table.notes, *_with_gateways(notes, rows)][:FAULTS_SHOWN])
+        return Built(
+            packed,
+            [*self._table.notes, *_with_gateways(notes, rows)][:FAULTS_SHOWN] + left_out,
+            contents,
+            keys,
+        )
 
     def _has_inline(self, path: str, data: bytes) -> bool:
         """Return whether a YAML file has a secret written in it, such as the URL of a webhook."""
@@ -176,23 +190,33 @@ def _rows_of_groups(members: Sequence[Member] | None, groups: Sequence[str]) -> 
     return {name: Row("", {GATEWAY: name}) for name in names}
 
 
-def _keys_of(rows: Mapping[str, Row], members: Sequence[Member]) -> dict[str, str]:
+def _keys_of(rows: Mapping[str, Row], members: Sequence[Member]) -> tuple[dict[str, str], list[str]]:
+    """Return the keys by gateway, and notes about the rows without one. Refuse if no row has one."""
     known = {member.gateway: member for member in members}
-    faults = []
-    for gateway, row in rows.items():
+    keys = {
+        gateway: known[gateway].encryption_key
+        for gateway in rows
+        if gateway in known and known[gateway].encryption_key and not known[gateway].is_shut_out
+    }
+    missing = [gateway for gateway in rows if gateway not in keys]
+    without_row = [gateway for gateway in known if gateway not in rows]
+    lines = []
+    for gateway in missing[:FAULTS_SHOWN]:
+        place = rows[gateway].place
         if gateway not in known:
-            faults.append(
-                f"{row.place}: found {gateway}, "
-                f"expected a gateway that has joined{did_you_mean(gateway, known)}"
-            )
+            similar = did_you_mean(gateway, without_row)
+            lines.append(f"{place}: found {gateway}, expected a gateway that has joined{similar}")
         elif known[gateway].is_shut_out:
-            faults.append(f"{row.place}: found {gateway}, which is shut out, expected a gateway of the fleet")
-        elif not known[gateway].encryption_key:
-            faults.append(f"{gateway} has no key for configurations: let it join again")
-        if len(faults) > FAULTS_SHOWN:
-            break
-    refuse_faults(faults)
-    return {gateway: known[gateway].encryption_key for gateway in rows}
+            lines.append(f"{place}: found {gateway}, which is shut out, expected a gateway of the fleet")
+        else:
+            lines.append(f"{gateway} has no key for configurations: let it join again")
+    if not keys:
+        refuse_faults(lines)
+    if missing:
+        lines.append(
+            f"left out: {first_few(missing, FAULTS_SHOWN)}. After pairing, run `gateway fleet extend`"
+        )
+    return keys, lines
 
 
 def _with_gateways(lines: Mapping[str, list[str]], rows: Mapping[str, Row]) -> Iterator[str]:

@@ -122,6 +122,10 @@ class KeyRing:
         """Those of them that can sign here."""
         return [keyid for keyid in keyids if keyid in self._files]
 
+    def folder_of(self, keyid: str) -> Path:
+        """Return the folder of a key that is at hand."""
+        return self._files[keyid].parent
+
     def bind(self, keyids: Iterable[str], *, repository: str) -> None:
         """Note for which repository they sign: the fingerprint of its first root. Refuses any other later.
 

@@ -3,16 +3,21 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from typing import Final
 
 import msgspec
+from tuf.api.metadata import Targets
 
 from gateway.fleet.errors import FleetError
-from gateway.fleet.manifest import Kind
+from gateway.fleet.manifest import Kind, Manifest
 from gateway.fleet.repository.editor import Change, Editor, Outcome
 from gateway.fleet.repository.roles import add_group
 from gateway.fleet.repository.state import RepositoryState, check_name
 from gateway.fleet.rollout import PLAN_BYTES_MAX, GroupPlan, ManifestReference, Policy, Rollout, plan_path
 from gateway.fleet.trust.layout import SNAPSHOT, TARGETS, TIMESTAMP, group_role
+
+FALLBACKS_EACH_MAX: Final = 3  # replaced roll-outs that a plan keeps of one kind and name
+FALLBACKS_MAX: Final = 100
 
 
 def publish(
@@ -32,11 +37,7 @@ def publish(
     """
     state, groups = editor.state, list(dict.fromkeys(groups))
     references = _references(state, kind, name, version, groups)
-    editor.require_keys(SNAPSHOT, TIMESTAMP)
-    if number is not None and number <= editor.last_rollout:
-        raise FleetError(
-            f"found the number {number}, expected one above {editor.last_rollout}, the last roll-out"
-        )
+    _check_number(editor, number)
     editor.last_rollout = number or editor.last_rollout + 1
     rollout = Rollout(
         number=editor.last_rollout,
@@ -56,15 +57,43 @@ def publish(
         for group in groups:
             add_group(editor, changes[0], group)
 
+    # Not those of a waiting plan: they were never approved.
+    published = {group: state.plan(group).rollouts for group in groups if group in state.groups}
+
     def with_rollout(plan: GroupPlan) -> GroupPlan:
-        # A gateway has one release and one configuration, whatever they are called.
-        is_single = kind in {"release", "configuration"}
-        others = (one for one in plan.rollouts if one.kind != kind or not (is_single or one.name == name))
-        return msgspec.structs.replace(plan, rollouts=(*others, rollout))
+        others = (other for other in plan.rollouts if not rollout.replaces(other.kind, other.name))
+        earlier = [*plan.fallbacks, *published.get(plan.group, ())]
+        same = {old.number: old for old in earlier if rollout.replaces(old.kind, old.name)}
+        fallbacks = [old for old in plan.fallbacks if old.number not in same]
+        fallbacks += list(same.values())[-FALLBACKS_EACH_MAX:]
+        return _with(plan, (*others, rollout), fallbacks[-FALLBACKS_MAX:])
 
     for change, group in zip(changes, groups, strict=True):
         _change_plan(editor, change, group, with_rollout)
     return rollout, editor.submit(*(changes if state.groups else changes[:1]))
+
+
+def check_publication(
+    editor: Editor, manifest: Manifest, *, groups: Sequence[str], number: int | None
+) -> None:
+    """Raise `FleetError` if `publish` would refuse a version that is yet to be added. Changes nothing."""
+    _check_number(editor, number)
+    for group in groups:
+        if manifest.groups and group not in manifest.groups:
+            raise FleetError(f"found --to {group}, expected a group of --for: {', '.join(manifest.groups)}")
+        if editor.state.groups:
+            _edit_plan(editor, Change(), group)
+        else:
+            check_name("the name of a group", group)
+            editor.require_keys(TARGETS)
+
+
+def _check_number(editor: Editor, number: int | None) -> None:
+    editor.require_keys(SNAPSHOT, TIMESTAMP)
+    if number is not None and number <= editor.last_rollout:
+        raise FleetError(
+            f"found the number {number}, expected one above {editor.last_rollout}, the last roll-out"
+        )
 
 
 def withdraw(editor: Editor, kind: Kind, name: str, *, groups: Sequence[str]) -> Outcome:
@@ -75,7 +104,10 @@ def withdraw(editor: Editor, kind: Kind, name: str, *, groups: Sequence[str]) ->
         if others == plan.rollouts:
             published = ", ".join(one.title for one in plan.rollouts) or "nothing"
             raise FleetError(f"{kind} {name} is not published to {plan.group}, which has {published}")
-        return msgspec.structs.replace(plan, rollouts=others)
+        withdrawn = next(rollout for rollout in plan.rollouts if rollout not in others)
+        return _with(
+            plan, others, [old for old in plan.fallbacks if not withdrawn.replaces(old.kind, old.name)]
+        )
 
     changes = {group: Change() for group in groups}
     for group, change in changes.items():
@@ -102,6 +134,32 @@ def move(editor: Editor, gateways: Sequence[str], *, source: str, destination: s
     return editor.submit(change)
 
 
+def refer_to(editor: Editor, change: Change, reference: ManifestReference) -> None:
+    """Make all roll-outs of an extended configuration name its new manifest. They keep their numbers."""
+
+    def renewed(rollouts: Sequence[Rollout]) -> list[Rollout]:
+        return [
+            msgspec.structs.replace(rollout, manifests=(reference,))
+            if [known.path for known in rollout.manifests] == [reference.path]
+            else rollout
+            for rollout in rollouts
+        ]
+
+    def changed(plan: GroupPlan) -> GroupPlan:
+        return _with(plan, renewed(plan.rollouts), renewed(plan.fallbacks))
+
+    for state in (editor.state, *(editor.state.after(waiting.roles) for waiting in editor.waiting)):
+        for group in state.groups:
+            if changed(state.plan(group)) != state.plan(group):
+                editor.edit(change, group_role(group))  # refuses while another change of the plan waits
+                editor.require_keys(group_role(group))
+                _change_plan(editor, change, group, changed)
+
+
+def _with(plan: GroupPlan, rollouts: Sequence[Rollout], fallbacks: Sequence[Rollout]) -> GroupPlan:
+    return msgspec.structs.replace(plan, rollouts=tuple(rollouts), earlier=tuple(fallbacks) or msgspec.UNSET)
+
+
 def _references(
     state: RepositoryState, kind: Kind, name: str, version: str, groups: Sequence[str]
 ) -> tuple[ManifestReference, ...]:
@@ -115,14 +173,19 @@ def _references(
     return tuple(ManifestReference(path=one.path, sha256=one.hashes["sha256"]) for one in entries)
 
 
-def _change_plan(
-    editor: Editor, change: Change, group: str, changed: Callable[[GroupPlan], GroupPlan]
-) -> None:
-    role, path = group_role(group), plan_path(group)
+def _edit_plan(editor: Editor, change: Change, group: str) -> Targets:
+    role = group_role(group)
     if role not in change.roles:
         editor.state.plan(group)
         editor.require_keys(role)
         editor.continue_own(change, role)
-    signed = editor.edit(change, role)
+    signed: Targets = editor.edit(change, role)
+    return signed
+
+
+def _change_plan(
+    editor: Editor, change: Change, group: str, changed: Callable[[GroupPlan], GroupPlan]
+) -> None:
+    signed, path = _edit_plan(editor, change, group), plan_path(group)
     plan = editor.state.read(signed.targets[path], GroupPlan)
     signed.targets[path] = editor.write_target(path, changed(plan), PLAN_BYTES_MAX)

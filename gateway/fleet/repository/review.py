@@ -19,6 +19,7 @@ from gateway.fleet.manifest import Manifest
 from gateway.fleet.repository.editor import Change, missing_signatures
 from gateway.fleet.repository.inputs import write_folder
 from gateway.fleet.repository.keys import key_fingerprint
+from gateway.fleet.repository.member_keys import accepted_keys
 from gateway.fleet.repository.policy_text import describe_policy
 from gateway.fleet.repository.roles import PUBLISHER, publishers
 from gateway.fleet.repository.state import TOP_ROLES, RepositoryState
@@ -104,8 +105,8 @@ def unpack_change(state: RepositoryState, change: Change, folder: Path) -> Itera
     """Write what its new roll-outs would install, but for encrypted configurations. Yields each folder."""
     after = state.after(change.roles)
     for group in (role.removeprefix(GROUP_PREFIX) for role in change.roles if role.startswith(GROUP_PREFIX)):
-        old = state.plan(group).rollouts if group in state.groups else ()
-        for rollout in (one for one in after.plan(group).rollouts if one not in old):
+        old = state.plan(group) if group in state.groups else GroupPlan(group=group)
+        for rollout in _unapproved(old, after.plan(group)):
             for manifest in _manifests(after, rollout):
                 destination = folder / group / manifest.path.removesuffix(".json")
                 if destination.exists():
@@ -128,6 +129,8 @@ def _facts(state: RepositoryState, role: str) -> Iterator[str]:
     for path, entry in signed.targets.items():
         if not role.startswith(GROUP_PREFIX) or path != plan_path(role.removeprefix(GROUP_PREFIX)):
             yield f"{path} with the hash {entry.hashes.get('sha256')}"
+    if role == "configuration":
+        yield from (f"{name} has the encryption key {key}…" for name, key in accepted_keys(state).items())
     if signed.delegations is None:
         return
     roles = list((signed.delegations.roles or {}).values())
@@ -161,15 +164,17 @@ def _plan_changes(state: RepositoryState, after: RepositoryState, group: str) ->
             "approve it with the release that made it"
         )
     yield from (f"- roll-out {one.number}: {one.title}" for one in old.rollouts if one not in new.rollouts)
-    for rollout in (one for one in new.rollouts if one not in old.rollouts):
+    for rollout in _unapproved(old, new):
+        role = "" if rollout in new.rollouts else " (for gateways that join while a newer one is stopped)"
         yield (
-            f"+ roll-out {rollout.number}: {rollout.title}, "
+            f"+ roll-out {rollout.number}{role}: {rollout.title}, "
             f"by {rollout.published_by or 'nobody known'} on {day(rollout.published_ms)}"
         )
         yield from (f"    {line}" for line in describe_policy(rollout.policy))
         before = next(
             (one for one in old.rollouts if (one.kind, one.name) == (rollout.kind, rollout.name)), None
         )
+        before = next((earlier for earlier in old.fallbacks if earlier.continues(rollout)), before)
         older = (
             {one.needs.machine: one for one in state.manifests(before.kind, before.name, before.version)}
             if before
@@ -184,6 +189,15 @@ def _plan_changes(state: RepositoryState, after: RepositoryState, group: str) ->
         yield from (
             f"{sign} {one} moves to the group {to}" for one, to in moves.items() if others.get(one) != to
         )
+
+
+def _unapproved(old: GroupPlan, new: GroupPlan) -> list[Rollout]:
+    """Return what gateways could newly install. A fallback that was published before needs no review."""
+    known = {*old.rollouts, *old.fallbacks}
+    return [
+        *(rollout for rollout in new.rollouts if rollout not in old.rollouts),
+        *(rollout for rollout in new.fallbacks if rollout not in known),
+    ]
 
 
 def _manifests(state: RepositoryState, rollout: Rollout) -> Iterator[Manifest]:

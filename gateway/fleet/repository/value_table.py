@@ -20,6 +20,7 @@ GATEWAYS_MAX: Final = 10_000
 TABLE_BYTES_MAX: Final = 16_000_000
 _SEPARATORS: Final = ",;\t|"
 _TITLE_ROWS_MAX: Final = 20
+_SKIPPED_SHOWN: Final = 20
 _INVISIBLE: Final = re.compile("[\u200b-\u200f\u2060\ufeff]")
 _KEPT_AS_TEXT: Final = re.compile(r'="(.*)"', re.DOTALL)  # ="007", by which people keep zeros
 _SPREADSHEET_ERROR: Final = re.compile(r"#(N/A|REF!|VALUE!|DIV/0!|NAME\?|NUM!|NULL!|NV|WERT!|BEZUG!)")
@@ -56,19 +57,42 @@ def read_value_table(path: Path) -> ValueTable:
     rows: dict[str, Row] = {}
     reader = csv.reader(lines[header_line:], delimiter=separator, skipinitialspace=True, strict=True)
     line = header_line + 1
+    skipped: list[str] = []
     try:
         for found in reader:
             place, line = f"{path}:{line}", header_line + reader.line_num + 1
             cells = [_clean(cell) for cell in found]
-            if any(cells) and not cells[0].startswith("#"):
+            if cells and cells[0].startswith("#"):
+                if _may_be_row(cells, columns):
+                    skipped.append(place)
+            elif any(cells):
                 _add(rows, Row(place, _by_column(cells, columns, place), separator != ","))
     except csv.Error as error:
         raise FleetError(
             f"{path}:{line}: found a quote that is not closed in its cell, or no CSV ({error})"
         ) from None
+    comments = (_describe_skipped(skipped),) if skipped else ()
     if not rows:
-        raise FleetError(f"{path}: found no row below the header, expected one for each gateway")
-    return ValueTable(rows, notes)
+        raise FleetError(
+            "\n".join([f"{path}: found no row below the header, expected one for each gateway", *comments])
+        )
+    return ValueTable(rows, notes + comments)
+
+
+def _may_be_row(cells: list[str], columns: list[str]) -> bool:
+    """Return whether a line that begins with `#` could be the values of a gateway, and not only a remark."""
+    is_name = columns[0] == GATEWAY and re.match(NAME_PATTERN, cells[0].lstrip("# ")) is not None
+    return is_name or any(cells[1:]) or _SPREADSHEET_ERROR.fullmatch(cells[0]) is not None
+
+
+def _describe_skipped(places: list[str]) -> str:
+    lines = ", ".join(place.rpartition(":")[2] for place in places[1:_SKIPPED_SHOWN])
+    more = f" and {len(places) - _SKIPPED_SHOWN:,} more" if len(places) > _SKIPPED_SHOWN else ""
+    return (
+        f"{places[0]}: the row is left out as a comment, because its first cell begins with #"
+        + (f" (also line {lines}{more})" if lines else "")
+        + ". If that is a value, put another column first"
+    )
 
 
 def _decode(data: bytes, path: Path) -> tuple[str, tuple[str, ...]]:

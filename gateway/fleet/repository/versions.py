@@ -16,8 +16,12 @@ from gateway.fleet.content.store import FileStore
 from gateway.fleet.content.unpacking import unpack
 from gateway.fleet.errors import FleetError
 from gateway.fleet.manifest import KINDS, MANIFEST_BYTES_MAX, Content, Kind, Manifest
+from gateway.fleet.recipients import key_id
 from gateway.fleet.repository.editor import Change, Editor, Outcome
+from gateway.fleet.repository.member_keys import record_keys
+from gateway.fleet.repository.plans import refer_to
 from gateway.fleet.repository.state import ORDER_FIELD, RepositoryState, check_name
+from gateway.fleet.rollout import ManifestReference
 from gateway.fleet.trust.layout import (
     ROOT,
     TIMESTAMP,
@@ -60,10 +64,10 @@ def add_folder(editor: Editor, manifest: Manifest, folder: Path) -> tuple[Manife
     return manifest, add_manifest(editor, manifest)
 
 
-def add_manifest(editor: Editor, manifest: Manifest) -> Outcome:
+def add_manifest(editor: Editor, manifest: Manifest, change: Change | None = None) -> Outcome:
     """Sign a manifest whose pieces are there. No gateway installs it until it is published to a group."""
     check_new(editor, manifest)
-    change = Change()
+    change = change or Change()
     entry = editor.write_target(manifest.path, manifest, MANIFEST_BYTES_MAX)
     entry.unrecognized_fields[ORDER_FIELD] = editor.state.publication
     editor.edit(change, manifest.kind).targets[manifest.path] = entry
@@ -71,14 +75,46 @@ def add_manifest(editor: Editor, manifest: Manifest) -> Outcome:
 
 
 def add_configuration(
-    editor: Editor, manifest: Manifest, packed: Mapping[str, bytes]
+    editor: Editor, manifest: Manifest, packed: Mapping[str, bytes], keys: Mapping[str, str] | None = None
 ) -> tuple[Manifest, Outcome]:
-    """`packed`: by gateway; under the empty name, for every gateway."""
+    """`packed`: by gateway; under the empty name, for every gateway. `keys`: those it is encrypted for."""
     pieces = {gateway: write_piece(editor.state.folder, data) for gateway, data in packed.items()}
     sync_file_system(editor.state.folder)
     for_all = pieces.pop("", None)
-    manifest = msgspec.structs.replace(manifest, configuration=for_all, configurations=pieces)
-    return manifest, add_manifest(editor, manifest)
+    manifest = msgspec.structs.replace(
+        manifest, configuration=for_all, configurations=pieces, recipients=_key_ids(keys or {})
+    )
+    change = Change()
+    record_keys(editor, change, keys or {})
+    return manifest, add_manifest(editor, manifest, change)
+
+
+def extend_configuration(
+    editor: Editor, manifest: Manifest, packed: Mapping[str, bytes], keys: Mapping[str, str]
+) -> tuple[Manifest, Outcome]:
+    """Add pieces for more gateways to a version, and to its roll-outs, in one change.
+
+    The roll-outs keep their numbers, so gateways that have installed them do nothing.
+    """
+    pieces = {gateway: write_piece(editor.state.folder, data) for gateway, data in packed.items()}
+    sync_file_system(editor.state.folder)
+    manifest = msgspec.structs.replace(
+        manifest,
+        configurations=manifest.configurations | pieces,
+        recipients=manifest.recipients | _key_ids(keys),
+    )
+    change = Change()
+    record_keys(editor, change, keys)
+    targets = editor.edit(change, manifest.kind).targets
+    entry = editor.write_target(manifest.path, manifest, MANIFEST_BYTES_MAX)
+    entry.unrecognized_fields.update(targets[manifest.path].unrecognized_fields)
+    targets[manifest.path] = entry
+    refer_to(editor, change, ManifestReference(path=entry.path, sha256=entry.hashes["sha256"]))
+    return manifest, editor.submit(change)
+
+
+def _key_ids(keys: Mapping[str, str]) -> dict[str, str]:
+    return {gateway: key_id(key) for gateway, key in keys.items()}
 
 
 def unpack_content(state: RepositoryState, content: Content, destination: Path) -> Path:

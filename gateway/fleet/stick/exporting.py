@@ -61,6 +61,7 @@ class RolloutExport(msgspec.Struct, frozen=True):
     title: str
     pieces: tuple[Piece, ...] = ()
     left_out: str = ""  # why it carries nothing
+    number: int = 0
 
 
 class Exported(msgspec.Struct, frozen=True, kw_only=True):
@@ -79,12 +80,14 @@ def export(
     *,
     groups: Collection[str] = (),
     reports: Sequence[Report] = (),
+    held: Mapping[int, str] | None = None,
     now_ms: int,
 ) -> Exported:
     """Everything for `groups`, and what the gateways of `reports` lack. With neither: everything for all.
 
     It adds to an earlier export on the stick, and removes what no plan names any more. The stick offers the
-    earlier publication until all of the new one is on it and was read back. Raises `FleetError`.
+    earlier publication until all of the new one is on it and was read back. Raises `FleetError`,
+    also if it would carry a roll-out in `held`, which maps numbers to why they must not be installed.
     """
     folder = _folder_on(stick)
     published = read_published(repository)
@@ -102,6 +105,7 @@ def export(
         chosen = groups if groups or reports else everything
         cargo = [one for group in everything if group in chosen for one in everything[group]]
         cargo += [one for report in reports for one in offers.lacked_by(report)]
+    _refuse_held(cargo, held or {})
     paths = {*offers.paths, *(metadata_path(ROOT, version) for version in root_versions(repository))}
     source = FolderSource(repository)
     files = {path: source.read(path, METADATA_BYTES_MAX) for path in sorted(paths)}
@@ -124,6 +128,20 @@ def export(
     )
 
 
+def _refuse_held(cargo: Iterable[RolloutExport], held: Mapping[int, str]) -> None:
+    """Gateways install all that a stick's plan names, and the plan is signed: nothing can be left out."""
+    lines = dict.fromkeys(
+        f"roll-out {item.number} ({item.title}) {held[item.number]}"
+        for item in cargo
+        if item.number in held and not item.left_out
+    )
+    if lines:
+        raise FleetError(
+            f"{'; '.join(lines)}. Gateways would install it from the stick, so nothing was exported. "
+            "Publish another version or withdraw this one, or export it anyway with --force"
+        )
+
+
 class _Offers:
     """Reads the repository as its gateways will: what they would refuse does not begin its journey."""
 
@@ -144,6 +162,7 @@ class _Offers:
                 offer.rollout.title,
                 tuple(piece for manifest in offer.manifests for piece in self._pieces_of(manifest)),
                 "" if offer.manifests else offer.unfit,
+                offer.rollout.number,
             )
             for offer in self._verify(group, "", "").offers
         ]
@@ -164,16 +183,21 @@ class _Offers:
                     RolloutExport(name, title, left_out=offer.unfit or "it has nothing for this gateway")
                 )
             else:
-                cargo.append(
-                    RolloutExport(name, title, tuple(pieces_for_trees(manifest, name, trees, self._source)))
-                )
+                pieces = tuple(pieces_for_trees(manifest, name, trees, self._source))
+                cargo.append(RolloutExport(name, title, pieces, number=offer.rollout.number))
         return cargo
 
     def _verify(self, group: str, machine: str, python: str) -> Verified:
         key = group, machine, python
         if key not in self._verified:
             self._verified[key] = verify(
-                self._source, self._trust, group=group, machine=machine, python=python, now_ms=self._now_ms
+                self._source,
+                self._trust,
+                group=group,
+                machine=machine,
+                python=python,
+                now_ms=self._now_ms,
+                with_fallbacks=False,
             )
         return self._verified[key]
 

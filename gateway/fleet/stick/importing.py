@@ -16,12 +16,11 @@ from typing import Final
 import msgspec
 
 from gateway.core.errors import StorageFull
-from gateway.disk.filesystem import RealFileSystem
-from gateway.disk.room import check_room
 from gateway.fleet.content.durable import sync_file_system
 from gateway.fleet.content.pieces import has_piece, read_piece, write_piece
 from gateway.fleet.content.store import FileStore
 from gateway.fleet.content.unpacking import needed_pieces
+from gateway.fleet.disk_space import check_room_for_update
 from gateway.fleet.errors import FleetError, NotPublished, UpdateRefused
 from gateway.fleet.identity import Identity
 from gateway.fleet.install_request import InstallerStatus
@@ -117,7 +116,7 @@ def _copy(pieces: Iterable[Piece], stick: StickSource, inbox: Path) -> None:
     missing = [piece for piece in pieces if not has_piece(FolderSource(inbox), piece)]
     try:
         if missing:
-            check_room(RealFileSystem(), inbox, sum(piece.size_bytes for piece in missing))
+            check_room_for_update(inbox, sum(piece.size_bytes for piece in missing))
     except StorageFull as error:
         raise UpdateRefused(f"the disk is too full: {error}") from error
     for piece in missing:

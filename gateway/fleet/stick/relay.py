@@ -12,10 +12,9 @@ from pathlib import Path
 from typing import Final
 
 from gateway.core.errors import StorageFull
-from gateway.disk.filesystem import RealFileSystem
-from gateway.disk.room import check_room
 from gateway.fleet.content.pieces import PIECE_BYTES_MAX
 from gateway.fleet.content.tree import FILES_MAX, walk
+from gateway.fleet.disk_space import check_room_for_update
 from gateway.fleet.errors import FleetError
 from gateway.fleet.gateway_user import GatewayUser
 from gateway.fleet.locations import Locations
@@ -51,7 +50,7 @@ def _copy(folder: Path, locations: Locations, user: GatewayUser) -> Path:
         files = dict(itertools.islice(found, FILES_MAX + 1))
         if len(files) > FILES_MAX:
             raise FleetError(f"{folder}: found more than {FILES_MAX:,} files, expected no more")
-        check_room(RealFileSystem(), locations.agent, sum(status.st_size for status in files.values()))
+        check_room_for_update(locations.agent, sum(status.st_size for status in files.values()))
         with user.acting():
             copy = Path(tempfile.mkdtemp(prefix=_PREFIX, dir=locations.agent))
         for path in (path for path, status in files.items() if stat.S_ISREG(status.st_mode)):

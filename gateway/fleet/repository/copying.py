@@ -1,0 +1,154 @@
+"""Copies a repository to the folder from which it is served: a local one, or a remote one with rsync.
+
+The timestamp is copied last, so readers see the old publication or the whole new one. Only the folders of
+the repository are copied, and nothing else in the destination is touched.
+"""
+
+from __future__ import annotations
+
+import re
+import subprocess
+import tempfile
+from collections.abc import Collection, Iterator
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from gateway.fleet.content.durable import sync_file_system
+from gateway.fleet.errors import FleetError
+from gateway.fleet.trust.layout import PENDING, ROOT, TIMESTAMP_PATH, metadata_path, write_durably
+
+PARTS: Final = ("pieces", "targets", "metadata", PENDING)
+IDLE_TIMEOUT_S: Final = 120
+_FIRST_ROOT: Final = metadata_path(ROOT, 1)
+_REMOTE: Final = re.compile(r"[^/]+:")  # as rsync decides: a colon before the first slash
+_RSYNC_MISSING_FILES: Final = 23
+
+
+class _Signed(msgspec.Struct):
+    version: int
+
+
+class _Timestamp(msgspec.Struct):
+    signed: _Signed
+
+
+def check_destination(repository: Path, destination: str) -> None:
+    """Raise `FleetError` if the destination is unreachable, or has another repository or a newer one."""
+    if not destination.strip() or destination.startswith("-"):
+        raise FleetError(f"found the destination {destination!r}, expected a folder or HOST:FOLDER")
+    try:
+        if _REMOTE.match(destination):
+            with tempfile.TemporaryDirectory(prefix="edge-gateway-copy-") as work:
+                wanted = [f"--include=/{path}" for path in ("metadata/", _FIRST_ROOT, TIMESTAMP_PATH)]
+                source = _as_folder(destination)
+                _rsync(destination, *wanted, "--exclude=*", source, work, tolerated={_RSYNC_MISSING_FILES})
+                _check_contents(repository, Path(work), destination)
+            return
+        folder, own = Path(destination).resolve(), repository.resolve()
+        if folder.is_relative_to(own):
+            raise FleetError(f"{destination}: found the repository itself, expected a folder outside of it")
+        if not (folder if folder.exists() else folder.parent).is_dir():
+            raise FleetError(f"{destination}: found no such folder, expected it or its parent")
+        if not (folder / _FIRST_ROOT).exists() and next(_foreign_files(repository, folder), None):
+            raise FleetError(f"{destination}: found other files in {', '.join(PARTS)}, expected a new folder")
+        _check_contents(repository, folder, destination)
+    except OSError as error:
+        raise FleetError(f"{error.filename or destination} cannot be read: {error.strerror}") from error
+
+
+def copy_repository(repository: Path, destination: str) -> None:
+    """Copy what the destination lacks, then delete what the repository no longer has.
+
+    Call `check_destination` first, and hold the repository's lock. Raises `FleetError`.
+    """
+    if _REMOTE.match(destination):
+        _copy_with_rsync(repository, destination)
+        return
+    folder = Path(destination)
+    try:
+        for path in _files(repository):
+            if path != TIMESTAMP_PATH:
+                write_durably(folder / path, (repository / path).read_bytes())
+        write_durably(folder / TIMESTAMP_PATH, (repository / TIMESTAMP_PATH).read_bytes())
+        for path in list(_foreign_files(repository, folder)):
+            (folder / path).unlink()
+        sync_file_system(folder)
+    except OSError as error:
+        raise FleetError(f"{error.filename or folder}: {error.strerror}") from error
+
+
+def _copy_with_rsync(repository: Path, destination: str) -> None:
+    ends = _as_folder(str(repository.resolve())), _as_folder(destination)
+    parts = [*(f"--include=/{part}/***" for part in PARTS), "--exclude=*"]
+    _rsync(destination, "--delay-updates", f"--exclude=/{TIMESTAMP_PATH}", *parts, *ends)
+    # Two timestamps of one second have the same size and date.
+    timestamp = ("--include=/metadata/", f"--include=/{TIMESTAMP_PATH}", "--exclude=*")
+    _rsync(destination, "--ignore-times", *timestamp, *ends)
+    _rsync(destination, "--delete", *parts, *ends)
+
+
+def _rsync(destination: str, *arguments: str, tolerated: Collection[int] = ()) -> None:
+    options = (
+        "--recursive",
+        "--times",
+        "--omit-dir-times",
+        "--chmod=D755,F644",
+        f"--timeout={IDLE_TIMEOUT_S}",
+    )
+    try:
+        done = subprocess.run(  # noqa: S603 - no shell, and the destination is no option
+            ["rsync", *options, *arguments],  # noqa: S607 - the user's own rsync
+            capture_output=True,
+            text=True,
+            errors="replace",
+            check=False,
+        )
+    except OSError as error:
+        raise FleetError(f"{destination} needs rsync, which cannot be started: {error.strerror}") from error
+    if done.returncode and not (done.returncode in tolerated and "No such file" in done.stderr):
+        raise FleetError(
+            f"{destination}: rsync has ended with {done.returncode}: {done.stderr.strip()[:1000]}"
+        )
+
+
+def _check_contents(repository: Path, folder: Path, destination: str) -> None:
+    root = folder / _FIRST_ROOT
+    if root.exists() and root.read_bytes() != (repository / _FIRST_ROOT).read_bytes():
+        raise FleetError(f"{destination}: found another repository, expected a copy of {repository}")
+    theirs, ours = _publication(folder), _publication(repository)
+    is_other = (
+        theirs == ours
+        and (folder / TIMESTAMP_PATH).read_bytes() != (repository / TIMESTAMP_PATH).read_bytes()
+    )
+    if theirs > ours or is_other:
+        raise FleetError(
+            f"{destination}: found publication {theirs}, which {repository} does not have. "
+            "It was published from another copy: continue with that one"
+        )
+
+
+def _publication(folder: Path) -> int:
+    """Return 0 where the timestamp is missing or damaged: copying repairs that."""
+    try:
+        return msgspec.json.decode((folder / TIMESTAMP_PATH).read_bytes(), type=_Timestamp).signed.version
+    except (FileNotFoundError, msgspec.DecodeError, UnicodeDecodeError):
+        return 0
+
+
+def _files(folder: Path) -> Iterator[str]:
+    """Yield the first root first: it marks a copy that was interrupted as ours."""
+    paths = (path for part in PARTS for path in sorted((folder / part).rglob("*")) if path.is_file())
+    yield from sorted(
+        (path.relative_to(folder).as_posix() for path in paths), key=lambda path: path != _FIRST_ROOT
+    )
+
+
+def _foreign_files(repository: Path, folder: Path) -> Iterator[str]:
+    return (path for path in _files(folder) if not (repository / path).exists())
+
+
+def _as_folder(path: str) -> str:
+    """With a slash at its end rsync copies the contents. `HOST:` alone is the home folder."""
+    return path if path.endswith(("/", ":")) else f"{path}/"

@@ -1,0 +1,57 @@
+"""The encryption keys that the repository has accepted for its gateways.
+
+The list of members comes from the fleet server, which is not trusted with secrets. So the first key of each
+gateway is recorded in the signed role `configuration`, and another one needs an explicit decision.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from typing import Final
+
+from gateway.config.scalars import did_you_mean
+from gateway.fleet.errors import FleetError
+from gateway.fleet.repository.editor import Change, Editor
+from gateway.fleet.repository.inputs import refuse_faults
+from gateway.fleet.repository.state import RepositoryState
+
+_ROLE: Final = "configuration"
+_FIELD: Final = "x-member-keys"
+_DIGITS: Final = 32  # 128 bits of each key
+
+
+def accepted_keys(state: RepositoryState) -> dict[str, str]:
+    """Return the start of each gateway's accepted public key, in hex."""
+    return dict(state.roles[_ROLE].signed.unrecognized_fields.get(_FIELD, {}))
+
+
+def check_keys(state: RepositoryState, keys: Mapping[str, str], accepted_now: Collection[str]) -> list[str]:
+    """Return a line for each changed key in `accepted_now`. Raise `ConfigError` for any other changed key."""
+    for gateway in accepted_now:
+        if gateway not in keys:
+            raise FleetError(
+                f"--accept-key: found {gateway!r:.80}, expected a gateway for which the configuration is "
+                f"encrypted{did_you_mean(gateway, keys)}"
+            )
+    known = accepted_keys(state)
+    changed = {name: _start(key) for name, key in keys.items() if known.get(name, _start(key)) != _start(key)}
+    refuse_faults(
+        [
+            f"{name}: found the encryption key {key}…, expected {known[name]}… as before. The holder of the "
+            f"new key could read its secrets. If the gateway was replaced, add --accept-key {name}"
+            for name, key in changed.items()
+            if name not in accepted_now
+        ]
+    )
+    return [f"{name} has the new encryption key {key}…" for name, key in changed.items()]
+
+
+def record_keys(editor: Editor, change: Change, keys: Mapping[str, str]) -> None:
+    """Record keys that `check_keys` has passed, as a part of `change`."""
+    if keys:
+        fields = editor.edit(change, _ROLE).unrecognized_fields
+        fields[_FIELD] = accepted_keys(editor.state) | {name: _start(key) for name, key in keys.items()}
+
+
+def _start(key: str) -> str:
+    return "".join(key.lower().split())[:_DIGITS]
