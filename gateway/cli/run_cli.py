@@ -59,19 +59,43 @@ def run(config: Path, state: Path | None, log_level: str) -> None:
         from gateway.management.restore_at_start import restore_at_start
 
         restore_at_start(config, home)
+    startup = None
     if configuration_change(home).exists():
-        from gateway.management.revert import revert_at_start
+        from gateway.change.startup import prepare_start
 
-        revert_at_start(home)
+        startup = prepare_start(home)
     for kind in missing_drivers():
         logging.getLogger("gateway").warning("a driver has no folder any more", extra={"driver": kind})
 
+    gateway: Gateway | None = None
+
     async def main() -> int:
-        gateway = Gateway(config, state=home, clock=SystemClock(), loaded=LongLived().settle)
+        nonlocal gateway
+        gateway = Gateway(config, state=home, clock=SystemClock(), loaded=LongLived().settle, startup=startup)
         return await gateway.run(load(config, kinds(state=home)))  # kept by nobody else: a reload replaces it
 
-    code = run_loop(main())
+    def fall_back(reason: str) -> None:
+        """Start again with the previous configuration, if the trial start of a transaction has failed."""
+        if startup is not None and startup.trial is not None and (gateway is None or not gateway.is_started):
+            from gateway.change.startup import record_start_failure
+
+            record_start_failure(home, startup.trial, reason)
+            _start_again()
+
+    try:
+        code = run_loop(main())
+    except Exception as error:
+        fall_back(str(error) or type(error).__name__)
+        raise
     if code == EXIT_RESTART:
-        sys.stderr.flush()
-        os.execv(sys.executable, [sys.executable, *sys.orig_argv[1:]])  # noqa: S606 - as it was started
+        _start_again()
+    if code:
+        fall_back(f"exit status {code}: see the log")
     raise SystemExit(code)
+
+
+def _start_again() -> None:
+    """Replace this process, so that it needs no service manager and keeps its process ID."""
+    logging.shutdown()  # writes the lines that are still queued
+    sys.stderr.flush()
+    os.execv(sys.executable, [sys.executable, *sys.orig_argv[1:]])  # noqa: S606 - as it was started

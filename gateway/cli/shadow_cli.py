@@ -36,17 +36,30 @@ def shadow(context: click.Context, only_differing: bool, as_json: bool, director
     metavar="DIR",
     help="With `configuration`. Default: this directory if it has a gateway.yaml, else /etc/edge-gateway.",
 )
-def confirm(names: tuple[str, ...], directory: Path | None, config: Path | None) -> None:
+@click.option(
+    "--timeout",
+    "timeout_s",
+    type=click.IntRange(5, 3600),
+    default=60,
+    show_default=True,
+    metavar="SECONDS",
+    help="With `configuration`: roll back if something that worked before still fails after this time.",
+)
+@click.option("--keep-anyway", "anyway", is_flag=True, help="With `configuration`: keep it whatever fails.")
+def confirm(
+    names: tuple[str, ...], directory: Path | None, config: Path | None, *, timeout_s: int, anyway: bool
+) -> None:
     """Write wanted values to their devices, however old they are. VALUE: which, where several are wanted.
 
     `recipes/steel=cloud` chooses a version of a document that two sides have changed.
 
-    `configuration` instead of a tag: write the files that the other side wants into the configuration.
+    `configuration` instead of a tag: apply the files that the other side wants. The gateway keeps them,
+    or rolls back if it works worse with them. It restarts if `journal`, `http` or `cluster` change.
     """
     if CONFIGURATION in names:
-        from gateway.cli.shadow_client import take_over_configuration
+        from gateway.cli.shadow_configuration import apply_configuration
 
-        for line in take_over_configuration(directory, config):
+        for line in apply_configuration(directory, config, timeout_s=timeout_s, anyway=anyway):
             echo(line)
         names = tuple(name for name in names if name != CONFIGURATION)
     if names:

@@ -9,7 +9,6 @@ from typing import Final
 import msgspec
 
 from gateway.api.shadows import PATH, Shadows, ShadowView, text_of
-from gateway.core.errors import GatewayError
 from gateway.terminal.control_client import Refused, call
 from gateway.terminal.text import table
 
@@ -49,39 +48,6 @@ def ask(action: str, names: Sequence[str], state: Path | None) -> tuple[list[str
             lines.append(f"{name}: " + (f"{value} counts" if value else "nothing is wanted any more"))
         refused += done.refused
     return lines, tuple(refused)
-
-
-def take_over_configuration(state: Path | None, config: Path | None) -> Iterator[str]:
-    """Write the files that the other side wants, unless they have an error by now. Raises `GatewayError`."""
-    from gateway.cli.backup import configuration
-    from gateway.config.files import main_file
-    from gateway.disk.file_set import FileSet
-    from gateway.disk.filesystem import RealFileSystem
-    from gateway.disk.state_directory import configuration_change, usual_state
-    from gateway.plan.trial import try_out
-    from gateway.sync.configuration import texts
-
-    place = configuration(config)
-    home = main_file(place).parent
-    kept = state or usual_state(home)
-    staged = kept / "shared" / "configuration"
-    found = texts(staged, staged) if staged.is_dir() else {}
-    wanted = {name: text.encode() for name, text in found.items()}
-    if not wanted:
-        raise GatewayError(
-            "nothing is wanted of the configuration that has no error: see `gateway shadow --delta`"
-        )
-    tried = try_out(place, {home / name: data for name, data in wanted.items()}, state=kept).below(home)
-    if tried.errors:
-        raise GatewayError(
-            "\n".join(["the configuration has changed, and with these files it has errors:", *tried.errors])
-        )
-    files = FileSet(RealFileSystem(), configuration_change(kept))
-    files.replace(home, wanted)
-    files.keep()
-    for name in wanted:
-        yield f"wrote {home / name}"
-    yield "a reload takes it over: systemctl reload edge-gateway"
 
 
 def _said(one: ShadowView) -> str:

@@ -42,6 +42,8 @@ from gateway.management.wire import NEXT, AlarmTally, Catalogue, Changes, Reply,
 
 LOOK_AT_SESSION_S: Final = 5.0
 LOGGED_OUT: Final = 1008  # RFC 6455 §7.4.1, policy violation: the page asks for the password
+RESTART_S: Final = 30.0
+DECISIONS: Final = frozenset({"config/confirm", "config/rollback"})
 CHANGING: Final = frozenset({"POST", "PUT", "PATCH", "DELETE"})
 
 
@@ -93,6 +95,7 @@ class ConsoleApp:
         self._proxies.use(settings)
         self._frame.notice, self._frame.openid_label = settings.notice, settings.openid_label
         self._frame.has_documents = settings.has_documents
+        self._frame.restart_pending = settings.restart_pending
 
     # The gateway
 
@@ -150,7 +153,15 @@ class ConsoleApp:
 
     # Programs, and scripts of pages
 
+    async def _await_gateway(self) -> None:
+        """Wait for a gateway that restarts: a client that confirms only once must not lose its change."""
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(RESTART_S):
+                await self.gateway.connected.wait()
+
     async def _api(self, request: Request) -> Response:
+        if request.path_params["path"] in DECISIONS and self.gateway.was_lost_within(RESTART_S):
+            await self._await_gateway()
         visitor = await self.visitors.find(request)
         if request.method in CHANGING:
             check_csrf(request, visitor)

@@ -102,6 +102,7 @@ class Frame:
         self.notice = ""  # before people log in
         self.openid_label = ""  # with whom else they can
         self.has_documents = False
+        self.restart_pending: tuple[str, ...] = ()  # changed sections that apply at the next start
         self.name_of_gateway: Callable[[], str] = str  # before anybody looks at tags
         self._templates: Final = jinja2.Environment(
             loader=jinja2.FileSystemLoader(TEMPLATES),
@@ -143,6 +144,7 @@ class Frame:
             notice=self.notice,
             openid_label=self.openid_label,
             has_documents=self.has_documents,
+            restart_pending=self.restart_pending,
             visitor=visitor,
             menu=[
                 page

@@ -73,7 +73,7 @@ PAGES: Final = (
         menu="Translation",
         scripts=("translation.js",),
     ),
-    Page(path="/system", template="system.html", show=show_system, menu="System"),
+    Page(path="/system", template="system.html", show=show_system, menu="System", scripts=("system.js",)),
     Page(path="/system/cluster", template="cluster.html", show=show_cluster, scripts=("system.js",)),
     Page(path="/system/fleet", template="fleet.html", show=show_fleet, scripts=("forms.js",)),
     Page(

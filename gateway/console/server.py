@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import gc
 import logging
+import os
 import signal
 import socket
 import sys
@@ -28,6 +29,7 @@ _log = logging.getLogger("gateway.console")
 # Beyond: An idle one is closed, first one without a login. If all are busy, the new one is refused.
 CONNECTIONS_MAX: Final = 768
 FIRST_S: Final = 3.0  # for the gateway to say where the console is to listen; then it is as last time
+RETRY_S: Final = 2.0  # after it could not listen
 LOOK_EVERY_S: Final = 24 * 3600.0  # at the certificate
 DEFAULT: Final = Settings(listen="127.0.0.1:8081", has_tls=False)
 _FILE: Final = "settings.json"
@@ -50,10 +52,11 @@ class ConsoleServer:
         self._changed: Final = asyncio.Event()
         self._server: WebServer | None = None
         self._url = ""  # where it listens now
+        self._fault = ""  # why it does not
         self._tls.changed = self._tell
 
     async def run(self) -> int:
-        """0 after SIGINT or SIGTERM. Raises `OSError` where the address is taken at the start."""
+        """0 after SIGINT or SIGTERM. Raises `GatewayError` if it cannot listen at the start."""
         keep_blocks(_KEPT_BLOCK_BYTES)
         loop = asyncio.get_running_loop()
         for number in (signal.SIGINT, signal.SIGTERM):
@@ -92,7 +95,13 @@ class ConsoleServer:
     async def _serve(self, settings: Settings) -> None:
         """Until it is to stop, or to be elsewhere."""
         host, port = _split(self._listen or settings.listen)
-        listener = socket.create_server((host, port), family=_family(host), backlog=BACKLOG)
+        try:
+            listener = socket.create_server((host, port), family=_family(host), backlog=BACKLOG)
+        except OSError as error:
+            reason = os.strerror(error.errno) if (error.errno or 0) > 0 else str(error.strerror or error)
+            await self._await_retry(f"cannot listen on {self._listen or settings.listen}: {reason}")
+            return
+        self._fault = ""
         if settings.has_tls:
             await self._tls.prepare(settings.names)
         server = WebServer(
@@ -118,12 +127,25 @@ class ConsoleServer:
         await server.serve(listener)
         self._server = None
 
+    async def _await_retry(self, fault: str) -> None:
+        """Report the failure, and keep running: the gateway may roll back to the previous address."""
+        if not self._url:
+            raise GatewayError(
+                f"the console {fault}; choose another address with `console: listen` or --listen"
+            )
+        if fault != self._fault:
+            _log.error("the console cannot listen", extra={"reason": fault})
+        self._fault, self._server = fault, None
+        self._tell()
+        await wait_at_most(RETRY_S, self._changed)
+
     def _tell(self) -> None:
         """Report to the gateway, which warns of a certificate that expires and of a full listener."""
         info = self._tls.info if self._url.startswith("https:") else None
         if self._url:
             load = None if self._server is None else self._server.load()
-            self._app.gateway.tell(ConsoleState(self._url, 0 if info is None else info.ends_ms, load))
+            ends_ms = 0 if info is None else info.ends_ms
+            self._app.gateway.tell(ConsoleState(self._url, ends_ms, load, self._fault))
 
     async def _renew(self) -> None:
         while True:

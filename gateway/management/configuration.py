@@ -1,4 +1,4 @@
-"""`/config`: the configuration's files as texts; checked, tried and taken over, with a way back."""
+"""`/config`: the configuration's files as texts; validated, and applied in a transaction."""
 
 from __future__ import annotations
 
@@ -6,41 +6,51 @@ import asyncio
 import contextlib
 import json
 import re
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import Any, Final, Literal
+from typing import Any, Final
 
 import msgspec
 
 from gateway.aio.threads import Worker
-from gateway.core.clock import Clock
-from gateway.core.errors import StorageError
-from gateway.management.access_log import AccessLog
-from gateway.management.configuration_changes import (
-    CONFIRM_S,
+from gateway.change.transaction import (
     CONFIRM_S_MAX,
     CONFIRM_S_MIN,
     ChangeView,
-    ConfigurationChanges,
+    ReloadRefused,
+    Transaction,
+    TransactionConflict,
 )
-from gateway.management.configuration_diff import FileDiff, diff_of
+from gateway.core.clock import Clock
+from gateway.core.errors import StorageError
+from gateway.management.access_log import AccessLog
+from gateway.management.configuration_bodies import (
+    ChangedMeanwhile,
+    CheckPassed,
+    ConfigurationView,
+    Confirmation,
+    Difference,
+    FileChanges,
+    MyVersion,
+    NewConfiguration,
+    RevisionView,
+)
+from gateway.management.configuration_diff import diff_of
 from gateway.management.configuration_drafts import Draft, Drafts
-from gateway.management.configuration_files import ConfigurationFiles, Conflict, FileText, FileView, Versions
+from gateway.management.configuration_files import ConfigurationFiles, Conflict, FileText, Versions
 from gateway.management.configuration_texts import digest_of, digest_of_all, text_of
 from gateway.management.request import (
     PROBLEM,
     Answer,
     Fault,
     Handler,
-    ProblemDetails,
     Refused,
     Request,
     Route,
     answer,
 )
-from gateway.management.revert import Reverted
 from gateway.management.revisions import Revision
-from gateway.plan.trial import Effect, TrialResult
+from gateway.plan.trial import TrialResult
 
 CHECKS_MAX: Final = 3  # that wait; a page asks again
 CLOSE: Final = (("Connection", "close"),)
@@ -49,90 +59,16 @@ _LINE: Final = re.compile(r"(?s)(.+?):(\d+):(\d+): found (.*?), expected (.*)")
 TryOut = Callable[[Mapping[str, bytes | None]], Awaitable[TrialResult]]
 
 
-class FileChanges(msgspec.Struct, frozen=True, kw_only=True):
-    """Files as they are to be; null: without this one."""
-
-    files: dict[str, str | None]
-
-
-class NewConfiguration(msgspec.Struct, frozen=True, kw_only=True):
-    """What is to be taken over."""
-
-    files: dict[str, str | None] = {}
-    based_on: dict[str, str] = {}  # digest of each file when somebody began to edit it; "" for a new one
-    revision: int | None = None  # instead: all files of this one, and its secrets
-    secrets_of: int | None = None  # besides the files: secrets as they were in this revision
-    why: str = ""
-    confirm_s: int = CONFIRM_S
-
-
-class Confirmation(msgspec.Struct, frozen=True, kw_only=True):
-    """It stays. `without`: also where these connections stay down, as `down` names them."""
-
-    without: tuple[str, ...] = ()
-
-
-class ConfigurationView(msgspec.Struct, frozen=True, kw_only=True):
-    """Everything at a glance."""
-
-    files: tuple[FileView, ...]
-    digest: str  # of all of them
-    read_only: str  # why nothing can be changed here; empty where it can
-    change: ChangeView | None  # on trial
-    reverted: Reverted | None  # what went back last
-    has_draft: bool
-
-
-class CheckPassed(msgspec.Struct, frozen=True, kw_only=True):
-    """No errors."""
-
-    warnings: tuple[Fault, ...]
-    version: str
-    effect: Effect | None
-
-
-class Difference(msgspec.Struct, frozen=True, kw_only=True):
-    """What would change."""
-
-    files: tuple[FileDiff, ...]
-    faults: tuple[Fault, ...]  # with any it is not taken over
-    warnings: tuple[Fault, ...]
-    effect: Effect | None
-
-
-class RevisionView(msgspec.Struct, frozen=True, kw_only=True):
-    """One configuration of before, and how it differs from that on disk."""
-
-    revision: Revision
-    files: tuple[FileDiff, ...]
-    texts: dict[str, str | None]  # of those files, as they were
-    secrets: tuple[str, ...]  # names of those that are others now
-
-
-class ChangedMeanwhile(ProblemDetails, frozen=True, kw_only=True, omit_defaults=True):
-    """409: both versions; yours is what you sent."""
-
-    type: Literal["changed-meanwhile"] = "changed-meanwhile"
-    conflicts: tuple[Conflict, ...] = ()
-
-
-class MyVersion(msgspec.Struct, frozen=True, kw_only=True):
-    """A file as you want it, and the digest of the one with which you began."""
-
-    name: str
-    text: str
-    based_on: str = ""
-
-
 class ConfigurationResource:
     """The routes of `/config`."""
 
     def __init__(
         self,
         files: Callable[[], ConfigurationFiles],
-        changes: ConfigurationChanges,
+        changes: Transaction,
         drafts: Drafts,
         *,
+        more_routes: Sequence[Route] = (),
         try_out: TryOut,
         worker: Worker,
         clock: Clock,
@@ -143,6 +79,7 @@ class ConfigurationResource:
         self._files: Final = files
         self._changes: Final = changes
         self._drafts: Final = drafts
+        self._more_routes: Final = more_routes
         self._try_out: Final = try_out
         self._worker: Final = worker
         self._clock: Final = clock
@@ -177,14 +114,12 @@ class ConfigurationResource:
                 body=FileChanges,
                 gives=Difference,
             ),
-            route(
-                "POST", "/apply", self._apply, "Take over on trial.", body=NewConfiguration, gives=ChangeView
-            ),
+            route("POST", "/apply", self._apply, "Apply on trial.", body=NewConfiguration, gives=ChangeView),
             route(
                 "GET", "/change", self._change, "What is on trial; null: nothing.", gives=ChangeView | None
             ),
-            route("POST", "/confirm", self._confirm, "It stays.", body=Confirmation, gives=ChangeView),
-            route("POST", "/rollback", self._roll_back, "Take back what is on trial."),
+            route("POST", "/confirm", self._confirm, "Keep the change.", body=Confirmation, gives=ChangeView),
+            route("POST", "/rollback", self._roll_back, "Roll the change back."),
             route(
                 "POST",
                 "/merge",
@@ -193,18 +128,20 @@ class ConfigurationResource:
                 body=MyVersion,
                 gives=Versions,
             ),
-            route("GET", "/revisions", self._revisions, "Configurations of before.", gives=list[Revision]),
+            route("GET", "/revisions", self._revisions, "Earlier configurations.", gives=list[Revision]),
             route("GET", "/revisions/{number}", self._revision, "One of them.", gives=RevisionView),
             route("GET", "/draft", self._draft, "What you had not taken over yet.", gives=Draft),
             route("PUT", "/draft", self._save_draft, "Keep what you are editing.", body=Draft),
             route("DELETE", "/draft", self._discard_draft, "Forget it."),
+            *self._more_routes,
         )
 
     async def change_secret(self, by: str, name: str, value: bytes | None) -> None:
-        """The one of before comes back where connections that were up stay down with it."""
+        """Set or delete a secret on trial. Raises `Refused` and `StorageError`."""
         files = await self._worker.run(self._files)
         why = f"{'deleted' if value is None else 'set'} the secret {name}"
-        await self._changes.begin(files.home, {}, by=by, why=why, secrets={str(files.secrets / name): value})
+        with _as_refusal():
+            await self._changes.begin({}, by=by, why=why, secrets={str(files.secrets / name): value})
 
     async def _show(self, request: Request) -> Answer:
         change, now_ms = self._changes.view(), self._clock.wall_ns() // 1_000_000
@@ -212,7 +149,7 @@ class ConfigurationResource:
         def look() -> ConfigurationView:
             files = self._files()
             there = files.read()
-            if change is None:
+            if change is None and not self._changes.is_open:
                 with contextlib.suppress(StorageError):  # it is needed only where two people change one file
                     files.revisions.note(there, by="", why="edited by hand", at_ms=now_ms)
             return ConfigurationView(
@@ -288,7 +225,7 @@ class ConfigurationResource:
                 f"found {asked.confirm_s} s to confirm it, expected {CONFIRM_S_MIN} to {CONFIRM_S_MAX}",
                 field="confirm_s",
             )
-        self._changes.refuse_another()
+        self._changes.require_idle()
         files = await self._worker.run(self._files)
         now_ms = self._clock.wall_ns() // 1_000_000
 
@@ -318,7 +255,9 @@ class ConfigurationResource:
         secrets = {} if number is None else await self._worker.run(lambda: files.secrets_of(number))
         if not wanted and not secrets:
             raise Refused(400, "nothing is changed: the files on disk say the same")
-        _refuse_faults(await self._try_out(wanted))
+        tried = await self._try_out(wanted)
+        _refuse_faults(tried)
+        self._changes.require_idle()
         await self._worker.run(
             lambda: files.revisions.note(files.read(), by="", why="edited by hand", at_ms=now_ms)
         )
@@ -326,7 +265,12 @@ class ConfigurationResource:
         names = ", ".join([*wanted, *[f"secret {Path(path).name}" for path in secrets]])
         await self._log.change(request.caller, "apply-configuration", f"{names}: {why}")
         await self._changes.begin(
-            files.home, wanted, by=by, why=why, confirm_s=asked.confirm_s, secrets=secrets
+            wanted,
+            by=by,
+            why=why,
+            confirm_s=asked.confirm_s,
+            secrets=secrets,
+            restart_for=() if tried.effect is None else tried.effect.at_next_start,
         )
         found = self._changes.view()
         return Answer(202, msgspec.json.encode(found), headers=CLOSE)
@@ -335,9 +279,9 @@ class ConfigurationResource:
         return answer(self._changes.view())
 
     async def _confirm(self, request: Request) -> Answer:
-        without = request.json(Confirmation).without
-        trial = self._changes.refuse_none()
-        if request.connected_ns <= trial.runs_since_ns:
+        asked = request.json(Confirmation)
+        trial = self._changes.require_open()
+        if trial.runs_since_ns is None or request.connected_ns <= trial.runs_since_ns:
             raise Refused(
                 409,
                 "this connection is older than the new configuration: send it again over a new one, "
@@ -345,14 +289,25 @@ class ConfigurationResource:
                 field="connection",
                 headers=CLOSE,
             )
-        await self._log.change(request.caller, "confirm-configuration", ", ".join(without))
-        self._changes.confirm(request.caller.name, without)
+        view = self._changes.view()
+        accepted = ", ".join(asked.without)
+        if asked.anyway and view is not None:
+            accepted = f"keep anyway: {'; '.join(view.problems or view.awaited) or 'nothing is worse'}"
+        await self._log.change(request.caller, "confirm-configuration", accepted)
+        self._require_same(trial.applied_ms)
+        await self._changes.confirm(request.caller.name, asked.without, is_forced=asked.anyway)
         return answer(self._changes.view(), 202)
 
+    def _require_same(self, applied_ms: int) -> None:
+        """Another change may have begun while the request waited for the disk."""
+        if self._changes.require_open().applied_ms != applied_ms:
+            raise Refused(409, "another change is on trial now")
+
     async def _roll_back(self, request: Request) -> Answer:
-        self._changes.refuse_none()
+        trial = self._changes.require_open()
         await self._log.change(request.caller, "take-back-configuration")
-        await self._changes.take_back(request.caller.name)
+        self._require_same(trial.applied_ms)
+        await self._changes.roll_back(request.caller.name)
         return Answer(204, b"")
 
     async def _merge(self, request: Request) -> Answer:
@@ -366,9 +321,10 @@ class ConfigurationResource:
     async def _revisions(self, _request: Request) -> Answer:
         def look() -> Sequence[Revision]:
             files = self._files()
-            if self._changes.view() is None:
+            was_open, there = self._changes.is_open, files.read()
+            if not was_open and not self._changes.is_open:
                 now_ms = self._clock.wall_ns() // 1_000_000
-                files.revisions.note(files.read(), by="", why="edited by hand", at_ms=now_ms)
+                files.revisions.note(there, by="", why="edited by hand", at_ms=now_ms)
             return files.revisions.listed()
 
         return answer(await self._worker.run(look))
@@ -415,12 +371,23 @@ class ConfigurationResource:
         return Answer(204, b"")
 
 
+@contextlib.contextmanager
+def _as_refusal() -> Iterator[None]:
+    try:
+        yield
+    except TransactionConflict as error:
+        raise Refused(409, str(error)) from error
+    except ReloadRefused as error:
+        raise Refused(422, str(error)) from error
+
+
 def _told(handle: Handler) -> Handler:
     """A disk that refuses is an answer."""
 
     async def answer_or_refuse(request: Request) -> Answer:
         try:
-            return await handle(request)
+            with _as_refusal():
+                return await handle(request)
         except StorageError as error:
             raise Refused(503, str(error), headers=(("Retry-After", "10"),)) from error
 

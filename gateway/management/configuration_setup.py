@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Callable, Sequence
 from functools import cache
 from pathlib import Path
 from typing import Final
@@ -11,17 +11,16 @@ import msgspec
 
 import gateway
 from gateway.aio.threads import Worker
-from gateway.api.source import Status
+from gateway.change.transaction import Transaction
 from gateway.core.clock import Clock
 from gateway.core.errors import StorageError
 from gateway.core.tasks import Launch
 from gateway.disk.filesystem import FileSystem
-from gateway.disk.state_directory import configuration_change
 from gateway.management.access_log import AccessLog
 from gateway.management.configuration import ConfigurationResource, TryOut, small_schema
-from gateway.management.configuration_changes import ConfigurationChanges
-from gateway.management.configuration_drafts import Drafts
 from gateway.management.configuration_files import ConfigurationFiles
+from gateway.management.configuration_kept import drafts_of
+from gateway.management.restart import RestartRoutes
 
 SCHEMA: Final = Path("configs/gateway.schema.json")
 
@@ -31,9 +30,10 @@ class ConfigurationPorts(msgspec.Struct, frozen=True, kw_only=True):
 
     home: Path
     filesystem: FileSystem
-    status: Callable[[], Status]
     try_out: TryOut
-    reload: Callable[[], Awaitable[Sequence[str]]]
+    transaction: Transaction
+    restart_pending: Callable[[], Sequence[str]]
+    restart: Callable[[], None]
     launch: Launch
 
 
@@ -47,27 +47,23 @@ def configuration_resource(
     log: AccessLog,
 ) -> ConfigurationResource:
     """`files()` is called in the thread of `worker`. `log`: the audit."""
-    drafts = Drafts(ports.filesystem, configuration_change(state).with_name("drafts"))
 
-    def kept(by: str, why: str, has_files: bool) -> None:  # noqa: FBT001 - as `ConfigurationChanges` calls it
-        found = files()
-        found.revisions.note(found.read(), by=by, why=why, at_ms=clock.wall_ns() // 1_000_000)
-        if has_files:
-            drafts.discard(by)
+    async def errors() -> Sequence[str]:
+        return (await ports.try_out({})).errors
 
+    restart = RestartRoutes(
+        ports.transaction,
+        pending=ports.restart_pending,
+        errors=errors,
+        restart=ports.restart,
+        launch=ports.launch,
+        log=log,
+    )
     return ConfigurationResource(
         files,
-        ConfigurationChanges(
-            filesystem=ports.filesystem,
-            state=state,
-            clock=clock,
-            worker=worker,
-            status=ports.status,
-            reload=ports.reload,
-            launch=ports.launch,
-            kept=kept,
-        ),
-        drafts,
+        ports.transaction,
+        drafts_of(ports.filesystem, state),
+        more_routes=restart.routes(),
         try_out=ports.try_out,
         worker=worker,
         clock=clock,

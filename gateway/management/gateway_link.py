@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import math
+import time
 from collections import deque
 from collections.abc import Awaitable, Callable
 from pathlib import Path
@@ -67,6 +69,8 @@ class GatewayLink(asyncio.Protocol):
         self._number = 0
         self.glances: Final[dict[str, tuple[float, asyncio.Future[Any]]]] = {}  # see `Asked.glance`
         self._closed = asyncio.Event()
+        self.connected: Final = asyncio.Event()  # set while `is_up`
+        self._lost_s = -math.inf
         self._is_followed = False
         self.welcome: Welcome | None = None
         self.settings: Settings | None = None  # of the configuration, as heard last
@@ -82,6 +86,10 @@ class GatewayLink(asyncio.Protocol):
     def is_up(self) -> bool:
         """Whether the gateway is there."""
         return self.welcome is not None
+
+    def was_lost_within(self, seconds: float) -> bool:
+        """Return whether the gateway is away, and went no longer ago than this."""
+        return not self.is_up and time.monotonic() - self._lost_s < seconds
 
     def follow(self, *, is_wanted: bool) -> None:
         """Whether the gateway is to tell what changes, now and after the next connecting."""
@@ -188,6 +196,8 @@ class GatewayLink(asyncio.Protocol):
             if not future.done():
                 future.set_exception(GatewayGone(f"the gateway is gone: {self.reason}"))
         if was_up:
+            self.connected.clear()
+            self._lost_s = time.monotonic()
             self._lost()
         self._closed.set()
 
@@ -217,6 +227,7 @@ class GatewayLink(asyncio.Protocol):
                     f"the gateway speaks version {message.version}, this program {VERSION}: restart both"
                 )
             self.welcome = message
+            self.connected.set()
             _log.info("connected to the gateway", extra={"gateway": message.gateway})
             if self._is_followed:
                 self._send(Follow(is_wanted=True))

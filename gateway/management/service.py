@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import os
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
@@ -20,7 +20,7 @@ from gateway.commands.dispatcher import CommandDispatcher
 from gateway.config.site import Site
 from gateway.core.alarms import AlarmPriority, Alarms
 from gateway.core.clock import Clock
-from gateway.core.components import Component, ComponentKind
+from gateway.core.components import Component, ComponentKind, ComponentState
 from gateway.core.errors import GatewayError
 from gateway.core.peer_log import PeerLog
 from gateway.core.role import Role
@@ -111,6 +111,7 @@ class ManagementService(Service[Compiled]):
         documents: Callable[[], object],
         storage: Callable[[], Any] = lambda: None,
         analysis: Callable[[], Any] = lambda: None,
+        restart_pending: Callable[[], Sequence[str]] = tuple,
     ) -> None:
         """`routes(worker)`: the handlers of the HTTP service, which do long work on that thread.
 
@@ -119,6 +120,8 @@ class ManagementService(Service[Compiled]):
         self._storage: Final[Callable[[], StoragePart | None]] = storage
         self._analysis: Final[Callable[[], SeriesAnalyst | None]] = analysis
         self._system: Final = system
+        self._restart_pending: Final = restart_pending
+        self._told_pending: tuple[str, ...] = ()
         self._alarms: Final = alarms
         self._notifying: Final = notifying
         self._documents: Final = documents
@@ -153,7 +156,7 @@ class ManagementService(Service[Compiled]):
 
     async def reload(self, section: Compiled) -> bool:
         """Consoles are told of other tags."""
-        if (settings := _settings(section.site)) != _settings(self._compiled.site):
+        if (settings := self._settings(section.site)) != self._settings(self._compiled.site):
             for channel in self._channels:
                 channel.send(settings)
         self._compiled = section
@@ -162,6 +165,16 @@ class ManagementService(Service[Compiled]):
         if self._live is not None:
             self._live.set_groups(shown_groups(section), section.site.scans, version=section.site.version)
         return True
+
+    def each_second(self) -> None:
+        """Notify the consoles when a restart becomes pending, or no longer is."""
+        if (pending := tuple(self._restart_pending())) != self._told_pending:
+            self._told_pending = pending
+            for channel in self._channels:
+                channel.send(self._settings(self._compiled.site))
+
+    def _settings(self, site: Site) -> Settings:
+        return msgspec.structs.replace(_settings(site), restart_pending=self._told_pending)
 
     async def stop(self) -> None:
         """End every connection."""
@@ -182,7 +195,7 @@ class ManagementService(Service[Compiled]):
             peer_log=self._peer_log,
             speaks_for=_speaks_for,
             gateway=self._compiled.site.name,
-            settings=_settings(self._compiled.site),
+            settings=self._settings(self._compiled.site),
         )
         self._channels.add(channel)
         return channel
@@ -199,7 +212,7 @@ class ManagementService(Service[Compiled]):
 
     def status(self) -> object:
         """Addresses of consoles, for people."""
-        return [state.url for state in self._consoles.values()] or None
+        return [state.url for state in self._consoles.values() if not state.fault] or None
 
     def health(self) -> ServiceHealth:
         """A certificate that ends soon cuts people off."""
@@ -217,10 +230,16 @@ class ManagementService(Service[Compiled]):
         )
 
     def components(self) -> Iterator[Component]:
-        """Report how full the listener of each connected console is."""
+        """Report whether each connected console listens, and how full its listener is."""
         for number, state in enumerate(self._consoles.values(), 1):
             name = "console" if number == 1 else f"console {number}"
-            yield Component(kind=ComponentKind.SERVER, name=name, listener=state.listener)
+            yield Component(
+                kind=ComponentKind.SERVER,
+                name=name,
+                state=ComponentState.DOWN if state.fault else ComponentState.OK,
+                reason=state.fault,
+                listener=state.listener,
+            )
 
     # As `Management`
 

@@ -139,6 +139,7 @@ class Settings(msgspec.Struct, frozen=True, array_like=True, tag=7):
     proxy_user_header: str = ""
     openid_label: str = ""  # with whom people log in; empty: with nobody else
     has_documents: bool = False
+    restart_pending: tuple[str, ...] = ()  # changed sections that apply at the next start
 
 
 class ConsoleState(msgspec.Struct, frozen=True, array_like=True, tag=8):
@@ -147,6 +148,7 @@ class ConsoleState(msgspec.Struct, frozen=True, array_like=True, tag=8):
     url: str
     certificate_ends_ms: int = 0  # 0: it has none
     listener: ListenerLoad | None = None
+    fault: str = ""  # why it does not listen
 
 
 class AlarmTally(msgspec.Struct, frozen=True, array_like=True, tag=9):

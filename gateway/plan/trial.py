@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from pathlib import Path
-from typing import Any, Final
+from typing import Any
 
 import msgspec
 
@@ -14,12 +14,6 @@ from gateway.core.point import Layout
 from gateway.plan.compiled import Compiled, Link, compile_site
 from gateway.plan.dead_ends import dead_ends
 from gateway.plan.kinds import kinds
-
-_AT_NEXT_START: Final = (
-    "journal",
-    "http",
-    "cluster",
-)  # that a reload does not take over whole
 
 
 class Effect(msgspec.Struct, frozen=True, kw_only=True):
@@ -87,6 +81,23 @@ def try_out(
     return TrialResult(warnings=warnings, version=report.site.version, effect=effect)
 
 
+def start_settings(site: Site) -> dict[str, object]:
+    """Return the settings that a reload does not apply, by section."""
+    journal, cluster = site.journal, site.cluster
+    history = journal.history and (journal.history.keep_ns, journal.history.max_bytes)
+    address = cluster and (cluster.listen or cluster.members[cluster.member])
+    return {
+        "journal": (journal.model_copy(update={"history": None}), history),
+        "http": site.http,
+        "cluster": cluster and (cluster.model_copy(update={"members": {}}), address),
+    }
+
+
+def changed_at_start(running: Mapping[str, object], site: Site) -> tuple[str, ...]:
+    """Return the sections for which `site` needs a restart. `running` is from `start_settings`."""
+    return tuple(name for name, settings in start_settings(site).items() if settings != running[name])
+
+
 def _effect(running: RunningSite, new: Compiled) -> Effect:
     before = running.compiled
     old_parts: dict[str, Any] = {f"link {name}": link.parts for name, link in running.links.items()}
@@ -103,9 +114,7 @@ def _effect(running: RunningSite, new: Compiled) -> Effect:
         restarts=tuple([name for name, same in is_same.items() if not same and name in new_parts]),
         begins=tuple([name for name in new_parts if name not in old_parts]),
         ends=tuple([name for name in old_parts if name not in new_parts]),
-        at_next_start=tuple(
-            [name for name in _AT_NEXT_START if getattr(running.site, name) != getattr(new.site, name)]
-        ),
+        at_next_start=changed_at_start(start_settings(running.site), new.site),
         tags_new=len(new_tags - old_tags),
         tags_gone=len(old_tags - new_tags),
     )

@@ -32,6 +32,7 @@ from gateway.status.history import HistoryService
 from gateway.status.recent_logs import RecentLogs
 
 if TYPE_CHECKING:  # a site without tags over time does not load them
+    from gateway.change.transaction import Transaction
     from gateway.windows.engine import TimeWindows
 
 
@@ -72,6 +73,8 @@ class Ports(msgspec.Struct, frozen=True, kw_only=True):
     fleet: Callable[[], object]  # the service `fleet`
     logs: RecentLogs
     restart: Callable[[], None]  # end in order, and begin anew
+    restart_pending: Callable[[], Sequence[str]]  # changed sections that apply at the next start
+    transaction: Callable[[], Transaction]  # changes the configuration on trial
     shadows: Callable[[], object]  # the service `sync`; None for a site without it
     leads: Callable[[], Awaitable[bool]]  # whether this gateway leads its cluster
     cluster: Callable[[], ClusterSource | None]  # its store; None for a site without a cluster

@@ -17,7 +17,11 @@ from gateway.aio.supervisor import Supervisor
 from gateway.aio.threads import Worker
 from gateway.api.answers import Pending, Response
 from gateway.api.cluster import ClusterSource
+from gateway.api.reload import RELOAD_PATH, answer_reload
+from gateway.api.shadow_configuration import PATH as CHANGE_PATH
 from gateway.api.updates import PATH as UPDATES_PATH
+from gateway.change import restart_state
+from gateway.change.snapshot import SNAPSHOT_PATH
 from gateway.commands.dispatcher import REFUSED_AT_ONCE_MAX
 from gateway.config.files import main_file
 from gateway.config.load import ConfigErrors, load
@@ -32,9 +36,10 @@ from gateway.core.service import Part
 from gateway.disk.state_directory import remove_fleet_settings
 from gateway.explain.service import ExplainService
 from gateway.flow.audit import Audit
+from gateway.plan.alarms import has_own_alarms
 from gateway.plan.compiled import Compiled, compile_site, have_same_uplinks, says_the_same
 from gateway.plan.kinds import kinds
-from gateway.plan.trial import RunningSite, TrialResult, try_out
+from gateway.plan.trial import RunningSite, TrialResult, changed_at_start, start_settings, try_out
 from gateway.plan.trial_apart import TAGS_MIN, try_out_apart
 from gateway.runtime.core import Core
 from gateway.runtime.found_tags import FoundTagsWriter
@@ -52,7 +57,10 @@ from gateway.status.recent_logs import keep_recent_logs
 from gateway.status.status import Status
 
 if TYPE_CHECKING:
+    from gateway.change.startup import Startup
+    from gateway.runtime.changes import Changes
     from gateway.runtime.installer_requests import InstallerRequests
+    from gateway.runtime.snapshots import Snapshots
 
 _log = logging.getLogger("gateway")
 
@@ -65,7 +73,13 @@ class Gateway:
     """One process: `run` until a signal, `reload` on SIGHUP."""
 
     def __init__(
-        self, config: Path, *, state: Path, clock: Clock, loaded: Callable[[], None] = lambda: None
+        self,
+        config: Path,
+        *,
+        state: Path,
+        clock: Clock,
+        loaded: Callable[[], None] = lambda: None,
+        startup: Startup | None = None,
     ) -> None:
         """`loaded()`: after the start, and after each reload, all that will stay is there."""
         self._config = config
@@ -80,10 +94,18 @@ class Gateway:
         self._reading = Worker("journal-read")
         self._auditing = Worker("audit")
         self._loading = Worker("config")
+        self._changing = Worker("change")
+        self._trial = None if startup is None else startup.trial
+        self._restart_state = restart_state.RestartState(fallback="" if startup is None else startup.fallback)
         self._reloads_asked = 0
         self._reload_waiters: list[asyncio.Future[None]] = []
         self._is_started = False
         self._recent_logs = keep_recent_logs()
+
+    @property
+    def is_started(self) -> bool:
+        """Whether the start has succeeded."""
+        return self._is_started
 
     async def run(self, site: Site) -> int:
         """Until SIGINT or SIGTERM; the exit code. Raises `GatewayError` where it cannot even start."""
@@ -91,6 +113,7 @@ class Gateway:
             self._site_clock = TrustedClock(self._clock)
         self.compiled = compile_site(site)  # the only place that keeps it: a reload replaces it
         self.compiled.site = site.without_text()
+        self._started_with = start_settings(site)
         loop = asyncio.get_running_loop()
         self._store = Store(
             site,
@@ -115,6 +138,8 @@ class Gateway:
 
     def stop(self) -> None:
         """Make `run` return, as SIGTERM does."""
+        if self._exit_code == EXIT_RESTART:
+            self._exit_code = 0
         self._stop.set()
 
     async def _serve(self, audit: Audit) -> None:
@@ -123,7 +148,7 @@ class Gateway:
         self._wire(self.compiled, audit)
         self._store.report_orphans(self._core.deliveries.leaving_rules())
         for number in (signal.SIGINT, signal.SIGTERM):
-            loop.add_signal_handler(number, self._stop.set)
+            loop.add_signal_handler(number, self.stop)
         loop.add_signal_handler(signal.SIGHUP, self._ask_reload)
         failure: GatewayError | None = None
         try:
@@ -134,7 +159,9 @@ class Gateway:
                     failure = error
                 else:
                     await self._stop.wait()
-                    notify_systemd("STOPPING=1")
+                    # After STOPPING=1, systemd would kill the restarted process when its stop timeout ends.
+                    is_restart = self._exit_code == EXIT_RESTART
+                    notify_systemd("RELOADING=1\nSTATUS=restarting" if is_restart else "STOPPING=1")
                     _log.info("stopping: reading ends, what is on its way is delivered")
                     await self._drain()
         finally:
@@ -163,6 +190,8 @@ class Gateway:
         )
         notify_systemd("READY=1")
         self._is_started = True
+        if self._trial is not None:
+            self._changes.transaction.resume(self._trial)
         if self._reloads_asked:
             self._supervisor.launch("reload", self._reload())
 
@@ -218,7 +247,8 @@ class Gateway:
             site=compiled.site,
             crashes=self._crashes.loops,
         )
-        self.services = Services(SERVICES, self._ports(core, compiled.site))
+        self._service_ports = self._ports(core, compiled.site)
+        self.services = Services(SERVICES, self._service_ports)
         self.services.make(compiled, is_start=True)
         self._apply(compiled)
 
@@ -285,6 +315,8 @@ class Gateway:
             fleet=lambda: self.services.find("fleet"),
             logs=self._recent_logs,
             restart=self._restart,
+            restart_pending=lambda: self._restart_state.pending,
+            transaction=lambda: self._changes.transaction,
             publish_document=self._publish_document,
             publish_alarm=self._publish_alarm,
             accept_document=self._accept_document,
@@ -293,11 +325,13 @@ class Gateway:
 
     def _parts(self) -> Mapping[str, Part]:
         """All that tell of themselves."""
-        others = {
+        others: dict[str, Part] = {
             "surroundings": self._surroundings,
             "own alarms": self._own_alarms,
             "process": self._process,
         }
+        if self._restart_state.has_findings:
+            others[restart_state.NAME] = self._restart_state
         return {**self._core.parts, **self.services.parts, **others}
 
     def _apply(self, compiled: Compiled) -> None:
@@ -312,9 +346,10 @@ class Gateway:
         self._core.deliveries.disk_failed()
 
     def _restart(self) -> None:
-        """Somebody on the console wants it."""
-        self._exit_code = EXIT_RESTART
-        self._stop.set()
+        """Stop in order and start again, unless the gateway is already stopping."""
+        if not self._stop.is_set():
+            self._exit_code = EXIT_RESTART
+            self._stop.set()
 
     def _fail(self, error: BaseException) -> None:
         """Something the gateway cannot go on without."""
@@ -380,15 +415,46 @@ class Gateway:
         return service if implements(service, ReportedAlarms) else None
 
     def _answer(self, method: bytes, path: str, query: str, who: str) -> Response | Pending | None:
+        if path == RELOAD_PATH:
+            return answer_reload(method, who, reload=self._reload_now, launch=self._supervisor.launch)
+        if path == SNAPSHOT_PATH:
+            return self._snapshots.answer(method, query, who)
+        if path == CHANGE_PATH:
+            return self._changes.requests.answer(method, query, who)
         if path.startswith(UPDATES_PATH):
             return self._installer_requests.answer(method, path, query, who)
         return self.services.answer(method, path, query, who)  # as above
+
+    @cached_property
+    def _snapshots(self) -> Snapshots:
+        from gateway.runtime.snapshots import Snapshots  # only for changes
+
+        return Snapshots(
+            status=self.status,
+            site=lambda: self.site,
+            is_settled=lambda: self._is_started and not self._reloads_asked,
+            state=self._state,
+            clock=self._clock,
+            launch=self._supervisor.launch,
+            run_in_thread=self._loading.run,
+        )
+
+    @cached_property
+    def _changes(self) -> Changes:
+        from gateway.runtime.changes import Changes  # as above
+
+        return Changes(
+            self._service_ports,
+            worker=self._changing,
+            snapshot=lambda probing: self._snapshots.take(probing),  # noqa: PLW0108 - imported when needed
+        )
 
     @cached_property
     def _installer_requests(self) -> InstallerRequests:
         from gateway.runtime.installer_requests import InstallerRequests  # for gateways of a fleet
 
         return InstallerRequests(
+            site=lambda: self.compiled.site,
             links=self.links,
             read=self._core.read,
             commands=self.dispatcher,
@@ -450,7 +516,6 @@ class Gateway:
             await self._unchanged()
             return
         self.status.refused = ()
-        later = ["journal"] if self.site.journal != site.journal else []
         stopped = await self.links.stop_changed(compiled)
         self.services.make(compiled)
         ended = await self.services.release(compiled)
@@ -459,7 +524,9 @@ class Gateway:
         self._store.set_config(site.version, compiled.journaled)
         self._apply(compiled)  # … to the hub's new connections
         self.links.start(self.hub, self._reported_alarms())
-        later += await self.services.reload(compiled)
+        later = (*changed_at_start(self._started_with, site), *await self.services.reload(compiled))
+        self._restart_state.pending = later = tuple(dict.fromkeys(later))
+        self._restart_state.fallback = ""
         self._forget_fleet()
         self._surroundings.look_at_certificates()
         _log.info(
@@ -500,6 +567,8 @@ class Gateway:
             await asyncio.sleep(MAINTAIN_EVERY_S)
             self._core.maintain()
             self.status.each_second()
+            if self._is_started and has_own_alarms(self.site):
+                self._restart_state.report_alarm(self.site.name, self._reported_alarms)
 
     async def _drain(self) -> None:
         """Stop reading, then give far ends a moment to acknowledge what is on its way."""
@@ -509,6 +578,7 @@ class Gateway:
         await self._supervisor.stop(MAINTENANCE_TASK)
 
     async def _close(self, audit: Audit) -> None:
+        self._changing.close()
         self._loading.close()
         self._reading.close()
         self._auditing.close()

@@ -55,9 +55,10 @@ def _management(ports: Ports) -> Service[Any]:
         return ConfigurationPorts(
             home=ports.configuration,
             filesystem=ports.filesystem,
-            status=ports.status.status,
             try_out=ports.try_out,
-            reload=ports.reload,
+            transaction=ports.transaction(),
+            restart_pending=ports.restart_pending,
+            restart=ports.restart,
             launch=ports.supervisor.launch,
         )
 
@@ -104,6 +105,7 @@ def _management(ports: Ports) -> Service[Any]:
         documents=ports.documents,
         storage=ports.storage,
         analysis=ports.analysis,
+        restart_pending=ports.restart_pending,
     )
 
 
@@ -222,6 +224,7 @@ def _notify(ports: Ports) -> Service[Any]:
 
 
 def _sync(ports: Ports) -> Service[Any]:
+    from gateway.plan.kinds import kinds
     from gateway.sync.service import SyncService
 
     async def check(files: Mapping[str, str]) -> Sequence[str]:
@@ -235,6 +238,7 @@ def _sync(ports: Ports) -> Service[Any]:
         cluster=ports.cluster,
         configuration=ports.configuration,
         check=check,
+        kinds=kinds(),
         connection=ports.connection,
         clock=ports.site_clock,
         filesystem=ports.filesystem,

@@ -108,8 +108,10 @@ def _has_other_alarm(verdict: Verdict, *, site: str) -> bool:
     facts = verdict.facts
     if facts.kind is ComponentKind.SITE:
         return facts.name == site  # see `site_faults`
-    if facts.kind is ComponentKind.SERVICE:  # the surroundings are the clock and certificates
-        return facts.name == "surroundings" or _about_certificates(verdict) == verdict.reason.split("; ")
+    if facts.kind is ComponentKind.SERVICE:
+        # The surroundings are the clock and certificates. The configuration raises its own alarm.
+        is_covered = facts.name in {"surroundings", "configuration"}
+        return is_covered or _about_certificates(verdict) == verdict.reason.split("; ")
     return facts.kind is ComponentKind.RECIPIENT  # `notify NAME:failing`
 
 

@@ -141,7 +141,7 @@ def test_what_is_confirmed_stays_with_its_comments(
     page.wait_for_selector("dialog li:has-text('1 tag more')", timeout=waiting_ms(15))
     assert page.locator("dialog ins", has_text="# new").count() == 1
     page.click("dialog button:has-text('Apply on trial')")
-    page.click("button:has-text('Keep the new one')", timeout=waiting_ms(15))
+    page.click("button:text-is('Keep')", timeout=waiting_ms(15))
     page.wait_for_selector("#revisions td:has-text('erik')", timeout=waiting_ms(15))
     assert oven.read_text() == OVEN + "      r2: {at: 'hr:2', type: uint16}  # new\n"
     tags = open_page("vera", "tags")
@@ -157,7 +157,7 @@ def test_the_editor_says_where_nothing_can_be_written(open_page: Callable[..., A
         "**/api/v1/config", lambda route: route.fulfill(json={**route.fetch().json(), "read_only": why})
     )
     page.goto("configuration")
-    page.wait_for_selector(f"#notices:has-text('Nothing can be taken over here: {why}')")
+    page.wait_for_selector(f"#notices:has-text('Nothing can be applied here: {why}')")
 
 
 def test_only_a_new_connection_confirms(console: Console, oven: Path) -> None:
@@ -200,7 +200,7 @@ def test_of_two_who_edit_at_once_the_second_takes_over_what_fits_and_chooses_the
     type_behind(first, "uint32", "  # of Anna")
     type_behind(first, "devices:", "  # all of them")
     apply(first)
-    first.click("button:has-text('Keep the new one')", timeout=waiting_ms(15))
+    first.click("button:text-is('Keep')", timeout=waiting_ms(15))
     until(lambda: "# of Anna" in oven.read_text(), "her version")
     first.wait_for_selector("#revisions td:has-text('anna')", timeout=waiting_ms(15))
 
@@ -219,7 +219,7 @@ def test_of_two_who_edit_at_once_the_second_takes_over_what_fits_and_chooses_the
     second.click("dialog .conflict label:has-text('Theirs')")
     use.click()
     apply(second)
-    second.click("button:has-text('Keep the new one')", timeout=waiting_ms(15))
+    second.click("button:text-is('Keep')", timeout=waiting_ms(15))
     expected = OVEN.replace("devices:", "devices:  # all of them").replace("unit: 1", "unit: 1  # the first")
     until(lambda: oven.read_text() == expected.replace("uint32}", "uint32}  # of Anna"), "both versions")
     second.wait_for_selector("#notices:not(:has-text('on trial'))", state="attached", timeout=waiting_ms(15))
@@ -238,7 +238,7 @@ def test_without_a_connection_the_one_of_before_comes_back(
     until(lambda: "unit: 10" in oven.read_text(), "the new one")
     console.kill()
     until(lambda: oven.read_text() == OVEN, "the one of before")
-    console.gateway.await_log("the configuration of before is back")
+    console.gateway.await_log("rolled back to the previous configuration")
     console.start()
 
 
@@ -255,7 +255,7 @@ def test_a_gateway_that_is_killed_starts_with_the_one_of_before(
     assert oven.read_text() == OVEN
     until(lambda: console.log.count("connected to the gateway") == 2, "a console that has its gateway")
     again = open_oven(open_page("erik", "configuration"))
-    again.wait_for_selector("text=went back: the gateway ended before it was confirmed")
+    again.wait_for_selector("text=was rolled back: the gateway stopped before the change was kept")
     assert again.locator(".cm-line", has_text="unit: 10").count() == 1  # his text is still there
 
 

@@ -7,10 +7,9 @@ import os
 import subprocess
 import sys
 import warnings
-from collections.abc import Callable, Coroutine, Mapping, Sequence
+from collections.abc import Callable, Mapping
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from types import SimpleNamespace
 from typing import Any
 
 import msgspec
@@ -22,12 +21,13 @@ from gateway.disk.filesystem import RealFileSystem
 from gateway.flow.access_audit import AccessAudit
 from gateway.management.access_log import AccessLog
 from gateway.management.configuration_files import ConfigurationFiles
-from gateway.management.configuration_setup import ConfigurationPorts, configuration_resource
+from gateway.management.configuration_setup import configuration_resource
 from gateway.management.request import Caller, Request
 from gateway.management.rights import RIGHTS
 from gateway.management.router import Router
 from gateway.plan.trial import TrialResult, try_out
 from gateway.users.store import Role
+from tests.change.stand_in import StandIn
 
 ROOT = Path(__file__).parents[2]
 SITE = "version: 1\ngateway: {name: gw}  # ours\ninclude: more/*.yaml\n"
@@ -42,16 +42,9 @@ class Rig:
         (self.home / "more").mkdir(parents=True)
         (self.home / "gateway.yaml").write_text(SITE)
         (self.home / "more" / "scan.yaml").write_text(MORE)
-        self.reloads = 0
         clock, worker = SystemClock(), Worker("test")
-        ports = ConfigurationPorts(
-            home=self.home,
-            filesystem=RealFileSystem(),
-            status=lambda: SimpleNamespace(links=(), uplinks=()),  # type: ignore[arg-type, return-value]  # nothing else is asked
-            try_out=self.try_out,
-            reload=self.reload,
-            launch=self.launch,
-        )
+        self.gateway = StandIn(self.home, self.state, clock)
+        ports = self.gateway.configuration_ports(self.try_out)
         log = AccessLog(AccessAudit(RealFileSystem(), self.state / "audit"), clock=clock, worker=worker)
         files = ConfigurationFiles(ports.filesystem, self.home, self.state)
         made = configuration_resource(
@@ -62,13 +55,6 @@ class Rig:
     async def try_out(self, files: Mapping[str, bytes | None]) -> TrialResult:
         instead = {self.home / name: data for name, data in files.items()}
         return try_out(self.home, instead, state=self.state).below(self.home)
-
-    async def reload(self) -> Sequence[str]:
-        self.reloads += 1
-        return ()
-
-    def launch(self, _name: str, work: Coroutine[Any, Any, None]) -> None:
-        work.close()
 
     def ask(
         self, method: str, path: str, body: object = None, *, if_match: str = "", user: str = "erik"
@@ -121,7 +107,7 @@ def test_what_changed_meanwhile_is_refused_with_both_versions(rig: Rig) -> None:
     assert rig.ask("POST", "/apply", wanted)[0] == 409  # one is on trial
     assert rig.ask("POST", "/rollback", {})[0] == 204
     assert (rig.home / "more" / "scan.yaml").read_text() == "scan: {fast: 3s}\n"
-    assert rig.reloads == 2
+    assert rig.gateway.reloads == 2
 
 
 @pytest.mark.parametrize(

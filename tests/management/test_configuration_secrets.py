@@ -3,10 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from pathlib import Path
-from types import SimpleNamespace
-from typing import Any
 
 import msgspec
 import pytest
@@ -19,10 +17,11 @@ from gateway.flow.access_audit import AccessAudit
 from gateway.management.access_log import AccessLog
 from gateway.management.configuration_files import ConfigurationFiles
 from gateway.management.configuration_secrets import SecretsResource
-from gateway.management.configuration_setup import ConfigurationPorts, configuration_resource
+from gateway.management.configuration_setup import configuration_resource
 from gateway.management.request import Answer, Caller, Refused, Request, Route
 from gateway.plan.trial import TrialResult
 from tests.aio.memory import LoopClock
+from tests.change.stand_in import StandIn
 from tests.virtual_time import run
 
 
@@ -42,8 +41,6 @@ class Rig:
         self.home.mkdir()
         (self.given / "gateway_root-pw").write_text("x")
         self.environ = {"CREDENTIALS_DIRECTORY": str(self.given)}
-        self.reloads = 0
-        self.tasks: list[asyncio.Task[Any]] = []
         self.audit = AccessAudit(RealFileSystem(), folder / "audit")
         self.files = ConfigurationFiles(RealFileSystem(), self.home, self.state)
 
@@ -51,14 +48,8 @@ class Rig:
         """Of secrets by method, and that which applies. Made anew, since each run has a loop of its own."""
         clock, worker = ClockOfThreads(), Worker("test")
         log = AccessLog(self.audit, clock=SystemClock(), worker=Worker("audit"))
-        ports = ConfigurationPorts(
-            home=self.home,
-            filesystem=RealFileSystem(),
-            status=lambda: SimpleNamespace(links=(), uplinks=()),  # type: ignore[arg-type, return-value]  # nothing else is asked
-            try_out=self.try_out,
-            reload=self.reload,
-            launch=lambda _, work: self.tasks.append(asyncio.ensure_future(work)),
-        )
+        self.gateway = StandIn(self.home, self.state, clock)
+        ports = self.gateway.configuration_ports(self.try_out)
         whole = configuration_resource(
             ports, lambda: self.files, state=self.state, clock=clock, worker=worker, log=log
         )
@@ -67,10 +58,6 @@ class Rig:
         )
         apply = next(one for one in whole.routes() if one.path == "/config/apply")
         return {**{route.method: route for route in secrets.routes()}, "apply": apply}
-
-    async def reload(self) -> Sequence[str]:
-        self.reloads += 1
-        return ()
 
     async def try_out(self, _files: Mapping[str, bytes | None]) -> TrialResult:
         return TrialResult(errors=(), warnings=(), version="1", effect=None)
@@ -84,8 +71,7 @@ class Rig:
 
         async def main() -> Answer:
             found = await self.routes()[method].handle(request)
-            await asyncio.gather(*self.tasks)
-            self.tasks.clear()
+            await asyncio.gather(*self.gateway.tasks)
             return found
 
         return run(main())
@@ -99,7 +85,7 @@ def test_a_secret_is_set_used_and_forgotten(tmp_path: Path) -> None:
     assert rig.ask("PUT", "mqtt", "p\nw").code == 204
     assert rig.path("mqtt").read_text() == "p\nw"
     assert rig.path("mqtt").stat().st_mode & 0o777 == 0o600
-    assert rig.reloads == 1
+    assert rig.gateway.reloads == 1
     listed = msgspec.json.decode(rig.ask("GET").body)
     assert [(one["name"], one["source"]) for one in listed] == [("root-pw", "machine"), ("mqtt", "console")]
     assert "p\\nw" not in rig.ask("GET").body.decode()

@@ -18,31 +18,35 @@ const tags = (count) => `${count} ${count === 1 ? "tag" : "tags"}`;
 
 function effects({ restarts, begins, ends, at_next_start: later, tags_new: added, tags_gone: gone }) {
   const lines = [
-    restarts.length && `Closed and opened again: ${restarts.join(", ")}.`,
+    restarts.length && `Reconnects: ${restarts.join(", ")}.`,
     begins.length && `New: ${begins.join(", ")}.`,
-    ends.length && `Ends: ${ends.join(", ")}.`,
+    ends.length && `Removed: ${ends.join(", ")}.`,
     added && `${tags(added)} more.`,
     gone && `${tags(gone)} fewer.`,
-    later.length && `Holds only after a restart of the gateway: ${later.join(", ")}.`,
   ].filter(Boolean);
+  if (later.length) {
+    return element("div", {}, element("p", { className: "notice uncertain" }, `The gateway restarts to try the changes to ${later.join(", ")}. `
+      + "All connections are interrupted meanwhile. If it cannot start, it returns to the previous configuration."),
+    element("ul", {}, lines.map((line) => element("li", {}, line))));
+  }
   return element("ul", {}, (lines.length ? lines : ["No connection is interrupted."]).map((line) => element("li", {}, line)));
 }
 
 /** Show what changes, and take it over if somebody says so. */
 export async function askToApply({ files, basis, secretsOf = null }, applied) {
-  show("What changes", element("p", { className: "hint" }, "The gateway works it out …"));
+  show("What changes", element("p", { className: "hint" }, "Checking …"));
   let found;
   try {
     found = await api("POST", "config/diff", { files });
   } catch (error) {
-    show("This cannot be taken over", element("p", { className: "notice bad" }, error.message), element("div", { className: "actions" }, button("Close", close)));
+    show("This cannot be applied", element("p", { className: "notice bad" }, error.message), element("div", { className: "actions" }, button("Close", close)));
     return;
   }
   const why = element("input", { name: "why", maxlength: "500", autocomplete: "off" });
   const within = element("select", { name: "within" }, [[120, "2 minutes"], [300, "5 minutes"], [900, "15 minutes"], [3600, "an hour"]]
     .map(([seconds, text]) => element("option", { value: String(seconds) }, text)));
   const said = element("p", { className: "notice bad", role: "alert", hidden: true });
-  const apply = button("Apply on trial", async () => {
+  const apply = button(found.effect?.at_next_start.length ? "Apply and restart" : "Apply on trial", async () => {
     apply.disabled = true;
     try {
       await api("POST", "config/apply", { files, based_on: basis, secrets_of: secretsOf, why: why.value.trim(), confirm_s: Number(within.value) });
@@ -58,10 +62,10 @@ export async function askToApply({ files, basis, secretsOf = null }, applied) {
   }, "main");
   apply.disabled = found.faults.length > 0;
   show("What changes", ...differences(found.files),
-    secretsOf === null ? null : element("p", {}, `Secrets come back as they were in configuration ${secretsOf}.`),
+    secretsOf === null ? null : element("p", {}, `Secrets are restored as they were in configuration ${secretsOf}.`),
     found.faults.length ? element("p", { className: "notice bad" }, `It has faults, the first: ${found.faults[0].text}`) : effects(found.effect),
-    element("label", {}, "Why (for those who look at it later)", why),
-    element("label", {}, "Unless somebody confirms it, the configuration of before comes back after ", within),
+    element("label", {}, "Reason for the change", why),
+    element("label", {}, "Unless it is kept, roll back to the previous configuration after ", within),
     said, element("div", { className: "actions" }, button("Cancel", close), apply));
 }
 
@@ -86,9 +90,9 @@ export async function showRevisions({ open }) {
 async function compare(one, open) {
   const found = await api("GET", `config/revisions/${one.number}`);
   const secrets = element("input", { type: "checkbox", checked: true });
-  show(`Back to configuration ${one.number}`, element("p", { className: "hint" }, "What would change on disk:"), ...differences(found.files),
+  show(`Roll back to configuration ${one.number}`, element("p", { className: "hint" }, "What would change on disk:"), ...differences(found.files),
     found.files.length ? null : element("p", {}, "The files are the same."),
-    found.secrets.length ? element("label", { className: "check" }, secrets, `Bring back its secrets too: ${found.secrets.join(", ")}`) : null,
+    found.secrets.length ? element("label", { className: "check" }, secrets, `Restore its secrets too: ${found.secrets.join(", ")}`) : null,
     element("div", { className: "actions" }, button("Close", close), button("Open in the editor", () => {
       close();
       open(Object.fromEntries(found.files.map((file) => [file.name, found.texts[file.name]])), found.secrets.length && secrets.checked ? one.number : null);

@@ -1,4 +1,4 @@
-// The page Configuration: files and drafts, faults while typing, and taking over on trial.
+// The page Configuration: files and drafts, faults while typing, and applying on trial.
 
 import { api, guard, timeText } from "./console.js";
 import { Editor } from "./configuration-editor.js";
@@ -15,8 +15,8 @@ const LOOK_AGAIN_MS = 2000; // while the gateway does not answer
 const place = document.querySelector(".editing");
 const user = place.dataset.user;
 const PROVES = "forwarded" in place.dataset
-  ? " Who keeps it does so over a new connection. That proves that the proxy still reaches the console, not that other browsers reach the proxy."
-  : " Who keeps it does so over a new connection. That proves that the console can still be reached from there.";
+  ? " Keep uses a new connection. This shows that the proxy still reaches the console, but not that other browsers reach the proxy."
+  : " Keep uses a new connection, which shows that the console can still be reached.";
 const list = document.getElementById("files");
 const verdict = document.getElementById("verdict");
 const review = document.getElementById("review");
@@ -190,7 +190,9 @@ async function look() {
   try {
     view = await api("GET", "config");
   } catch (error) {
-    notice("gone", "bad", `${error.message}.${view?.change ? " If the configuration on trial gives the console another address, open it there, and keep it there." : ""}`);
+    const isRestart = view?.change?.restart_for?.length && error.status === 503;
+    const moved = view?.change ? " If the new configuration gives the console another address, open that address and keep it there." : "";
+    notice("gone", isRestart ? "uncertain" : "bad", isRestart ? "The gateway is restarting …" : `${error.message}.${moved}`);
     if (view?.change) setTimeout(look, LOOK_AGAIN_MS);
     return;
   }
@@ -207,7 +209,7 @@ async function look() {
     if (isChanged(file) && file.text !== null) Object.assign(file, { disk: null, digest: "" });
     else files.delete(name);
   }
-  notice("read-only", "uncertain", view.read_only && `Nothing can be taken over here: ${view.read_only}.`);
+  notice("read-only", "uncertain", view.read_only && `Nothing can be applied here: ${view.read_only}.`);
   if (before?.change && !view.change) await ended(before.change);
   showConflicts();
   showTrial();
@@ -250,6 +252,7 @@ async function settleVersions(name, text, digest) {
 }
 
 async function ended(change) {
+  if (change.restart_for.length) document.getElementById("restart-pending")?.remove();
   const went = view.reverted && view.reverted.applied_ms === change.applied_ms;
   if (went && change.by === user) await openDraft();
   showRevisions({ open: reopen });
@@ -261,19 +264,36 @@ async function ended(change) {
   check();
 }
 
+function trialText(change) {
+  const head = `A configuration by ${change.by} is on trial${change.why && `: ${change.why}`}.`;
+  if (change.phase === "rolling back") return `${head} Rolling back to the previous configuration …`;
+  if (change.phase === "restarting") return `${head} The gateway restarts to try the changes to ${change.restart_for.join(", ")} …`;
+  const left = `${Math.floor(change.left_s / 60)}:${String(change.left_s % 60).padStart(2, "0")}`;
+  return [
+    head,
+    `The previous configuration returns in ${left}.`,
+    change.problems.length && `Worse than before: ${change.problems.join("; ")}.`,
+    change.awaited.length && `Waiting: ${change.awaited.slice(0, REMARKS_SHOWN).join("; ")}.`,
+    change.is_confirmed ? "It is confirmed, and is kept as soon as everything works as before." : PROVES.trim(),
+  ].filter(Boolean).join(" ");
+}
+
+function trialActions(change) {
+  if (change.phase !== "observing") return [];
+  const hasDoubts = change.problems.length || (change.is_confirmed && change.awaited.length);
+  return [
+    !change.is_confirmed && ["Keep", () => act(() => confirm({}))],
+    hasDoubts && ["Keep anyway", () => act(() => confirm({ anyway: true }))],
+    ["Roll back", () => act(() => api("POST", "config/rollback", {}))],
+  ].filter(Boolean);
+}
+
 function showTrial() {
   const { change, reverted } = view;
-  const left = change && `${Math.floor(change.left_s / 60)}:${String(change.left_s % 60).padStart(2, "0")}`;
-  const down = change?.down.length ? ` Not connected any more: ${change.down.join(", ")}.` : "";
-  const waits = change?.is_confirmed ? " It is confirmed, and stays once they are connected." : "";
-  notice("trial", "uncertain", change && `A configuration by ${change.by} is on trial${change.why && `: ${change.why}`}. `
-    + `The one of before comes back in ${left}.${down}${waits || PROVES}`, [
-    [change?.is_confirmed ? "Keep it all the same" : "Keep the new one", () => act(() => confirm({ without: change.is_confirmed ? change.down : [] }))],
-    ["Back to the one of before", () => act(() => api("POST", "config/rollback", {}))],
-  ]);
-  const aside = reverted?.aside?.length ? ` What somebody had written by hand meanwhile is in ${reverted.aside.join(", ")}.` : "";
-  notice("reverted", "uncertain", !change && reverted && `The configuration that ${reverted.by} took over at ${timeText(reverted.applied_ms)} `
-    + `went back: ${reverted.why}.${aside}${reverted.by === user && Object.keys(changes()).length ? " Your text is still here." : ""}`);
+  notice("trial", "uncertain", change && trialText(change), change ? trialActions(change) : []);
+  const aside = reverted?.aside?.length ? ` Edits made by hand during the trial are in ${reverted.aside.join(", ")}.` : "";
+  notice("reverted", "uncertain", !change && reverted && `The configuration that ${reverted.by} applied at ${timeText(reverted.applied_ms)} `
+    + `was rolled back: ${reverted.why}.${aside}${reverted.by === user && Object.keys(changes()).length ? " Your text is still here." : ""}`);
   if (change) setTimeout(look, TRIAL_MS);
 }
 

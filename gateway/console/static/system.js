@@ -1,4 +1,4 @@
-// Handing over the lead of a cluster, backups, and restoring them.
+// Restarting, handing over the lead of a cluster, backups, and restoring them.
 
 import { api, base, guard, timeText } from "./console.js";
 
@@ -9,6 +9,16 @@ function tell(text, isFault = false) {
   result.hidden = !text;
   result.classList.toggle("bad", isFault);
   result.textContent = text;
+}
+
+/** Fills the list with this id, and hides it if there are no lines. */
+function showList(id, lines) {
+  const list = document.getElementById(id);
+  list.replaceChildren(...lines.map((line) => Object.assign(document.createElement("li"), {
+    textContent: `${line[0].toUpperCase()}${line.slice(1)}.`,
+  })));
+  list.hidden = !lines.length;
+  return list;
 }
 
 /** Does something, and says why it does not work where it does not. */
@@ -31,6 +41,18 @@ document.addEventListener("click", ({ target }) => {
     document.body.dispatchEvent(new Event("refresh"));
   });
 });
+
+document.getElementById("restart")?.addEventListener("click", ({ target }) => attempt(async () => {
+  if (!window.confirm("Restart the gateway now? All connections are interrupted for a few seconds.")) return;
+  const { started } = await api("GET", "status");
+  await api("POST", "restart", {});
+  target.disabled = true;
+  tell("The gateway is restarting …");
+  while ((await api("GET", "status").catch(() => ({ started }))).started === started) {
+    await new Promise((done) => { setTimeout(done, 500); });
+  }
+  location.reload();
+}));
 
 // What it says stands below the form that asked, where people look.
 document.addEventListener("submit", ({ target }) => { if (result) target.after(result); }, true);
@@ -87,8 +109,10 @@ restoring?.addEventListener("submit", (event) => {
       const made = timeText(found.created_ms);
       document.getElementById("contents").textContent = `It is a backup of ${found.gateway || "a gateway"}, made ${made} by version ${found.version}: `
         + `${found.files} files, ${(found.size / 1e6).toFixed(1)} MB, all sound.`
-        + (found.missing.length ? ` Passwords and keys are not in it: ${found.missing.join(", ")}.` : "")
-        + (found.lacks_documents ? " Documents and patients are not in it." : "");
+        + (found.missing.length ? ` These secrets are not in it, and stay if this gateway has them: ${found.missing.join(", ")}.` : "")
+        + (found.lacks_documents ? " Documents and patients are not in it; those of this gateway stay." : "");
+      showList("warnings", found.warnings);
+      showList("notes", []);
       confirming.hidden = false;
       tell("");
     } finally {
@@ -106,6 +130,7 @@ confirming?.addEventListener("submit", (event) => {
     confirming.hidden = true;
     const { lines } = await ended(job);
     tell(`Restored: ${lines.at(-1)}.`);
+    result.after(showList("notes", lines.slice(0, -1)));
   });
 });
 

@@ -1,0 +1,40 @@
+"""Reports a pending restart, and a start that fell back to the previous configuration."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final
+
+from gateway.core.alarms import AlarmPriority, Fault, ReportedAlarms
+from gateway.core.service import Part, ServiceHealth
+
+NAME: Final = "configuration"
+"""The name of this part in the health model, and in the name of its alarm."""
+
+
+class RestartState(Part):
+    """The differences between the configuration that was applied and the one that runs."""
+
+    def __init__(self, *, fallback: str = "") -> None:
+        self.pending: tuple[str, ...] = ()  # sections that have changed and apply at the next start
+        self.fallback = fallback  # as in `Startup`; cleared when another configuration is loaded
+        self._reported: tuple[object, ...] = ()
+
+    @property
+    def has_findings(self) -> bool:
+        """Whether the health model has to show this part."""
+        return bool(self.pending or self.fallback)
+
+    def health(self) -> ServiceHealth:
+        """Return a warning for each finding."""
+        pending = f"a restart is pending: changes to {', '.join(self.pending)} apply at the next start"
+        return ServiceHealth(warnings=tuple(filter(None, [self.fallback, pending if self.pending else ""])))
+
+    def report_alarm(self, gateway: str, alarms: Callable[[], ReportedAlarms | None]) -> None:
+        """Raise or clear the alarm about a failed start. This also clears the alarm of an earlier run."""
+        engine = alarms()
+        if engine is None or self._reported == (engine, gateway, self.fallback):
+            return
+        self._reported = engine, gateway, self.fallback
+        fault = Fault(code="start failed", text=self.fallback, priority=AlarmPriority.HIGH)
+        engine.report(gateway, [fault] if self.fallback else [], part=NAME)

@@ -1,0 +1,354 @@
+"""The configuration transaction of a running gateway: apply, observe, then keep or roll back.
+
+The caller validates the files first. A change is kept when it is confirmed and the verdict of
+`gateway.change.trial` is to keep it. Sections that apply only at a start are tried by a restart, after which
+`Transaction.resume` continues in the new process.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import enum
+import logging
+import math
+from collections.abc import Awaitable, Callable, Collection, Coroutine, Iterable, Mapping, Sequence
+from functools import partial
+from pathlib import Path
+from typing import Any, Final, Literal
+
+import msgspec
+
+from gateway.aio.threads import Worker
+from gateway.aio.waiting import wait_at_most
+from gateway.change.baseline import Baseline
+from gateway.change.findings import subject_of
+from gateway.change.snapshot import CONSOLE, GatewaySnapshot, Probing
+from gateway.change.trial import PATIENCE_S_MIN, Outcome, Trial, Verdict
+from gateway.change.trial_record import Reverted, TrialRecord, TrialState
+from gateway.core.clock import NS_PER_S, Clock
+from gateway.core.errors import GatewayError, StorageError
+from gateway.core.tasks import Launch
+
+_log = logging.getLogger("gateway.configuration")
+
+CONFIRM_S: Final = 120
+CONFIRM_S_MIN: Final = 5
+CONFIRM_S_MAX: Final = 3600
+OBSERVE_EVERY_S: Final = 0.5
+HEALTHY_S: Final = 1.0  # for which the gateway must be no worse than before
+RESTART_AFTER_S: Final = 2.0  # lets the response reach the client, and an immediate confirmation arrive
+RETRY_S: Final = 10.0  # after the disk refused to keep or roll back
+_OBSERVING_SHARE: Final = 0.1  # of the time, at most: a snapshot of many tags is not cheap
+_NO_VERDICT: Final = Verdict(Outcome.WAITING)
+
+
+class TransactionConflict(GatewayError):
+    """The request does not fit the state of the transaction."""
+
+
+class ReloadRefused(GatewayError):
+    """The gateway refused the new configuration, and the previous one is back."""
+
+
+class ChangeView(msgspec.Struct, frozen=True, kw_only=True):
+    """A configuration that is on trial."""
+
+    by: str
+    why: str
+    files: tuple[str, ...]
+    applied_ms: int
+    left_s: int  # until it is rolled back
+    is_confirmed: bool  # it waits only for the verdict
+    down: tuple[str, ...]  # what worked before it and does not now: "link plc", "device pump"
+    problems: tuple[str, ...] = ()  # the same, as sentences with reasons
+    awaited: tuple[str, ...] = ()  # what has neither succeeded nor timed out yet
+    restart_for: tuple[str, ...] = ()  # the sections that are tried by a restart
+    phase: Literal["applying", "restarting", "observing", "keeping", "rolling back"] = "observing"
+
+
+class TransactionPorts(msgspec.Struct, frozen=True, kw_only=True):
+    """What a transaction needs from the running gateway."""
+
+    home: Path  # the directory of the configuration
+    record: TrialRecord
+    clock: Clock
+    worker: Worker
+    launch: Launch
+    snapshot: Callable[[Probing], Awaitable[GatewaySnapshot]]
+    reload: Callable[[], Awaitable[Sequence[str]]]  # returns the errors
+    restart_pending: Callable[[], Collection[str]]  # changed sections that apply at the next start
+    restart: Callable[[], None]
+    kept: Callable[[TrialState], None]  # called in `worker`; may raise `StorageError`
+
+
+class _Phase(enum.Enum):
+    APPLYING = "applying"
+    RESTARTING = "restarting"
+    OBSERVING = "observing"
+    KEEPING = "keeping"
+    ROLLING_BACK = "rolling back"
+
+
+class Transaction:
+    """Runs one change at a time."""
+
+    def __init__(self, ports: TransactionPorts) -> None:
+        self._ports: Final = ports
+        self._state: TrialState | None = None
+        self._phase = _Phase.APPLYING
+        self._verdict = _NO_VERDICT
+        self._deadline_ns = 0  # monotonic: setting the clock changes nothing
+        self._is_stopping = False  # the process is about to restart
+        self._wake: Final = asyncio.Event()
+        self._tasks: Final[set[asyncio.Task[None]]] = set()
+
+    @property
+    def is_open(self) -> bool:
+        """Whether the files on disk may belong to a change on trial. Any thread may read this."""
+        return self._state is not None
+
+    def view(self) -> ChangeView | None:
+        """Return the change on trial, if there is one."""
+        state = self._state
+        if state is None:
+            return None
+        return ChangeView(
+            by=state.by,
+            why=state.why,
+            files=state.files,
+            applied_ms=state.applied_ms,
+            left_s=max(0, (self._deadline_ns - self._ports.clock.monotonic_ns()) // NS_PER_S),
+            is_confirmed=state.is_confirmed,
+            down=self._verdict.subjects,
+            problems=self._verdict.reasons,
+            awaited=self._verdict.awaited,
+            restart_for=state.restart_for,
+            phase=self._phase.value,
+        )
+
+    def reverted(self) -> Reverted | None:
+        """Return the last rollback, unless a change has been kept since. Blocks."""
+        return self._ports.record.reverted()
+
+    def previous_files(self) -> tuple[dict[str, bytes | None], dict[str, bytes | None]]:
+        """Return the files and the secrets that a rollback would restore. Blocks."""
+        change = self._ports.record.files.pending()
+        files = () if change is None else change.files
+        return (
+            {file.name: file.before for file in files if not file.is_secret},
+            {file.name: file.before for file in files if file.is_secret},
+        )
+
+    def require_idle(self) -> None:
+        """Raise `TransactionConflict` while a change is on trial."""
+        if self._state is not None:
+            raise TransactionConflict(
+                f"a change by {self._state.by} is on trial: keep it or roll it back first"
+            )
+
+    def require_open(self) -> TrialState:
+        """Return the undecided change, or raise `TransactionConflict`."""
+        if self._state is None or self._phase in {_Phase.KEEPING, _Phase.ROLLING_BACK}:
+            raise TransactionConflict("no configuration is on trial: it has been kept or rolled back")
+        return self._state
+
+    async def begin(
+        self,
+        files: Mapping[str, bytes | None],
+        *,
+        by: str,
+        why: str,
+        confirm_s: int = CONFIRM_S,
+        secrets: Mapping[str, bytes | None] | None = None,
+        restart_for: Collection[str] = (),
+        is_confirmed: bool = False,
+        is_forced: bool = False,
+    ) -> None:
+        """Write the files and reload. Raises `TransactionConflict`, `ReloadRefused` and `StorageError`.
+
+        `secrets` has whole paths. A change of only secrets needs no confirmation. `restart_for` has the
+        sections for which a restart was announced: no other section causes one.
+        """
+        self.require_idle()
+        secrets = secrets or {}
+        state = TrialState(
+            by=by,
+            why=why,
+            files=(*files, *[f"secret {Path(name).name}" for name in secrets]),
+            applied_ms=self._ports.clock.wall_ns() // 1_000_000,
+            confirm_s=confirm_s,
+            has_files=bool(files),
+            is_confirmed=is_confirmed or not files,
+            is_forced=is_forced,
+            restart_for=tuple(restart_for),
+        )
+        self._enter(state, _Phase.APPLYING)
+        await self._uninterrupted(self._apply(state, {**files, **secrets}, secrets))
+
+    def resume(self, state: TrialState) -> None:
+        """Continue after the trial start has succeeded."""
+        now_ns = self._ports.clock.monotonic_ns()
+        state.runs_since_ns = min(state.runs_since_ns or now_ns, now_ns)  # the machine may have rebooted
+        self._enter(state, _Phase.OBSERVING)
+        self._ports.launch("configuration on trial", self._observe_after_restart(state))
+
+    async def confirm(self, by: str, without: Iterable[str] = (), *, is_forced: bool = False) -> None:
+        """Keep the change once nothing is worse, except `without`. `is_forced` skips the verdict.
+
+        A restart is tried in any case. Raises `TransactionConflict` and `StorageError`.
+        """
+        state = self.require_open()
+        state.is_confirmed, state.without = True, state.without | frozenset(without)
+        state.is_forced |= is_forced
+        _log.info("the configuration is confirmed", extra={"by": by})
+        self._wake.set()
+        if self._is_stopping:
+            await self._ports.worker.run(partial(self._ports.record.save_restart, state))
+
+    async def roll_back(self, by: str) -> None:
+        """Roll back now. Raises `TransactionConflict`."""
+        self.require_open()
+        if self._phase is _Phase.APPLYING or self._is_stopping:
+            raise TransactionConflict(f"the gateway is {self._phase.value}: try again in a moment")
+        self._phase = _Phase.ROLLING_BACK
+        await self._uninterrupted(self._roll_back(f"{by} rolled it back"))
+
+    def _enter(self, state: TrialState, phase: _Phase) -> None:
+        self._state, self._phase, self._verdict = state, phase, _NO_VERDICT
+        self._deadline_ns = self._ports.clock.monotonic_ns() + state.confirm_s * NS_PER_S
+
+    def _is_in(self, state: TrialState, phase: _Phase) -> bool:
+        return self._state is state and self._phase is phase
+
+    async def _uninterrupted(self, work: Coroutine[Any, Any, None]) -> None:
+        """Finish the work even if the client disconnects."""
+        task = asyncio.ensure_future(work)
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+        await asyncio.shield(task)
+
+    async def _apply(
+        self, state: TrialState, files: Mapping[str, bytes | None], secrets: Collection[str]
+    ) -> None:
+        ports = self._ports
+        try:
+            state.baseline = msgspec.json.encode(Baseline.of(await ports.snapshot(Probing.ALL)))
+            await ports.worker.run(
+                partial(ports.record.files.replace, ports.home, files, state.about(), secrets=secrets)
+            )
+        except BaseException:
+            self._state = None
+            raise
+        facts = {"by": state.by, "why": state.why, "confirm_s": state.confirm_s}
+        _log.warning("a new configuration is on trial", extra=facts)
+        if errors := await ports.reload():
+            await self._roll_back("the gateway refused it")
+            raise ReloadRefused(f"the gateway refused it, and uses the previous configuration: {errors[0]}")
+        state.runs_since_ns = ports.clock.monotonic_ns()
+        state.restart_for = tuple(name for name in state.restart_for if name in ports.restart_pending())
+        self._enter(state, _Phase.RESTARTING if state.restart_for else _Phase.OBSERVING)
+        work = self._restart(state) if state.restart_for else self._observe(state)
+        ports.launch("configuration on trial", work)
+
+    async def _restart(self, state: TrialState) -> None:
+        await asyncio.sleep(RESTART_AFTER_S)
+        if not self._is_in(state, _Phase.RESTARTING):
+            return
+        self._is_stopping = True
+        try:
+            await self._ports.worker.run(partial(self._ports.record.save_restart, state))
+        except StorageError as error:
+            self._is_stopping = False
+            await self._roll_back(f"the restart could not be prepared: {error}")
+            return
+        _log.warning("restarting to try the new configuration", extra={"for": ", ".join(state.restart_for)})
+        self._ports.restart()
+
+    async def _observe_after_restart(self, state: TrialState) -> None:
+        try:
+            await self._ports.worker.run(self._ports.record.clear_restart)
+        except StorageError as error:  # it is marked as attempted, so it allows no second start
+            _log.error("cannot record that the start has succeeded", extra={"reason": str(error)})
+        await self._observe(state)
+
+    async def _observe(self, state: TrialState) -> None:
+        try:
+            why = await self._await_decision(state)
+        except Exception:  # an unobserved change must not stay
+            if self._is_in(state, _Phase.OBSERVING):
+                await self._roll_back("it could not be observed: see the log")
+            raise
+        if self._is_in(state, _Phase.OBSERVING):
+            await (self._roll_back(why) if why else self._keep(state))
+
+    async def _await_decision(self, state: TrialState) -> str:
+        """Return why the change must be rolled back; empty if it can be kept, or is already decided."""
+        clock = self._ports.clock
+        baseline = msgspec.json.decode(state.baseline or b"{}", type=Baseline)
+        now_s = clock.monotonic_ns() / NS_PER_S
+        trial = Trial(baseline, healthy_s=HEALTHY_S, patience_s=math.inf, now_s=now_s)  # the deadline is ours
+        while True:
+            self._wake.clear()
+            began_ns = clock.monotonic_ns()
+            snapshot = await self._ports.snapshot(Probing.MISSING)
+            if not self._is_in(state, _Phase.OBSERVING):
+                return ""
+            trial.waive(state.without)
+            self._verdict = trial.see(clock.monotonic_ns() / NS_PER_S, snapshot)
+            if state.is_confirmed and (state.is_forced or self._verdict.outcome is Outcome.KEEP):
+                return ""
+            if why := self._failure(state, snapshot):
+                return why
+            took_s = (clock.monotonic_ns() - began_ns) / NS_PER_S
+            await wait_at_most(max(OBSERVE_EVERY_S, took_s / _OBSERVING_SHARE), self._wake)
+
+    def _failure(self, state: TrialState, snapshot: GatewaySnapshot) -> str:
+        verdict, console = self._verdict, snapshot.components.get(CONSOLE)
+        is_console_lost = console is not None and console.state == "down"
+        if is_console_lost and subject_of(CONSOLE) in verdict.subjects:
+            return verdict.fault  # nobody can reach the console to decide
+        overdue_s = (self._ports.clock.monotonic_ns() - self._deadline_ns) / NS_PER_S
+        if overdue_s < 0:
+            return ""
+        if not state.is_confirmed:
+            return "; ".join(("nobody confirmed it", *verdict.reasons))
+        if verdict.reasons or overdue_s < PATIENCE_S_MIN:  # first attempts may outlast a short deadline
+            return verdict.fault
+        return "; ".join(verdict.awaited) or "the gateway did not settle"
+
+    async def _keep(self, state: TrialState) -> None:
+        self._phase = _Phase.KEEPING
+        await self._retry(self._ports.record.keep, "cannot record that the configuration is kept")
+        _log.info("the new configuration is kept", extra={"by": state.by})
+        try:
+            await self._ports.worker.run(partial(self._ports.kept, state))
+        except StorageError as error:
+            _log.error("cannot store the revision of the configuration", extra={"reason": str(error)})
+        finally:
+            self._state = None
+
+    async def _roll_back(self, why: str) -> None:
+        ports, state = self._ports, self._state
+        self._phase = _Phase.ROLLING_BACK
+        await self._retry(partial(ports.record.roll_back, why), "cannot restore the previous configuration")
+        errors = await ports.reload()
+        has_restarted = state is not None and state.is_start_attempted
+        if has_restarted and not errors and ports.restart_pending():
+            ports.launch("configuration rollback", self._restart_with_previous())  # it stays open until then
+        else:
+            self._state = None
+
+    async def _restart_with_previous(self) -> None:
+        await asyncio.sleep(OBSERVE_EVERY_S)  # lets the response reach the client
+        _log.warning("restarting with the previous configuration")
+        self._ports.restart()
+
+    async def _retry(self, write: Callable[[], object], failure: str) -> None:
+        while True:
+            try:
+                await self._ports.worker.run(write)
+            except StorageError as error:
+                _log.error(failure, extra={"reason": str(error), "retry_s": RETRY_S})
+                await asyncio.sleep(RETRY_S)
+            else:
+                return

@@ -1,0 +1,203 @@
+"""Changes arrive through the console of a real gateway, which keeps them, rolls them back, or restarts."""
+
+from __future__ import annotations
+
+import json
+import socket
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+from urllib.request import HTTPCookieProcessor, build_opener
+
+import pytest
+
+from gateway.demo.ports import free_port
+from gateway.fleet.locations import Locations
+from gateway.users.store import Role, UserStore
+from tests.change.table import CHANGES, Change, Site
+from tests.console.api_client import PASSWORD, Address, ApiClient
+from tests.console.console_process import PEOPLE, Console, config
+from tests.fleet.installer.sites import JoinedSite
+from tests.fleet.repositories import SignedRepository
+from tests.patience import patience
+from tests.simulate.simulator import gateway as command
+from tests.system.conftest import background, make_gateway, plant  # noqa: F401 - fixtures
+from tests.system.plant import Plant
+from tests.system.process import Gateway
+from tests.system.waiting import until
+
+pytestmark = [pytest.mark.long, pytest.mark.interop]
+
+
+def apply(api: ApiClient, configuration: dict[str, Any], **options: Any) -> Any:
+    digest = api("GET", "config/files/gateway.yaml").json["digest"]
+    files = {"gateway.yaml": json.dumps(configuration)}
+    response = api("POST", "config/apply", {"files": files, "based_on": {"gateway.yaml": digest}, **options})
+    assert response.code == 202, response
+    return response.json
+
+
+def outcome(api: ApiClient) -> str:
+    """Wait for the end of the trial. Return the reason for the rollback; empty if the change is kept."""
+
+    def is_over() -> bool:
+        try:
+            return api("GET", "config/change").json is None
+        except OSError:  # the console is moving
+            return False
+
+    until(is_over, "the end of the trial", within_s=60)
+    return str((api("GET", "config").json["reverted"] or {}).get("why", ""))
+
+
+@pytest.mark.parametrize("change", CHANGES, ids=lambda change: change.name)
+def test_a_breaking_change_is_rolled_back_and_a_harmless_one_is_kept(
+    change: Change,
+    plant: Plant,  # noqa: F811
+    make_gateway: Any,  # noqa: F811
+    tmp_path: Path,
+) -> None:
+    with Site(tmp_path, plant) as site:
+        gateway = make_gateway(site.config)
+        JoinedSite(
+            Locations.of(gateway.state, gateway.config_dir), SignedRepository(site.repository), url=site.url
+        )
+        UserStore(gateway.state).add("anna", Role.ADMINISTRATOR, PASSWORD)
+        gateway.start()
+        site.start_console(gateway)
+        site.use(gateway)
+        api = ApiClient(Address(f"http://{site.config['console']['listen']}"), "anna")
+        before = gateway.status()["config_version"]
+
+        apply(api, change.applied(site), confirm_s=round(patience(6 if change.fault else 30)))
+        if "console.listen" not in change.edits:
+            assert api("POST", "config/confirm", {}).code == 202  # at once, before any link has failed
+
+        why = outcome(api)
+        assert change.fault in why if change.fault else not why
+        assert (gateway.status()["config_version"] == before) == bool(change.fault)
+
+
+class Running:
+    """A gateway with a console, at addresses that survive a restart."""
+
+    def __init__(self, gateway: Gateway, configuration: dict[str, Any], notifications: socket.socket) -> None:
+        self.gateway, self.config, self._notifications = gateway, configuration, notifications
+        self.console = Console(gateway)
+
+    def notifications(self) -> list[str]:
+        """Return the first line of each message that systemd has received since the last call."""
+        lines = []
+        while True:
+            try:
+                lines.append(self._notifications.recv(4096).decode().partition("\n")[0])
+            except BlockingIOError:
+                return [line for line in lines if not line.startswith("STATUS=")]
+
+    def alarms(self) -> dict[str, Any]:
+        return {alarm["name"]: alarm for alarm in self.gateway.get("/v1/alarms").json["alarms"]}
+
+
+@pytest.fixture
+def running(plant: Plant, make_gateway: Any, tmp_path: Path) -> Iterator[Running]:  # noqa: F811
+    configuration = {**config(plant), "http": {"listen": f"127.0.0.1:{free_port()}"}}
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd:
+        address = f"change-test-{free_port()}-{tmp_path.name}"
+        systemd.bind(f"\0{address}")
+        systemd.setblocking(False)
+        site = Running(
+            make_gateway(configuration, env={"NOTIFY_SOCKET": f"@{address}"}), configuration, systemd
+        )
+        configuration["console"] = {}
+        site.gateway.configure(configuration)
+        for name in ("erik", "otto"):
+            UserStore(site.gateway.state).add(name, PEOPLE[name], PASSWORD)
+        site.gateway.start()
+        site.console.start()
+        until(lambda: site.gateway.status()["points"]["good"], "good tags")
+        yield site
+        site.console.kill()
+
+
+def test_a_key_for_the_start_is_tried_by_an_announced_restart(running: Running) -> None:
+    gateway, api = running.gateway, running.console.client("erik")
+    changed, started = {**running.config, "journal": {"history": {}}}, gateway.status()["started"]
+    effect = api("POST", "config/diff", {"files": {"gateway.yaml": json.dumps(changed)}}).json["effect"]
+    assert effect["at_next_start"] == ["journal"]
+    assert apply(api, changed, why="trends")["restart_for"] == ["journal"]
+    assert api("POST", "restart", {}).code == 409
+    until(lambda: "it has closed" in running.console.log, "the restart")
+    assert api("POST", "config/confirm", {}).code == 202  # the console waits for the gateway
+    assert not outcome(api)
+    assert gateway.status()["started"] != started
+    assert api("GET", "restart").json == {"pending": []}
+    newest = api("GET", "config/revisions").json[0]
+    assert (newest["by"], newest["why"]) == ("erik", "trends")
+    notifications = running.notifications()
+    assert "STOPPING=1" not in notifications
+    assert notifications[-2:] == ["RELOADING=1", "READY=1"]
+
+    gateway.stop()
+    (gateway.config_dir / "gateway.yaml").write_text("version: [")
+    gateway.launch()
+    assert gateway.wait() == 78
+
+
+@pytest.mark.parametrize("section", ["journal", "http"])
+def test_a_failed_start_falls_back_and_raises_an_alarm(running: Running, section: str) -> None:
+    gateway, api = running.gateway, running.console.client("erik")
+    file = gateway.config_dir / "gateway.yaml"
+    before = file.read_text()
+    broken = {
+        "journal": {"directory": f"{file}/journal"},
+        "http": {"listen": running.console.url.removeprefix("http://")},
+    }
+    apply(api, {**running.config, section: broken[section]})
+    assert api("POST", "config/confirm", {"anyway": True}).code == 202
+    assert outcome(api).startswith("the gateway could not start with it: ")
+    assert file.read_text() == before
+    name = "gw1:configuration start failed"
+    assert "erik applied was rolled back" in until(lambda: running.alarms().get(name), "the alarm")["text"]
+
+    apply(api, {**running.config, "scan": {"normal": "300ms"}})
+    api("POST", "config/confirm", {})
+    assert not outcome(api)
+    assert not gateway.get("/healthz").json.get("warnings")
+
+
+def test_a_deliberate_loss_can_be_kept_and_is_audited(running: Running) -> None:
+    api = running.console.client("erik")
+    apply(api, {**running.config, "links": {"plc": {"driver": "modbus", "host": f"127.0.0.1:{free_port()}"}}})
+    until(lambda: "link plc" in api("GET", "config/change").json["down"], "the lost link")
+    assert api("POST", "config/confirm", {"anyway": True}).code == 202
+    assert not outcome(api)
+    line = running.gateway.audit("access")[-1]
+    assert line["did"] == "confirm-configuration"
+    assert line["whom"].startswith("keep anyway: ")
+
+
+def page(running: Running, path: str) -> str:
+    opener = build_opener(HTTPCookieProcessor(running.console.client("otto").cookies))
+    with opener.open(f"{running.console.url}/{path}", timeout=patience(30)) as response:
+        return str(response.read().decode())
+
+
+def test_a_pending_restart_is_shown_until_an_engineer_restarts(running: Running) -> None:
+    gateway, api = running.gateway, running.console.client("erik")
+    for scan in ("300ms", "400ms"):  # the second reload must not forget it
+        gateway.configure({**running.config, "journal": {"history": {}}, "scan": {"normal": scan}})
+        gateway.reload()
+    text = "estart is pending: changes to journal apply at the next start"
+    assert text in command("status", "--state", str(gateway.state)).stdout
+    until(lambda: text in page(running, "tags"), "the banner")
+    assert running.console.client("otto")("POST", "restart", {}).code == 403
+
+    file = gateway.config_dir / "gateway.yaml"
+    valid = file.read_text()
+    file.write_text("version: [")
+    assert api("POST", "restart", {}).code == 422
+    file.write_text(valid)
+    assert api("POST", "restart", {}).code == 202
+    until(lambda: api("GET", "restart").json == {"pending": []}, "the restart")
+    assert text not in page(running, "tags")
+    assert ("restart", "journal") in [(line["did"], line.get("whom")) for line in gateway.audit("access")]

@@ -1,0 +1,68 @@
+"""A cloud proposes a configuration, and `gateway shadow confirm configuration` tries it without a console."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from gateway.demo.ports import free_port
+from gateway.sync.configuration import staged_files
+from tests.patience import patience
+from tests.peers import mosquitto, require
+from tests.simulate.simulator import gateway as command
+from tests.system.conftest import background, make_gateway, plant  # noqa: F401 - fixtures
+from tests.system.listeners import PahoListener
+from tests.system.plant import Plant
+from tests.system.test_life import site
+from tests.system.waiting import until
+
+pytestmark = [pytest.mark.long, pytest.mark.interop]
+
+
+def test_the_command_keeps_or_rolls_back(plant: Plant, make_gateway: Any, tmp_path: Path) -> None:  # noqa: F811
+    require("paho")
+    with mosquitto(tmp_path) as broker:
+        config = site({"press": plant}, broker.port, scan={"fast": "200ms"})
+        config["http"] = {"listen": f"127.0.0.1:{free_port()}"}
+        config["sync"] = [{"configuration": True, "uplink": "broker", "topic": "configuration"}]
+        cloud = PahoListener(broker.port, "configuration", name="cloud")
+        gateway = make_gateway(config)
+        file = gateway.config_dir / "gateway.yaml"
+        gateway.start()
+        until(lambda: cloud.heard and gateway.status()["points"]["good"], "the reported configuration")
+
+        def propose(**sections: Any) -> str:
+            text = json.dumps({**config, **sections})
+            cloud.publish("configuration/set", {"desired": {"gateway.yaml": text}})
+            until(lambda: staged_files(gateway.state) == {"gateway.yaml": text.encode()}, "the staged file")
+            return text
+
+        def confirm(*options: str) -> Any:
+            places = "--state", str(gateway.state), "--config", str(gateway.config_dir)
+            return command("shadow", "confirm", "configuration", *places, *options)
+
+        text = propose(journal={**config["journal"], "history": {}})
+        done = confirm()
+        assert done.returncode == 0, done.stderr
+        assert done.stdout.splitlines()[1] == "the gateway restarts to try the changes to journal"
+        assert (done.stdout.splitlines()[-1], file.read_text()) == ("the new configuration is kept", text)
+        config = json.loads(text)
+
+        dead = {"press": {**config["links"]["press"], "host": f"127.0.0.1:{free_port()}"}}
+        proposed = propose(links=dead)
+        done = confirm("--timeout", str(round(patience(5))))
+        assert (done.returncode, file.read_text()) == (1, text)
+        assert "rolled back to the previous configuration: " in done.stderr
+        assert "link press is down" in done.stderr
+        assert (confirm("--keep-anyway").returncode, file.read_text()) == (0, proposed)
+        assert gateway.audit("access-terminal")[-1]["whom"] == "keep anyway: gateway.yaml"
+
+        propose(journal={"directory": f"{file}/journal"})
+        gateway.stop()
+        assert "no gateway runs" in confirm().stdout
+        gateway.start()
+        assert file.read_text() == proposed
+        assert "could not start with it" in str(gateway.get("/healthz").json["warnings"])

@@ -1,0 +1,281 @@
+"""A change is kept or rolled back, also across its restart and across a power cut."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Callable, Coroutine
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from gateway.change.startup import INTERRUPTED, Startup, prepare_start, record_start_failure
+from gateway.change.transaction import ReloadRefused, TransactionConflict
+from gateway.change.trial_record import TrialRecord, TrialState
+from gateway.disk.filesystem import RealFileSystem
+from tests.aio.memory import LoopClock
+from tests.change.stand_in import StandIn
+from tests.disk.test_file_set import DyingFileSystem, PowerCut
+from tests.virtual_time import run
+
+OLD, NEW = b"version: 1\n", b"version: 1\n# new\n"
+
+
+class Clock(LoopClock):
+    def wall_ns(self) -> int:  # also called in threads
+        return 1_700_000_000_000_000_000
+
+
+class Gateway(StandIn):
+    def __init__(self, folder: Path) -> None:
+        super().__init__(folder / "config", folder / "state", Clock())
+        self.main = self.home / "gateway.yaml"
+        if not self.home.exists():
+            self.home.mkdir()
+            self.main.write_bytes(OLD)
+
+    async def begin(self, by: str = "erik", **options: Any) -> None:
+        await self.transaction.begin({"gateway.yaml": NEW}, by=by, why="a try", **options)
+
+    async def restart_on_trial(self) -> tuple[Gateway, TrialState]:
+        """Return the next process, before its start has succeeded."""
+        await asyncio.sleep(3)
+        assert self.restarts == 1
+        trial = prepare_start(self.state).trial
+        assert trial is not None
+        assert self.main.read_bytes() == NEW
+        return Gateway(self.home.parent), trial
+
+    def outcome(self) -> str:
+        """Return "open", "kept", or the reason for the rollback."""
+        if self.transaction.is_open:
+            return "open"
+        reverted = self.transaction.reverted()
+        assert self.main.read_bytes() == (NEW if reverted is None else OLD)
+        return "kept" if reverted is None else reverted.why
+
+
+def scenario(test: Callable[[Gateway], Coroutine[Any, Any, None]]) -> Callable[[Path], None]:
+    def run_test(tmp_path: Path) -> None:
+        async def main() -> None:
+            await test(Gateway(tmp_path))
+
+        run(main())
+
+    return run_test
+
+
+@scenario
+async def test_an_unconfirmed_change_is_rolled_back(gateway: Gateway) -> None:
+    await gateway.begin(confirm_s=20)
+    with pytest.raises(TransactionConflict, match="by erik is on trial"):
+        await gateway.begin("otto")
+    await asyncio.sleep(19)
+    assert gateway.outcome() == "open"
+    await asyncio.sleep(2)
+    assert (gateway.outcome(), gateway.reloads) == ("nobody confirmed it", 2)
+    with pytest.raises(TransactionConflict, match="rolled back"):
+        await gateway.transaction.confirm("erik")
+
+
+@scenario
+async def test_a_confirmed_change_is_kept_once_its_link_is_up_again(gateway: Gateway) -> None:
+    await gateway.begin()
+    gateway.link = "starting"
+    await gateway.transaction.confirm("erik")
+    await asyncio.sleep(10)
+    view = gateway.transaction.view()
+    assert view is not None
+    assert (view.is_confirmed, view.down) == (True, ("device oven", "link plc"))
+    gateway.link = "ok"
+    await asyncio.sleep(3)
+    assert (gateway.outcome(), gateway.reloads, gateway.restarts) == ("kept", 1, 0)
+    assert prepare_start(gateway.state) == Startup()
+    assert gateway.outcome() == "kept"
+
+
+@pytest.mark.parametrize(("result", "outcome"), [("demoted", "not good: oven/heat"), ("ok", "kept")])
+def test_an_early_confirmation_waits_for_the_first_read(tmp_path: Path, result: str, outcome: str) -> None:
+    async def main() -> None:
+        gateway = Gateway(tmp_path)
+        await gateway.begin(confirm_s=5)
+        gateway.device = "unknown"
+        await gateway.transaction.confirm("erik")
+        await asyncio.sleep(10)  # the device's timeout is longer than the deadline
+        assert gateway.outcome() == "open"
+        gateway.device = result
+        await asyncio.sleep(3)
+        assert outcome in gateway.outcome()
+
+    run(main())
+
+
+@pytest.mark.parametrize("how", [{"without": ["link plc"]}, {"is_forced": True}])
+def test_a_failure_can_be_accepted(tmp_path: Path, how: dict[str, Any]) -> None:
+    async def main() -> None:
+        gateway = Gateway(tmp_path)
+        await gateway.begin()
+        gateway.link = "down"
+        await gateway.transaction.confirm("erik", **how)
+        await asyncio.sleep(3)
+        assert gateway.outcome() == "kept"
+
+    run(main())
+
+
+@scenario
+async def test_a_console_that_cannot_listen_ends_the_trial_at_once(gateway: Gateway) -> None:
+    await gateway.begin()
+    gateway.console = "down"
+    await asyncio.sleep(1)
+    assert gateway.outcome() == "server console is down"
+
+
+@scenario
+async def test_a_secret_needs_no_confirmation_but_must_break_nothing(gateway: Gateway) -> None:
+    place = gateway.state / "credentials" / "broker"
+    await gateway.transaction.begin({}, by="erik", why="", secrets={str(place): b"right"})
+    await asyncio.sleep(3)
+    assert not gateway.transaction.is_open
+    await gateway.transaction.begin({}, by="erik", why="", secrets={str(place): b"wrong"}, confirm_s=10)
+    assert (place.read_bytes(), place.stat().st_mode & 0o777) == (b"wrong", 0o600)
+    gateway.link = "down"
+    await asyncio.sleep(11)
+    assert place.read_bytes() == b"right"
+
+
+@scenario
+async def test_a_refused_reload_is_rolled_back_at_once(gateway: Gateway) -> None:
+    gateway.errors = lambda: ["found x, expected y"] * (gateway.main.read_bytes() == NEW)
+    with pytest.raises(ReloadRefused, match="found x, expected y"):
+        await gateway.begin()
+    assert gateway.outcome() == "the gateway refused it"
+
+
+@scenario
+async def test_a_client_that_disconnects_does_not_interrupt_the_apply(gateway: Gateway) -> None:
+    request = asyncio.ensure_future(gateway.begin())
+    await asyncio.sleep(0)
+    request.cancel()
+    await asyncio.sleep(1)
+    assert gateway.outcome() == "open"
+    await gateway.transaction.roll_back("anna")
+    assert gateway.outcome() == "anna rolled it back"
+
+
+@scenario
+async def test_only_an_announced_restart_takes_place(gateway: Gateway) -> None:
+    gateway.pending = ("http",)  # from a hand edit
+    await gateway.begin(is_confirmed=True)
+    await asyncio.sleep(5)
+    assert (gateway.outcome(), gateway.restarts) == ("kept", 0)
+
+
+@scenario
+async def test_a_rollback_before_the_restart_cancels_it(gateway: Gateway) -> None:
+    gateway.pending = ("http",)
+    await gateway.begin(restart_for=["http"])
+    await gateway.transaction.roll_back("erik")
+    await asyncio.sleep(5)
+    assert (gateway.outcome(), gateway.restarts) == ("erik rolled it back", 0)
+
+
+@pytest.mark.parametrize("confirm_after_s", [0, 2.5], ids=["before the restart", "while it stops"])
+def test_a_confirmation_survives_the_restart(tmp_path: Path, confirm_after_s: float) -> None:
+    async def main() -> None:
+        gateway = Gateway(tmp_path)
+        gateway.pending = ("journal",)
+        await gateway.begin(restart_for=["journal"])
+        await asyncio.sleep(confirm_after_s)
+        await gateway.transaction.confirm("erik", is_forced=True)  # even this does not skip the restart
+        gateway, trial = await gateway.restart_on_trial()
+        gateway.transaction.resume(trial)
+        await asyncio.sleep(3)
+        assert (gateway.outcome(), gateway.restarts) == ("kept", 0)
+
+    run(main())
+
+
+@scenario
+async def test_a_loss_after_the_restart_causes_a_second_one(gateway: Gateway) -> None:
+    gateway.pending = ("journal",)
+    await gateway.begin(restart_for=["journal"], is_confirmed=True, confirm_s=5)
+    gateway, trial = await gateway.restart_on_trial()
+    gateway.link, gateway.pending = "down", ("journal",)
+    gateway.transaction.resume(trial)
+    await asyncio.sleep(7)
+    assert (gateway.outcome(), gateway.restarts) == ("open", 1)
+    assert prepare_start(gateway.state) == Startup()
+    assert "link plc is down" in Gateway(gateway.home.parent).outcome()
+
+
+@pytest.mark.parametrize("failure", ["the port is taken", ""], ids=["error", "crash"])
+def test_a_failed_start_falls_back_once(tmp_path: Path, failure: str) -> None:
+    async def main() -> None:
+        gateway = Gateway(tmp_path)
+        gateway.pending = ("http",)
+        await gateway.begin(restart_for=["http"], is_confirmed=True)
+        gateway, trial = await gateway.restart_on_trial()
+        if failure:
+            record_start_failure(gateway.state, trial, failure)
+        startup = prepare_start(gateway.state)
+        assert startup.trial is None
+        assert startup.fallback.endswith(failure or "it stopped during the start")
+        assert gateway.outcome().startswith("the gateway could not start with it")
+        gateway.main.write_bytes(b"broken")
+        assert prepare_start(gateway.state) == Startup()
+        assert gateway.main.read_bytes() == b"broken"
+
+    run(main())
+
+
+@scenario
+async def test_a_stop_after_the_successful_start_is_no_failed_start(gateway: Gateway) -> None:
+    gateway.pending = ("http",)
+    await gateway.begin(restart_for=["http"])
+    gateway, trial = await gateway.restart_on_trial()
+    gateway.transaction.resume(trial)
+    await asyncio.sleep(1)
+    assert prepare_start(gateway.state) == Startup()
+    assert Gateway(gateway.home.parent).outcome() == INTERRUPTED
+
+
+def test_a_hand_edit_ends_the_fallback_of_a_change_written_without_a_gateway(tmp_path: Path) -> None:
+    trial = TrialState(by="anna", why="", files=(), applied_ms=1, confirm_s=5)
+    record = TrialRecord(RealFileSystem(), tmp_path / "state")
+    record.files.replace(tmp_path, {"gateway.yaml": NEW}, trial.about())
+    record.save_restart(trial)
+    (tmp_path / "gateway.yaml").write_bytes(b"broken")
+    assert prepare_start(tmp_path / "state") == Startup()
+    assert (record.files.pending(), (tmp_path / "gateway.yaml").read_bytes()) == (None, b"broken")
+
+
+@pytest.mark.parametrize("ending", ["keep", "roll back", "failed start"])
+def test_a_power_cut_at_any_step_leaves_all_old_or_all_new_files(tmp_path: Path, ending: str) -> None:
+    names = ("gateway.yaml", "more.yaml")
+    for step in range(1, 100):
+        home, state = tmp_path / f"config-{step}", tmp_path / f"state-{step}"
+        home.mkdir()
+        state.mkdir()
+        for name in names:
+            (home / name).write_bytes(OLD)
+        filesystem = DyingFileSystem(step)
+        record = TrialRecord(filesystem, state)
+        trial = TrialState(by="erik", why="", files=names, applied_ms=1, confirm_s=5, baseline=b"{}")
+        with contextlib.suppress(PowerCut):
+            record.files.replace(home, dict.fromkeys(names, NEW), trial.about())
+            record.save_restart(trial)
+            prepare_start(state, filesystem)
+            if ending == "failed start":
+                prepare_start(state, filesystem)
+            else:
+                record.clear_restart()
+                record.keep() if ending == "keep" else record.roll_back("a test")
+        startup = prepare_start(state)
+        contents = {(home / name).read_bytes() for name in names}
+        assert contents == {NEW} if startup.trial else len(contents) == 1
+        if filesystem.left > 0:
+            assert (startup, contents) == (Startup(), {NEW if ending == "keep" else OLD})
+            return
+    pytest.fail("the sequence never ended")
