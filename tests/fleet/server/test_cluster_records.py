@@ -15,6 +15,8 @@ from gateway.cluster.wire.commands import Revoke
 from gateway.core.errors import StorageError
 from gateway.fleet.errors import FleetError
 from gateway.fleet.locations import Locations
+from gateway.fleet.pairing.enrolment import enrol
+from gateway.fleet.pairing.token import parse_token
 from gateway.fleet.report import Permit, Update
 from gateway.fleet.rollout import Policy
 from gateway.fleet.server.cluster_records import COORDINATOR, cluster_records, local_client
@@ -24,7 +26,7 @@ from gateway.runtime.fleet_store import StoreOffer
 from tests.cluster.members import Members
 from tests.cluster.one_process import NAME, Together
 from tests.fleet.repositories import SignedRepository
-from tests.fleet.server.servers import ServerClient, fleet_server
+from tests.fleet.server.servers import ServerClient, fleet_server, new_gateway
 from tests.patience import patience
 from tests.system.waiting import LOOPBACK, until
 
@@ -140,6 +142,12 @@ def test_another_members_server_takes_over_with_registry_turns_and_authority(tmp
             servers[others[0]].ask("status")
         early, late, lost = (servers[first].pair(name) for name in ("early", "late", "lost"))
         servers[first].ask("shut-out", gateway="lost")
+        token = parse_token(servers[first].ask("token-create", group="wells", uses="2")["token"].encode())
+
+        def enrol_at(member: int, name: str) -> None:
+            enrol(new_gateway(tmp_path / name), token, url=servers[member].url, template=name)
+
+        enrol_at(first, "well-1")
         assert servers[first].check_in(early, updates=ready).start == (Permit(rollout=number),)
         assert "fleet" not in members.cluster(first, "get", "*")
 
@@ -152,6 +160,7 @@ def test_another_members_server_takes_over_with_registry_turns_and_authority(tmp
         second = serving(*others)
         has_everything(servers[second])
         servers[second].check_in(servers[second].pair("new"))
+        enrol_at(second, "well-2")
         processes[first].send_signal(signal.SIGCONT)
         until(lambda: servers[first].view().stands_by_for == second, "the first one stands by", within_s=30)
 
@@ -159,9 +168,11 @@ def test_another_members_server_takes_over_with_registry_turns_and_authority(tmp
         members.gateways[second].kill()
         third = serving(*(one for one in servers if one != second))
         has_everything(servers[third])
+        with pytest.raises(FleetError, match="is used up"):
+            enrol_at(third, "well-3")
 
         processes[third].terminate()
         assert processes[third].wait(patience(5)) == 0
         (last,) = servers.keys() - {second, third}
         has_everything(servers[serving(last)])
-        assert len(servers[last].ask("members")) == 4
+        assert len(servers[last].ask("members")) == 6
