@@ -53,6 +53,7 @@ DATABASE: Final = b"SQLite format 3\0"
 BESIDE_DATABASES: Final = ("-wal", "-shm")  # what they say is in the copy
 ATTEMPTS_MAX: Final = 100  # to open all files of a directory before one of them is gone
 _STORE: Final = ("state/cluster", "state/cluster-files")
+_FLEET_IN_STORE: Final = "state/fleet-server/in-cluster"  # the store has the key of the fleet's authority
 _MAPS: Final = (f"config/{OWN_DIRECTORY}", f"config/{FLEET_DIRECTORY}")
 
 
@@ -197,7 +198,8 @@ def _leave_out_secrets(into: Collected, begin: int, kinds: Kinds) -> None:
     files, kept = into.files[begin:], []
     # A cluster's log and snapshots are valid only together, and a key can be anywhere in them.
     store = [file for file in files if _is_in(file.name, _STORE)]
-    is_store_secret = any(has_private_key(file.descriptor, file.size) for file in store)
+    keeps_fleet = any(file.name == _FLEET_IN_STORE for file in files) and bool(store)
+    is_store_secret = keeps_fleet or any(has_private_key(file.descriptor, file.size) for file in store)
     if is_store_secret:
         into.secrets[f"{_STORE[0]}/"] = "the cluster's store holds a private key"
     for file in files:

@@ -66,7 +66,9 @@ def values_of_keys(text: str, keys: Collection[str]) -> Iterator[Span]:
             yield line.start() + indent, line.start() + indent + len(content)
             continue
         nested_in = None
-        for found in pattern.finditer(line[0]):
+        position = 0
+        while found := pattern.search(line[0], position):
+            position = found.end()
             value, start = line[0][found.end() :].rstrip(), line.start() + found.end()
             if not value or value[0] in "|>#":
                 nested_in = indent + 2 * content.startswith("- ")
@@ -77,6 +79,7 @@ def values_of_keys(text: str, keys: Collection[str]) -> Iterator[Span]:
                 nested_in = indent
             else:
                 value = re.split(r"\s#|[,}]" if "{" in line[0][: found.start()] else r"\s#", value)[0]
+            position += len(value)
             if value.strip():
                 yield start, start + len(value.rstrip())
 

@@ -25,7 +25,7 @@ from gateway.config.yaml_spans import Branch, Leaf, comments_of, parse
 
 _DRIVER: Final = re.compile(r"""driver["']?\s*:\s*["']?([\w.-]+)""")
 _ENTRY_NAME: Final = re.compile(rf"{SECRET_NAME.pattern}|(.*[_-])?(key|auth|sig|signature|pass|pwd)")
-_ENTRY_IN_TEXT: Final = re.compile(r"""([\w-]+)["']?[:=] ?["']?([^\s&,"'{}]+)""")
+_ENTRY_IN_TEXT: Final = re.compile(r"""(?<![\w-])([\w-]{1,100})["']?[:=] ?["']?([^\s&,"'{}]+)""")
 _TEMPLATE: Final = re.compile(r".*\{\w+\}.*", re.DOTALL)  # such as `dedup_key: "{gateway}-{id}"`
 _NO_TEXT: Final = frozenset({"", "~", "null", "Null", "NULL"})
 _PROSE: Final = re.compile(r"""(?!.*(?:://|: ))[^\s"'{\[]+(?: \S+){2,}""")
