@@ -7,8 +7,10 @@ from pathlib import Path
 import pytest
 
 from gateway.backup.collect import Collected, collect_state
+from gateway.config.inventory import Inventory
 from gateway.disk.state_directory import is_ours
 from gateway.management.sessions import SESSIONS_MAX, Sessions
+from gateway.plan.kinds import kinds
 from tests.declared_limits import reaches
 
 MINUTE = 60_000_000_000
@@ -103,7 +105,7 @@ def test_no_backup_has_sessions_or_codes_and_tokens_are_secrets(tmp_path: Path) 
     found = {}
     for with_secrets in (True, False):
         into = Collected()
-        inventory = type("Inventory", (), {"journal_directory": None})()
+        inventory = Inventory(gateway="", journal_directory=None, files=(), named=(), maps=(), kinds=kinds())
         collect_state(into, tmp_path, inventory, with_secrets=with_secrets, leave_out=lambda _: False)
         found[with_secrets] = {file.name for file in into.files}
         into.close()
