@@ -9,6 +9,7 @@ from typing import Annotated, Final, TypeAlias
 import msgspec
 
 from gateway.fleet.agent.views import AgentView
+from gateway.fleet.diagnostics import FileContent, FileKind, FileView
 from gateway.fleet.errors import FleetError
 from gateway.fleet.local_socket import NotRunning, Question, ask
 from gateway.fleet.locations import Locations
@@ -42,6 +43,12 @@ class Admission(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
     group: Words
     name: Words = ""
     replace: bool = False
+
+
+class FileOrder(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """The file that the gateway's agent is to upload."""
+
+    kind: FileKind
 
 
 class StickImport(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -144,6 +151,27 @@ class FleetRoutes:
                 summary="Revoke an enrolment token. Gateways that have paired with it stay.",
             ),
             Route(
+                method="POST",
+                path="/fleet/gateways/{name}/files",
+                handle=self._request_file,
+                summary="Request a gateway's log or support file. It arrives after its next report.",
+                body=FileOrder,
+                gives=FileView,
+            ),
+            Route(
+                method="GET",
+                path="/fleet/files",
+                handle=lambda request: self._server.ask(request, "files"),
+                summary="List the requested logs and support files, newest first.",
+                gives=tuple[FileView, ...],
+            ),
+            Route(
+                method="GET",
+                path="/fleet/files/{id}",
+                handle=self._download,
+                summary="Download a log or support file that has arrived.",
+            ),
+            Route(
                 method="GET",
                 path="/updates",
                 handle=lambda request: self._agent.ask(request, "status"),
@@ -198,6 +226,18 @@ class FleetRoutes:
         identifier = request.variables["id"]
         about = f"token {identifier[:20]}"  # never a whole token that was passed by mistake
         return await self._change(request, self._server, "token-revoke", about, {"id": identifier})
+
+    async def _request_file(self, request: Request) -> Answer:
+        name, kind = request.variables["name"], request.json(FileOrder).kind
+        arguments = {"gateway": name, "kind": kind}
+        return await self._audited(request, self._server, "request-file", f"{kind} of {name}", arguments)
+
+    async def _download(self, request: Request) -> Answer:
+        key = request.variables["id"]
+        response = await self._audited(request, self._server, "download", f"file {key}", {"id": key})
+        file = msgspec.json.decode(response.body, type=FileContent)
+        headers = (("Content-Disposition", f'attachment; filename="{file.file_name}"'),)
+        return Answer(200, file.data, "application/octet-stream", headers)
 
     async def _shut_out(self, request: Request) -> Answer:
         name = request.variables["name"]

@@ -19,7 +19,7 @@ from gateway.console.page_list import PAGES
 from gateway.fleet.locations import Locations
 from gateway.users.store import Role, UserStore
 from tests.console.console_process import CHROMIUM_ARGUMENTS, PASSWORD
-from tests.fleet.busy_fleet import busy_agent, busy_fleet, served, served_at
+from tests.fleet.busy_fleet import busy_agent, served, served_at, troubled_fleet
 from tests.peers import PEERS
 from tests.system.waiting import ROOT, until
 
@@ -34,7 +34,7 @@ PICTURES: Final[tuple[tuple[str, str, dict[str, int], str], ...]] = (  # name, p
     ("trend", "trends?tag=campus/power&tag=campus/power_mean&tag=water-tank/level&span=180000", WIDE, ""),
     ("write", "tags/boiler-1/setpoint", PHONE, "[data-opens=write]"),
     ("configuration", "configuration", WIDE, ""),
-    ("fleet", "system/fleet", WIDE, ""),  # of simulated gateways
+    ("fleet", "system/fleet#gateways", WIDE, ""),  # of simulated gateways
 )
 EXAMPLES: Final = {"{link}": "generator", "{device}": "boiler-1", "{tag}": "flow_temp"}
 AS_WEBP: Final = """async (png) => {
@@ -66,7 +66,7 @@ def main(all_pages: Path | None) -> int:
             print(f"gathering values for {DATA_S} s", file=sys.stderr)
             time.sleep(DATA_S)
             agent = served(Locations.of(socket.parent).agent_socket, busy_agent())
-            with sync_playwright() as playwright, served_at(socket.parent, busy_fleet()), agent:
+            with sync_playwright() as playwright, served_at(socket.parent, troubled_fleet()), agent:
                 program = PEERS["chromium"].find()
                 browser = playwright.chromium.launch(executable_path=program, args=CHROMIUM_ARGUMENTS)
                 sizes = [take(browser, found[1], *picture) for picture in PICTURES]

@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+import hashlib
+
 import pytest
 
+from gateway.fleet.diagnostics import Chunk
 from tests.console.test_accessibility import FIND, SCRIPT
 from tests.console.whole_site import ODD
-from tests.fleet.busy_fleet import busy_fleet, served_at
+from tests.fleet.busy_fleet import busy_fleet, served_at, troubled_fleet
+from tests.fleet.coordinated_fleet import at_once
 from tests.peers import require
 
 pytestmark = pytest.mark.interop
@@ -68,3 +72,24 @@ def test_the_page_follows_by_itself_and_offers_a_viewer_nothing(open_page, fleet
     fleet.says("pump-001", "failed", number=2, reason="it hangs")
     page.wait_for_selector("#gateways >> text=it hangs")
     assert "Stopped" in page.locator("[aria-label='Roll-out 2']").inner_text()
+
+
+@pytest.mark.long
+def test_conditions_are_shown_and_an_administrator_downloads_a_log(open_page, console):
+    fleet = troubled_fleet()
+    with served_at(console.gateway.state, fleet):
+        page = open_page("anna", "system/fleet")
+        rows = page.locator(".gateways tbody tr")
+        assert "was ok" in rows.filter(has_text="pump-01").inner_text()
+        assert "the gateway is not running" in rows.filter(has_text="pump-02").inner_text()
+        assert rows.filter(has_text="pump-08").inner_text().count("unknown") == 5
+        page.click("[aria-label='Fetch log: pump-02']")
+        page.click("dialog[open] button.main")
+        page.wait_for_selector(".files >> text=waiting for its next report")
+        [file] = console.client("anna")("GET", "fleet/files").json
+        chunk = Chunk(id=file["id"], data=b"log", total_bytes=3, sha256=hashlib.sha256(b"log").hexdigest())
+        at_once(fleet.files.receive("pump-02", chunk))
+        with page.expect_download() as download:
+            page.click(".files >> text=Download")
+        assert download.value.path().read_bytes() == b"log"
+        assert console.client("vera")("GET", f"fleet/files/{file['id']}").code == 403

@@ -8,6 +8,7 @@ from urllib.parse import urlencode
 import msgspec
 
 from gateway.console.page import PageRequest
+from gateway.core.figures import duration, size
 from gateway.management.request import Refused
 
 GATEWAYS_SHOWN: Final = 100
@@ -17,12 +18,22 @@ AUDIT_LINES_SHOWN: Final = 500
 async def show_fleet(asked: PageRequest) -> dict[str, Any]:
     """Roll-outs, versions, and the gateways that fit the filter."""
     from gateway.fleet.agent.views import EXPIRY_WARNING_S  # only a site in a fleet loads it
+    from gateway.fleet.condition_text import format_condition
+    from gateway.fleet.server.views import GatewayView
 
     parameters = asked.request.query_params
     find, attention = parameters.get("find", "")[:200], "attention" in parameters
     query = urlencode({"find": find, "attention": attention, "limit": GATEWAYS_SHOWN})
     fleet, trouble = await _read(asked, "/fleet", query)
+    gateways = msgspec.convert(fleet["gateways"], list[GatewayView]) if fleet else []
+    files, _ = (
+        await _read(asked, "/fleet/files") if fleet and asked.visitor.may("administrator") else ([], "")
+    )
     return {
+        "gateways": [(gateway, format_condition(gateway.condition)) for gateway in gateways],
+        "files": files or [],
+        "duration": duration,
+        "size": size,
         "fleet": fleet,
         "trouble": trouble,
         "find": find,

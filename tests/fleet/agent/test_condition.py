@@ -1,0 +1,167 @@
+"""What the agent finds out about its gateway, and the files that it uploads."""
+
+from __future__ import annotations
+
+import contextlib
+import hashlib
+import json
+import zipfile
+from pathlib import Path
+
+import pytest
+from msgspec.structs import replace
+
+from gateway.api.updates import LoadedConfiguration
+from gateway.cli.fleet.files_client import fetch_file, save_support_file
+from gateway.disk.filesystem import RealFileSystem
+from gateway.fleet.agent.drift import DriftDetector
+from gateway.fleet.agent.memory import write_record
+from gateway.fleet.agent.observation import Observer
+from gateway.fleet.errors import FleetError
+from gateway.fleet.install_request import InstallerStatus
+from gateway.fleet.installer.installer import Installer
+from gateway.fleet.installer.machine import Machine
+from gateway.fleet.locations import Locations
+from gateway.fleet.report import Installed, Update
+from gateway.fleet.rollout import Policy
+from gateway.fleet.sent_files import SentFiles
+from gateway.fleet.server.views import FleetView
+from gateway.fleet.wrong_clock import CLOCK_IS_BEHIND, is_clock_behind
+from tests.fleet.agent.support import JoinedGateway, WebServer
+from tests.fleet.agent.test_agent_decisions import MONDAY_MS, SUNDAYS, Case
+from tests.fleet.coordinated_fleet import rollout
+from tests.fleet.installer.sites import JoinedSite
+from tests.fleet.repositories import SignedRepository
+from tests.fleet.server.servers import Pairing, RunningServer
+from tests.patience import patience
+from tests.system.conftest import background, make_gateway, plant  # noqa: F401 - fixtures
+from tests.system.waiting import until
+
+INSTALLED = InstallerStatus(installed=(Installed(kind="configuration", name="site", version="2"),))
+
+
+def digest(text):
+    return hashlib.sha256(text.encode()).hexdigest()
+
+
+def test_drift_covers_files_on_disk_and_the_configuration_that_runs(tmp_path):
+    locations, home = Locations.of(tmp_path / "state"), tmp_path / "config"
+    locations.updates.mkdir(parents=True)
+    home.mkdir()
+    detector, main = DriftDetector(locations), home / "gateway.yaml"
+
+    def differences(running="sent", installer=INSTALLED, **more):
+        files = {"gateway.yaml": digest(running)} | {
+            f"{name}.yaml": digest(text) for name, text in more.items()
+        }
+        return detector.differences(installer, LoadedConfiguration(main_file=str(main), files=files))
+
+    assert differences(installer=InstallerStatus()) == []  # nothing was sent
+    assert differences() is None  # an older installer
+    sent = SentFiles(
+        installed=INSTALLED.installed,
+        home=str(home),
+        configuration="1",
+        files={"gateway.yaml": digest("sent")},
+        local_files={"local.yaml": digest("old")},
+    )
+    write_record(locations.sent_files, sent)
+    assert detector.differences(INSTALLED, None) == ["gateway.yaml is missing or unreadable"]
+    for name in ("gateway", "local", "extra"):
+        (home / f"{name}.yaml").write_text("sent")
+    assert differences(local="old") == []
+    assert differences("other") == ["the gateway runs another version of gateway.yaml"]
+    assert differences(local="new", extra="new") == ["local.yaml was changed", "extra.yaml was added"]
+    main.write_text("edited")
+    assert differences() == ["gateway.yaml was changed (not loaded yet)"]
+    assert differences("edited") == ["gateway.yaml was changed"]
+    assert differences(installer=replace(INSTALLED, updates=(Update(rollout=2, phase="watching"),))) is None
+    write_record(locations.sent_files, replace(sent, files={}, links={"fleet-maps/acme": str(tmp_path)}))
+    assert detector.differences(INSTALLED, None) == ["fleet-maps/acme was replaced or removed"]
+
+
+@pytest.mark.parametrize("published_ms", [MONDAY_MS, MONDAY_MS - 21 * 3_600_000], ids=["closed", "open"])
+def test_a_window_cannot_open_while_the_clock_says_1970(published_ms):
+    behind = {"now_ms": published_ms, "is_clock_behind": is_clock_behind(0, published_ms)}
+    assert Case(rollout(windows=SUNDAYS), **behind).said == [f"waiting: {CLOCK_IS_BEHIND}"]
+    assert Case(rollout(), **behind).said == ["ready"]
+
+
+def test_a_small_configuration_is_fetched_onto_a_nearly_full_disk(tmp_path, monkeypatch):
+    repository = SignedRepository(tmp_path / "repository")
+    with WebServer(repository.folder) as server:
+        manifest = repository.add("configuration", "site", "2", {"gateway.yaml": "version: 1\n"})
+        gateway = JoinedGateway(tmp_path / "gw", repository, server.url)
+        monkeypatch.setattr(RealFileSystem, "free_bytes", lambda *_: 199_000_000)
+        assert gateway.fetch(manifest).stock.is_complete
+
+
+@pytest.fixture
+def config(plant):  # noqa: F811
+    device = {
+        "host": f"127.0.0.1:{plant.port}",
+        "unit": 1,
+        "tags": {"level": {"at": "hr:0", "type": "uint16"}},
+    }
+    return {
+        "version": 1,
+        "gateway": {"name": "gw"},
+        "http": {"listen": "127.0.0.1:0"},
+        "fleet": {"ask": "1s"},
+        "devices": {"tank": device},
+    }
+
+
+@pytest.mark.long
+def test_a_real_gateway_is_observed_through_an_update_an_edit_and_its_death(make_gateway, config, tmp_path):  # noqa: F811
+    gateway = make_gateway(config)
+    site = JoinedSite(
+        Locations.of(gateway.state, gateway.config_dir), SignedRepository(tmp_path / "repository")
+    )
+    observer = Observer(site.locations)
+    gateway.start()
+    until(lambda: observer.observe().condition.good_tags == 1, "a good tag")
+    sent = json.dumps(config | {"fleet": {"ask": "2s"}})
+    site.offer("configuration", "site", "2", {"gateway.yaml": sent}, Policy(watch_s=1))
+    Installer(Machine.of(site.locations)).run()
+    assert (site.installed(), observer.observe().condition.drift) == (["configuration site 2"], ())
+    gateway.configure(config)
+    gateway.reload()
+    assert observer.observe().condition.drift == ("gateway.yaml was changed",)
+    (gateway.config_dir / "gateway.yaml").write_text(sent)
+    assert observer.observe().condition.drift == ("the gateway runs another version of gateway.yaml",)
+    gateway.kill()
+    condition = observer.observe().condition
+    assert (condition.process, condition.good_tags, condition.drift) == ("stopped", None, ())
+
+
+@pytest.mark.long
+def test_log_and_support_file_come_through_a_real_agent(make_gateway, config, tmp_path: Path):  # noqa: F811
+    gateway = make_gateway(config)
+    gateway.start()
+    with contextlib.closing(RunningServer(tmp_path / "keeper")) as keeper:
+        pairing = Pairing(Locations.of(gateway.state), keeper.url, "gw")
+        keeper.admit(pairing.code)
+        pairing.result()
+        agent, state = JoinedGateway(gateway.state, None, ask_s=1), keeper.locations.state
+
+        def view():
+            return keeper.ask("status", FleetView).gateways[0]
+
+        with agent.running():
+            until(lambda: view().condition and view().condition.good_tags, "a report")
+            assert view().attention == ()
+            assert b"gateway runs" in fetch_file(state, "gw", "log", patience(30))
+            save_support_file(state, "gw", tmp_path / "support.zip", patience(60))
+            with zipfile.ZipFile(tmp_path / "support.zip") as archive:
+                assert "configuration/gateway.yaml" in archive.namelist()
+                [point] = json.loads(archive.read("points.json"))["points"]
+            assert (point["quality"], "value" in point) == ("good", False)
+            gateway.kill()
+            until(lambda: view().attention == ("the gateway is not running",), "the server shows it")
+            with pytest.raises(FleetError, match="does not provide its log"):
+                fetch_file(state, "gw", "log", patience(30))
+            agent.configure(ask_s=1, remote_support=False)
+            until(lambda: view().remote_support is False, "it is turned off")
+            with pytest.raises(FleetError, match="remote_support: false"):
+                fetch_file(state, "gw", "log", patience(30))
