@@ -53,7 +53,8 @@ def test_an_administrator_creates_and_revokes_a_token(open_page, console, server
     page.click("button:text('Done')")
 
     row = page.locator("tr", has_text=token_id(token.secret))
-    assert all(part in row.inner_text() for part in ("1 of 5", "user:anna", "<img src=x>", "Last rejected"))
+    assert all(part in row.inner_text() for part in ("1 of 5", "user:anna", "<img src=x>"))
+    assert "last rejected pump-1" in page.inner_text("main")
     assert page.evaluate("document.documentElement.scrollWidth") == 390
     assert page.evaluate(FIND, None) == []
     row.get_by_text("Revoke").click()
