@@ -282,6 +282,9 @@ def main() -> int:
     except CertificateFault as fault:
         sys.stderr.write(str(fault))
         return 1
+    except OSError as error:
+        sys.stderr.write(f"cannot keep a certificate in {directory}: {error.strerror}")
+        return 1
     sys.stdout.buffer.write(msgspec.json.encode(info))
     return 0
 

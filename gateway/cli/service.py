@@ -1,4 +1,4 @@
-"""`gateway service`: a virtual environment becomes a service of systemd; and what is wrong with the service.
+"""`gateway service`: a virtual environment becomes a service of systemd.
 
 The Debian package needs none of this: it brings the same unit. Every step is said before it is taken, and
 with `--dry-run` only said.
@@ -32,6 +32,9 @@ STORAGE_START: Final = f"{NAME}-storage.path"  # starts it once the gateway offe
 INSTALLER_UNIT: Final = f"{NAME}-installer.service"
 FLEET_UNITS: Final = (f"{NAME}-agent.service", f"{NAME}-fleet-server.service", INSTALLER_UNIT)
 FLEET_STARTS: Final = tuple(unit.replace(".service", ".path") for unit in FLEET_UNITS)
+ENROL_UNIT: Final = f"{NAME}-enrol.service"
+RESET_UNIT: Final = f"{NAME}-reset.service"
+RESET_START: Final = f"{NAME}-reset.path"
 STICK_UNIT: Final = f"{NAME}-stick@.service"
 STICK_RULES: Final = Path(f"/etc/udev/rules.d/90-{NAME}-stick.rules")
 UNIT_FILE: Final = Path("/etc/systemd/system") / UNIT
@@ -39,19 +42,14 @@ PACKAGED_UNIT: Final = Path("/usr/lib/systemd/system") / UNIT
 USER_FILE: Final = Path("/etc/sysusers.d") / f"{NAME}.conf"
 STATE: Final = Path("/var/lib") / NAME
 COMMAND_S: Final = 120.0  # a start may wait for the network; TimeoutStartSec of the unit is longer on purpose
-EXIT_CONFIG: Final = 78
 CONSOLE_STATE: Final = Path("/var/lib") / f"{NAME}-console"
 STORAGE_STATE: Final = Path("/var/lib") / f"{NAME}-storage"
 _PACKAGED_PROGRAM: Final = "/opt/edge-gateway/bin/gateway"
+_PACKAGE_ITSELF: Final = "/opt/edge-gateway/libexec/gateway"  # whichever release is current
 _LAUNCH: Final = "/opt/edge-gateway/bin/launch"  # of releases, which only the Debian package has
 _PACKAGED_COMMAND: Final = "/opt/edge-gateway/bin/gateway run /etc/edge-gateway"
-_UP: Final = frozenset({"active", "reloading"})
 _PACKAGED_CREDENTIALS: Final = f"gateway:/etc/edge-gateway/{FOLDER}"
 _OUT_OF_REACH: Final = (Path("/root"), Path("/tmp"), Path("/var/tmp"), Path("/run/user"))  # noqa: S108 - refused
-_SHOWN: Final = (
-    "LoadState ActiveState SubState Result ExecMainStatus NRestarts UnitFileState StatusText MainPID "
-    "FragmentPath ActiveEnterTimestamp"
-)
 
 
 class Answer(msgspec.Struct, frozen=True):
@@ -145,6 +143,7 @@ def unit_text(program: Path, config: Path) -> str:
     """The unit of this environment and configuration: what the package has, with other paths."""
     text = "".join(line for line in shipped(UNIT).splitlines(keepends=True) if _LAUNCH not in line)
     text = text.replace(_PACKAGED_COMMAND, f"{_quoted(program)} run {_quoted(config)}")
+    text = text.replace(_PACKAGE_ITSELF, _quoted(program))
     text = text.replace(_PACKAGED_CREDENTIALS, f"gateway:{config / FOLDER}")
     text = text.replace("Paths=/etc/edge-gateway", f"Paths={_quoted(config)}")
     if any(_is_below(path, Path("/home")) for path in (program, config)):
@@ -158,7 +157,7 @@ def beside_text(unit: str, program: Path, config: Path) -> str:
     text = re.sub(
         f"/etc/{NAME}(/{FOLDER})?", lambda path: _quoted(config / FOLDER if path[1] else config), text
     )
-    text = text.replace(_PACKAGED_PROGRAM, _quoted(program))
+    text = text.replace(_PACKAGED_PROGRAM, _quoted(program)).replace(_PACKAGE_ITSELF, _quoted(program))
     if any(_is_below(path, Path("/home")) for path in (program, config)):
         text = text.replace("ProtectHome=yes", "# This environment is under /home.\nProtectHome=read-only")
     return text
@@ -166,7 +165,7 @@ def beside_text(unit: str, program: Path, config: Path) -> str:
 
 def install_steps(program: Path, config: Path) -> list[Step]:
     """In order."""
-    started = (UNIT, CONSOLE_UNIT, STORAGE_START, *FLEET_STARTS)
+    started = (UNIT, CONSOLE_UNIT, STORAGE_START, *FLEET_STARTS, RESET_START)
     return [
         Step("the service gets a user of its own, in the group of serial ports",
              write=(USER_FILE, shipped(f"{NAME}.sysusers"))),
@@ -187,11 +186,15 @@ def install_steps(program: Path, config: Path) -> list[Step]:
              write=(UNIT_FILE.with_name(STORAGE_START), shipped(STORAGE_START))),
         *(Step("a part of the fleet, which runs only where `fleet` is in the configuration",
                write=(UNIT_FILE.with_name(unit), beside_text(unit, program, config)))
-          for unit in (*FLEET_UNITS, *FLEET_STARTS, STICK_UNIT)),
+          for unit in (*FLEET_UNITS, *FLEET_STARTS, ENROL_UNIT, STICK_UNIT)),
+        *(Step("root completes a factory reset",
+               write=(UNIT_FILE.with_name(unit), beside_text(unit, program, config)))
+          for unit in (RESET_UNIT, RESET_START)),
         Step("sticks with updates are mounted", write=(STICK_RULES, shipped(f"{NAME}-stick.rules"))),
         Step("maps and firmware from the fleet lie here", command=("mkdir", "-p", "-m755", str(PROGRAMS))),
         Step("systemd reads the unit", command=("systemctl", "daemon-reload")),
-        Step("it starts at every boot", command=("systemctl", "enable", *started, INSTALLER_UNIT)),
+        Step("it starts at every boot",
+             command=("systemctl", "enable", *started, INSTALLER_UNIT, ENROL_UNIT)),
         Step("and now; this returns once everything is wired",
              command=("systemctl", "restart", *started)),
         Step("parts of the fleet that run start anew", command=("systemctl", "try-restart", *FLEET_UNITS)),
@@ -200,7 +203,8 @@ def install_steps(program: Path, config: Path) -> list[Step]:
 
 def uninstall_steps(host: HostSystem, *, is_purge: bool) -> list[Step]:
     """In order. Without purge the values, the user and the configuration stay."""
-    units = (*FLEET_STARTS, *FLEET_UNITS, STORAGE_START, STORAGE_UNIT, UNIT, CONSOLE_UNIT)
+    units = (*FLEET_STARTS, *FLEET_UNITS, ENROL_UNIT, STORAGE_START, STORAGE_UNIT, UNIT, CONSOLE_UNIT)
+    units += (RESET_START, RESET_UNIT)
     units = tuple(
         unit for unit in units if host.at(UNIT_FILE.with_name(unit)).exists()
     )  # older ones had fewer
@@ -273,95 +277,6 @@ def _quoted(path: Path) -> str:
         if not any(c in text for c in " \"'\\;")
         else '"' + text.replace("\\", "\\\\").replace('"', '\\"') + '"'
     )
-
-
-# What is wrong
-
-
-class Finding(msgspec.Struct, frozen=True):
-    """Something that is not as it should be, and what to do."""
-
-    found: str
-    do: str
-
-
-class Report(msgspec.Struct, frozen=True):
-    """What `status` shows; nothing wrong where there is no finding."""
-
-    lines: tuple[str, ...]
-    findings: tuple[Finding, ...]
-
-
-def look(host: HostSystem) -> Report:
-    """Ask systemd, change nothing."""
-    answer = host.run("systemctl", "show", UNIT, "--no-pager", *(f"-p{name}" for name in _SHOWN.split()))
-    if answer.code:
-        return Report((), (Finding(answer.text, "start it with what runs services here"),))
-    said = _properties(answer)
-    if said.get("LoadState") != "loaded":
-        return Report(
-            (f"{NAME} is not installed",), (Finding("no unit", "sudo gateway service install DIR"),)
-        )
-    fleet = _look_at_fleet(host) if host.at(Locations().updates).exists() else Report((), ())
-    return Report((*_lines(said), *fleet.lines), (*_findings(said), *fleet.findings))
-
-
-def _properties(answer: Answer) -> dict[str, str]:
-    return dict(line.partition("=")[::2] for line in answer.text.splitlines() if "=" in line)
-
-
-def _look_at_fleet(host: HostSystem) -> Report:
-    from gateway.fleet.releases.overview import overview
-
-    releases = overview(Locations(programs=host.at(PROGRAMS)))
-    findings, running = [Finding(*finding) for finding in releases.findings], []
-    for unit in FLEET_UNITS:
-        said = _properties(host.run("systemctl", "show", unit, "-pActiveState", "-pSubState"))
-        name = unit.removeprefix(f"{NAME}-").removesuffix(".service").replace("-", " ")
-        if said.get("ActiveState") in _UP:
-            running.append(name)
-        elif said.get("ActiveState") == "failed" or said.get("SubState") == "auto-restart":
-            findings.append(Finding(f"the {name} fails", f"journalctl -u {unit} -n 20 --no-pager"))
-    lines = [*releases.lines, ("fleet", f"running: {', '.join(running) or 'nothing'}")]
-    return Report(tuple(f"  {heading:<9} {text}" for heading, text in lines), tuple(findings))
-
-
-def _lines(said: dict[str, str]) -> list[str]:
-    state = {"active": "runs", "reloading": "runs", "failed": "has failed", "inactive": "is stopped"}.get(
-        said.get("ActiveState", ""), f"is {said.get('ActiveState')} ({said.get('SubState')})"
-    )
-    text = said.get("StatusText", "")
-    lines = [f"{NAME} {state}{f': {text}' if text else ''}"]
-    lines.append(f"  unit      {said.get('FragmentPath')}, {said.get('UnitFileState') or 'unknown'}")
-    if said.get("ActiveState") in _UP:
-        lines.append(f"  since     {said.get('ActiveEnterTimestamp')}, pid {said.get('MainPID')}")
-    lines.append(f"  restarts  {said.get('NRestarts')} by systemd since it was started by hand or at boot")
-    return lines
-
-
-def _findings(said: dict[str, str]) -> list[Finding]:
-    errors = f"journalctl -u {NAME} -p err -n 20 --no-pager"
-    active, result, code = said.get("ActiveState"), said.get("Result"), said.get("ExecMainStatus")
-    found: list[Finding] = []
-    if code == str(EXIT_CONFIG) and active not in _UP:
-        found.append(
-            Finding("the configuration is wrong", f"{errors}; mend it, then: systemctl restart {NAME}")
-        )
-    elif active == "failed":
-        found.append(
-            Finding(f"it failed: {result}, exit {code}", f"{errors}; then: systemctl restart {NAME}")
-        )
-    elif active == "inactive":
-        found.append(Finding("it is stopped", f"systemctl start {NAME}"))
-    elif active == "activating" and said.get("SubState") == "auto-restart":
-        found.append(Finding(f"it ends again and again: {result}, exit {code}", errors))
-    elif active in _UP and "; " in said.get("StatusText", ""):
-        found.append(Finding(said["StatusText"].split("; ", 1)[1], "docs/operation.md, `When things break`"))
-    elif active in _UP and "does not answer" in said.get("StatusText", ""):
-        found.append(Finding(said["StatusText"], "look at the disk: dmesg, free space, smartctl"))
-    if said.get("UnitFileState") not in {"enabled", "enabled-runtime", "static"}:
-        found.append(Finding("it does not start at boot", f"systemctl enable {NAME}"))
-    return found
 
 
 def execute(steps: Sequence[Step], host: HostSystem, *, is_dry: bool, say: Callable[[str], None]) -> None:

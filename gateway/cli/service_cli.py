@@ -66,7 +66,7 @@ def uninstall(is_purge: bool, is_dry: bool) -> None:  # noqa: FBT001 - click han
 @service.command(short_help="Show whether the service runs, and what is wrong.")
 def status() -> None:
     """Show whether the service runs, what is wrong and what to do; exit 1 if something is."""
-    from gateway.cli.service import look
+    from gateway.cli.service_status import look
 
     report = look(_host())
     for line in report.lines:
@@ -75,6 +75,16 @@ def status() -> None:
         echo(f"  wrong     {finding.found}")
         echo(f"  do        {finding.do}")
     raise SystemExit(1 if report.findings else 0)
+
+
+@service.command(hidden=True)
+@click.argument("pid", type=click.IntRange(min=1))
+def reload(pid: int) -> None:
+    """For the unit: reload the gateway with this process id; exit 78 if it refuses the configuration."""
+    from gateway.cli.service_reload import reload_gateway
+    from gateway.disk.state_directory import state_directory
+
+    reload_gateway(state_directory(), pid)
 
 
 def _host() -> HostSystem:

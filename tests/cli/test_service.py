@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from pathlib import Path
 
 import pytest
@@ -13,17 +14,18 @@ from gateway.cli.service import (
     HostSystem,
     execute,
     install_steps,
-    look,
     problems,
     uninstall_steps,
     unit_text,
 )
+from gateway.cli.service_status import look
 from gateway.core.errors import GatewayError
 
 PROGRAM = Path("/srv/gateway/bin/gateway")
 CONFIG = Path("/srv/site")
 FLEET = "edge-gateway-agent.path edge-gateway-fleet-server.path edge-gateway-installer.path"
 STARTED = f"edge-gateway.service edge-gateway-console.service edge-gateway-storage.path {FLEET}"
+STARTED += " edge-gateway-reset.path"
 
 
 class Machine:
@@ -34,6 +36,7 @@ class Machine:
         self.ran: list[str] = []
         self.refuses = ""
         self.shows = ""
+        self.others: dict[str, str] = {}  # what `systemctl show` prints for other units
         for place in ("run/systemd/system", "srv/site", "srv/gateway/bin"):
             (root / place).mkdir(parents=True)
             (root / place).chmod(0o755)
@@ -45,7 +48,9 @@ class Machine:
     def run(self, *command: str) -> Answer:
         self.ran.append(" ".join(command))
         if command[:2] == ("systemctl", "show"):
-            return Answer(0, self.shows)
+            return Answer(
+                0, self.shows if command[2] == "edge-gateway.service" else self.others.get(command[2], "")
+            )
         return Answer(1, "no") if self.refuses and self.refuses in self.ran[-1] else Answer(0, "")
 
     @property
@@ -69,7 +74,7 @@ def test_install_writes_user_and_unit_and_starts_it(machine: Machine) -> None:
         "chmod g+w /srv/site",
         "mkdir -p -m755 /opt/edge-gateway",
         "systemctl daemon-reload",
-        f"systemctl enable {STARTED} edge-gateway-installer.service",
+        f"systemctl enable {STARTED} edge-gateway-installer.service edge-gateway-enrol.service",
         f"systemctl restart {STARTED}",
         f"systemctl try-restart {FLEET.replace('.path', '.service')}",
     ]
@@ -147,7 +152,8 @@ def test_uninstall_keeps_what_was_kept_unless_purged(machine: Machine, is_purge:
     stopped = next(command for command in machine.ran if command.startswith("systemctl disable --now "))
     assert set(stopped.split()[3:]) == {
         *("edge-gateway-storage.path", "edge-gateway-storage.service"),
-        *("edge-gateway.service", "edge-gateway-console.service"),
+        *("edge-gateway.service", "edge-gateway-console.service", "edge-gateway-enrol.service"),
+        *("edge-gateway-reset.path", "edge-gateway-reset.service"),
         *f"{FLEET} {FLEET.replace('.path', '.service')}".split(),
     }
     assert not list((machine.root / "etc/systemd/system").iterdir())
@@ -183,3 +189,34 @@ def test_status_says_what_is_wrong_and_what_to_do(
     report = look(machine.host)
     assert len(report.findings) == (1 if found else 0)
     assert not found or (found in report.findings[0].found and do in report.findings[0].do)
+
+
+@pytest.fixture
+def running(machine: Machine) -> Machine:
+    machine.shows = "\n".join(f"{name}={value}" for name, value in RUNS.items())
+    return machine
+
+
+def test_status_names_a_fleet_server_that_is_no_member(running: Machine) -> None:
+    assert "fleet" not in "".join(look(running.host).lines)
+    running.others["edge-gateway-fleet-server.service"] = "ActiveState=active"
+    assert look(running.host).lines[-1] == "  fleet     running: fleet server"
+
+
+@pytest.mark.parametrize("name", ["console", "storage", "agent", "fleet-server", "installer", "enrol"])
+@pytest.mark.parametrize("state", ["ActiveState=failed", "SubState=auto-restart"])
+def test_status_names_every_unit_that_fails(running: Machine, name: str, state: str) -> None:
+    running.others[f"edge-gateway-{name}.service"] = state
+    (finding,) = look(running.host).findings
+    assert finding.found == f"the {name.replace('-', ' ')} fails"
+
+
+def test_status_reports_the_previous_version_until_the_gateway_restarts(running: Machine) -> None:
+    runtime = running.root / "run/edge-gateway"
+    (runtime / "outdated").mkdir(parents=True)
+    (runtime / "console").touch()
+    os.utime(runtime / "outdated", (200, 200))
+    os.utime(runtime / "console", (100, 100))
+    assert "the previous version still runs" in look(running.host).findings[0].found
+    os.utime(runtime / "console", (300, 300))
+    assert look(running.host).findings == ()

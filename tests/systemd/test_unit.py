@@ -36,7 +36,7 @@ def exposure(unit: Path) -> float:
 def here(tmp_path: Path, text: str) -> Path:
     """The unit with a program that is on this machine, under its own name."""
     unit = tmp_path / UNIT.name
-    unit.write_text(re.sub(r"/opt/edge-gateway/bin/\w+", f"{sys.executable} -m gateway", text))
+    unit.write_text(re.sub(r"/opt/edge-gateway/(bin|libexec)/\w+", f"{sys.executable} -m gateway", text))
     return unit
 
 
@@ -128,8 +128,8 @@ def test_the_fleet_starts_where_its_files_are() -> None:
         assert f"\nPathExists={file}\n" in (SYSTEMD / f"edge-gateway-{name}.path").read_text()
 
 
-def test_only_the_installer_may_write_releases() -> None:
+def test_only_the_installer_and_enrolment_may_write_releases() -> None:
     writes = re.compile(r"^ReadWritePaths=.*/opt/edge-gateway", re.MULTILINE)
-    found = [unit.name for unit in SYSTEMD.glob("*.service") if writes.search(unit.read_text())]
-    assert found == ["edge-gateway-installer.service"]
-    assert "\nPrivateNetwork=yes\n" in (SYSTEMD / found[0]).read_text()
+    found = sorted(unit.name for unit in SYSTEMD.glob("*.service") if writes.search(unit.read_text()))
+    assert found == ["edge-gateway-enrol.service", "edge-gateway-installer.service"]
+    assert "\nPrivateNetwork=yes\n" in (SYSTEMD / found[1]).read_text()

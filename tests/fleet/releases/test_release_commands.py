@@ -8,7 +8,8 @@ import pytest
 from click.testing import CliRunner
 
 from gateway.cli.fleet import releases as commands
-from gateway.cli.service import Answer, HostSystem, look
+from gateway.cli.service import Answer, HostSystem
+from gateway.cli.service_status import look
 from gateway.config.installing import how_to_install
 from gateway.fleet.errors import FleetError, UpdateRefused
 from gateway.fleet.releases import launcher, releases
@@ -55,7 +56,11 @@ def test_the_status_of_the_service_names_the_release_and_a_part_that_fails(progr
     (programs.work / "var/lib/edge-gateway-updates").mkdir(parents=True)
     (programs.work / "opt").mkdir()
     (programs.work / "opt/edge-gateway").symlink_to(programs.home)
-    states = {"edge-gateway-agent.service": "SubState=auto-restart", "edge-gateway-installer.service": ""}
+    states = {
+        "edge-gateway-agent.service": "SubState=auto-restart",
+        "edge-gateway-installer.service": "",
+        "edge-gateway-enrol.service": "",
+    }
     report = look(HostSystem(programs.work, lambda *command: Answer(0, states.get(command[2], RUNS))))
     assert report.lines[-2].startswith("  release   1 (")
     assert report.lines[-1] == "  fleet     running: fleet server"

@@ -1,0 +1,174 @@
+"""`gateway service status`: what systemd knows of the gateway's units, what is wrong, and what to do."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+from typing import Final
+
+import msgspec
+
+from gateway.cli.parameters import EXIT_CONFIG
+from gateway.cli.service import (
+    CONSOLE_STATE,
+    CONSOLE_UNIT,
+    ENROL_UNIT,
+    FLEET_UNITS,
+    NAME,
+    RESET_UNIT,
+    STATE,
+    STORAGE_STATE,
+    STORAGE_UNIT,
+    UNIT,
+    Answer,
+    HostSystem,
+)
+from gateway.disk.state_directory import CONSOLE, INSTALLED_CONFIG, INSTALLED_RUNTIME
+from gateway.fleet.locations import INSTALLED_PROGRAMS as PROGRAMS
+from gateway.fleet.locations import Locations
+
+# The package's postinst creates it, and systemd removes it when the service stops.
+OUTDATED: Final = INSTALLED_RUNTIME / "outdated"
+_UP: Final = frozenset({"active", "reloading"})
+_SHOWN: Final = (
+    "LoadState ActiveState SubState Result ExecMainStatus NRestarts UnitFileState StatusText MainPID "
+    "FragmentPath ActiveEnterTimestamp"
+)
+
+
+class Finding(msgspec.Struct, frozen=True):
+    """Something that is not as it should be, and what to do."""
+
+    found: str
+    do: str
+
+
+class Report(msgspec.Struct, frozen=True):
+    """What `status` shows; nothing wrong where there is no finding."""
+
+    lines: tuple[str, ...]
+    findings: tuple[Finding, ...]
+
+
+def look(host: HostSystem) -> Report:
+    """Ask systemd, change nothing."""
+    answer = host.run("systemctl", "show", UNIT, "--no-pager", *(f"-p{name}" for name in _SHOWN.split()))
+    if answer.code:
+        return Report((), (Finding(answer.text, "start it with what runs services here"),))
+    said = _properties(answer)
+    if said.get("LoadState") != "loaded":
+        return Report(
+            (f"{NAME} is not installed",), (Finding("no unit", "sudo gateway service install DIR"),)
+        )
+    fleet = _look_at_fleet(host)
+    beside = [
+        finding
+        for unit in (CONSOLE_UNIT, STORAGE_UNIT, RESET_UNIT)
+        for finding in _failures(unit, _show(host, unit))
+    ]
+    findings = (*_findings(said), *_outdated(host), *beside, *_read_only(host), *fleet.findings)
+    return Report((*_lines(said), *fleet.lines), findings)
+
+
+def _properties(answer: Answer) -> dict[str, str]:
+    return dict(line.partition("=")[::2] for line in answer.text.splitlines() if "=" in line)
+
+
+def _show(host: HostSystem, unit: str) -> dict[str, str]:
+    return _properties(host.run("systemctl", "show", unit, "-pActiveState", "-pSubState"))
+
+
+def _short_name(unit: str) -> str:
+    return unit.removeprefix(f"{NAME}-").removesuffix(".service").replace("-", " ")
+
+
+def _failures(unit: str, said: dict[str, str]) -> list[Finding]:
+    """Report a unit that has failed or waits for its next restart."""
+    if said.get("ActiveState") == "failed" or said.get("SubState", "").startswith("auto-restart"):
+        return [Finding(f"the {_short_name(unit)} fails", f"journalctl -u {unit} -n 20 --no-pager")]
+    return []
+
+
+def _read_only(host: HostSystem) -> list[Finding]:
+    """Report state directories on a read-only file system: their services fail whenever they write."""
+    directories = (STATE, CONSOLE_STATE, STORAGE_STATE, Locations().updates)
+    return [
+        Finding(
+            f"{path} is on a read-only file system",
+            "mount a writable one: docs/appliance.md, `Read-only system`",
+        )
+        for path in directories
+        if host.at(path).exists() and os.statvfs(host.at(path)).f_flag & os.ST_RDONLY
+    ]
+
+
+def _outdated(host: HostSystem) -> list[Finding]:
+    """Report a process that an upgrade of the package has left running."""
+    try:
+        upgraded_ns = host.at(OUTDATED).lstat().st_mtime_ns
+    except OSError:
+        return []
+    with contextlib.suppress(OSError):  # a gateway that restarts itself opens a new socket
+        if host.at(INSTALLED_RUNTIME / CONSOLE).lstat().st_mtime_ns > upgraded_ns:
+            return []
+    return [
+        Finding(
+            "the previous version still runs: the installed one did not accept the configuration",
+            f"sudo gateway check {INSTALLED_CONFIG}; correct it, then: systemctl restart {NAME}",
+        )
+    ]
+
+
+def _look_at_fleet(host: HostSystem) -> Report:
+    """Report on the fleet's units. A fleet server need not be a member, and then has no releases."""
+    units = {unit: _show(host, unit) for unit in (*FLEET_UNITS, ENROL_UNIT)}
+    running = [_short_name(unit) for unit, said in units.items() if said.get("ActiveState") in _UP]
+    findings = [finding for unit, said in units.items() for finding in _failures(unit, said)]
+    lines = [("fleet", f"running: {', '.join(running) or 'nothing'}")]
+    if host.at(Locations().updates).exists():
+        from gateway.fleet.releases.overview import overview
+
+        releases = overview(Locations(programs=host.at(PROGRAMS)))
+        lines[:0] = releases.lines
+        findings[:0] = [Finding(*finding) for finding in releases.findings]
+    elif not running and not findings:
+        return Report((), ())
+    return Report(tuple(f"  {heading:<9} {text}" for heading, text in lines), tuple(findings))
+
+
+def _lines(said: dict[str, str]) -> list[str]:
+    state = {"active": "runs", "reloading": "runs", "failed": "has failed", "inactive": "is stopped"}.get(
+        said.get("ActiveState", ""), f"is {said.get('ActiveState')} ({said.get('SubState')})"
+    )
+    text = said.get("StatusText", "")
+    lines = [f"{NAME} {state}{f': {text}' if text else ''}"]
+    lines.append(f"  unit      {said.get('FragmentPath')}, {said.get('UnitFileState') or 'unknown'}")
+    if said.get("ActiveState") in _UP:
+        lines.append(f"  since     {said.get('ActiveEnterTimestamp')}, pid {said.get('MainPID')}")
+    lines.append(f"  restarts  {said.get('NRestarts')} by systemd since it was started by hand or at boot")
+    return lines
+
+
+def _findings(said: dict[str, str]) -> list[Finding]:
+    errors = f"journalctl -u {NAME} -p err -n 20 --no-pager"
+    active, result, code = said.get("ActiveState"), said.get("Result"), said.get("ExecMainStatus")
+    found: list[Finding] = []
+    if code == str(EXIT_CONFIG) and active not in _UP:
+        found.append(
+            Finding("the configuration is wrong", f"{errors}; mend it, then: systemctl restart {NAME}")
+        )
+    elif active == "failed":
+        found.append(
+            Finding(f"it failed: {result}, exit {code}", f"{errors}; then: systemctl restart {NAME}")
+        )
+    elif active == "inactive":
+        found.append(Finding("it is stopped", f"systemctl start {NAME}"))
+    elif active == "activating" and said.get("SubState") == "auto-restart":
+        found.append(Finding(f"it ends again and again: {result}, exit {code}", errors))
+    elif active in _UP and "; " in said.get("StatusText", ""):
+        found.append(Finding(said["StatusText"].split("; ", 1)[1], "docs/operation.md, `When things break`"))
+    elif active in _UP and "does not answer" in said.get("StatusText", ""):
+        found.append(Finding(said["StatusText"], "look at the disk: dmesg, free space, smartctl"))
+    if said.get("UnitFileState") not in {"enabled", "enabled-runtime", "static"}:
+        found.append(Finding("it does not start at boot", f"systemctl enable {NAME}"))
+    return found
