@@ -17,4 +17,5 @@ class LoadedConfiguration(msgspec.Struct, frozen=True, kw_only=True):
     """The files from which the running configuration was read."""
 
     main_file: str  # absolute
+    version: str  # does not depend on comments and formatting
     files: dict[str, str]  # SHA-256 in hex, by name relative to the folder of the main file

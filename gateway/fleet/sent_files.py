@@ -15,6 +15,7 @@ class SentFiles(msgspec.Struct, frozen=True, kw_only=True):
     installed: tuple[Installed, ...]  # the configuration and maps that this describes
     home: str
     configuration: str = ""  # identifies the sent configuration; empty if only maps were sent
+    version: str = ""  # that the gateway showed with it
     files: dict[str, str] = {}  # digests of the sent files
     local_files: dict[str, str] = {}  # digests of the other YAML files when the configuration was kept
     links: dict[str, str] = {}  # targets of the links to maps

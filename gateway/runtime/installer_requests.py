@@ -114,6 +114,7 @@ def _loaded_configuration(site: Site) -> LoadedConfiguration:
     }
     return LoadedConfiguration(
         main_file=_encodable(str(next(iter(digests)))),
+        version=site.version,
         files={
             _encodable(str(path.relative_to(home))): digest.hex()
             for path, digest in digests.items()

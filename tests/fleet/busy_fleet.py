@@ -65,6 +65,7 @@ def troubled_fleet():
     for number, gateway in enumerate(names[8:]):
         fleet.wait(11)
         report(gateway, replace(HEALTHY, free_bytes=3_000_000_000 + number * 37 % 29 * 10**8))
+    fleet.wait(1)
     return fleet
 
 

@@ -42,6 +42,9 @@ class DriftDetector:
             return None
         if sent is None or sent.installed != installed:  # an older installer has written none
             return None
+        if loaded is not None and loaded.version == sent.version:
+            # A reload that changes only comments or formatting leaves the previous digests in place.
+            loaded = msgspec.structs.replace(loaded, files=sent.files)
         return [*self._on_disk(sent, loaded), *self._running(sent, loaded)]
 
     def _on_disk(self, sent: SentFiles, loaded: LoadedConfiguration | None) -> Iterator[str]:

@@ -28,6 +28,7 @@ from gateway.fleet.manifest import Kind
 from gateway.fleet.report import Installed
 from gateway.fleet.settings import FleetSettings, read_settings
 from gateway.fleet.trust.verified import Offer, Verified
+from gateway.fleet.wrong_clock import CLOCK_IS_BEHIND, is_clock_behind
 from gateway.status.own_version import own_version
 
 MOVES_MAX: Final = 8  # from group to group in one go: plans may send a gateway in a circle
@@ -72,6 +73,9 @@ class Preparation:
         present = self._present(kept)
         check_needs(manifest.needs, present.checked.release)
         switch = self._kinds[rollout.kind].prepare(manifest, present)
+        has_window = rollout.policy.windows and not request.by
+        if has_window and is_clock_behind(self._machine.now_ms(), verified.published_ms):
+            raise UpdatePostponed(CLOCK_IS_BEHIND)
         now_ms = max(self._machine.now_ms(), verified.published_ms)  # a clock may not be set
         check_time(rollout.policy, request, now_ms, zone_of(self._time_zone(present.checked)))
         installed = Installed(

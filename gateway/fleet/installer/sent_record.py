@@ -38,6 +38,7 @@ def write_sent_files(machine: Machine, record: Record) -> None:
         installed=installed,
         home=str(machine.home.absolute()),
         configuration=snapshot,
+        version="" if kept is None else kept.switch.after.configuration,
         files=files,
         local_files=local_files,
         links={

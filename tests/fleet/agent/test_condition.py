@@ -54,7 +54,9 @@ def test_drift_covers_files_on_disk_and_the_configuration_that_runs(tmp_path):
         files = {"gateway.yaml": digest(running)} | {
             f"{name}.yaml": digest(text) for name, text in more.items()
         }
-        return detector.differences(installer, LoadedConfiguration(main_file=str(main), files=files))
+        return detector.differences(
+            installer, LoadedConfiguration(main_file=str(main), version=running, files=files)
+        )
 
     assert differences(installer=InstallerStatus()) == []  # nothing was sent
     assert differences() is None  # an older installer
@@ -62,6 +64,7 @@ def test_drift_covers_files_on_disk_and_the_configuration_that_runs(tmp_path):
         installed=INSTALLED.installed,
         home=str(home),
         configuration="1",
+        version="reformatted",
         files={"gateway.yaml": digest("sent")},
         local_files={"local.yaml": digest("old")},
     )
@@ -70,6 +73,7 @@ def test_drift_covers_files_on_disk_and_the_configuration_that_runs(tmp_path):
     for name in ("gateway", "local", "extra"):
         (home / f"{name}.yaml").write_text("sent")
     assert differences(local="old") == []
+    assert differences("reformatted") == []
     assert differences("other") == ["the gateway runs another version of gateway.yaml"]
     assert differences(local="new", extra="new") == ["local.yaml was changed", "extra.yaml was added"]
     main.write_text("edited")
@@ -121,11 +125,11 @@ def test_a_real_gateway_is_observed_through_an_update_an_edit_and_its_death(make
     observer = Observer(site.locations)
     gateway.start()
     until(lambda: observer.observe().condition.good_tags == 1, "a good tag")
-    sent = json.dumps(config | {"fleet": {"ask": "2s"}})
+    sent = f"# only a comment is new\n{json.dumps(config)}"
     site.offer("configuration", "site", "2", {"gateway.yaml": sent}, Policy(watch_s=1))
     Installer(Machine.of(site.locations)).run()
     assert (site.installed(), observer.observe().condition.drift) == (["configuration site 2"], ())
-    gateway.configure(config)
+    gateway.configure(config | {"fleet": {"ask": "2s"}})
     gateway.reload()
     assert observer.observe().condition.drift == ("gateway.yaml was changed",)
     (gateway.config_dir / "gateway.yaml").write_text(sent)
