@@ -8,7 +8,8 @@ from typing import Any
 
 import pytest
 
-from gateway.change import trial
+from gateway.change.trial import Trial, Verdict
+from gateway.fleet.installer import steps
 from gateway.fleet.installer.installer import Installer
 from gateway.fleet.installer.machine import Machine
 from gateway.fleet.locations import Locations
@@ -16,11 +17,25 @@ from gateway.fleet.rollout import Policy
 from tests.change.table import CHANGES, Change, Site
 from tests.fleet.installer.sites import JoinedSite
 from tests.fleet.repositories import SignedRepository
-from tests.patience import patience
 from tests.system.conftest import background, make_gateway, plant  # noqa: F401 - fixtures
 from tests.system.plant import Plant
 
 pytestmark = [pytest.mark.long, pytest.mark.interop]
+
+
+def hurry(change: Change, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Let the time of the first trial pass quickly while it finds the expected fault."""
+
+    class HurriedTrial(Trial):
+        skipped_s = 0
+
+        def see(self, now_s: float, *seen: Any) -> Verdict:
+            monkeypatch.setattr(steps, "Trial", Trial)
+            verdict = super().see(now_s + self.skipped_s, *seen)
+            self.skipped_s += 45 if change.fault and change.fault in verdict.fault else 0
+            return verdict
+
+    monkeypatch.setattr(steps, "Trial", HurriedTrial)
 
 
 @pytest.mark.parametrize("change", CHANGES, ids=lambda change: change.name)
@@ -31,8 +46,7 @@ def test_a_breaking_change_is_rolled_back_and_a_harmless_one_is_kept(
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(trial, "PATIENCE_S_MIN", patience(5))
-    monkeypatch.setattr(trial, "LAPSES_S_MIN", patience(5))
+    hurry(change, monkeypatch)
     with Site(tmp_path, plant) as site:
         gateway = make_gateway(site.config)
         locations = Locations.of(gateway.state, gateway.config_dir)

@@ -19,6 +19,7 @@ from gateway.disk.room import FREE_BYTES_MIN
 from gateway.fleet.content.store import FileStore
 from gateway.fleet.content.tree import Tree
 from gateway.fleet.content.unpacking import room_needed, unpack
+from gateway.fleet.disk_space import SMALL_UPDATE_BYTES
 from gateway.fleet.errors import FleetError, UpdateRefused
 from gateway.fleet.gateway_user import GatewayUser
 from gateway.fleet.installer.checker import Checker
@@ -122,11 +123,9 @@ class Machine(msgspec.Struct, frozen=True, kw_only=True):
         programs = self.locations.programs
         make_public_folder(self.filesystem, programs)
         has_journal = programs.stat().st_dev == self.locations.state.stat().st_dev
-        self.check_room(
-            programs,
-            room_needed(manifest.content, self.store, self.inbox),
-            spare_bytes=FREE_BYTES_MIN if has_journal else SPARE_BYTES,
-        )
+        size_bytes = room_needed(manifest.content, self.store, self.inbox)
+        keeps_reserve = has_journal and size_bytes > SMALL_UPDATE_BYTES
+        self.check_room(programs, size_bytes, spare_bytes=FREE_BYTES_MIN if keeps_reserve else SPARE_BYTES)
         return unpack(manifest.content, self.store, self.inbox)
 
     def folder_of(self, tree: Tree) -> Path:

@@ -9,7 +9,6 @@ before the switch:
   moves to another group: {status: done, proof: ["tests/fleet/installer/test_refusals.py::test_an_older_rollout_is_refused"]}
   root follows no link of the gateway's user: {status: done, proof: ["tests/fleet/installer/test_real_gateway.py::test_root_works"]}
   members of a real cluster: {status: done, proof: ["tests/fleet/installer/test_real_gateway.py::test_a_member"]}
-  a configuration with a wrong proxy: {status: todo, why: "the installer has no network, and keeps an update though nobody can be told"}
   a disk without room for the installer's record: {status: todo, why: "nothing is changed, but only the installer's log says why"}
 
 trial:
@@ -17,7 +16,10 @@ trial:
   going back after it was kept: {status: done, proof: [tests/fleet/installer/test_trial.py, tests/fleet/installer/test_kinds.py]}
   power cuts and failing writes: {status: done, proof: [tests/fleet/installer/test_power_cuts.py]}
   credentials and files in one step: {status: todo, why: "after a power cut between them, the old files run with new secrets until the installer has gone on"}
-  clients of servers and queues of documents: {status: todo, why: "they count only as far as /healthz tells of them"}
+  a breaking change for each kind of component: {status: done, proof: [tests/change/test_by_fleet.py, tests/change/test_verdict.py]}
+  a wrong AE title, URL path or token of an idle destination: {status: todo, why: "its test only connects"}
+  a client that is rejected inside its protocol: {status: todo, why: "a changed unit number or user is noticed only if the client's connections end without a valid request"}
+  clients of the HTTP service, the console and the storage platform: {status: todo, why: "these listeners do not report their clients"}
 
 kinds:
   configurations, maps, releases and drivers: {status: done, proof: [tests/fleet/installer/test_kinds.py, tests/fleet/installer/test_real_gateway.py]}

@@ -13,6 +13,7 @@ from unittest import mock
 import msgspec
 
 from gateway.change.snapshot import GatewaySnapshot, Probing, UplinkSnapshot
+from gateway.change.startup import prepare_start
 from gateway.config.load import check
 from gateway.core.firmware import FirmwareState
 from gateway.fleet.installer.check import CheckResult, Question, answer
@@ -26,7 +27,6 @@ from gateway.fleet.releases import launcher
 from gateway.fleet.releases.releases import Releases
 from gateway.fleet.report import Update
 from gateway.fleet.rollout import Policy
-from gateway.management.revert import revert_at_start
 from gateway.plan.kinds import kinds
 from tests.fleet.installer.sites import JoinedSite
 from tests.fleet.releases.packages import SERIES, write_release
@@ -124,7 +124,7 @@ class SimulatedGateway:
             if "crashes" not in self.version:
                 break
         self._started_s = self._time.now_s + START_S
-        revert_at_start(self._locations.state)
+        prepare_start(self._locations.state)
         self._load()
 
     def reload(self) -> None:

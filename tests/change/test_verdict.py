@@ -1,0 +1,208 @@
+"""Which differences between two snapshots roll a change back, and which do not."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import msgspec
+import pytest
+
+from gateway.change.baseline import Baseline
+from gateway.change.from_status import StatusExcerpt, snapshot_of
+from gateway.change.snapshot import (
+    CONSOLE,
+    FLEET_PROXY,
+    FLEET_SERVER,
+    ComponentSnapshot,
+    DeviceSnapshot,
+    GatewaySnapshot,
+    Reach,
+)
+from gateway.change.trial import Outcome, Trial, Verdict
+from gateway.core.client_log import RECENT_NS, ClientLog
+from gateway.core.components import Entrance
+
+SCADA = "10.0.0.5"
+
+
+def snapshot(components: dict[str, Any] | None = None, good: str = "", bad: str = "", **more: Any) -> Any:
+    return GatewaySnapshot(
+        pid=1,
+        started="",
+        configuration="",
+        tags=frozenset(f"{good} {bad}".split()),
+        good=frozenset(good.split()),
+        components={"service/process": ComponentSnapshot(), **(components or {})},
+        **more,
+    )
+
+
+def start(before: GatewaySnapshot) -> Trial:
+    stored = msgspec.json.decode(msgspec.json.encode(Baseline.of(before)), type=Baseline)
+    return Trial(stored, healthy_s=0, patience_s=120, now_s=0)
+
+
+def judged(before: GatewaySnapshot, after: GatewaySnapshot) -> Verdict:
+    verdict = start(before).see(120, after)
+    assert verdict.outcome is (Outcome.ROLL_BACK if verdict.reasons else Outcome.KEEP)
+    return verdict
+
+
+def part(state: str = "ok", settings: str = "old", **more: Any) -> ComponentSnapshot:
+    return ComponentSnapshot(state=state, settings=settings, **more)
+
+
+def peer(reach: Reach, settings: str = "old", **more: Any) -> ComponentSnapshot:
+    return part(settings=settings, reach=reach, **more)
+
+
+def server(settings: str = "new", **entrance: Any) -> ComponentSnapshot:
+    return part(settings=settings, entrance=Entrance(**{"host": "0.0.0.0", "port": 502, **entrance}))
+
+
+@pytest.mark.parametrize(
+    ("good", "bad", "subjects"),
+    [
+        ("door/open", "main/u main/i dead/x", ("device main",)),  # renamed, with a wrong address
+        ("door/open", "meter/volts meter/amps dead/x", ("device meter",)),
+        ("door/open new/a new/b", "main/u main/i dead/x", ("device main",)),  # new tags hide no loss
+        ("door/open", "main/u", ("device main",)),  # nor do removed dead ones
+        ("door/open main/u main/i", "dead/x", ()),
+        ("door/open main/u main/i", "dead/x unwired/u unwired/i", ()),
+        ("door/open meter/u meter/i", "dead/x unwired/u", ()),
+        ("door/open", "dead/x", ()),
+        ("door/open", "still-dead/x", ()),
+    ],
+)
+def test_bad_tags_in_place_of_good_ones_are_a_loss(good: str, bad: str, subjects: tuple[str, ...]) -> None:
+    before = snapshot(good="door/open meter/u meter/i", bad="dead/x")
+    assert judged(before, snapshot(good=good, bad=bad)).subjects == subjects
+
+
+REACHED, FAILED = peer(Reach.REACHED), peer(Reach.FAILED)
+LOST = peer(Reach.FAILED, "new")
+LAB, PAGER = "destination/lab", "recipient/pager"
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "fault"),
+    [
+        ({LAB: REACHED}, {LAB: LOST}, "destination lab cannot be reached"),
+        ({LAB: REACHED}, {LAB: FAILED}, ""),  # it went down by itself
+        ({LAB: FAILED}, {LAB: LOST}, ""),
+        ({LAB: FAILED}, {LAB: peer(Reach.FAILED, pending=1, reason="refused")}, ""),
+        ({LAB: REACHED}, {"destination/lis": LOST}, "destination lis cannot be reached"),
+        ({LAB: REACHED}, {LAB: REACHED, "destination/new": LOST}, ""),
+        ({LAB: part(driver="a")}, {LAB: part("down", "")}, ""),  # removed, and documents still wait
+        ({LAB: part(driver="a")}, {"destination/new": part("down", driver="b")}, ""),
+        ({LAB: part()}, {LAB: part(pending=1, reason="no ACK")}, "destination lab fails: no ACK"),
+        ({LAB: part()}, {LAB: part("degraded", "new", reason="3 set aside")}, "destination lab is degraded"),
+        ({LAB: part()}, {LAB: part("degraded")}, ""),
+        ({LAB: part()}, {LAB: part("standby", "new")}, ""),
+        ({PAGER: REACHED}, {PAGER: LOST}, "recipient pager cannot be reached"),
+        ({"link/plc": part()}, {"link/plc": part("degraded", "new")}, ""),  # by a new device
+        ({"link/plc": part("degraded")}, {"link/plc": part("down", "new")}, "link plc is down"),
+        ({"uplink/a": part()}, {"uplink/a": part("starting", "new")}, "uplink a is starting"),
+        ({"index/a": part()}, {"index/a": part("down")}, "index a is down"),
+        ({}, {"task/a": part("degraded")}, "task a crashes"),
+        ({CONSOLE: part()}, {}, "the console does not run"),
+        ({FLEET_SERVER: REACHED}, {FLEET_SERVER: FAILED}, ""),
+        ({FLEET_SERVER: REACHED}, {FLEET_SERVER: LOST}, "path to the fleet server fails"),
+        ({FLEET_SERVER: FAILED}, {FLEET_SERVER: LOST, FLEET_PROXY: REACHED}, ""),
+        ({FLEET_SERVER: FAILED}, {FLEET_SERVER: LOST, FLEET_PROXY: LOST}, "path to the fleet's proxy fails"),
+        ({FLEET_PROXY: FAILED}, {FLEET_PROXY: FAILED}, ""),
+        ({}, {FLEET_SERVER: FAILED, FLEET_PROXY: FAILED}, ""),  # an earlier release did not probe them
+    ],
+)
+def test_a_component_must_work_if_it_did(before: Any, after: Any, fault: str) -> None:
+    assert judged(snapshot(before), snapshot(after)).fault[: len(fault) or None] == fault
+
+
+@pytest.mark.parametrize(
+    ("after", "obstacle"),
+    [
+        (server(), ""),  # the client is idle
+        (server(allow=("10.0.0.0/24",)), ""),
+        (server(allow=("10.0.1.0/24", "::1/128")), "not in `allow`"),
+        (server(port=503), "the port has moved from 502 to 503"),
+        (server(port=503, clients={SCADA: "10.0.0.1"}), ""),
+        (server(host="10.0.0.1"), ""),
+        (server(host="127.0.0.1"), "now listens on 127.0.0.1"),
+        (server(medium="tls"), "now expects tls"),
+        (server(refused={SCADA: "TLS handshake failed"}), "TLS handshake failed"),
+        (server("old", refused={SCADA: "no valid request"}), ""),
+    ],
+)
+@pytest.mark.parametrize("name", ["server/hmi", "server/renamed"])
+def test_a_client_must_not_be_shut_out(name: str, after: ComponentSnapshot, obstacle: str) -> None:
+    before = snapshot({"server/hmi": server("old", clients={SCADA: "10.0.0.1"})})
+    fault = judged(before, snapshot({name: after})).fault
+    assert obstacle in fault if obstacle else not fault
+
+
+def test_clients_are_forgotten_after_a_while_and_a_flood_is_not_remembered() -> None:
+    log = ClientLog("::", 502, medium="tcp")
+    log.served(SCADA, "10.0.0.1", 0)
+    for host in (SCADA, *(f"10.1.{number // 256}.{number % 256}" for number in range(1000))):
+        log.refused(host, "no")
+    assert log.entrance({}, RECENT_NS).clients == {SCADA: "10.0.0.1"}
+    assert not log.entrance({}, RECENT_NS + 1).clients
+    assert len(log.entrance({}, 0).refused) == 256
+
+
+@pytest.mark.parametrize(
+    "trying",
+    [
+        snapshot({LAB: peer(Reach.PENDING, "new")}),
+        snapshot({"link/new": part("starting")}),
+        snapshot({"link/new": part()}, devices={"a": DeviceSnapshot(link="new", state="unknown")}),
+    ],
+)
+def test_first_attempts_are_awaited_but_not_for_ever(trying: GatewaySnapshot) -> None:
+    trial = start(snapshot({LAB: REACHED}))
+    verdicts = [trial.see(second, trying) for second in (0, 59, 60)]
+    assert [verdict.outcome for verdict in verdicts] == [Outcome.WAITING, Outcome.WAITING, Outcome.KEEP]
+    assert len(verdicts[0].awaited) == 1
+
+
+@pytest.mark.parametrize(("delivered", "is_lost"), [(900, True), (10, False)])
+def test_a_destination_must_get_its_usual_share(delivered: int, is_lost: bool) -> None:
+    def after(accepted: int, settings: str = "new") -> GatewaySnapshot:
+        return snapshot(
+            {"source/ward": part(progress=accepted), LAB: part("ok", settings, progress=delivered)}
+        )
+
+    trial = start(after(1000, "old"))
+    assert not trial.see(1, after(1000)).fault
+    assert bool(trial.see(2, after(1020)).fault) == is_lost
+
+
+@pytest.mark.parametrize("subject", ["link plc", "device a"])
+def test_a_person_may_accept_a_loss(subject: str) -> None:
+    devices = {"a": DeviceSnapshot(link="plc", state="ok")}
+    trial = start(snapshot({"link/plc": part()}, good="a/x", devices=devices))
+    after = snapshot({"link/plc": part("down")}, bad="a/x", devices=devices)
+    assert trial.see(1, after).subjects == ("device a", "link plc")
+    trial.waive([subject])
+    assert trial.see(2, after).outcome is Outcome.KEEP
+
+
+def test_the_baseline_of_an_earlier_release_is_judged_by_what_it_has() -> None:
+    baseline = msgspec.json.decode(b'{"run": "1 x", "good": ["a/x"], "is_well": true}', type=Baseline)
+    trial = Trial(baseline, healthy_s=0, patience_s=90, now_s=0)
+    assert trial.see(1, snapshot(bad="a/x")).fault.startswith("0 tags are good, 1 were")
+    assert trial.see(2, snapshot({LAB: part("down")}, good="a/x")).outcome is Outcome.KEEP
+
+
+def test_documents_of_an_earlier_release_are_judged_by_its_status() -> None:
+    def earlier(**queue: Any) -> GatewaySnapshot:
+        lab = {"name": "lab", "driver": "a", "delivered_total": 5, **queue}
+        status = {"started": "", "config_version": "", "changes_per_s": 0, "uplinks": [], "cluster": None}
+        status |= {
+            "health": {"reasons": []},
+            "services": {"documents": {"destinations": [lab]}, "other": [1]},
+        }
+        return snapshot_of(msgspec.convert(status, StatusExcerpt), pid=1, tags={})
+
+    before, after = earlier(reason="", waiting=0), earlier(reason="connection refused", waiting=2)
+    assert judged(before, after).fault == "destination lab fails: connection refused"
