@@ -34,7 +34,7 @@ PICTURES: Final[tuple[tuple[str, str, dict[str, int], str], ...]] = (  # name, p
     ("trend", "trends?tag=campus/power&tag=campus/power_mean&tag=water-tank/level&span=180000", WIDE, ""),
     ("write", "tags/boiler-1/setpoint", PHONE, "[data-opens=write]"),
     ("configuration", "configuration", WIDE, ""),
-    ("fleet", "system/fleet#gateways", WIDE, ""),  # of simulated gateways
+    ("fleet", "system/fleet#gateways", WIDE | {"height": 548}, ""),  # of simulated gateways
 )
 EXAMPLES: Final = {"{link}": "generator", "{device}": "boiler-1", "{tag}": "flow_temp"}
 AS_WEBP: Final = """async (png) => {
