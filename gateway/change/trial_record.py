@@ -16,7 +16,7 @@ from typing import Final
 import msgspec
 
 from gateway.core.errors import StorageError
-from gateway.disk.file_set import FileSet
+from gateway.disk.file_set import ON_TRIAL, FileSet
 from gateway.disk.filesystem import FileSystem
 from gateway.disk.state_directory import configuration_change
 from gateway.disk.whole import WholeFile
@@ -53,7 +53,8 @@ class TrialState(msgspec.Struct, kw_only=True):
 
     def about(self) -> dict[str, str]:
         """Return the description for the undo record."""
-        return {"by": self.by, "why": self.why, "applied_ms": str(self.applied_ms)}
+        about = {"by": self.by, "why": self.why, "applied_ms": str(self.applied_ms)}
+        return {**about, ON_TRIAL: "yes"} if self.baseline else about
 
 
 class TrialRecord:

@@ -62,7 +62,9 @@ def run(config: Path, state: Path | None, log_level: str) -> None:
     startup = None
     if configuration_change(home).exists():
         from gateway.change.startup import prepare_start
+        from gateway.runtime.systemd import START_S, set_watchdog
 
+        set_watchdog(START_S)  # it stays armed across a restart in place, and a slow start is no failed one
         startup = prepare_start(home)
     for kind in missing_drivers():
         logging.getLogger("gateway").warning("a driver has no folder any more", extra={"driver": kind})

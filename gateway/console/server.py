@@ -98,7 +98,9 @@ class ConsoleServer:
         try:
             listener = socket.create_server((host, port), family=_family(host), backlog=BACKLOG)
         except OSError as error:
-            reason = os.strerror(error.errno) if (error.errno or 0) > 0 else str(error.strerror or error)
+            reason = (
+                os.strerror(error.errno) if error.errno and error.errno > 0 else str(error.strerror or error)
+            )
             await self._await_retry(f"cannot listen on {self._listen or settings.listen}: {reason}")
             return
         self._fault = ""

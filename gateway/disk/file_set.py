@@ -20,6 +20,7 @@ from gateway.disk.filesystem import FileSystem
 from gateway.disk.whole import WholeFile, give_to_owner, replace_file
 
 BY_HAND: Final = ".by-hand"  # behind the name of a file with what somebody had written into it meanwhile
+ON_TRIAL: Final = "on_trial"  # a key of `Change.about`: a running gateway observes the change
 _FILE_MODE: Final = 0o644
 _SECRET_MODE: Final = 0o600
 

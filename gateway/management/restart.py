@@ -25,6 +25,10 @@ class RestartView(msgspec.Struct, frozen=True, kw_only=True):
     pending: tuple[str, ...]
 
 
+class RestartRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """An empty object."""
+
+
 class RestartRoutes:
     """The routes of `/restart`."""
 
@@ -61,6 +65,7 @@ class RestartRoutes:
                 path="/restart",
                 handle=self._post,
                 summary="Restart the gateway. 409: a change is on trial. 422: the configuration has errors.",
+                body=RestartRequest,
                 gives=RestartView,
             ),
         )
@@ -69,6 +74,7 @@ class RestartRoutes:
         return answer(RestartView(pending=tuple(self._pending())))
 
     async def _post(self, request: Request) -> Answer:
+        request.json(RestartRequest)  # a malformed request restarts nothing
         if errors := await self._errors():
             raise Refused(
                 422, f"the gateway would not start again, the configuration has errors: {errors[0]}"

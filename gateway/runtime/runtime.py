@@ -48,7 +48,7 @@ from gateway.runtime.process import MAINTENANCE_TASK, WATCHDOG_TASK, Process
 from gateway.runtime.service_list import SERVICES
 from gateway.runtime.services import Services
 from gateway.runtime.store import Store
-from gateway.runtime.systemd import Watchdog, notify_systemd, watchdog_s
+from gateway.runtime.systemd import Watchdog, notify_systemd, set_watchdog, watchdog_s
 from gateway.runtime.uplinks import Uplinks
 from gateway.status.health import ClockAndCertificates
 from gateway.status.history import HistoryService
@@ -95,7 +95,7 @@ class Gateway:
         self._auditing = Worker("audit")
         self._loading = Worker("config")
         self._changing = Worker("change")
-        self._trial = None if startup is None else startup.trial
+        self._startup = startup
         self._restart_state = restart_state.RestartState(fallback="" if startup is None else startup.fallback)
         self._reloads_asked = 0
         self._reload_waiters: list[asyncio.Future[None]] = []
@@ -190,8 +190,10 @@ class Gateway:
         )
         notify_systemd("READY=1")
         self._is_started = True
-        if self._trial is not None:
-            self._changes.transaction.resume(self._trial)
+        if self._startup is not None:
+            set_watchdog()  # `gateway run` has extended it for this start
+            if self._startup.trial is not None:
+                self._changes.transaction.resume(self._startup.trial)
         if self._reloads_asked:
             self._supervisor.launch("reload", self._reload())
 

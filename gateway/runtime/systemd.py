@@ -12,6 +12,7 @@ from typing import Final
 _log = logging.getLogger("gateway.systemd")
 
 BEATS_MIN: Final = 4  # questions to the journal within the time that systemd allows, at least
+START_S: Final = 300.0  # as `TimeoutStartSec` of the unit
 BEAT_S: Final = 5.0  # so often at least; it is also how old the words of `systemctl status` may be
 
 
@@ -42,6 +43,12 @@ def watchdog_s(environ: Mapping[str, str] = os.environ) -> float | None:
     except ValueError:
         return None
     return period_us / 1e6 if period_us > 0 and pid == os.getpid() else None
+
+
+def set_watchdog(limit_s: float | None = None) -> None:
+    """Change the watchdog's limit, if there is a watchdog. The default is the limit of the unit."""
+    if (usual_s := watchdog_s()) is not None:
+        notify_systemd(f"WATCHDOG_USEC={round(max(usual_s, limit_s or 0) * 1e6)}")
 
 
 class Watchdog:

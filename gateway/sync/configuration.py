@@ -6,6 +6,7 @@ changes here is also what the gateway wants of it, beside what the cloud wants, 
 
 from __future__ import annotations
 
+import io
 import shutil
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from itertools import islice
@@ -16,7 +17,9 @@ from gateway.config.kinds import Kinds
 from gateway.config.yaml_files import fault_of_name, yaml_files
 from gateway.core.errors import StorageError
 from gateway.core.tasks import RunInThread
+from gateway.disk.file_set import ON_TRIAL, FileSet
 from gateway.disk.filesystem import FileSystem
+from gateway.disk.state_directory import configuration_change
 from gateway.disk.whole import replace_file
 from gateway.sync.both_changed import CLOUD_OF, BothChanged, Settled, names_of, read, write
 from gateway.sync.configuration_secrets import SharedSecrets
@@ -88,8 +91,7 @@ class SharedConfiguration:
             return False
         self._next_ms = self._now_ms() + LOOK_EVERY_MS
         files: dict[str, str] = {}
-        state = self.directory.parent.parent
-        await self._run_in_thread(lambda: files.update(self._secrets.report(texts(self._home, state))))
+        await self._run_in_thread(lambda: files.update(self._secrets.report(self._kept_texts())))
         self._note_edited(files)
         heard, self._heard = self._heard, []
         for said in heard:
@@ -107,6 +109,21 @@ class SharedConfiguration:
         self.faults = {name: why for name, why in self.faults.items() if name in wanted} | questions
         await self._run_in_thread(lambda: self._versions.write(self._undecided, ".yaml", _as_text))
         return self._tell(files) or bool(heard)
+
+    def _kept_texts(self) -> dict[str, str]:
+        """Return the files without a change on trial, whose rollback would look like an edit made here."""
+        state = self.directory.parent.parent
+        record = FileSet(self._filesystem, configuration_change(state))
+        earlier, found = record.pending(), texts(self._home, state)
+        change = earlier or record.pending()  # it may have ended or begun during the read
+        for file in change.files if change is not None and ON_TRIAL in change.about else ():
+            if file.is_secret:
+                continue
+            if file.before is None or len(file.before) > FILE_BYTES_MAX:
+                found.pop(file.name, None)
+            else:
+                found[file.name] = io.TextIOWrapper(io.BytesIO(file.before), errors="replace").read()
+        return found
 
     def _note_edited(self, files: Mapping[str, str]) -> None:
         """What somebody changed here since it was told last, unless that is what the other side wants."""

@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 import json
-import socket
+import socketserver
+import threading
+import uuid
 from collections.abc import Iterator
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 from urllib.request import HTTPCookieProcessor, build_opener
 
@@ -15,11 +18,11 @@ from gateway.demo.ports import free_port
 from gateway.fleet.locations import Locations
 from gateway.users.store import Role, UserStore
 from tests.change.table import CHANGES, Change, Site
-from tests.console.api_client import PASSWORD, Address, ApiClient
+from tests.console.api_client import PASSWORD, ApiClient
 from tests.console.console_process import PEOPLE, Console, config
 from tests.fleet.installer.sites import JoinedSite
 from tests.fleet.repositories import SignedRepository
-from tests.patience import patience
+from tests.patience import patience, slowness
 from tests.simulate.simulator import gateway as command
 from tests.system.conftest import background, make_gateway, plant  # noqa: F401 - fixtures
 from tests.system.plant import Plant
@@ -66,10 +69,10 @@ def test_a_breaking_change_is_rolled_back_and_a_harmless_one_is_kept(
         gateway.start()
         site.start_console(gateway)
         site.use(gateway)
-        api = ApiClient(Address(f"http://{site.config['console']['listen']}"), "anna")
+        api = ApiClient(SimpleNamespace(url=f"http://{site.config['console']['listen']}"), "anna")
         before = gateway.status()["config_version"]
 
-        apply(api, change.applied(site), confirm_s=round(patience(6 if change.fault else 30)))
+        apply(api, change.applied(site), confirm_s=round(6 * slowness() if change.fault else patience(30)))
         if "console.listen" not in change.edits:
             assert api("POST", "config/confirm", {}).code == 202  # at once, before any link has failed
 
@@ -81,18 +84,10 @@ def test_a_breaking_change_is_rolled_back_and_a_harmless_one_is_kept(
 class Running:
     """A gateway with a console, at addresses that survive a restart."""
 
-    def __init__(self, gateway: Gateway, configuration: dict[str, Any], notifications: socket.socket) -> None:
-        self.gateway, self.config, self._notifications = gateway, configuration, notifications
+    def __init__(self, gateway: Gateway, configuration: dict[str, Any], notifications: list[str]) -> None:
+        self.gateway, self.config = gateway, configuration
+        self.notifications = notifications  # the first line of each message to systemd, except heartbeats
         self.console = Console(gateway)
-
-    def notifications(self) -> list[str]:
-        """Return the first line of each message that systemd has received since the last call."""
-        lines = []
-        while True:
-            try:
-                lines.append(self._notifications.recv(4096).decode().partition("\n")[0])
-            except BlockingIOError:
-                return [line for line in lines if not line.startswith("STATUS=")]
 
     def alarms(self) -> dict[str, Any]:
         return {alarm["name"]: alarm for alarm in self.gateway.get("/v1/alarms").json["alarms"]}
@@ -101,15 +96,19 @@ class Running:
 @pytest.fixture
 def running(plant: Plant, make_gateway: Any, tmp_path: Path) -> Iterator[Running]:  # noqa: F811
     configuration = {**config(plant), "http": {"listen": f"127.0.0.1:{free_port()}"}}
-    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd:
-        address = f"change-test-{free_port()}-{tmp_path.name}"
-        systemd.bind(f"\0{address}")
-        systemd.setblocking(False)
-        site = Running(
-            make_gateway(configuration, env={"NOTIFY_SOCKET": f"@{address}"}), configuration, systemd
-        )
-        configuration["console"] = {}
-        site.gateway.configure(configuration)
+    configuration["console"], notifications = {}, list[str]()
+
+    class Systemd(socketserver.BaseRequestHandler):
+        def handle(self) -> None:
+            line = self.request[0].decode().partition("\n")[0]
+            if not line.startswith(("STATUS=", "WATCHDOG=")):
+                notifications.append(line)
+
+    address = f"change-test-{uuid.uuid4()}"
+    with socketserver.UnixDatagramServer(f"\0{address}", Systemd) as systemd:
+        threading.Thread(target=systemd.serve_forever, args=(0.05,), daemon=True).start()
+        environment = {"NOTIFY_SOCKET": f"@{address}", "WATCHDOG_USEC": "200000000"}
+        site = Running(make_gateway(configuration, env=environment), configuration, notifications)
         for name in ("erik", "otto"):
             UserStore(site.gateway.state).add(name, PEOPLE[name], PASSWORD)
         site.gateway.start()
@@ -117,6 +116,7 @@ def running(plant: Plant, make_gateway: Any, tmp_path: Path) -> Iterator[Running
         until(lambda: site.gateway.status()["points"]["good"], "good tags")
         yield site
         site.console.kill()
+        systemd.shutdown()
 
 
 def test_a_key_for_the_start_is_tried_by_an_announced_restart(running: Running) -> None:
@@ -133,9 +133,14 @@ def test_a_key_for_the_start_is_tried_by_an_announced_restart(running: Running) 
     assert api("GET", "restart").json == {"pending": []}
     newest = api("GET", "config/revisions").json[0]
     assert (newest["by"], newest["why"]) == ("erik", "trends")
-    notifications = running.notifications()
+    notifications = running.notifications
     assert "STOPPING=1" not in notifications
-    assert notifications[-2:] == ["RELOADING=1", "READY=1"]
+    assert notifications[-4:] == [
+        "RELOADING=1",
+        "WATCHDOG_USEC=300000000",
+        "READY=1",
+        "WATCHDOG_USEC=200000000",
+    ]
 
     gateway.stop()
     (gateway.config_dir / "gateway.yaml").write_text("version: [")
@@ -157,7 +162,8 @@ def test_a_failed_start_falls_back_and_raises_an_alarm(running: Running, section
     assert outcome(api).startswith("the gateway could not start with it: ")
     assert file.read_text() == before
     name = "gw1:configuration start failed"
-    assert "erik applied was rolled back" in until(lambda: running.alarms().get(name), "the alarm")["text"]
+    until(lambda: name in running.alarms(), "the alarm")
+    assert "erik applied was rolled back" in running.alarms()[name]["text"]
 
     apply(api, {**running.config, "scan": {"normal": "300ms"}})
     api("POST", "config/confirm", {})

@@ -10,7 +10,7 @@ import pytest
 
 from gateway.demo.ports import free_port
 from gateway.sync.configuration import staged_files
-from tests.patience import patience
+from tests.patience import slowness
 from tests.peers import mosquitto, require
 from tests.simulate.simulator import gateway as command
 from tests.system.conftest import background, make_gateway, plant  # noqa: F401 - fixtures
@@ -53,10 +53,11 @@ def test_the_command_keeps_or_rolls_back(plant: Plant, make_gateway: Any, tmp_pa
 
         dead = {"press": {**config["links"]["press"], "host": f"127.0.0.1:{free_port()}"}}
         proposed = propose(links=dead)
-        done = confirm("--timeout", str(round(patience(5))))
+        done = confirm("--timeout", str(round(12 * slowness())))
         assert (done.returncode, file.read_text()) == (1, text)
         assert "rolled back to the previous configuration: " in done.stderr
         assert "link press is down" in done.stderr
+        assert staged_files(gateway.state)  # the trial outlasted a look of the shadow
         assert (confirm("--keep-anyway").returncode, file.read_text()) == (0, proposed)
         assert gateway.audit("access-terminal")[-1]["whom"] == "keep anyway: gateway.yaml"
 

@@ -251,6 +251,7 @@ def test_a_hand_edit_ends_the_fallback_of_a_change_written_without_a_gateway(tmp
     assert (record.files.pending(), (tmp_path / "gateway.yaml").read_bytes()) == (None, b"broken")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("ending", ["keep", "roll back", "failed start"])
 def test_a_power_cut_at_any_step_leaves_all_old_or_all_new_files(tmp_path: Path, ending: str) -> None:
     names = ("gateway.yaml", "more.yaml")

@@ -20,7 +20,8 @@ from tests.system.plant import Plant
 
 pytestmark = pytest.mark.interop
 
-ENDS_THE_RUN = ("deleteTokensName",)  # it finds the name of its own token; others test that
+# It would delete its own token, and restart the gateway. Other tests cover both.
+ENDS_THE_RUN = ("deleteTokensName", "postRestart")
 CHECKS = "not_a_server_error,response_schema_conformance,content_type_conformance,status_code_conformance"
 
 

@@ -1,0 +1,68 @@
+"""A restart is announced, shown as pending, and requested in a browser; a loss can be kept knowingly."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable
+from typing import Any
+
+import pytest
+
+from gateway.demo.ports import free_port
+from tests.console.console_process import Console
+from tests.patience import patience
+from tests.system.waiting import until
+
+pytestmark = [pytest.mark.long, pytest.mark.interop]
+
+
+def edit(open_page: Callable[..., Any], console: Console, change: Callable[[Any], None]) -> Any:
+    """Open the review dialog for a changed gateway.yaml."""
+    api = console.client("erik")
+    file = api("GET", "config/files/gateway.yaml").json
+    change(config := json.loads(file["text"]))
+    draft = {
+        "files": {"gateway.yaml": json.dumps(config, indent=1)},
+        "based_on": {"gateway.yaml": file["digest"]},
+    }
+    assert api("PUT", "config/draft", draft).code == 204
+    page = open_page("erik", "configuration")
+    page.set_default_timeout(patience(30) * 1000)
+    page.wait_for_selector(".cm-line")
+    page.click("#review")
+    return page
+
+
+def test_a_pending_restart_leads_to_the_button(open_page: Callable[..., Any], console: Console) -> None:
+    config = json.loads((console.gateway.config_dir / "gateway.yaml").read_text())
+    console.gateway.configure({**config, "journal": {"commit": "200ms"}})
+    console.gateway.reload()
+    page = open_page("erik", "tags")
+    page.set_default_timeout(patience(30) * 1000)
+    until(lambda: page.reload() and page.locator("#restart-pending").count(), "the banner")
+    page.click("#restart-pending a")
+    page.on("dialog", lambda dialog: dialog.accept())
+    page.click("#restart")
+    page.wait_for_selector("#result:has-text('restarting')")
+    page.wait_for_selector("#restart-pending", state="detached")
+    assert console.gateway.log.count("gateway runs") == 2
+
+
+def test_apply_announces_the_restart(open_page: Callable[..., Any], console: Console) -> None:
+    page = edit(open_page, console, lambda config: config.update(journal={"history": {}}))
+    page.wait_for_selector("dialog :text('The gateway restarts to try the changes to journal')")
+    page.click("dialog button:text-is('Apply and restart')")
+    page.click("button:text-is('Keep')")
+    page.wait_for_selector("#revisions td:has-text('erik')")
+
+
+def test_a_loss_can_be_kept_anyway(open_page: Callable[..., Any], console: Console) -> None:
+    until(lambda: console.client("erik")("GET", "status").json["points"]["good"], "good tags")
+    page = edit(
+        open_page, console, lambda config: config["links"]["plc"].update(host=f"127.0.0.1:{free_port()}")
+    )
+    page.click("dialog button:text-is('Apply on trial')")
+    page.wait_for_selector("#notices:has-text('link plc is down')")
+    page.click("button:text-is('Keep anyway')")
+    page.wait_for_selector("#notices:not(:has-text('on trial'))", state="attached")
+    assert console.client("erik")("GET", "config").json["reverted"] is None
