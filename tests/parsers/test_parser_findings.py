@@ -14,8 +14,11 @@ from drivers.dnp3.file_server import FileServer
 from drivers.dnp3.wire import fragment, objects
 from drivers.dnp3.wire.describe import describe_fragment
 from drivers.dnp3.wire.master import Request
-from drivers.dnp3.wire.terms import Function, Indications
+from drivers.dnp3.wire.objects import Objects
+from drivers.dnp3.wire.reading import Reading
+from drivers.dnp3.wire.terms import Function, Indications, Qualifier
 from drivers.fhir.server.http_session import Response, ServerSession
+from drivers.fhir.xml.reading import read_xml
 from drivers.iec104.wire.asdu import Codec
 from drivers.iec104.wire.files import Fetch
 from gateway.cluster.wire import frames
@@ -28,10 +31,11 @@ from gateway.storage.applications.tokens import WrongToken
 from gateway.uplink.sparkplug.wire.commands import read_commands
 from gateway.uplink.sparkplug.wire.payload import Metric, Payload, encode_payload
 from tests.drivers.dnp3.outstation_site import Centre, OutstationSite
+from tests.drivers.dnp3.plant import Plant
 from tests.drivers.dnp3.test_dnp3_served import served
 from tests.parsers.consensus_group import Group
 from tests.parsers.entry import joined
-from tests.parsers.targets import dicom, dnp3, fleet, hl7, http, payloads, sparkplug
+from tests.parsers.targets import dicom, dnp3, fhir, fleet, hl7, http, payloads, sparkplug
 
 
 def test_a_cluster_frame_with_invalid_utf8_is_a_protocol_error() -> None:
@@ -154,3 +158,16 @@ def test_a_distant_paxos_slot_is_listed_and_compacted_without_walking_the_gap() 
     assert list(slots.since(1)) == records
     slots.compact(2**61)
     assert list(slots.since(1)) == records[2:]
+
+
+@pytest.mark.parametrize("attribute", ["", ' title="a>b"'])
+def test_an_empty_narrative_does_not_include_the_next_tag(attribute: str) -> None:
+    div = f'<div xmlns="http://www.w3.org/1999/xhtml"{attribute}/>'
+    patient = f'<Patient xmlns="http://hl7.org/fhir"><text><status value="empty"/>{div}</text></Patient>'
+    assert read_xml(patient.encode(), fhir.DEFINITIONS).resource["text"]["div"] == div
+
+
+@pytest.mark.parametrize("group", [30, 121])
+def test_a_dnp3_read_with_a_count_of_zero_is_a_parameter_error(group: int) -> None:
+    request = Objects(group=group, variation=1, qualifier=Qualifier.COUNT_8, indexes=range(0))
+    assert Reading([request], Plant()).refusal == Indications.PARAMETER_ERROR

@@ -32,7 +32,7 @@ def restarted(tmp_path: Path, source: str, part: str, *codes: str) -> Surroundin
 
 def stays(gateway: Surroundings, seconds: int, *components: Component) -> set[str]:
     """Return the alarms that are active throughout a time with only these components."""
-    gateway.components = lambda: iter(components)  # type: ignore[method-assign]
+    gateway.components = lambda: iter(components)
     return set.intersection(*[gateway.after(1) for _ in range(seconds)])
 
 

@@ -66,6 +66,9 @@ class Reading:
                 self.refusal |= Indications.PARAMETER_ERROR
                 break
             everything = one.qualifier == Qualifier.ALL or one.group == CLASS_GROUP
+            if not everything and not one.indexes:  # a count of zero
+                self.refusal |= Indications.PARAMETER_ERROR
+                continue
             found = database.read(one.group, one.variation, None if everything else one.indexes)
             if isinstance(found, Indications):
                 self.refusal |= found

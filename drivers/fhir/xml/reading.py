@@ -23,6 +23,7 @@ _SCHEMA_ATTRIBUTES: Final = "http://www.w3.org/2001/XMLSchema-instance "
 _INTEGER: Final = re.compile(r"-?(?:0|[1-9]\d{0,30})", re.ASCII)
 _DECIMAL: Final = re.compile(r"-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d{1,5})?", re.ASCII)
 _ENCODING: Final = re.compile(rb"""\s*<\?xml[^>]{0,100}?encoding\s*=\s*["']([\w.-]+)["']""")
+_EMPTY_TAG: Final = re.compile(rb"""(?:[^"'>]|"[^"]*"|'[^']*')*+(?<=/)>""")
 _TEXT_ENCODING: Final = re.compile(r"utf-16(?:le|be)?|iso-8859-\d+|latin-?1|windows-125\d")
 _UNKNOWN: Final = ValueType("unknown", frozenset(), dict)
 _SHOWN_MAX: Final = 40
@@ -195,6 +196,8 @@ class _Reader:
     def _end_narrative(self) -> str:
         if self._narrative is not None:
             return "".join(self._narrative)
+        if empty := _EMPTY_TAG.match(self._data, self._narrative_start):  # the parser is already past it
+            return empty[0].decode()
         end = self._data.index(b">", self._parser.CurrentByteIndex) + 1
         return self._data[self._narrative_start : end].decode()
 
