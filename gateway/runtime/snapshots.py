@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import logging
 import os
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from functools import partial
 from pathlib import Path
-from typing import Final
+from typing import Final, Protocol, TypeVar
 from urllib.parse import parse_qsl
 
 import msgspec
@@ -17,7 +17,7 @@ from gateway.change.from_status import StatusExcerpt, snapshot_of
 from gateway.change.snapshot import SNAPSHOT_PATH, ComponentSnapshot, GatewaySnapshot, Probing, Reach
 from gateway.config.site import Site
 from gateway.core.clock import Clock
-from gateway.core.tasks import Launch, RunInThread
+from gateway.core.tasks import Launch
 from gateway.runtime.component_settings import Settings, component_settings
 from gateway.runtime.probes import Probes
 from gateway.status.status import Status
@@ -27,6 +27,13 @@ _log = logging.getLogger("gateway.api")
 
 _RELOAD: Final = "service/reload"
 _UNKNOWN: Final = Settings("")
+
+
+T = TypeVar("T")
+
+
+class _RunInThread(Protocol):
+    def __call__(self, work: Callable[[], T], /) -> Awaitable[T]: ...
 
 
 class Snapshots:
@@ -41,7 +48,7 @@ class Snapshots:
         state: Path,
         clock: Clock,
         launch: Launch,
-        run_in_thread: RunInThread,
+        run_in_thread: _RunInThread,
     ) -> None:
         """`is_settled` returns False during the start and during a reload."""
         self._status: Final = status
