@@ -1,0 +1,37 @@
+"""The backup page names the users to whom a restore gives access back, before and after it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from gateway.core.role import Role
+from gateway.users.store import UserStore
+from tests.console.console_process import Console
+from tests.console.test_system_pages import Client
+from tests.patience import patience
+
+pytestmark = [pytest.mark.interop, pytest.mark.long]
+
+
+def test_a_user_who_returns_is_named(console: Console, open_page: Callable[..., Any], tmp_path: Path) -> None:
+    users, anna = UserStore(console.gateway.state), Client(console, "anna")
+    users.add("fired", Role.VIEWER)
+    job = anna.finished(anna.ask("POST", "backup", {"passphrase": "a long secret"})["id"])
+    file = tmp_path / job["result"]
+    file.write_bytes(anna.load("GET", f"jobs/{job['id']}/result"))
+    users.remove("fired")
+    users.add("hired", Role.VIEWER)
+
+    page = open_page("anna", "system/backup")
+    page.set_input_files("[name=file]", file)
+    page.fill("#restore [name=passphrase]", "a long secret")
+    page.click("#restore button")
+    page.locator("#warnings", has_text="from the backup: fired.").wait_for(timeout=patience(30) * 1000)
+    page.fill("#confirm [name=gateway]", "gw1")
+    page.click("#confirm button")
+    page.locator("#notes", has_text="from the backup: fired.").wait_for(timeout=patience(60) * 1000)
+    assert {"fired", "hired"} <= users.read().keys()
