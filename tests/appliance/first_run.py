@@ -1,35 +1,30 @@
-"""The package on a Debian that has never seen it runs the demo and the plant: `script/test all appliance`."""
+"""A new Debian installs the usual package from a signed apt repository, and runs the demo and the plant."""
 
 from __future__ import annotations
 
-import shutil
 import sys
 import tempfile
 from functools import partial
 from pathlib import Path
 
 from tests.appliance.appliance import Table
+from tests.appliance.apt_source import AptSource, signing_keys
 from tests.appliance.machine import Machine, cached_root
-from tests.packages.building import build, the
 from tests.packages.demos import runs_the_demo, runs_the_plant
 
 
-def installs(machine: Machine) -> str:
-    machine.apt("install", "/srv/new.deb")
-    assert machine.show("ActiveState") == "active", machine.log()
-    return machine.run("gateway", "--version").strip()
-
-
-def main(package: str = "") -> int:
-    """`package`: one with the usual extras; without it, one is built."""
+def main() -> int:
     table = Table()
-    with tempfile.TemporaryDirectory(prefix="edge-gateway-first-run-") as work:
+    with tempfile.TemporaryDirectory(prefix="edge-gateway-first-run-") as work, signing_keys():
         machine = Machine(cached_root()[0], Path(work))
-        shutil.copy(package or the(build(Path(work), "--fast"), "*.deb"), machine.root / "srv/new.deb")
+        source = AptSource(machine, Path(work))
         gateway = partial(machine.run, "runuser", "-u", "nobody", "--", "gateway", within_s=900)
         try:
             machine.boot()
-            table.check("the package installs", partial(installs, machine))
+            table.check("apt accepts the repository", source.is_accepted)
+            table.check("apt refuses a modified one", source.refuses_changes)
+            table.check("a version is never replaced", source.keeps_a_version)
+            table.check("the package installs", source.installs)
             table.check("the demo, beside the service", partial(runs_the_demo, gateway))
             table.check("the plant", partial(runs_the_plant, gateway))
         finally:
@@ -39,4 +34,4 @@ def main(package: str = "") -> int:
 
 
 if __name__ == "__main__":
-    sys.exit(main(*sys.argv[1:]))
+    sys.exit(main())

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shlex
 import shutil
 import signal
 import subprocess
@@ -18,7 +19,8 @@ from tests.patience import Limit
 
 T = TypeVar("T")
 
-SUITES: Final = {(3, 11): "bookworm", (3, 13): "trixie"}  # Debian's Python decides which release it is for
+RELEASES: Final = {"12": ("bookworm", "3.11"), "13": ("trixie", "3.13")}  # with their suite and Python
+SUITE, PYTHON_SERIES = RELEASES[os.environ.get("DEBIAN", "12")]
 PACKAGES: Final = (
     "systemd-sysv,dbus,python3,ca-certificates,mosquitto,mosquitto-clients,e2fsprogs,procps,rauc,rauc-service"
 )
@@ -37,7 +39,8 @@ PROGRAMS: Final = {
 
 def missing() -> list[str]:
     """Debian packages whose programs are not here."""
-    return sorted({package for program, package in PROGRAMS.items() if shutil.which(program) is None})
+    programs = PROGRAMS | ({"gpg": "gpg", "gpg-agent": "gpg-agent"} if os.environ.get("LONG") else {})
+    return sorted({package for program, package in programs.items() if shutil.which(program) is None})
 
 
 def until(true: Callable[[], T], what: str, *, within_s: float) -> T:
@@ -60,26 +63,38 @@ def cache_directory() -> Path:
 
 def cached_root() -> tuple[Path, float]:
     """A fresh Debian root, made once, and the seconds that took."""
-    suite = SUITES.get(sys.version_info[:2])
-    if suite is None:
-        raise AssertionError(f"no Debian release has Python {sys.version_info[0]}.{sys.version_info[1]}")
     cache = cache_directory()
-    root = cache / f"{suite}-appliance-{zlib.crc32(PACKAGES.encode()):08x}"
+    root = cache / f"{SUITE}-appliance-{zlib.crc32(PACKAGES.encode()):08x}"
     if root.is_dir():
         return root, 0.0
     began = time.monotonic()
     partial = Path(tempfile.mkdtemp(prefix=f"{root.name}.", dir=cache))
     partial.chmod(0o755)
-    command = ["debootstrap", "--variant=minbase", f"--include={PACKAGES}", suite, str(partial)]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=600, check=False)
+    command = ["debootstrap", "--variant=minbase", f"--include={PACKAGES}", SUITE, str(partial)]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=1800, check=False)
     if done.returncode:
         shutil.rmtree(partial)
-        raise AssertionError(f"debootstrap {suite}: {(done.stdout + done.stderr)[-600:]}")
+        raise AssertionError(f"debootstrap {SUITE}: {(done.stdout + done.stderr)[-600:]}")
     try:
         partial.rename(root)
     except OSError:  # somebody else was faster
         shutil.rmtree(partial)
     return root, time.monotonic() - began
+
+
+def python_for_package() -> str:
+    """Return `PYTHON` for `script/package`: empty if .venv has the right version, else the root's own."""
+    if f"{sys.version_info.major}.{sys.version_info.minor}" == PYTHON_SERIES:
+        return ""
+    root = cached_root()[0]
+    loader = next(root.glob("usr/lib/*-linux-gnu/ld-linux-*"))
+    wrapper = root.with_name(f"{root.name}.python")
+    # With the root's C library. --argv0 makes the wrapper `sys.executable`, for child processes.
+    command = ["env", f"PYTHONHOME={root}/usr", loader, "--library-path", loader.parent, "--argv0", wrapper]
+    command += [root / f"usr/bin/python{PYTHON_SERIES}", "-B"]
+    wrapper.write_text(f'#!/bin/sh\nexec {shlex.join(map(str, command))} "$@"\n')
+    wrapper.chmod(0o755)
+    return str(wrapper)
 
 
 class Machine:

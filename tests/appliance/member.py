@@ -71,6 +71,8 @@ class FleetMember(Appliance):
             "the server",
             within_s=WAIT_S,
         )
+        status = run("gateway", "service", "status", check=False)
+        assert re.search(r"fleet +running: .*fleet server", status), status
         run("systemd-run", "--unit=pair", "-pStandardOutput=append:/srv/pair", "-pStandardError=inherit",
             "gateway", "fleet", "pair", "https://127.0.0.1:7443")  # fmt: skip
         said = self.machine.root / "srv/pair"

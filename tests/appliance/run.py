@@ -12,10 +12,12 @@ import shutil
 import sys
 import tempfile
 import time
+from functools import partial
 from pathlib import Path
 from typing import Final
 
 from tests.appliance.appliance import CONFIG, PASSWORD, WAIT_S, Table, judge
+from tests.appliance.encrypted_secret import upgrades_with_an_encrypted_secret
 from tests.appliance.machine import Machine, cached_root, until
 from tests.appliance.member import FleetMember
 
@@ -279,7 +281,8 @@ class Life(FleetMember):
     def refuses_nonsense(self) -> str:
         before, release = self.pid(), self.linked()
         self.configure(CONFIG + "pumps: {}\n")
-        self.machine.run("systemctl", "reload", "edge-gateway")
+        said = self.machine.run("sh", "-c", "systemctl reload edge-gateway; echo exit $?")
+        assert said.endswith("exit 1\n"), said
         until(
             lambda: "found unknown section 'pumps'" in self.machine.show("StatusText"),
             "the fault in the status",
@@ -291,6 +294,8 @@ class Life(FleetMember):
         assert self.pid() == before, "a reload with a fault must change nothing"
         said = self.machine.run("dpkg", "-i", "/srv/1.deb")
         assert "the version before goes on running" in said, said
+        said = self.machine.run("gateway", "service", "status", check=False)
+        assert "the previous version still runs" in said, said
         assert self.linked() != release, "the package did not become the current release"
         assert self.pid() == before, "an update must not stop what runs over a configuration it refuses"
         self.machine.run("systemctl", "restart", "edge-gateway", check=False)
@@ -398,6 +403,7 @@ def check_all(machine: Machine, table: Table, packages: list[Path]) -> None:
 def check_later_life(it: Life, table: Table) -> None:
     """From the first upgrade to the purge."""
     table.check("upgrade with a backlog", it.upgrades)
+    table.check("an encrypted secret, upgraded", partial(upgrades_with_an_encrypted_secret, it))
     table.check("pairing with a fleet", it.pairs)
     table.check("an update from the fleet", it.takes_maps)
     table.check("a wrong configuration", it.refuses_nonsense)

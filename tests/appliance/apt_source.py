@@ -1,0 +1,120 @@
+"""The signed apt repository of `script/package`, as the machine's own apt sees it over HTTP."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import subprocess
+import tempfile
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Final
+
+from tests.appliance.appliance import WAIT_S
+from tests.appliance.machine import SUITE, Machine, until
+from tests.packages.building import ROOT, build, the
+
+KEY: Final = "packages@example.org"
+OTHER_KEY: Final = "stranger@example.org"
+SOURCE: Final = f"""\
+Types: deb
+URIs: http://127.0.0.1:8000
+Suites: {SUITE}
+Components: main
+Signed-By: /etc/apt/keyrings/edge-gateway.asc
+"""
+
+
+@contextlib.contextmanager
+def signing_keys() -> Iterator[None]:
+    """Give this process and its children a keyring of their own, with two new keys."""
+    with tempfile.TemporaryDirectory(prefix="gnupg-") as home:
+        os.environ["GNUPGHOME"] = home
+        try:
+            for name in (KEY, OTHER_KEY):
+                generate = ["--passphrase", "", "--quick-generate-key", name, "ed25519", "sign", "never"]
+                subprocess.run(["gpg", "--batch", *generate], check=True, capture_output=True)
+            yield
+        finally:
+            subprocess.run(["gpgconf", "--homedir", home, "--kill", "gpg-agent"], check=False)
+            del os.environ["GNUPGHOME"]
+
+
+class AptSource:
+    """Each check returns the fact that shows it."""
+
+    def __init__(self, machine: Machine, work: Path) -> None:
+        """Build the usual package into a repository on the machine, which need not run yet."""
+        self._machine: Final = machine
+        self._folder: Final = machine.root / "srv/apt"
+        self._index: Final = self._folder / "dists" / SUITE
+        build(work, "--fast", "--repository", str(self._folder), "--key", KEY)
+        self._built: Final = the(work, "*.deb")
+        self._package: Final = the(self._folder / "pool" / SUITE, "*.deb")
+
+    def is_accepted(self) -> str:
+        root, run = self._machine.root, self._machine.run
+        (root / "etc/apt/sources.list").unlink()  # the machine has no network
+        (root / "etc/apt/sources.list.d/edge-gateway.sources").write_text(SOURCE)
+        run("install", "-D", "-m644", "/srv/apt/edge-gateway.asc", "/etc/apt/keyrings/edge-gateway.asc")
+        run("systemd-run", "--unit=web", "python3", "-m", "http.server", "-b127.0.0.1", "-d/srv/apt", "8000")
+        until(lambda: "Packages" in self._update(), "apt reads the repository", within_s=WAIT_S)
+        said = self._update()
+        assert "W:" not in said, said
+        assert "E:" not in said, said
+        return f"{run('apt-get', '--version').splitlines()[0]} has no warning"
+
+    def refuses_changes(self) -> str:
+        for file, words in (
+            (self._package, "Hash Sum mismatch"),
+            (
+                self._index / "main" / f"binary-{self._package.stem.rpartition('_')[2]}/Packages",
+                "Hash Sum mismatch",
+            ),
+            (self._index / "InRelease", "is not signed"),
+        ):
+            original = file.read_bytes()
+            changed = original.replace(b"Label: edge", b"Label: Edge").replace(
+                b"Section: net", b"Section: web"
+            )
+            file.write_bytes(changed if changed != original else original[:-1] + bytes([original[-1] ^ 1]))
+            try:
+                self._is_refused(words)
+            finally:
+                file.write_bytes(original)
+        self._sign(OTHER_KEY).check_returncode()
+        try:
+            self._is_refused("is not signed")
+        finally:
+            self._sign(KEY).check_returncode()
+        return "a changed package, list or index, and another key"
+
+    def keeps_a_version(self) -> str:
+        self._sign(KEY, self._built).check_returncode()
+        with self._built.open("ab") as other:
+            other.write(b"\n")
+        refusal = self._sign(KEY, self._built)
+        assert "exists with other contents" in refusal.stderr, refusal
+        refusal = self._sign("nobody@example.org")
+        assert "found 0 secret keys" in refusal.stderr, refusal
+        return "other contents under the same version are refused, and so is an unknown key"
+
+    def installs(self) -> str:
+        self._update()
+        self._machine.apt("install", "edge-gateway")
+        assert self._machine.show("ActiveState") == "active", self._machine.log()
+        return self._machine.run("gateway", "--version").strip()
+
+    def _sign(self, key: str, *packages: Path) -> subprocess.CompletedProcess[str]:
+        command = [ROOT / "script/apt-repository", self._folder, key, *packages]
+        return subprocess.run(command, capture_output=True, text=True, check=False)
+
+    def _update(self) -> str:
+        self._machine.run("find", "/var/lib/apt/lists", "-type", "f", "-delete")
+        return self._machine.run("apt-get", "update", "-oAcquire::Retries=0", check=False)
+
+    def _is_refused(self, words: str) -> None:
+        install = ("apt-get", "-y", "--no-install-recommends", "install", "edge-gateway")
+        said = self._update() + self._machine.run(*install, check=False)
+        assert words in said, said
+        assert not (self._machine.root / "opt/edge-gateway").exists(), said

@@ -1,0 +1,34 @@
+"""An upgrade of a gateway whose secret comes by `LoadCredentialEncrypted=`, as docs/appliance.md shows it."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from tests.appliance.appliance import Appliance
+
+SECRET: Final = "/etc/edge-gateway/credentials/mqtt-password"
+ENCRYPTED: Final = "/etc/credstore.encrypted/mqtt-password"
+
+
+def upgrades_with_an_encrypted_secret(it: Appliance) -> str:
+    run = it.machine.run
+    drop_in = it.machine.root / "etc/systemd/system/edge-gateway.service.d/secret.conf"
+    run("mkdir", "-p", "/etc/credstore.encrypted")
+    run("systemd-creds", "encrypt", "--with-key=host", SECRET, ENCRYPTED)
+    run("rm", SECRET)
+    drop_in.write_text(f"[Service]\nLoadCredentialEncrypted=mqtt-password:{ENCRYPTED}\n")
+    try:
+        run("systemctl", "daemon-reload")
+        run("systemctl", "restart", "edge-gateway")
+        it.flows()
+        before = it.pid()
+        said = run("dpkg", "-i", "/srv/2.deb")
+        assert it.pid() not in {0, before}, said
+        it.flows()
+        it.is_up("gateway")
+    finally:
+        drop_in.unlink()
+        it.configure()
+        run("systemctl", "daemon-reload")
+        run("systemctl", "restart", "edge-gateway")
+    return "the check finds the secret, and the new version runs"

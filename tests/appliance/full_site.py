@@ -1,0 +1,172 @@
+"""A gateway on which every kind of stored state exists, and the means to look at it as its users do."""
+
+from __future__ import annotations
+
+import json
+import re
+import shutil
+from pathlib import Path
+from typing import Any, Final
+
+from gateway.fleet.rollout import Policy
+from tests.appliance.appliance import CONFIG, HERE, WAIT_S
+from tests.appliance.machine import until
+from tests.appliance.member import FleetMember
+from tests.appliance.run import PROGRAM
+
+USER_PASSWORD: Final = "long enough 1"
+SERVER: Final = "https://127.0.0.1:7443"
+MEMBER: Final = (
+    "/srv/member"  # the state of another gateway of the fleet, which the replacement does not affect
+)
+BACKLOG: Final = 50
+HL7: Final = "MSH|^~\\&|WARD|H|LAB|H|20260101120000||ORM^O01|{}|P|2.5\rPID|1||4711||Doe^Jane\r"
+SEND_HL7: Final = """
+import socket, sys
+with socket.create_connection(("127.0.0.1", 2575), 30) as ward:
+    ward.sendall(b"\\x0b" + sys.argv[1].encode() + b"\\x1c\\r")
+    print(ward.recv(4096))
+"""
+FETCH_AUTHORITY: Final = """
+import ssl, urllib.request as r
+first_visit = ssl._create_unverified_context()
+pem = r.urlopen("https://127.0.0.1:8443/authority.pem", context=first_visit).read()
+open("/srv/authority.pem", "wb").write(pem)
+"""
+TAGS: Final = """\
+    tags:
+      count: {at: "hr:0", type: uint32, scan: fast}
+      sp: {at: "hr:2", type: uint16, write: {}}
+      run: {at: "hr:3", type: uint16, write: {}}
+      level: {at: "hr:4", type: uint16, alarm: {high: 5}}
+      heat: {at: "hr:5", type: uint16, alarm: {high: 5}}
+      flow: {at: "hr:6", type: uint16}
+"""
+EVERYTHING: Final = (
+    re.sub(r"    tags: .*\n", TAGS, CONFIG)
+    .replace("commit: 20ms", "commit: 20ms, history: {keep: 1d}")
+    .replace('match: "*/*"', "match: pump/count")
+    + """\
+alarms: {own: false}  # they depend on how long the test takes
+console: {listen: "0.0.0.0:8443"}
+documents:
+  sources: {ward: {driver: hl7, listen: "127.0.0.1:2575"}}
+  destinations: {lab: {driver: folder, path: /var/lib/edge-gateway/out}}
+  routes: [{to: lab}]
+cluster: {name: lab, member: 1, members: {1: "127.0.0.1:7400"}}
+storage:
+fleet:
+  ask: 1s
+  server: {listen: "127.0.0.1:7443", repository: /srv/repository}
+"""
+)
+
+
+class FullSite(FleetMember):
+    """Its attributes are what people and programs outside of the machine keep."""
+
+    token = ""  # of an administrator's program
+    application_secret = ""
+    enrolment_token = ""
+
+    def install(self, package: Path) -> str:
+        shutil.copy(package, self.machine.root / "srv/1.deb")
+        shutil.copy(HERE / "console_client.py", self.machine.root / "srv")
+        self.surround()
+        self.machine.apt("install", "/srv/1.deb")
+        return self.machine.run("gateway", "--version").strip()
+
+    def requests(self, requests: list[tuple[str, str, Any]], token: str | None = None) -> list[list[Any]]:
+        """Return [status, body] for each (method, path, body). The status is 0 without a connection."""
+        token = self.token if token is None else token
+        return json.loads(self.machine.run("python3", "/srv/console_client.py", token, json.dumps(requests)))
+
+    def request(self, method: str, path: str, body: Any = None, token: str | None = None) -> Any:
+        ((status, answer),) = self.requests([(method, path, body)], token)
+        assert 200 <= status < 300, f"{method} {path}: {status} {answer}"
+        return answer
+
+    def log_in(self, name: str) -> str:
+        return self.request("POST", "/session", {"name": name, "password": USER_PASSWORD}, "")["secret"]
+
+    def wait_for_console(self) -> None:
+        entry = [("GET", "/entry", None)]
+        try:
+            until(lambda: self.requests(entry, "")[0][0] == 200, "the console", within_s=WAIT_S)
+        except AssertionError as error:
+            raise AssertionError(f"{error}: {self.requests(entry, '')}") from None
+
+    def wait_for(self, words: str, *command: str) -> None:
+        """Repeat a command of the gateway until it prints these words."""
+        try:
+            until(lambda: words in self.gateway(*command, check=False), repr(words), within_s=WAIT_S)
+        except AssertionError as error:
+            raise AssertionError(f"{error}: {self.gateway(*command, check=False)}") from None
+
+    def gateway(self, *words: str, check: bool = True) -> str:
+        return self.machine.run("gateway", *words, check=check)
+
+    def start_member(self) -> None:
+        self.machine.run("systemd-run", "--unit=member", "gateway", "fleet", "agent", "--state", MEMBER)
+
+    def configures_everything(self) -> str:
+        run = self.machine.run
+        self.repository.renew()
+        self.configure(EVERYTHING)
+        run("install", "-d", "-o", "edge-gateway", "/var/lib/edge-gateway/out")
+        self.gateway("cluster", "init", "/etc/edge-gateway")
+        run("systemctl", "restart", "edge-gateway")
+        self.flows()
+        until(lambda: not run("python3", "-c", FETCH_AUTHORITY, check=False), "TLS", within_s=WAIT_S)
+        self.wait_for_console()
+        return "device, uplink, history, alarms, documents, console with TLS, storage, fleet server"
+
+    def is_used_by_people(self) -> str:
+        self.machine.run("sh", "-c", f"echo '{USER_PASSWORD}' | gateway user add anna --role administrator")
+        session = self.log_in("anna")
+        program = {"name": "audit", "role": "administrator", "reads_documents": True}
+        self.token = self.request("POST", "/tokens", program, session)["token"]
+        self.request(
+            "POST", "/users", {"name": "otto", "role": "operator", "password": USER_PASSWORD}, session
+        )
+        self.request("PUT", "/config/secrets/webhook", {"value": "set in the console"}, session)
+        self.request("POST", "/commands/pump/sp", {"value": 7}, self.log_in("otto"))
+        self.gateway("inhibit", "pump/run", "--why", "valve 7 is open")
+        self.gateway("substitute", "pump/flow", "12", "--why", "the sensor is away")
+        self.wait_for("pump/heat:high", "alarms")
+        self.gateway("alarms", "acknowledge", "pump/level:high")
+        self.gateway("alarms", "shelve", "pump/heat:high", "--for", "4h", "--why", "known")
+        return "users, a token, a secret, a command, interventions, an acknowledged and a shelved alarm"
+
+    def is_used_by_programs(self) -> str:
+        run = self.machine.run
+        self.gateway("documents", "hold", "lab")
+        for number in (1, 2):
+            assert "MSA|AA" in run("python3", "-c", SEND_HL7, HL7.format(number))
+        add = ("app", "add", "mes", "--may", "read,write recipe*")
+        self.application_secret = until(
+            lambda: re.search(r"secret: (\S+)", self.gateway(*add, check=False)), "the store", within_s=WAIT_S
+        )[1]
+        self.writes_to_the_store()
+        return "two documents wait; an application has written to the store"
+
+    def writes_to_the_store(self) -> None:
+        self.machine.run("/opt/edge-gateway/bin/python", "-c", PROGRAM, self.application_secret)
+
+    def keeps_a_fleet(self) -> str:
+        self.wait_for("No gateway waits", "fleet", "admit")
+        create = f"gateway fleet token create --group plants --url {SERVER} 2>/dev/null"
+        self.machine.run("sh", "-c", f"umask 077; {create} >/srv/token; mkdir {MEMBER}")
+        self.gateway("fleet", "pair", "--token-file", "/srv/token", "--name", "well-3", "--state", MEMBER)
+        self.enrolment_token = self.machine.run("sh", "-c", create)
+        shipped = HERE.parents[1] / "translation_maps/can/cia406-encoder.yaml"
+        files = {shipped.name: shipped.read_bytes()}
+        rollout = self.repository.roll_out("maps", "encoders", "1", files, policy=Policy(watch_s=1))
+        self.wait_for("encoders", "fleet", "status")
+        self.gateway("fleet", "stop", str(rollout.number), "--why", "not before Monday")
+        return "a member, an unused enrolment token and a stopped roll-out"
+
+    def gets_a_backlog(self) -> str:
+        self.machine.run("systemctl", "stop", "mosquitto")
+        until(lambda: self.backlog() >= BACKLOG, "a backlog", within_s=WAIT_S)
+        return f"{self.backlog()} values wait"

@@ -1,0 +1,52 @@
+"""A machine whose root is read-only, with the writable directories that docs/appliance.md lists."""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+from tests.appliance.appliance import HERE
+from tests.appliance.full_site import FullSite
+
+CONSOLE: Final = "/var/lib/edge-gateway-console"
+
+
+def writable_directories() -> list[str]:
+    section = (HERE.parents[1] / "docs/appliance.md").read_text().partition("\n## Read-only system")[2]
+    return re.findall(r"(?m)^\| `(/\S+)` \|", section)
+
+
+def read_only_options(site: FullSite) -> list[str]:
+    """Return the options of systemd-nspawn, which mounts /tmp by itself."""
+    binds = [f"--bind={site.machine.root}{path}:{path}" for path in writable_directories()]
+    return ["--read-only", "--tmpfs=/var/tmp:mode=1777", *binds]
+
+
+def runs_read_only(site: FullSite) -> str:
+    run = site.machine.run
+    assert "Read-only" in run("touch", "/var/lib/file", check=False)
+    site.wait_for_console()
+    site.log_in("anna")
+    site.wait_for("42", "cluster", "get", "recipe")
+    site.writes_to_the_store()
+    site.wait_for("running: agent, fleet server", "service", "status")
+    said = site.gateway("service", "status", check=False)
+    assert not re.search("fails|read-only", said), said
+
+    run("systemctl", "stop", "edge-gateway-console")
+    run(
+        "mount",
+        "-t",
+        "tmpfs",
+        "-o",
+        "ro,mode=700,uid=edge-gateway-console,gid=edge-gateway-console",
+        "empty",
+        CONSOLE,
+    )
+    run("systemctl", "start", "edge-gateway-console", check=False)
+    site.wait_for(f"{CONSOLE} is on a read-only file system", "service", "status")
+    site.wait_for("the console fails", "service", "status")
+    log = site.machine.log("-b", unit="edge-gateway-console")
+    assert "Read-only file system" in log, log
+    assert "Traceback" not in log, log
+    return f"it runs with {len(writable_directories())} writable directories; the status names a missing one"
