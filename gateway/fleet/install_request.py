@@ -18,7 +18,7 @@ class InstallRequest(msgspec.Struct, frozen=True, kw_only=True):
     ]  # refresh: take over new keys and a move to another group
     rollout: Count = 0
     attempt: Count = 1
-    by: str = ""  # a person at the gateway, who need not wait for a window
+    by: str = ""  # who asked, according to the agent; only a `window_waiver` skips a window
 
 
 class InstallerStatus(msgspec.Struct, frozen=True, kw_only=True):

@@ -195,7 +195,7 @@ class FleetRoutes:
                 method="POST",
                 path="/updates/{number}/install",
                 handle=self._install,
-                summary="Install a roll-out now, without waiting for its turn or its window.",
+                summary="Install a roll-out now, without waiting for its turn. Its windows still apply.",
             ),
         )
 

@@ -47,11 +47,12 @@ def ask_now(state: Path | None) -> None:
 def update_now(number: str, state: Path | None) -> None:
     """Fetch and install the roll-out NUMBER now, or try it again where it has failed.
 
-    It waits for no turn, window or cheap hour, but for the roll-out's first moment.
+    It waits for no turn or cheap hour, but for the roll-out's first moment. Run by root, it also waits for
+    no window.
     """
-    from gateway.cli.fleet.agent_client import ask_agent, update_lines
+    from gateway.cli.fleet.agent_client import install_now, update_lines
 
-    write_out("\n".join(update_lines(ask_agent(state, "install", rollout=number))))
+    write_out("\n".join(update_lines(install_now(state, number))))
 
 
 @click.command(short_help="Run this gateway's agent; its service does that.")

@@ -5,11 +5,15 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
+from typing import Final
 
 import msgspec
 
+from gateway.core.errors import StorageError
 from gateway.core.figures import duration, size
+from gateway.fleet import window_waiver
 from gateway.fleet.agent.reporting import NOT_JOINED, current_view
 from gateway.fleet.agent.views import AgentView
 from gateway.fleet.errors import FleetError
@@ -19,7 +23,9 @@ from gateway.fleet.locations import Locations
 from gateway.fleet.report import Update
 from gateway.terminal.access_audit import who
 from gateway.terminal.http_client import usual_state
-from gateway.terminal.text import table, write_out
+from gateway.terminal.text import echo, table, write_out
+
+_DIGITS_MAX: Final = 19
 
 
 def ask_agent(state: Path | None, action: str, **arguments: str) -> AgentView:
@@ -34,6 +40,34 @@ def ask_agent(state: Path | None, action: str, **arguments: str) -> AgentView:
         raise NotRunning(
             f"the agent does not answer ({error}): see `systemctl status edge-gateway-agent`"
         ) from None
+
+
+def install_now(state: Path | None, number: str) -> AgentView:
+    """Waive the windows of a roll-out, and ask the agent to install it. Raises `FleetError`."""
+    locations, digits = Locations.of(state or usual_state()), number.strip(" #")
+    if not digits.isdecimal() or len(digits) > _DIGITS_MAX:  # the agent lists the valid numbers
+        return ask_agent(state, "install", rollout=number)
+    with windows_waived(locations, int(digits)):
+        return ask_agent(state, "install", rollout=number)
+
+
+@contextmanager
+def windows_waived(locations: Locations, rollout: int) -> Iterator[None]:
+    """Waive the windows of a roll-out, unless the block raises `FleetError`. Warn if the caller may not."""
+    try:
+        window_waiver.grant(locations, rollout, time.time_ns() // 1_000_000)
+    except (OSError, StorageError) as error:
+        refusal = str(error)
+    else:
+        refusal = ""
+    try:
+        yield
+    except FleetError:
+        if not refusal:
+            window_waiver.withdraw(locations, rollout)
+        raise
+    if refusal:
+        echo(f"warning: only root can skip a window of roll-out {rollout}: use sudo ({refusal})", err=True)
 
 
 def local_view(state: Path | None) -> AgentView:

@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
+from gateway.cli.fleet.agent_client import windows_waived
 from gateway.fleet.agent.views import AgentView
 from gateway.fleet.errors import FleetError
 from gateway.fleet.joining import read_identity
@@ -94,7 +95,8 @@ class _Agent:
         }
         for offer in view.offers:
             if offer.rollout not in ended:
-                with contextlib.suppress(FleetError):  # its phase, which is told next, has the reason
+                # If the agent refuses, the phase that is printed next has the reason.
+                with contextlib.suppress(FleetError), windows_waived(self.locations, offer.rollout):
                     self._tell("install", rollout=str(offer.rollout))
 
     def _tell(self, action: str, **arguments: str) -> None:

@@ -12,6 +12,7 @@ import msgspec
 
 from gateway.core.errors import GatewayError, StorageError
 from gateway.disk.whole import WholeFile
+from gateway.fleet import window_waiver
 from gateway.fleet.errors import FleetError, SourceUnavailable, UpdateRefused
 from gateway.fleet.install_request import InstallerStatus, InstallRequest
 from gateway.fleet.installer.configuration_update import SNAPSHOTS, ConfigurationUpdate
@@ -160,6 +161,7 @@ class Installer:
             end("refused", said(error))
         else:
             progress.tell(slot, request.rollout, request.attempt, "installing", request=None, job=job)
+            window_waiver.withdraw(self._machine.locations, request.rollout)
 
     def _refresh(self, _request: InstallRequest) -> None:
         try:

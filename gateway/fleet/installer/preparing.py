@@ -14,6 +14,7 @@ from gateway.change.baseline import Baseline
 from gateway.change.snapshot import GatewaySnapshot, Probing
 from gateway.config.zones import zone_of
 from gateway.disk.whole import replace_file
+from gateway.fleet import window_waiver
 from gateway.fleet.errors import FleetError, UpdateRefused
 from gateway.fleet.identity import Identity
 from gateway.fleet.install_request import InstallRequest
@@ -73,11 +74,13 @@ class Preparation:
         present = self._present(kept)
         check_needs(manifest.needs, present.checked.release)
         switch = self._kinds[rollout.kind].prepare(manifest, present)
-        has_window = rollout.policy.windows and not request.by
+        is_waived = window_waiver.is_granted(self._machine.locations, rollout.number, self._machine.now_ms())
+        has_window = rollout.policy.windows and not is_waived
         if has_window and is_clock_behind(self._machine.now_ms(), verified.published_ms):
             raise UpdatePostponed(CLOCK_IS_BEHIND)
         now_ms = max(self._machine.now_ms(), verified.published_ms)  # a clock may not be set
-        check_time(rollout.policy, request, now_ms, zone_of(self._time_zone(present.checked)))
+        zone = zone_of(self._time_zone(present.checked))
+        check_time(rollout.policy, request, now_ms, zone, is_waived=is_waived)
         installed = Installed(
             kind=rollout.kind,
             name=rollout.name,

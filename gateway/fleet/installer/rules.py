@@ -41,12 +41,18 @@ def check_is_newer(record: Record, rollout: Rollout, group: str) -> None:
         )
 
 
-def check_time(policy: Policy, request: InstallRequest, now_ms: int, zone: tzinfo) -> None:
-    """A person need not wait for a window, but for the roll-out's first moment."""
-    if request.by:
-        policy = msgspec.structs.replace(policy, windows=())
+def check_time(
+    policy: Policy, request: InstallRequest, now_ms: int, zone: tzinfo, *, is_waived: bool = False
+) -> None:
+    """`is_waived`: root has waived the windows. The roll-out's first moment applies even then."""
+    any_time = msgspec.structs.replace(policy, windows=())
+    if is_waived:
+        policy = any_time
     if not is_open(policy, now_ms, zone):
-        raise UpdatePostponed(waiting_reason(policy, now_ms, zone))
+        reason = waiting_reason(policy, now_ms, zone)
+        if request.by and is_open(any_time, now_ms, zone):
+            reason += f"; to install it earlier, run `sudo gateway fleet update-now {request.rollout}`"
+        raise UpdatePostponed(reason)
 
 
 def check_needs(needs: Needs, release: str) -> None:

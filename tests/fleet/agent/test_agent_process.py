@@ -33,6 +33,7 @@ from gateway.fleet.stick.folder import update_folder
 from gateway.fleet.stick.reports import read_reports
 from gateway.fleet.trust.verified import Verified
 from gateway.fleet.trust.verify import verify
+from gateway.fleet.window_waiver import is_granted
 from tests.fleet import coordinated_fleet
 from tests.fleet.agent.support import JoinedGateway, WebServer, answer, cut_after, noise
 from tests.fleet.repositories import SignedRepository
@@ -209,6 +210,7 @@ def test_what_waits_for_its_window_is_fetched_in_cheap_hours_unless_a_person_wan
         gateway.await_update(rollout, "failed")
         assert "ready" in command(gateway, "update-now", str(rollout.number)).output
         assert gateway.take_request().by
+        assert is_granted(gateway.locations, rollout.number, time.time_ns() // 1_000_000)
 
 
 @pytest.mark.long

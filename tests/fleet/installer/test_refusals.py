@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from gateway.disk.filesystem import RealFileSystem
+from gateway.fleet import window_waiver
 from gateway.fleet.installer.installer import InstallerBusy
 from gateway.fleet.joining import read_identity
 from gateway.fleet.manifest import Needs
@@ -219,11 +220,19 @@ def test_what_is_no_request_is_told_and_removed(site: SimulatedSite, text: bytes
     assert not site.locations.request.exists()
 
 
-def test_only_a_person_need_not_wait_for_the_window_and_nobody_begins_early(site: SimulatedSite) -> None:
+def test_only_root_need_not_wait_for_the_window_and_nobody_begins_early(site: SimulatedSite) -> None:
     night = (Window(days=(2,), start_minute=120, end_minute=240),)
     update = site.install("maps", "acme", "1", MAPS, Policy(windows=night, watch_s=1))
     assert (update.phase, update.reason) == ("retrying", "its window opens on Wed 2027-01-06 02:00 CET")
+    now_ms = site.time.wall_ns() // 1_000_000
+    window_waiver.grant(site.locations, update.rollout + 1, now_ms)
+    window_waiver.grant(site.locations, update.rollout, now_ms - window_waiver.VALID_MS - 1)
+    unproven = site.request("install", update.rollout, by="root")
+    assert unproven.phase == "retrying"
+    assert unproven.reason.endswith(f"`sudo gateway fleet update-now {update.rollout}`")
+    window_waiver.grant(site.locations, update.rollout, now_ms)
     assert site.request("install", update.rollout, by="ann").phase == "kept"
+    assert not window_waiver.is_granted(site.locations, update.rollout, now_ms)
     early = site.install("maps", "b", "1", MAPS, Policy(not_before_ms=NOW_MS + HOUR_MS, watch_s=1))
     assert site.request("install", early.rollout, by="ann").phase == "retrying"
     site.time.set_ms += HOUR_MS
