@@ -14,7 +14,7 @@ import sqlite3
 import stat
 import tempfile
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import closing
+from contextlib import closing, nullcontext
 from grp import getgrgid
 from pathlib import Path
 from typing import Final
@@ -47,6 +47,7 @@ from gateway.disk.state_directory import (
     is_ours,
     journal_home,
 )
+from gateway.fleet.root_reads import DENIED, RootReads
 from gateway.sync.storage import FILE as SHADOWS
 
 DATABASE: Final = b"SQLite format 3\0"
@@ -80,7 +81,8 @@ class OpenFile(msgspec.Struct, frozen=True, kw_only=True):
 class Collected:
     """Opened files, directories with their permissions, and what was left out."""
 
-    def __init__(self) -> None:
+    def __init__(self, reads: RootReads | None = None) -> None:
+        self.reads: Final = reads or RootReads(Path("/"))
         self.files: list[OpenFile] = []
         self.directories: dict[str, int] = {}
         self.outside: dict[str, str] = {}  # member → path
@@ -144,10 +146,7 @@ def _open_config(
     for name, path in wanted.items():
         reason = "" if with_secrets else secrets.get(_identity(path), "")
         if not reason:  # a declared secret is not opened: it may be readable only by root
-            file = _open(name, path, has_owner=True)
-            into.files.append(file)
-            if reason := "" if with_secrets else undeclared_secret(name, file.descriptor):
-                os.close(into.files.pop().descriptor)
+            reason = _add_config_file(into, name, path, with_secrets=with_secrets)
         if reason:
             into.secrets[name.removeprefix("config/") if name.startswith("config/") else str(path)] = reason
             continue
@@ -155,10 +154,25 @@ def _open_config(
             into.outside[name] = str(path)
         is_map = _identity(path) in maps or _is_in(name, _MAPS)
         if not with_secrets and (_identity(path) in own or (is_yaml_name(name) and not is_map)):
+            file = into.files[-1]
             data, keys = leave_out_inline(b"".join(file.chunks()), inventory.kinds)
             into.files[-1] = _with_content(file, data)  # what was searched, even if the file changes now
             if keys:
                 into.inline[name] = keys
+
+
+def _add_config_file(into: Collected, name: str, path: Path, *, with_secrets: bool) -> str:
+    """Add a file to `into`, or return why it is left out."""
+    try:
+        file = _open(into.reads, name, path, has_owner=True)
+    except BackupError:
+        if path in into.reads.denied:
+            return DENIED
+        raise
+    into.files.append(file)
+    if reason := "" if with_secrets else undeclared_secret(name, file.descriptor):
+        os.close(into.files.pop().descriptor)
+    return reason
 
 
 def collect_state(
@@ -176,7 +190,7 @@ def collect_state(
         _collect_tree(into, journal, JOURNAL)
     journal_files = len(into.files)
     if state.is_dir():
-        for path in sorted(state.iterdir()):
+        for path in into.reads.entries(state):
             entry = path.name
             if entry == JOBS:  # earlier backups; the gateway empties it at each start
                 continue
@@ -184,7 +198,7 @@ def collect_state(
                 if path.is_dir():
                     _collect_tree(into, path, f"state/{entry}")
                 elif path.is_file():
-                    into.files.append(_open(f"state/{entry}", path, has_owner=False))
+                    into.files.append(_open(into.reads, f"state/{entry}", path, has_owner=False))
     if len(into.files) == found:
         where = str(state) if journal.parent == state else f"{state} and {journal}"
         raise BackupError(f"no state in {where}: say where it is with --state")
@@ -283,13 +297,13 @@ def _open_all(into: Collected, directory: Path, name: str) -> list[Path]:
         opened: list[OpenFile] = []
         below: list[Path] = []
         try:
-            for path in sorted(directory.iterdir()):
+            for path in into.reads.entries(directory):
                 if not is_ours(path.name) or path.is_socket():
                     continue
                 if path.is_dir():
                     below.append(path)
                 elif not path.name.endswith(BESIDE_DATABASES):
-                    opened.append(_open(f"{name}/{path.name}", path, has_owner=False))
+                    opened.append(_open(into.reads, f"{name}/{path.name}", path, has_owner=False))
         except FileNotFoundError:
             for file in opened:
                 os.close(file.descriptor)
@@ -299,9 +313,9 @@ def _open_all(into: Collected, directory: Path, name: str) -> list[Path]:
     raise BackupError(f"{directory}: its files come and go faster than they can be opened: try again")
 
 
-def _open(name: str, path: Path, *, has_owner: bool) -> OpenFile:
+def _open(reads: RootReads, name: str, path: Path, *, has_owner: bool) -> OpenFile:
     try:
-        descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC | os.O_NONBLOCK)
+        descriptor = reads.open(path, os.O_RDONLY | os.O_CLOEXEC | os.O_NONBLOCK, with_credentials=True)
     except FileNotFoundError:
         raise  # for who knows what that means
     except OSError as error:
@@ -312,7 +326,9 @@ def _open(name: str, path: Path, *, has_owner: bool) -> OpenFile:
         raise BackupError(f"{path}: found no regular file, expected only files and directories there")
     if not has_owner and os.pread(descriptor, len(DATABASE), 0) == DATABASE:  # one of the state
         os.close(descriptor)
-        descriptor = _copy_of_database(path)
+        with reads.user.acting() if status.st_uid else nullcontext():  # SQLite opens it again, by name
+            copy = _copy_of_database(path)
+        descriptor = reads.open(path, os.O_RDONLY | os.O_CLOEXEC | os.O_NONBLOCK) if copy is None else copy
     return OpenFile(
         name=name,
         descriptor=descriptor,
@@ -322,8 +338,8 @@ def _open(name: str, path: Path, *, has_owner: bool) -> OpenFile:
     )
 
 
-def _copy_of_database(path: Path) -> int:
-    """Of one moment, also of what is not in the file itself yet. A damaged one is taken as it is."""
+def _copy_of_database(path: Path) -> int | None:
+    """Return a descriptor of a consistent copy that includes the write-ahead log; None if it is damaged."""
     name = f"{path.absolute().as_uri()}?mode=ro"
     with tempfile.NamedTemporaryFile() as copy:
         try:
@@ -333,7 +349,7 @@ def _copy_of_database(path: Path) -> int:
             ):
                 source.backup(target)
         except sqlite3.Error:
-            return os.open(path, os.O_RDONLY | os.O_CLOEXEC)
+            return None
         return os.open(copy.name, os.O_RDONLY | os.O_CLOEXEC)
 
 
@@ -358,11 +374,14 @@ def _below(directory: Path, leave_out: Callable[[Path], bool], into: Collected, 
             continue
         seen.add((status.st_dev, status.st_ino))
         try:
-            entries = sorted(here.iterdir())
+            entries = into.reads.entries(here)
         except PermissionError:
-            if here.name != CREDENTIALS:
+            is_denied = here in into.reads.denied
+            if here.name != CREDENTIALS and not is_denied:
                 raise
-            into.secrets[f"{member.removeprefix('config/')}/"] = "only root may read it"
+            into.secrets[f"{member.removeprefix('config/')}/"] = (
+                DENIED if is_denied else "only root may read it"
+            )
             continue
         into.directories[member] = stat.S_IMODE(status.st_mode) & 0o777
         for path in entries:

@@ -8,23 +8,28 @@ import platform
 import shutil
 import subprocess
 import sys
+import tempfile
 import time
 import zipfile
 from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 from functools import partial
 from importlib.metadata import distributions
 from pathlib import Path
 from typing import Final
 
 from gateway.cli.backup import configuration
+from gateway.config.credentials import FOLDER, PREFIX, SERVICE_CREDENTIALS
 from gateway.config.files import main_file
 from gateway.config.hidden_secrets import STARS
 from gateway.config.inline_secrets import find_secrets, replace_secrets
 from gateway.config.inventory import Inventory, read_inventory
 from gateway.config.known_secrets import hide_known, secret_values
-from gateway.config.whole_file import read_whole
+from gateway.config.whole_file import SECRET_BYTES_MAX, read_regular, read_whole
 from gateway.core.errors import ConfigError, GatewayError
-from gateway.disk.state_directory import usual_state
+from gateway.disk.state_directory import INSTALLED_CONFIG, usual_state
+from gateway.fleet.gateway_user import GatewayUser
+from gateway.fleet.root_reads import DENIED, RootReads
 from gateway.plan.kinds import kinds
 from gateway.terminal.http_client import open_connection
 from gateway.terminal.text import echo
@@ -38,6 +43,7 @@ ANSWERS: Final = {
 ANSWER_TIMEOUT_S: Final = 10.0
 COMMAND_TIMEOUT_S: Final = 30.0
 LOG_LINES: Final = "20000"
+_IN_MEMORY: Final = "/dev/shm"  # noqa: S108 - a private directory is made in it
 _COMMANDS: Final = {
     "system/service.txt": ("systemctl", "status", "--no-pager", "--full", "edge-gateway"),
     "system/clock.txt": ("timedatectl",),
@@ -57,15 +63,23 @@ def write_support(file: Path, *, config: Path | None, url: str) -> None:
     missing: list[str] = []
     names: list[str] = []
     inventory: Inventory | ConfigError
+    state = usual_state(where)
+    reads, known = RootReads(state, where), kinds()
     try:
-        inventory = read_inventory(where, kinds())
+        with reads.applied():
+            inventory = read_inventory(where, known)
     except ConfigError as error:
         inventory = error
-    values = secret_values(inventory, usual_state(where)) if isinstance(inventory, Inventory) else []
+    with reads.applied(with_credentials=True):
+        values = secret_values(inventory, state) if isinstance(inventory, Inventory) else []
+    missing += [f"{path}: {DENIED}" for path in reads.denied]
+    configured = partial(_configuration, where, inventory, reads)
     try:
-        with zipfile.ZipFile(file, "x", zipfile.ZIP_DEFLATED) as archive:
-            Path(file).chmod(0o600)
-            for part in (_versions, lambda: _answers(url), lambda: _configuration(where, inventory), _system):
+        with (
+            open(file, "xb", opener=partial(os.open, mode=0o600)) as opened,
+            zipfile.ZipFile(opened, "w", zipfile.ZIP_DEFLATED) as archive,
+        ):
+            for part in (_versions, lambda: _answers(url), configured, _system):
                 for name, said in part():
                     if isinstance(said, Exception):
                         missing.append(f"{name}: {said}")
@@ -114,7 +128,7 @@ def _answers(url: str) -> Part:
             connection.close()
 
 
-def _configuration(where: Path, inventory: Inventory | ConfigError) -> Part:
+def _configuration(where: Path, inventory: Inventory | ConfigError, reads: RootReads) -> Part:
     """The files that are read as YAML, and what `gateway check` says. Nothing that they only name."""
     files: tuple[Path, ...] = (main_file(where),)
     if isinstance(inventory, Inventory):
@@ -126,12 +140,44 @@ def _configuration(where: Path, inventory: Inventory | ConfigError) -> Part:
         whole = path.absolute()
         is_inside = whole.is_relative_to(home)
         name = whole.relative_to(home) if is_inside else Path("elsewhere", *whole.parts[1:])
-        yield f"configuration/{name}", _tried(partial(_without_secrets, path))
-    yield "check.txt", _output(sys.executable, "-P", "-m", "gateway.cli.main", "check", str(where))
+        yield f"configuration/{name}", _tried(partial(_without_secrets, path, reads))
+    yield "check.txt", _check(where, reads)
 
 
-def _without_secrets(path: Path) -> bytes:
-    text = read_whole(path).decode(errors="surrogateescape")
+def _check(where: Path, reads: RootReads) -> bytes | Exception:
+    """Run `gateway check`. Its errors quote files, so root runs it as the gateway's user."""
+    command = (sys.executable, "-P", "-m", "gateway.cli.main", "check", str(where))
+    if not reads.user.is_another:
+        return _output(*command)
+    try:
+        with _handed_credentials(main_file(where).parent, reads) as folder:
+            return _output(*command, user=reads.user, env={"CREDENTIALS_DIRECTORY": folder, **os.environ})
+    except OSError as error:
+        return error
+
+
+@contextmanager
+def _handed_credentials(home: Path, reads: RootReads) -> Iterator[str]:
+    """Yield a directory like the one in which systemd hands root's credentials to the gateway."""
+    files: dict[str, bytes] = {}
+    running = [("", SERVICE_CREDENTIALS)] if home.absolute() == INSTALLED_CONFIG else []
+    for prefix, source in (*running, (PREFIX, home / FOLDER)):
+        with suppress(OSError), reads.applied(with_credentials=True):  # the check names what is missing
+            for path in reads.entries(source):
+                with suppress(OSError):
+                    files[prefix + path.name] = read_regular(path, SECRET_BYTES_MAX)
+    with tempfile.TemporaryDirectory(dir=_IN_MEMORY if os.access(_IN_MEMORY, os.W_OK) else None) as folder:
+        for name, data in files.items():
+            with open(Path(folder, name), "xb", opener=partial(os.open, mode=0o400)) as copy:
+                copy.write(data)
+                os.fchown(copy.fileno(), reads.user.uid, reads.user.gid)
+        Path(folder).chmod(0o711)
+        yield folder
+
+
+def _without_secrets(path: Path, reads: RootReads) -> bytes:
+    with reads.applied():
+        text = read_whole(path).decode(errors="surrogateescape")
     hidden = replace_secrets(text, find_secrets(text, kinds()), lambda _: STARS)
     return hidden.encode(errors="surrogateescape")
 
@@ -148,13 +194,23 @@ def _tried(read: Callable[[], bytes]) -> bytes | Exception:
         return error
 
 
-def _output(*command: str) -> bytes | Exception:
+def _output(
+    *command: str, user: GatewayUser | None = None, env: dict[str, str] | None = None
+) -> bytes | Exception:
     """Both outputs of a command; its exit code is part of what it says."""
     if shutil.which(command[0]) is None:
         return GatewayError(f"{command[0]} is not there")
     try:
         done = subprocess.run(  # noqa: S603 - our own words
-            command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=COMMAND_TIMEOUT_S, check=False
+            command,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            timeout=COMMAND_TIMEOUT_S,
+            check=False,
+            env=env,
+            user=None if user is None else user.uid,
+            group=None if user is None else user.gid,
+            extra_groups=None if user is None else user.groups,
         )
     except (OSError, subprocess.TimeoutExpired) as error:
         return error

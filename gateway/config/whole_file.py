@@ -7,7 +7,9 @@ import hashlib
 import os
 import select
 import stat
-from contextlib import suppress
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from contextvars import ContextVar
 from pathlib import Path
 from typing import Final
 
@@ -15,6 +17,18 @@ CONFIG_BYTES_MAX: Final = 64_000_000  # a YAML file of a million short lines
 TABLE_BYTES_MAX: Final = 256_000_000
 SECRET_BYTES_MAX: Final = 4_000_000  # keys, passwords, certificates of all authorities of a system
 WRITER_WAIT_S: Final = 1.0  # for a process to open the other end of a named pipe
+
+_opener: Final[ContextVar[Callable[[str, int], int]]] = ContextVar("opener", default=os.open)
+
+
+@contextmanager
+def opening_with(opener: Callable[[str, int], int]) -> Iterator[None]:
+    """Make this module open files with `opener` instead of `os.open`, for example with fewer rights."""
+    token = _opener.set(opener)
+    try:
+        yield
+    finally:
+        _opener.reset(token)
 
 
 def read_regular(path: Path, bytes_max: int = CONFIG_BYTES_MAX) -> bytes:
@@ -52,7 +66,7 @@ def digest_of_file(path: str) -> str:
 
 def _open_at_once(path: str, flags: int) -> int:
     """Open without waiting for the writer of a named pipe, or for the carrier of a serial port."""
-    return os.open(path, flags | os.O_NONBLOCK | os.O_NOCTTY)
+    return _opener.get()(path, flags | os.O_NONBLOCK | os.O_NOCTTY)
 
 
 def _start_reading(descriptor: int, path: Path) -> bytes:

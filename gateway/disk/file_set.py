@@ -140,7 +140,7 @@ class FileSet:
             if known is None:
                 give_to_owner(path)
             elif os.geteuid() == 0:
-                os.chown(path, known.st_uid, known.st_gid)
+                os.chown(path, known.st_uid, known.st_gid, follow_symlinks=False)
         except OSError as error:
             raise _not_written(path, error) from error
 

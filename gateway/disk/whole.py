@@ -45,7 +45,7 @@ def give_to_owner(path: Path) -> None:
     """What root wrote is for the user of its directory, as whom the gateway runs. Raises `OSError`."""
     if os.geteuid() == 0:
         owner = path.parent.stat()
-        os.chown(path, owner.st_uid, owner.st_gid)
+        os.chown(path, owner.st_uid, owner.st_gid, follow_symlinks=False)  # that user may have made it
 
 
 class WholeFile:

@@ -10,6 +10,7 @@ from typing import TypeVar
 
 import msgspec
 
+from gateway.config.whole_file import read_regular
 from gateway.fleet.errors import FleetError
 from gateway.fleet.identity import StickRule
 
@@ -91,7 +92,7 @@ class ServerSettings(msgspec.Struct, frozen=True, kw_only=True):
 def read_settings(path: Path, kind: type[T]) -> T | None:
     """None where the configuration has no such section. Raises `FleetError`."""
     try:
-        return msgspec.json.decode(path.read_bytes(), type=kind)
+        return msgspec.json.decode(read_regular(path), type=kind)
     except FileNotFoundError:
         return None
     except OSError as error:

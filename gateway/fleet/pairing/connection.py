@@ -12,6 +12,7 @@ from gateway.aio.bounded_http import BoundedHttp
 from gateway.fleet.errors import FleetError
 from gateway.fleet.locations import Locations
 from gateway.fleet.pairing.token import PREFIX
+from gateway.fleet.root_reads import RootReads
 from gateway.fleet.settings import FleetSettings, ProxySettings, read_settings
 
 # Limit (Fleet): Time by which a request for pairing or a certificate may fall behind 50 bytes per second.
@@ -67,7 +68,8 @@ def connection_to(url: str, context: ssl.SSLContext, locations: Locations) -> Bo
     """
     is_verified = context.verify_mode != ssl.CERT_NONE
     server = urlsplit(url)
-    proxy = (read_settings(locations.settings, FleetSettings) or FleetSettings()).proxy
+    with RootReads(locations.state).applied():
+        proxy = (read_settings(locations.settings, FleetSettings) or FleetSettings()).proxy
     first = server.netloc if proxy is None else str(proxy.address)
     connection = BoundedHttp(
         first,

@@ -11,6 +11,7 @@ import msgspec
 
 from gateway.fleet.errors import FleetError
 from gateway.fleet.locations import Locations
+from gateway.fleet.root_reads import RootReads
 from gateway.fleet.settings import FleetSettings, read_settings
 from gateway.fleet.stick.folder import update_folders
 
@@ -43,7 +44,9 @@ def mount_stick(device: Path, locations: Locations) -> str:
 
     Needs root. Raises `FleetError`.
     """
-    if (read_settings(locations.settings, FleetSettings) or FleetSettings()).stick == "never":
+    with RootReads(locations.state).applied():
+        settings = read_settings(locations.settings, FleetSettings) or FleetSettings()
+    if settings.stick == "never":
         return f"{device} is left alone: the configuration says `fleet: stick: never`"
     listing = _run("lsblk", "--json", "--tree", "--output", "PATH,MOUNTPOINTS")
     disks = msgspec.json.decode(listing, type=_Listing).blockdevices
