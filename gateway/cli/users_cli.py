@@ -14,7 +14,7 @@ from gateway.terminal.password import ask_password
 from gateway.terminal.text import echo
 
 if TYPE_CHECKING:
-    from gateway.users.store import UserStore
+    from gateway.users.store import Role, UserStore
 
 
 _ROLES: Final = click.Choice(["viewer", "operator", "engineer", "administrator"])
@@ -72,6 +72,7 @@ def role(name: str, role: str, state: Path | None) -> None:
     with _written_down(store, "change-role", f"{name} to {role}"):
         store.set_role(name, Role.of(role))
     echo(f"{name} is {role} now")
+    _revoke_tokens(store, name, Role.of(role))
 
 
 @user.command(short_help="Give a user a right that no role includes.")
@@ -124,11 +125,31 @@ def certificate(name: str, file: Path, state: Path | None) -> None:
 @click.argument("name")
 @_STATE
 def remove(name: str, state: Path | None) -> None:
-    """Remove the user NAME. Who is logged in is cut off within a minute."""
+    """Remove the user NAME and revoke the user's tokens. Connections end within a minute."""
     store = _store(state)
     with _written_down(store, "remove-user", name):
         store.remove(name)
     echo(f"{name} may not log in any more")
+    _revoke_tokens(store, name, None)
+
+
+def _revoke_tokens(store: UserStore, name: str, role: Role | None) -> None:
+    """Revoke the user's tokens above `role`, or all if it is None."""
+    import asyncio
+
+    from gateway.aio.clock import SystemClock
+    from gateway.management.token_revocation import revoke_fleet_tokens
+    from gateway.management.tokens import Tokens
+    from gateway.terminal.access_audit import who
+    from gateway.users.store import plain_name
+
+    state, name = store.path.parent, plain_name(name)
+    revoked = Tokens(SystemClock(), state).revoke(name, role)
+    for token in revoked:
+        with _written_down(store, "remove-token", token):
+            echo(f"revoked the token {token}")
+    for warning in asyncio.run(revoke_fleet_tokens(state, name, role, revoked, by=who())):
+        click.echo(f"warning: {warning}", err=True)
 
 
 @user.command("list", short_help="List users.")

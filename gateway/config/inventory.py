@@ -58,13 +58,13 @@ def read_inventory(path: Path, kinds: Kinds) -> Inventory:
         gateway=_text(root, ("gateway", "name")) or "",
         journal_directory=_text(root, ("journal", "directory")),
         files=tuple(taken),
-        named=tuple(_named(root, (), _file_keys(kinds))),
+        named=tuple(_named(root, (), file_keys(kinds))),
         maps=tuple(taken[own:]),
         kinds=kinds,
     )
 
 
-def _file_keys(kinds: Kinds) -> dict[str, bool]:
+def file_keys(kinds: Kinds) -> dict[str, bool]:
     """Every key of any model that names a file → whether that is a secret."""
     keys: dict[str, bool] = {}
     for path, mark in marked_keys(root_shape(kinds, [*kinds.drivers, *kinds.documents])):

@@ -22,8 +22,9 @@ from gateway.management.openid_routes import OpenIdRoutes
 from gateway.management.request import Caller, Refused, Route
 from gateway.management.session_routes import SessionRoutes
 from gateway.management.sessions import Sessions
+from gateway.management.token_revocation import revoke_fleet_tokens
 from gateway.management.token_routes import TokenRoutes
-from gateway.management.tokens import PREFIX, Tokens
+from gateway.management.tokens import PREFIX, Token, Tokens
 from gateway.management.user_routes import UserRoutes
 from gateway.users.first_code import FirstCode
 from gateway.users.store import UserStore, plain_name
@@ -35,6 +36,7 @@ class Access:
     """Users, sessions and tokens, with the routes to change them."""
 
     def __init__(self, state: Path, *, clock: Clock, filesystem: FileSystem) -> None:
+        self._state: Final = state
         self._clock: Final = clock
         self._worker: Final = Worker("access")  # for files; passwords have a thread of their own
         self._audit: Final = AccessAudit(filesystem, state / "audit")
@@ -63,7 +65,7 @@ class Access:
         return (
             *self._logins.routes(),
             *self._openid.routes(),
-            *UserRoutes(self._accounts, self._sessions).routes(),
+            *UserRoutes(self._accounts, self._sessions, self._revoke_tokens).routes(),
             *SessionRoutes(self._sessions, log=log, clock=clock, save=self._save_sessions).routes(),
             *TokenRoutes(self._tokens, log=log, clock=clock, worker=self._worker).routes(),
         )
@@ -127,7 +129,8 @@ class Access:
 
     async def _program(self, credential: str, peer: str) -> Caller:
         found = self._tokens.find(credential)
-        if found is None:
+        role = None if found is None else await self._role_of(found[1])
+        if found is None or role is None:
             await self._refuse_token(peer)
             return Caller(peer=peer)
         name, token = found
@@ -139,11 +142,36 @@ class Access:
             kind = "guest" if token.is_guest else "display"
         return Caller(
             name=name,
-            role=Role.of(token.role),
+            role=role,
             peer=peer,
             kind=kind,
             reads_documents=token.reads_documents,
         )
+
+    async def _role_of(self, token: Token) -> Role | None:
+        """Limit a token to its owner's present role, which an OpenID provider can also lower."""
+        role = Role.of(token.role)
+        if token.owner is None and role is Role.VIEWER:
+            return role
+        accounts = await self._accounts.now()
+        if token.owner is not None and token.owner not in accounts:
+            return None
+        return min(
+            [role, *(accounts[name].role for name in self._tokens.creators(token) if name in accounts)]
+        )
+
+    async def _revoke_tokens(self, caller: Caller, user: str, role: Role | None) -> None:
+        try:
+            revoked = await self._worker.run(lambda: self._tokens.revoke(user, role))
+        except StorageError as error:
+            raise Refused(
+                503, f"{user} is changed, but the user's tokens are not revoked: {error}"
+            ) from error
+        for name in revoked:
+            await self.log.note(caller.issuer, caller.peer, "remove-token", whom=name)
+        for warning in await revoke_fleet_tokens(self._state, user, role, revoked, by=caller.issuer):
+            _log.warning("enrolment tokens are not revoked", extra={"reason": warning})
+            await self.log.note(caller.issuer, caller.peer, "remove-token", whom=user, why_not=warning)
 
     async def _refuse_token(self, peer: str) -> None:
         """One that is right is never held up by those that are wrong."""
@@ -155,14 +183,15 @@ class Access:
         await self.log.note("token", peer, "use-token", why_not="there is no such token, or it has ended")
 
     async def _load(self) -> None:
-        """Once, with the first request."""
+        """Load with the first request, and the tokens again after `gateway user` has changed them."""
 
         def load() -> None:
-            self._sessions.load()
+            if not self._is_loaded:
+                self._sessions.load()
             self._tokens.load()
 
         async with self._loading:
-            if self._is_loaded:
+            if self._is_loaded and not self._tokens.is_stale:
                 return
             try:
                 await self._worker.run(load)

@@ -23,6 +23,7 @@ from gateway.change.transaction import (
 )
 from gateway.core.clock import Clock
 from gateway.core.errors import StorageError
+from gateway.management.access_changes import AccessChanges
 from gateway.management.access_log import AccessLog
 from gateway.management.configuration_bodies import (
     ChangedMeanwhile,
@@ -42,6 +43,7 @@ from gateway.management.configuration_texts import digest_of, digest_of_all, tex
 from gateway.management.request import (
     PROBLEM,
     Answer,
+    Caller,
     Fault,
     Handler,
     Refused,
@@ -68,6 +70,7 @@ class ConfigurationResource:
         changes: Transaction,
         drafts: Drafts,
         *,
+        access: AccessChanges,
         more_routes: Sequence[Route] = (),
         try_out: TryOut,
         worker: Worker,
@@ -79,6 +82,7 @@ class ConfigurationResource:
         self._files: Final = files
         self._changes: Final = changes
         self._drafts: Final = drafts
+        self._access: Final = access
         self._more_routes: Final = more_routes
         self._try_out: Final = try_out
         self._worker: Final = worker
@@ -136,12 +140,24 @@ class ConfigurationResource:
             *self._more_routes,
         )
 
-    async def change_secret(self, by: str, name: str, value: bytes | None) -> None:
+    async def change_secret(self, caller: Caller, name: str, value: bytes | None) -> None:
         """Set or delete a secret on trial. Raises `Refused` and `StorageError`."""
         files = await self._worker.run(self._files)
         why = f"{'deleted' if value is None else 'set'} the secret {name}"
+        secrets = {str(files.secrets / name): value}
+        action = "remove-secret" if value is None else "set-secret"
+        await self._authorize(caller, action, secrets)
+        await self._log.change(caller, action, name)
         with _as_refusal():
-            await self._changes.begin({}, by=by, why=why, secrets={str(files.secrets / name): value})
+            await self._changes.begin({}, by=caller.name, why=why, secrets=secrets)
+
+    async def _authorize(self, caller: Caller, action: str, changes: Mapping[str, bytes | None]) -> None:
+        """Refuse, and audit, a change that needs an administrator."""
+        try:
+            await self._worker.run(lambda: self._access.check_writing(caller, changes))
+        except Refused as refused:
+            await self._log.note(caller.issuer, caller.peer, action, why_not=str(refused))
+            raise
 
     async def _show(self, request: Request) -> Answer:
         change, now_ms = self._changes.view(), self._clock.wall_ns() // 1_000_000
@@ -173,12 +189,15 @@ class ConfigurationResource:
 
     # What would be
 
-    async def _tried(self, texts: Mapping[str, str | None]) -> tuple[dict[str, bytes], TrialResult]:
+    async def _tried(
+        self, caller: Caller, texts: Mapping[str, str | None]
+    ) -> tuple[dict[str, bytes], TrialResult]:
         if self._checks >= CHECKS_MAX:
             raise Refused(503, "other checks are under way", headers=(("Retry-After", "2"),))
         self._checks += 1
         try:
             there, wanted = await self._worker.run(lambda: self._wanted(texts))
+            await self._worker.run(lambda: self._access.check_reading(caller, wanted))
             async with self._one_by_one:
                 return there, await self._try_out(wanted)
         finally:
@@ -190,7 +209,7 @@ class ConfigurationResource:
         return there, files.wanted(texts, there)
 
     async def _check(self, request: Request) -> Answer:
-        _, tried = await self._tried(request.json(FileChanges).files)
+        _, tried = await self._tried(request.caller, request.json(FileChanges).files)
         _refuse_faults(tried)
         return answer(
             CheckPassed(warnings=_faults(tried.warnings), version=tried.version, effect=tried.effect)
@@ -198,7 +217,7 @@ class ConfigurationResource:
 
     async def _diff(self, request: Request) -> Answer:
         texts = request.json(FileChanges).files
-        there, tried = await self._tried(texts)
+        there, tried = await self._tried(request.caller, texts)
         hide = (await self._worker.run(self._files)).texts.hide
 
         def compare() -> Difference:
@@ -255,8 +274,13 @@ class ConfigurationResource:
         secrets = {} if number is None else await self._worker.run(lambda: files.secrets_of(number))
         if not wanted and not secrets:
             raise Refused(400, "nothing is changed: the files on disk say the same")
+        changes = {**wanted, **secrets}
+        await self._worker.run(lambda: self._access.check_reading(request.caller, changes))
         tried = await self._try_out(wanted)
         _refuse_faults(tried)
+        await self._authorize(request.caller, "apply-configuration", changes)
+        if asked.revision is None:  # a revision cannot be split
+            await self._worker.run(lambda: self._access.check_revocation(changes))
         self._changes.require_idle()
         await self._worker.run(
             lambda: files.revisions.note(files.read(), by="", why="edited by hand", at_ms=now_ms)
@@ -305,6 +329,8 @@ class ConfigurationResource:
 
     async def _roll_back(self, request: Request) -> Answer:
         trial = self._changes.require_open()
+        files, secrets = await self._worker.run(self._changes.previous_files)
+        await self._authorize(request.caller, "take-back-configuration", {**files, **secrets})
         await self._log.change(request.caller, "take-back-configuration")
         self._require_same(trial.applied_ms)
         await self._changes.roll_back(request.caller.name)

@@ -13,8 +13,7 @@ from gateway.aio.threads import Worker
 from gateway.config.credentials import FOLDER, PREFIX, credential_path, is_credential_name
 from gateway.core.errors import StorageError
 from gateway.disk.whole import UNFINISHED
-from gateway.management.access_log import AccessLog
-from gateway.management.request import Answer, Refused, Request, Route, answer
+from gateway.management.request import Answer, Caller, Refused, Request, Route, answer
 
 BYTES_MAX: Final = 100_000
 
@@ -42,16 +41,14 @@ class SecretsResource:
         state: Path,
         *,
         worker: Worker,
-        take_over: Callable[[str, str, bytes | None], Awaitable[None]],
-        log: AccessLog,
+        take_over: Callable[[Caller, str, bytes | None], Awaitable[None]],
         environ: Mapping[str, str] = os.environ,
     ) -> None:
-        """`home`: of the configuration. `take_over(by, name, value)`: None deletes it. `log`: the audit."""
+        """`home`: of the configuration. `take_over(caller, name, value)` also audits; None deletes."""
         self._home: Final = home
         self._own: Final = state / FOLDER
         self._worker: Final = worker
         self._take_over: Final = take_over
-        self._log: Final = log
         self._environ: Final = environ
 
     def routes(self) -> tuple[Route, ...]:
@@ -111,16 +108,14 @@ class SecretsResource:
         if not value or len(value) > BYTES_MAX:
             raise Refused(400, f"expected a secret of 1 to {BYTES_MAX} characters", field="value")
         await self._worker.run(lambda: self._refuse_of_machine(name))
-        await self._log.change(request.caller, "set-secret", name)
-        await self._change(request.caller.name, name, value.encode())
+        await self._change(request.caller, name, value.encode())
         return Answer(204, b"")
 
     async def _delete(self, request: Request) -> Answer:
         name = request.variables["name"]
         if not is_credential_name(name) or not (self._own / name).is_file():
             raise Refused(404, f"no secret {name:.100} was set here")
-        await self._log.change(request.caller, "remove-secret", name)
-        await self._change(request.caller.name, name, None)
+        await self._change(request.caller, name, None)
         return Answer(204, b"")
 
     def _refuse_of_machine(self, name: str) -> None:
@@ -128,8 +123,8 @@ class SecretsResource:
             place = self._home / FOLDER / name
             raise Refused(409, f"{name} comes from {place}, which root changes: delete it there first")
 
-    async def _change(self, by: str, name: str, value: bytes | None) -> None:
+    async def _change(self, caller: Caller, name: str, value: bytes | None) -> None:
         try:
-            await self._take_over(by, name, value)
+            await self._take_over(caller, name, value)
         except StorageError as error:
             raise Refused(503, str(error)) from error

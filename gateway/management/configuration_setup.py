@@ -16,6 +16,7 @@ from gateway.core.clock import Clock
 from gateway.core.errors import StorageError
 from gateway.core.tasks import Launch
 from gateway.disk.filesystem import FileSystem
+from gateway.management.access_changes import AccessChanges
 from gateway.management.access_log import AccessLog
 from gateway.management.configuration import ConfigurationResource, TryOut, small_schema
 from gateway.management.configuration_files import ConfigurationFiles
@@ -29,6 +30,7 @@ class ConfigurationPorts(msgspec.Struct, frozen=True, kw_only=True):
     """What the running gateway offers for it: see `gateway.runtime.ports`."""
 
     home: Path
+    main_file: Path
     filesystem: FileSystem
     try_out: TryOut
     transaction: Transaction
@@ -63,6 +65,7 @@ def configuration_resource(
         files,
         ports.transaction,
         drafts_of(ports.filesystem, state),
+        access=AccessChanges(ports.main_file, state),
         more_routes=restart.routes(),
         try_out=ports.try_out,
         worker=worker,

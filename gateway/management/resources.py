@@ -123,7 +123,6 @@ class Resources:
                 state,
                 worker=self._worker,
                 take_over=changes.change_secret,
-                log=log,
             ).routes(),
             *TranslationResource(
                 configuration.home, compiled=lambda: self._compiled, worker=self._worker

@@ -100,12 +100,18 @@ class TokenRoutes:
             raise Refused(409, f"there are {TOKENS_MAX} tokens already")
         ends_ns = None if new.days is None else self._clock.wall_ns() + new.days * _DAY_NS
         also = ", reads documents" if new.reads_documents else ""
+        owner: str | None = caller.name
+        if caller.kind == "token":
+            if (parent := tokens.named.get(caller.name)) is None:
+                raise Refused(401, f"the token {caller.name} has been revoked")
+            owner = parent.owner
         await self._log.change(caller, "add-token", f"{name} as {new.role}{also}")
         text = await self._kept(
             lambda: tokens.add(
                 name,
                 role,
                 by=caller.name,
+                owner=owner,
                 ends_ns=ends_ns,
                 opens_pages=new.opens_pages,
                 reads_documents=new.reads_documents,

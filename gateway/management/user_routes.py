@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Awaitable, Callable
 from typing import Final, Literal
 
 import msgspec
 
 from gateway.core.role import Role
 from gateway.management.accounts import Accounts
-from gateway.management.request import Answer, Refused, Request, Route, answer
+from gateway.management.request import Answer, Caller, Refused, Request, Route, answer
 from gateway.management.sessions import Sessions
 from gateway.users.store import Account, plain_name
 
@@ -45,7 +46,14 @@ class UserChange(msgspec.Struct, frozen=True, kw_only=True):
 class UserRoutes:
     """`/users`."""
 
-    def __init__(self, accounts: Accounts, sessions: Sessions) -> None:
+    def __init__(
+        self,
+        accounts: Accounts,
+        sessions: Sessions,
+        revoke: Callable[[Caller, str, Role | None], Awaitable[None]],
+    ) -> None:
+        """`revoke(caller, user, role)` revokes the user's tokens above `role`, or all if it is None."""
+        self._revoke: Final = revoke
         self._accounts: Final = accounts
         self._sessions: Final = sessions
 
@@ -75,7 +83,12 @@ class UserRoutes:
                 body=UserChange,
                 gives=UserView,
             ),
-            Route(method="DELETE", path="/users/{name}", handle=self._remove, summary="Remove a user."),
+            Route(
+                method="DELETE",
+                path="/users/{name}",
+                handle=self._remove,
+                summary="Remove a user and revoke the user's tokens.",
+            ),
         )
 
     async def _list(self, _request: Request) -> Answer:
@@ -104,6 +117,7 @@ class UserRoutes:
                 f"{name} to {change.role}",
                 lambda: store.set_role(name, role, keeps_administrator=True),
             )
+            await self._revoke(request.caller, plain_name(name), role)
         if (password := change.password) is not None:
             await self._accounts.change(
                 request.caller, "change-password", name, lambda: store.set_password(name, password)
@@ -122,6 +136,7 @@ class UserRoutes:
         await self._accounts.change(
             request.caller, "remove-user", name, lambda: store.remove(name, keeps_administrator=True)
         )
+        await self._revoke(request.caller, plain_name(name), None)
         return Answer(204, b"")
 
     async def _view(self, name: str, code: int) -> Answer:

@@ -47,6 +47,7 @@ class Ports(msgspec.Struct, frozen=True, kw_only=True):
     state: Path  # directory of what is kept
     journal: Path  # directory of the journal, which may be on another disk
     configuration: Path  # directory of the configuration: files that it names are relative to it
+    main_file: Path  # of the configuration; it need not be called gateway.yaml
     site: Callable[[], Site]  # the configuration as it is now
     commands: CommandDispatcher  # one for commands of any source: checked, written down, carried out
     read: Callable[[str, str], Reading | None]  # the last value of device and tag; None where there is none

@@ -278,6 +278,7 @@ class Gateway:
             state=self._state,
             journal=store.directory,
             configuration=site.directory,
+            main_file=main_file(self._config),
             site=lambda: self.compiled.site,
             commands=core.commands,
             read=core.read,

@@ -54,6 +54,7 @@ def _management(ports: Ports) -> Service[Any]:
 
         return ConfigurationPorts(
             home=ports.configuration,
+            main_file=ports.main_file,
             filesystem=ports.filesystem,
             try_out=ports.try_out,
             transaction=ports.transaction(),

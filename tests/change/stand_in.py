@@ -46,6 +46,7 @@ class StandIn:
     def configuration_ports(self, try_out: Any) -> ConfigurationPorts:
         return ConfigurationPorts(
             home=self.home,
+            main_file=self.home / "gateway.yaml",
             filesystem=RealFileSystem(),
             try_out=try_out,
             transaction=self.transaction,

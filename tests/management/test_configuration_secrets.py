@@ -54,7 +54,7 @@ class Rig:
             ports, lambda: self.files, state=self.state, clock=clock, worker=worker, log=log
         )
         secrets = SecretsResource(
-            self.home, self.state, worker=worker, take_over=whole.change_secret, log=log, environ=self.environ
+            self.home, self.state, worker=worker, take_over=whole.change_secret, environ=self.environ
         )
         apply = next(one for one in whole.routes() if one.path == "/config/apply")
         return {**{route.method: route for route in secrets.routes()}, "apply": apply}

@@ -31,7 +31,7 @@ enrolment tokens:
   server and root are pinned: {status: done, proof: [tests/fleet/server/test_enrolment.py::test_the_secret_is_not_sent_to_another_server, tests/fleet/server/test_enrolment.py::test_the_token_pins_the_root_also_across_a_rotation]}
   no member is changed: {status: done, proof: [tests/fleet/server/test_enrolment.py::test_a_token_never_changes_a_member]}
   in the console and its API: {status: done, proof: [tests/console/test_fleet_token_pages.py]}
-  revoked when their creator is removed: {status: todo, why: "token_revocation.py does it, but removing a user does not call it yet"}
+  revoked when their creator is removed: {status: done, proof: [tests/fleet/server/test_removed_creator.py]}
   the manual's task run by Ansible: {status: todo, why: "the command and its output are tested, Ansible itself is not run"}
 
 certificates:

@@ -1,0 +1,177 @@
+"""The settings that decide who may log in and with which rights, and the other keys that reach their files.
+
+They are read from the parsed files with all includes, so they are known even if a secret is missing.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator
+from collections.abc import Mapping as MappingOf
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from gateway.config.credentials import FOLDER, credential_name, credential_path
+from gateway.config.faults import Collector
+from gateway.config.files import read_files
+from gateway.config.inventory import file_keys
+from gateway.config.kinds import Kinds
+from gateway.config.sources import Sources
+from gateway.config.tree import FilePosition, Mapping, Node, Scalar, Sequence, is_null, plain
+from gateway.core.errors import ConfigError
+from gateway.disk.secret_files import secret_file
+
+Key = tuple[str, ...]
+
+GRANTS: Final = (("console", "proxy"), ("console", "openid"), ("http", "commands"))
+_SETTINGS: Final = (
+    *GRANTS,
+    *(("console", key) for key in ("tls", "lock", "session")),
+    *(("cluster", key) for key in ("ca", "key_file", "secret_file", "public_file")),
+    *(("sites", key) for key in ("ca", "key_file")),
+    *(("storage", key) for key in ("tls", "engine", "etcd", "nats")),  # they hold the applications
+    ("fleet", "remote_support"),
+    *(("fleet", "server", key) for key in ("readers", "repository")),
+)
+_SERVER_KEYS: Final = frozenset(  # of server links, and of document sources that listen
+    {"ca", "roles", "anonymous", "certificates", "security", "authority"}
+    | {"issuer", "issuer_ca", "keys_file", "audience", "write"}
+)
+_DIRECTORY_KEYS: Final = frozenset({"path", "directory"})  # below `documents` and `journal`
+_PRIVATE_KEY: Final = "key_file"  # proves an identity, but is never sent
+
+
+class AccessSettings(msgspec.Struct, frozen=True, kw_only=True):
+    """What one configuration says about access."""
+
+    values: dict[Key, object]
+    files: dict[Key, tuple[Path, ...]]  # that these settings name, with links resolved
+    exposures: dict[Key, object]  # other keys that reach protected files, with the settings around them
+    root: Mapping
+
+
+class _Reference(msgspec.Struct, frozen=True):
+    key: Key
+    path: Path
+    parent: Mapping
+
+
+class _Includes(Sources):
+    """Also records the directories that include patterns search, even if nothing matches yet."""
+
+    def __init__(self, instead: MappingOf[Path, bytes | None]) -> None:
+        super().__init__(None, instead)
+        self.directories: Final[set[Path]] = set()
+
+    def matches(self, directory: Path, pattern: str) -> list[Path]:
+        fixed = (directory / pattern).parent
+        while set("*?[") & set(str(fixed).removeprefix(str(directory))):
+            fixed = fixed.parent
+        self.directories.add(real_path(fixed))
+        return super().matches(directory, pattern)
+
+
+def real_path(path: Path) -> Path:
+    """Resolve links. Unlike `Path.resolve`, this does not raise for a loop."""
+    return Path(os.path.realpath(path))
+
+
+def read_access_settings(
+    main: Path, instead: MappingOf[Path, bytes | None], *, state: Path, kinds: Kinds
+) -> AccessSettings:
+    """Read the configuration in the file `main`, with the files `instead` as for `Sources`. Blocks."""
+    sources, state = _Includes(instead), real_path(state)
+    try:
+        root = read_files(main, Collector(), sources=sources)
+    except ConfigError:  # without a main file there are no settings; validation reports it
+        root = Mapping(FilePosition(str(main), 1, 1))
+    values = {key: value for start, node in _settings(root) for key, value in _leaves(start, node)}
+    is_secret = file_keys(kinds)
+    files: dict[Key, tuple[Path, ...]] = {}
+    others = []
+    for key, scalar, parent in _texts((), root, root):
+        is_directory = key[0] in {"documents", "journal"} and key[-1] in _DIRECTORY_KEYS
+        if key[-1] not in is_secret and not is_directory:
+            continue
+        path = _resolve(scalar, main.parent, state)
+        if key in values:
+            files[key] = (*files.get(key, ()), path)
+        else:
+            others.append(_Reference(key, path, parent))
+    secrets = {path: key[-1] for key, paths in files.items() if is_secret.get(key[-1]) for path in paths}
+    included = [real_path(path) for path in sources.digests]
+    guarded = {state, *included, *sources.directories, *(path for paths in files.values() for path in paths)}
+    home = real_path(main.parent)
+
+    def is_exposed(reference: _Reference) -> bool:
+        path, name = reference.path, reference.key[-1]
+        if name in _DIRECTORY_KEYS:
+            is_searched = any(path.is_relative_to(place) for place in sources.directories - {home})
+            holds_guarded = any(place.is_relative_to(path) for place in guarded)
+            return is_searched or holds_guarded or _is_state_secret(path, state)
+        if path in secrets:
+            return not name == secrets[path] == _PRIVATE_KEY
+        return path.parent != state / FOLDER and _is_state_secret(path, state)
+
+    exposures: dict[Key, object] = {ref.key: plain(ref.parent) for ref in others if is_exposed(ref)}
+    for path in (*included, *sources.directories):
+        is_in_state = path.is_relative_to(state) and not home.is_relative_to(state)
+        if path in secrets or is_in_state or _is_state_secret(path, state):
+            exposures["include", path.name] = path
+    return AccessSettings(values=values, files=files, exposures=exposures, root=root)
+
+
+def _is_state_secret(path: Path, state: Path) -> bool:
+    return path.is_relative_to(state) and secret_file(path.relative_to(state).as_posix()) is not None
+
+
+def _resolve(scalar: Scalar, home: Path, state: Path) -> Path:
+    name = credential_name(str(scalar.value))
+    if not name:
+        return real_path(Path(scalar.place.file).parent / str(scalar.value))
+    path = credential_path(name, home.absolute())
+    return real_path(path if os.access(path, os.F_OK) else state / FOLDER / name)
+
+
+def _find(root: Mapping, key: Key) -> Node | None:
+    node: Node | None = root
+    for part in key:
+        node = node.items.get(part) if isinstance(node, Mapping) else None
+    return node
+
+
+def _settings(root: Mapping) -> Iterator[tuple[Key, Node]]:
+    for key in _SETTINGS:
+        if (node := _find(root, key)) is not None:
+            yield key, node
+    for section in (("links",), ("documents", "sources")):
+        entries = _find(root, section)
+        for name, entry in entries.items.items() if isinstance(entries, Mapping) else ():
+            if not isinstance(entry, Mapping):
+                continue
+            role = entry.items.get("role")
+            if section != ("links",) or (role is not None and plain(role) == "server"):
+                for part in _SERVER_KEYS & entry.items.keys():
+                    yield (*section, str(name), str(part)), entry.items[part]
+
+
+def _leaves(key: Key, node: Node) -> Iterator[tuple[Key, object]]:
+    if isinstance(node, Mapping):
+        for name, child in node.items.items():
+            yield from _leaves((*key, str(name)), child)
+    elif not is_null(node):
+        yield key, plain(node)
+
+
+def _texts(key: Key, node: Node, parent: Mapping) -> Iterator[tuple[Key, Scalar, Mapping]]:
+    """Yield each string that could be a path. An entry of a list of mappings has its index in the key."""
+    if isinstance(node, Mapping):
+        for name, child in node.items.items():
+            yield from _texts((*key, str(name)), child, node)
+    elif isinstance(node, Sequence):
+        for index, child in enumerate(node.items):
+            yield from _texts(key if isinstance(child, Scalar) else (*key, str(index)), child, parent)
+    elif isinstance(node, Scalar) and isinstance(node.value, str) and node.value and "\0" not in node.value:
+        yield key, node, parent

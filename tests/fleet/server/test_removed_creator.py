@@ -1,0 +1,29 @@
+"""Removing a user revokes that user's enrolment tokens."""
+
+from __future__ import annotations
+
+import asyncio
+
+import msgspec
+import pytest
+from click.testing import CliRunner
+
+from gateway.cli.users_cli import user
+from gateway.fleet.local_socket import Question, ask
+from gateway.users.store import Role, UserStore
+from tests.fleet.server.test_enrolment import listed
+
+
+@pytest.mark.long
+def test_only_the_removed_users_tokens_are_revoked(server) -> None:
+    state = server.locations.state
+    for name in ("anna", "bert"):
+        UserStore(state).add(name, Role.ADMINISTRATOR)
+        question = Question(action="token-create", by=f"user:{name}", arguments={"group": "plants"})
+        asyncio.run(ask(server.locations.server_socket, question, msgspec.Raw))
+    result = CliRunner().invoke(user, ["remove", "bert", "--state", str(state)])
+    assert result.exit_code == 0, result.exception
+    assert {view.created_by: view.state for view in listed(server)} == {
+        "user:anna": "valid",
+        "user:bert": "revoked",
+    }
