@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import subprocess
 from typing import Final
 
 from tests.appliance.appliance import HERE
@@ -17,8 +18,12 @@ def writable_directories() -> list[str]:
 
 
 def read_only_options(site: FullSite) -> list[str]:
-    """Return the options of systemd-nspawn, which mounts /tmp by itself."""
-    binds = [f"--bind={site.machine.root}{path}:{path}" for path in writable_directories()]
+    """Copy the writable directories out of the root, and return the options of systemd-nspawn."""
+    root, binds = site.machine.root, []
+    for number, path in enumerate(writable_directories()):
+        copy = root.with_name(f"writable-{number}")  # a bind from inside the root would be read-only too
+        subprocess.run(["cp", "-a", f"{root}{path}", copy], check=True)
+        binds.append(f"--bind={copy}:{path}")
     return ["--read-only", "--tmpfs=/var/tmp:mode=1777", *binds]
 
 
