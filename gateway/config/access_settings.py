@@ -88,7 +88,8 @@ def read_access_settings(
     except ConfigError:  # without a main file there are no settings; validation reports it
         root = Mapping(FilePosition(str(main), 1, 1))
     values = {key: value for start, node in _settings(root) for key, value in _leaves(start, node)}
-    is_secret = file_keys(kinds)
+    drivers = {str(scalar.value) for key, scalar, _ in _texts((), root, root) if key[-1] == "driver"}
+    is_secret = file_keys(kinds, drivers)
     files: dict[Key, tuple[Path, ...]] = {}
     others = []
     for key, scalar, parent in _texts((), root, root):

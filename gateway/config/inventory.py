@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 import msgspec
@@ -58,16 +58,16 @@ def read_inventory(path: Path, kinds: Kinds) -> Inventory:
         gateway=_text(root, ("gateway", "name")) or "",
         journal_directory=_text(root, ("journal", "directory")),
         files=tuple(taken),
-        named=tuple(_named(root, (), file_keys(kinds))),
+        named=tuple(_named(root, (), file_keys(kinds, [*kinds.drivers, *kinds.documents]))),
         maps=tuple(taken[own:]),
         kinds=kinds,
     )
 
 
-def file_keys(kinds: Kinds) -> dict[str, bool]:
-    """Every key of any model that names a file → whether that is a secret."""
+def file_keys(kinds: Kinds, drivers: Iterable[str]) -> dict[str, bool]:
+    """Return each key that names a file, and whether that is a secret. `drivers`: as for `root_shape`."""
     keys: dict[str, bool] = {}
-    for path, mark in marked_keys(root_shape(kinds, [*kinds.drivers, *kinds.documents])):
+    for path, mark in marked_keys(root_shape(kinds, drivers)):
         if isinstance(mark, FileRef):
             keys[path[-1]] = keys.get(path[-1], False) or mark.secret
     return keys
