@@ -65,9 +65,12 @@ def service_user(state: Path) -> GatewayUser:
     """Return the user whose rights apply to what root reads and checks for a gateway.
 
     That is the owner of the state. If that user cannot reach the state or this program, the gateway is not
-    run that way, and the result is the current user. Raises `OSError`.
+    run that way, and the result is the current user. An installed gateway has no such fallback, because its
+    user could cause it by changing the mode of the state. Raises `OSError`.
     """
     user = GatewayUser.of(state)
+    if state.resolve() == INSTALLED_STATE.resolve():
+        return user
     needed = ((state.absolute(), os.X_OK), (sys.executable, os.X_OK), (__file__, os.R_OK))
     with user.acting():
         if all(os.access(path, mode, effective_ids=True) for path, mode in needed):

@@ -336,3 +336,13 @@ def test_the_check_has_the_rights_of_the_gateways_user(installed: tuple[Machine,
     (old.config / "password").chmod(0o600)
     with pytest.raises(CannotStart, match="cannot be read"):
         spare.restore(old.save(with_secrets=True), check=Check.REPAIRABLE)
+
+
+@needs_root
+def test_the_installed_user_cannot_make_root_read_for_it(
+    installed: tuple[Machine, Machine], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    state = installed[0].state
+    monkeypatch.setattr("gateway.backup.machine.INSTALLED_STATE", state)
+    state.chmod(0)
+    assert service_user(state).is_another
