@@ -11,6 +11,7 @@ import pytest
 
 from gateway.fleet.errors import FleetError, SourceUnavailable, UpdateRefused
 from gateway.fleet.manifest import Needs
+from gateway.fleet.repository.plans import FALLBACKS_EACH_MAX
 from gateway.fleet.repository.published import read_published
 from gateway.fleet.source import FolderSource
 from gateway.fleet.trust.verify import begin_trust, trusted_root
@@ -76,6 +77,8 @@ def test_a_publication_for_another_group_costs_only_the_snapshot(repository, gat
 
 
 def test_the_trust_does_not_grow(repository, gateway):
+    for number in range(FALLBACKS_EACH_MAX):  # it keeps the manifests of the earlier roll-outs in the plan
+        repository.roll_out("maps", "meters", f"1.4.{number}", METER)
     gateway.verify(repository.source)
     before = len(list(gateway.trust.rglob("*")))
     repository.roll_out("maps", "meters", "1.5", METER)
