@@ -73,9 +73,10 @@ class FleetMember(Appliance):
         )
         status = run("gateway", "service", "status", check=False)
         assert re.search(r"fleet +running: .*fleet server", status), status
+        said = self.machine.root / "srv/pair"
+        said.touch()  # systemd-run may return before the unit has created it
         run("systemd-run", "--unit=pair", "-pStandardOutput=append:/srv/pair", "-pStandardError=inherit",
             "gateway", "fleet", "pair", "https://127.0.0.1:7443")  # fmt: skip
-        said = self.machine.root / "srv/pair"
         code = until(lambda: re.search(r"fleet admit (\S+)", said.read_text()), "a code", within_s=WAIT_S)
         run("gateway", "fleet", "admit", code[1], "--group", "plants")
         until(lambda: show("ActiveState", "pair") != "active", "the end of pairing", within_s=2 * WAIT_S)
