@@ -174,5 +174,5 @@ def _texts(key: Key, node: Node, parent: Mapping) -> Iterator[tuple[Key, Scalar,
     elif isinstance(node, Sequence):
         for index, child in enumerate(node.items):
             yield from _texts(key if isinstance(child, Scalar) else (*key, str(index)), child, parent)
-    elif isinstance(node, Scalar) and isinstance(node.value, str) and node.value and "\0" not in node.value:
+    elif isinstance(node.value, str) and node.value and "\0" not in node.value:
         yield key, node, parent
