@@ -59,11 +59,22 @@ class ComponentComparison:
             is_trying = new.state == "starting" or new.reach is Reach.PENDING
             if is_trying and self._is_affected(self._before.components.get(key), new):
                 yield Finding((subject_of(key),), f"{subject_of(key)} is starting")
+        for key, busy in self._before.components.items():
+            if _kind_of(key) == "destination" and busy.is_busy:
+                yield from self._awaited_document(key, busy)
         for name, device in self._now.devices.items():
             link, old = self._now.components.get(f"link/{device.link}"), self._before.devices.get(name)
             is_link_up = link is not None and link.state in {"ok", "degraded"}
             if device.state == "unknown" and is_link_up and (old is None or old.state != "unknown"):
                 yield Finding((f"device {name}",), f"device {name} has not been read yet")
+
+    def _awaited_document(self, key: str, old: ComponentSnapshot) -> Iterator[Finding]:
+        """Wait for a document at a busy destination whose settings or routes have changed."""
+        successors = self._successors(key, old)
+        is_changed = any(_has_changed(old, self._now.components[name]) for name in successors)
+        if is_changed and not any(self._progress.get(name) for name in successors):
+            subjects = tuple(map(subject_of, successors))
+            yield Finding(subjects, f"{subjects[0]} has not received a document yet")
 
     def _successors(self, key: str, old: ComponentSnapshot) -> list[str]:
         """Return the component itself, or else the new ones that it may have been renamed to."""

@@ -56,6 +56,7 @@ class ComponentSnapshot(msgspec.Struct, frozen=True, kw_only=True, omit_defaults
     driver: str = ""
     settings: str = ""  # a digest of its configuration; empty if unknown
     progress: int = 0  # completed work so far
+    is_busy: bool = False  # it completed some within the last minute
     pending: int = 0
     reach: Reach = Reach.UNKNOWN
     reach_error: str = ""

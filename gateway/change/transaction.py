@@ -202,7 +202,7 @@ class Transaction:
         state.is_forced |= is_forced
         _log.info("the configuration is confirmed", extra={"by": by})
         self._wake.set()
-        if self._is_stopping:
+        if self._phase is _Phase.RESTARTING:  # a restart by hand may come first, and then is the trial start
             await self._ports.worker.run(partial(self._ports.record.save_restart, state))
 
     async def roll_back(self, by: str) -> None:

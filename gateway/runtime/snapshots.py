@@ -16,7 +16,7 @@ from gateway.api.answers import Pending, Response, refusal
 from gateway.change.from_status import StatusExcerpt, snapshot_of
 from gateway.change.snapshot import SNAPSHOT_PATH, ComponentSnapshot, GatewaySnapshot, Probing, Reach
 from gateway.config.site import Site
-from gateway.core.clock import Clock
+from gateway.core.clock import NS_PER_S, Clock
 from gateway.core.tasks import Launch
 from gateway.runtime.component_settings import Settings, component_settings
 from gateway.runtime.probes import Probes
@@ -25,6 +25,7 @@ from gateway.status.verdicts import Verdict
 
 _log = logging.getLogger("gateway.api")
 
+_BUSY_NS: Final = 60 * NS_PER_S
 _RELOAD: Final = "service/reload"
 _UNKNOWN: Final = Settings("")
 
@@ -67,10 +68,10 @@ class Snapshots:
         checks = {known.peer: known.check for known in settings.values() if known.check is not None}
         results = await self._probes.results(checks, probing)
         verdicts = {verdict.facts.id: verdict for verdict in self._status.model.report().verdicts}
-        components = {}
+        components, now_ns = {}, self._clock.monotonic_ns()
         for key in [*verdicts, *[key for key in settings if key.startswith("path/")]]:
             known = settings.get(key, _UNKNOWN)
-            components[key] = _component(verdicts.get(key), known, results.get(known.peer))
+            components[key] = _component(verdicts.get(key), known, results.get(known.peer), now_ns)
         if not (was_settled and self._is_settled() and site is self._site()):
             components[_RELOAD] = ComponentSnapshot(state="starting")
         status, tags = msgspec.json.encode(self._status.status()), self._status.good_tags()
@@ -103,7 +104,7 @@ class Snapshots:
 
 
 def _component(
-    verdict: Verdict | None, settings: Settings, probe: tuple[Reach, str] | None
+    verdict: Verdict | None, settings: Settings, probe: tuple[Reach, str] | None, now_ns: int
 ) -> ComponentSnapshot:
     reach, error = probe or (Reach.UNKNOWN, "")
     known = ComponentSnapshot(
@@ -117,6 +118,7 @@ def _component(
         state=verdict.state.value,
         reason=verdict.reason,
         progress=facts.progress or 0,
+        is_busy=verdict.progress_ns is not None and now_ns - verdict.progress_ns < _BUSY_NS,
         pending=facts.pending,
         entrance=None if facts.listener is None else facts.listener.entrance,
     )

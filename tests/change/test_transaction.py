@@ -181,6 +181,16 @@ async def test_a_rollback_before_the_restart_cancels_it(gateway: Gateway) -> Non
     assert (gateway.outcome(), gateway.restarts) == ("erik rolled it back", 0)
 
 
+@scenario
+async def test_a_restart_by_hand_after_the_confirmation_is_the_trial_start(gateway: Gateway) -> None:
+    gateway.pending = ("journal",)
+    await gateway.begin(restart_for=["journal"])
+    await gateway.transaction.confirm("erik")
+    trial = prepare_start(gateway.state).trial
+    assert trial is not None
+    assert trial.is_confirmed
+
+
 @pytest.mark.parametrize("confirm_after_s", [0, 2.5], ids=["before the restart", "while it stops"])
 def test_a_confirmation_survives_the_restart(tmp_path: Path, confirm_after_s: float) -> None:
     async def main() -> None:

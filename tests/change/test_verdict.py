@@ -206,3 +206,20 @@ def test_documents_of_an_earlier_release_are_judged_by_its_status() -> None:
 
     before, after = earlier(reason="", waiting=0), earlier(reason="connection refused", waiting=2)
     assert judged(before, after).fault == "destination lab fails: connection refused"
+
+
+@pytest.mark.parametrize(
+    ("is_busy", "arrived", "delivered", "outcome"),
+    [(True, 2, 0, "waiting"), (True, 2, 1, "keep"), (True, 10, 0, "worse"), (False, 0, 0, "keep")],
+)
+def test_a_changed_route_of_a_busy_destination_waits_for_a_document(
+    is_busy: bool, arrived: int, delivered: int, outcome: str
+) -> None:
+    def counted(source: int, lab: int, settings: str) -> GatewaySnapshot:
+        destination = part(settings=settings, progress=lab, is_busy=is_busy)
+        return snapshot({"source/ward": part(progress=source), LAB: destination})
+
+    trial = start(counted(50, 50, "old"))
+    trial.see(1, counted(50, 50, "new"))
+    verdict = trial.see(2, counted(50 + arrived, 50 + delivered, "new"))
+    assert ("worse" if verdict.reasons else verdict.outcome) == outcome
