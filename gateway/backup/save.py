@@ -33,6 +33,7 @@ from gateway.config.inventory import Inventory, read_inventory
 from gateway.disk.filesystem import RealFileSystem
 from gateway.disk.number import NumberFile
 from gateway.disk.state_directory import INTENT, JOURNAL, journal_home, storage_home
+from gateway.fleet.root_reads import RootReads
 from gateway.plan.kinds import kinds
 
 PARTIAL: Final = ".partial"
@@ -71,9 +72,11 @@ def save(
     if (state / INTENT).exists():
         raise BackupError(f"a restore into {state} is not finished: run `gateway restore --finish` first")
     known = kinds()
-    inventory = read_inventory(config, known)
+    reads = RootReads(state, config)
+    with reads.applied():
+        inventory = read_inventory(config, known)
     partial = file.with_name(file.name + PARTIAL)
-    collected = Collected()
+    collected = Collected(reads)
     try:
         created_ns = wall_ns()
         epoch = max(NumberFile(_journal(state, inventory) / "epoch", filesystem=RealFileSystem()).read())
@@ -158,7 +161,7 @@ def _write(
     *,
     owners: dict[str, str],
 ) -> Saved:
-    descriptor = os.open(partial, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+    descriptor = os.open(partial, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC | os.O_NOFOLLOW, 0o600)
     try:
         try:
             fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
