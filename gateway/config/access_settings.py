@@ -25,9 +25,10 @@ from gateway.disk.secret_files import secret_file
 
 Key = tuple[str, ...]
 
-GRANTS: Final = (("console", "proxy"), ("console", "openid"), ("http", "commands"))
 _SETTINGS: Final = (
-    *GRANTS,
+    ("console", "proxy"),
+    ("console", "openid"),
+    ("http", "commands"),
     *(("console", key) for key in ("tls", "lock", "session")),
     *(("cluster", key) for key in ("ca", "key_file", "secret_file", "public_file")),
     *(("sites", key) for key in ("ca", "key_file")),
@@ -49,7 +50,6 @@ class AccessSettings(msgspec.Struct, frozen=True, kw_only=True):
     values: dict[Key, object]
     files: dict[Key, tuple[Path, ...]]  # that these settings name, with links resolved
     exposures: dict[Key, object]  # other keys that reach protected files, with the settings around them
-    root: Mapping
 
 
 class _Reference(msgspec.Struct, frozen=True):
@@ -121,7 +121,7 @@ def read_access_settings(
         is_in_state = path.is_relative_to(state) and not home.is_relative_to(state)
         if path in secrets or is_in_state or _is_state_secret(path, state):
             exposures["include", path.name] = path
-    return AccessSettings(values=values, files=files, exposures=exposures, root=root)
+    return AccessSettings(values=values, files=files, exposures=exposures)
 
 
 def _is_state_secret(path: Path, state: Path) -> bool:

@@ -6,13 +6,10 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Final
 
-from gateway.config.access_settings import GRANTS, AccessSettings, Key, read_access_settings, real_path
-from gateway.config.tree import plain
+from gateway.config.access_settings import AccessSettings, Key, read_access_settings, real_path
 from gateway.core.role import Role
 from gateway.management.request import Caller, Refused
 from gateway.plan.kinds import kinds
-
-_GRANT_SECTIONS: Final = frozenset(key[0] for key in GRANTS)
 
 
 class AccessChanges:
@@ -45,43 +42,11 @@ class AccessChanges:
             raise _forbidden(keys, reason)
         _refuse_exposures(before, after)
 
-    def check_revocation(self, changes: Mapping[str, bytes | None]) -> None:
-        """Refuse to try a revocation with other changes: their failure would roll it back too."""
-        before = self._read({})
-        granted = {key for key in before.values if key[:2] in GRANTS}
-        if not granted:
-            return
-        after = self._read(changes)
-        remaining = {_grant(key) for key in after.values}
-        revoked = {_grant(key) for key in granted} - remaining
-        if not revoked:
-            return
-        others = _differences(_other_sections(before), _other_sections(after))
-        if others:
-            raise Refused(
-                422,
-                f"found the removal of {_names(revoked)} together with changes in {_names(others)}, "
-                "expected the removal as a change of its own: a rollback would give the access back",
-                field=_names([min(revoked)]),
-            )
-
     def _read(self, changes: Mapping[str, bytes | None]) -> AccessSettings:
         instead = {self._home / name: data for name, data in changes.items()}
         return read_access_settings(
             self._main_file, instead, state=self._state, kinds=kinds(state=self._state)
         )
-
-
-def _grant(key: Key) -> Key:
-    """Return the caller, group, provider or proxy to which a setting belongs."""
-    if key[:3] == ("console", "openid", "groups"):
-        return key
-    return key[:3] if key[0] == "http" else key[:2]
-
-
-def _other_sections(settings: AccessSettings) -> dict[Key, object]:
-    sections = settings.root.items.items()
-    return {(str(name),): plain(node) for name, node in sections if name not in _GRANT_SECTIONS}
 
 
 def _differences(before: Mapping[Key, object], after: Mapping[Key, object]) -> set[Key]:

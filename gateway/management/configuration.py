@@ -279,8 +279,6 @@ class ConfigurationResource:
         tried = await self._try_out(wanted)
         _refuse_faults(tried)
         await self._authorize(request.caller, "apply-configuration", changes)
-        if asked.revision is None:  # a revision cannot be split
-            await self._worker.run(lambda: self._access.check_revocation(changes))
         self._changes.require_idle()
         await self._worker.run(
             lambda: files.revisions.note(files.read(), by="", why="edited by hand", at_ms=now_ms)

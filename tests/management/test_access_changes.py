@@ -118,8 +118,6 @@ def test_an_engineer_cannot_undo_a_revocation(rig: Rig) -> None:
         for action in ("check", "diff", "apply"):
             with pytest.raises(Refused, match=r"include\.mes"):
                 await post(ENGINEER, action, files={"parts/a.yaml": "include: [../link]"})
-        with pytest.raises(Refused, match=r"removal of http\.commands\.mes together with changes in scan"):
-            await post(ADMINISTRATOR, "apply", files={"gateway.yaml": PLAIN + "scan: {fast: 1s}\n"})
         await post(ADMINISTRATOR, "apply", files={"gateway.yaml": PLAIN})
         with pytest.raises(Refused, match=r"administrator may change http\.commands\.mes"):
             await post(ENGINEER, "rollback")
