@@ -164,7 +164,7 @@ def _open_config(
 def _add_config_file(into: Collected, name: str, path: Path, *, with_secrets: bool) -> str:
     """Add a file to `into`, or return why it is left out."""
     try:
-        file = _open(into.reads, name, path, has_owner=True)
+        file = _open(name, path, has_owner=True, reads=into.reads)
     except BackupError:
         if path in into.reads.denied:
             return DENIED
@@ -198,7 +198,7 @@ def collect_state(
                 if path.is_dir():
                     _collect_tree(into, path, f"state/{entry}")
                 elif path.is_file():
-                    into.files.append(_open(into.reads, f"state/{entry}", path, has_owner=False))
+                    into.files.append(_open(f"state/{entry}", path, has_owner=False, reads=into.reads))
     if len(into.files) == found:
         where = str(state) if journal.parent == state else f"{state} and {journal}"
         raise BackupError(f"no state in {where}: say where it is with --state")
@@ -303,7 +303,7 @@ def _open_all(into: Collected, directory: Path, name: str) -> list[Path]:
                 if path.is_dir():
                     below.append(path)
                 elif not path.name.endswith(BESIDE_DATABASES):
-                    opened.append(_open(into.reads, f"{name}/{path.name}", path, has_owner=False))
+                    opened.append(_open(f"{name}/{path.name}", path, has_owner=False, reads=into.reads))
         except FileNotFoundError:
             for file in opened:
                 os.close(file.descriptor)
@@ -313,7 +313,7 @@ def _open_all(into: Collected, directory: Path, name: str) -> list[Path]:
     raise BackupError(f"{directory}: its files come and go faster than they can be opened: try again")
 
 
-def _open(reads: RootReads, name: str, path: Path, *, has_owner: bool) -> OpenFile:
+def _open(name: str, path: Path, *, has_owner: bool, reads: RootReads) -> OpenFile:
     try:
         descriptor = reads.open(path, os.O_RDONLY | os.O_CLOEXEC | os.O_NONBLOCK, with_credentials=True)
     except FileNotFoundError:

@@ -76,7 +76,7 @@ def test_backup_has_roots_files_and_names_the_users_links(top: Path) -> None:
 
 def test_backup_names_a_file_that_the_configuration_only_points_to(top: Path) -> None:
     path = top / "private/file.yaml"
-    (top / "config/gateway.yaml").write_text(f"{MAIN}uplinks: {{a: {{tls: {{ca_file: {path}}}}}}}\n")
+    (top / "config/gateway.yaml").write_text(f"{MAIN}uplinks: {{a: {{password_file: {path}}}}}\n")
     assert back_up(top)[1] == {str(path): DENIED}
 
 
