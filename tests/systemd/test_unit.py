@@ -128,8 +128,8 @@ def test_the_fleet_starts_where_its_files_are() -> None:
         assert f"\nPathExists={file}\n" in (SYSTEMD / f"edge-gateway-{name}.path").read_text()
 
 
-def test_only_the_installer_and_enrolment_may_write_releases() -> None:
+def test_only_the_installer_enrolment_and_reset_may_write_releases() -> None:
     writes = re.compile(r"^ReadWritePaths=.*/opt/edge-gateway", re.MULTILINE)
     found = sorted(unit.name for unit in SYSTEMD.glob("*.service") if writes.search(unit.read_text()))
-    assert found == ["edge-gateway-enrol.service", "edge-gateway-installer.service"]
+    assert found == [f"edge-gateway-{name}.service" for name in ("enrol", "installer", "reset")]
     assert "\nPrivateNetwork=yes\n" in (SYSTEMD / found[1]).read_text()
