@@ -6,8 +6,8 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Final
 
-from gateway.config.access_settings import AccessSettings, Key, read_access_settings, real_path
 from gateway.core.role import Role
+from gateway.management.access_settings import AccessSettings, Key, read_access_settings, real_path
 from gateway.management.request import Caller, Refused
 from gateway.plan.kinds import kinds
 
