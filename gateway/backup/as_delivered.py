@@ -8,12 +8,14 @@ from __future__ import annotations
 
 import contextlib
 import os
+import re
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Final
 
 from gateway.backup.keeping import is_key_file
 from gateway.backup.machine import console_home
+from gateway.backup.replaced_configuration import readable_files, secret_files
 from gateway.backup.swap import locked, remove_tree
 from gateway.config.credentials import FOLDER as CREDENTIALS
 from gateway.config.files import MAIN_FILE
@@ -45,6 +47,7 @@ from gateway.plan.kinds import kinds
 DELIVERED: Final = Path(__file__).with_name("as_delivered.yaml")
 FOR_ROOT: Final = f"{ASIDE}reset"  # suffix of what the gateway's user could rename but not delete
 _STAYS: Final = frozenset({LOCK, CONTROL, CONSOLE, CONSOLE_FILES, STORE, RESTORE_REQUEST})
+_COPY_OF_YAML: Final = re.compile(r"(?i).*\.ya?ml[\W_].*")  # x.yaml.bak, x.yaml~, .x.yaml.swp, #x.yaml#
 _OF_THE_IMAGE: Final = frozenset({"formats.env", "rauc.json"})  # of a system image on trial; no site data
 
 
@@ -154,19 +157,19 @@ def _files(home: Path, state: Path) -> Iterator[Path]:
     yield from _leftovers(home, home, state.resolve())
     yield from yaml_files(home, state)
     try:
-        named = read_inventory(home, kinds(state=state)).named
+        named = [file.path for file in read_inventory(home, kinds(state=state)).named]
     except ConfigError:
-        return
-    for file in named:
-        path = file.path.resolve()
+        named = secret_files(readable_files(home, state))
+    for path in map(Path.resolve, named):
         if path.is_relative_to(home) and path.is_file() and home / CREDENTIALS not in path.parents:
             yield path
 
 
 def _leftovers(directory: Path, home: Path, state: Path) -> Iterator[Path]:
-    """Yield keys that nothing names any more, and what updates and restores have left."""
+    """Yield keys that nothing names any more, and what updates, restores and editors have left."""
     for path in _entries(directory):
         is_copy = any(mark in path.name for mark in (BY_HAND, ASIDE, STAGED))
+        is_copy = is_copy or (_COPY_OF_YAML.fullmatch(path.name) is not None and not path.is_dir())
         if is_copy or path in {home / FLEET_DIRECTORY, home / "outside"} or is_key_file(path):
             yield path
         elif path not in {home / CREDENTIALS, state} and not path.name.startswith("."):

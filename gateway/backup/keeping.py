@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import ssl
 import stat
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Final
 
@@ -71,9 +71,19 @@ class Keeping:
     """What stays of the gateway that is replaced. Adds targets to `layout` where needed. Raises `OSError`."""
 
     def __init__(
-        self, layout: Layout, head: Head, current: Inventory | None, *, units: list[str], is_encrypted: bool
+        self,
+        layout: Layout,
+        head: Head,
+        current: Inventory | None,
+        *,
+        units: list[str],
+        is_encrypted: bool,
+        secret_files: Iterable[Path],
     ) -> None:
-        """`current`: of the configuration on this machine, if it is readable. `units`: `units_that_stay`."""
+        """`current`: of the configuration on this machine, if it is readable. `units`: `units_that_stay`.
+
+        `secret_files`: those that this configuration names.
+        """
         self.copies: Final[dict[str, Path]] = {}  # by name: what is staged along with the backup's files
         self.untouched: Final[set[Path]] = {layout.path(unit) for unit in units}
         self.secrets: Final[list[Path]] = []  # the secret files among both, for the report
@@ -81,9 +91,9 @@ class Keeping:
         self._coming: Final = set(layout.files.values())
         self._declared: Final = state_secrets()
         self._listed: Final = [*left_out_names(head), f"{CONFIG}/{CREDENTIALS}"]
-        for file in () if current is None else current.named:
-            path = Path(os.path.normpath(file.path))
-            if file.is_secret and path.is_relative_to(layout.config):
+        for file in secret_files:
+            path = Path(os.path.normpath(file))
+            if path.is_relative_to(layout.config):
                 self._listed.append(f"{CONFIG}/{path.relative_to(layout.config)}")
         drivers = [f"{STATE}/{name}" for name in (PATIENTS, *kinds().documents)]
         self._personal: Final = [] if is_encrypted else [*head.personal, f"{JOURNAL}/{DOCUMENTS}", *drivers]

@@ -20,12 +20,11 @@ def lacks_fleet(head: Head) -> bool:
 
 
 def still_missing(layout: Layout, head: Head, checked: StartCheck, inline: Collection[str]) -> Iterator[str]:
-    """Yield one line for each thing. Call it after the switch. `inline`: keys that have a placeholder."""
+    """Yield one line for each thing. Call it after the switch. `inline`: the lines about placeholders."""
     for name, reason in head.secrets.items():
         if not is_within(name, [FLEET_MEMBER]) and not _is_here(layout, name):
             yield f"{name} ({reason})"
-    for key in inline:
-        yield f"{key} (a secret in the configuration): replace its placeholder"
+    yield from inline
     if lacks_fleet(head) and not any(layout.path(name).exists() for name in FLEET_RECORDS):
         yield (
             "the fleet (its authority, gateways, roll-outs and audit): restore a backup made --with-secrets,"

@@ -23,19 +23,16 @@ from gateway.backup.encryption import is_encrypted
 from gateway.backup.keeping import Keeping, config_entries, units_that_stay
 from gateway.backup.layout import CONFIG, CONSOLE, Layout
 from gateway.backup.machine import FLEET_RECORDS, owner_ids, service_user
-from gateway.backup.missing import is_same_machine, still_missing
+from gateway.backup.missing import still_missing
+from gateway.backup.replaced_configuration import ReplacedConfiguration
 from gateway.backup.staging import Staging
 from gateway.backup.start_check import StartCheck, check_start
 from gateway.backup.swap import Intent, Swap, finish, locked, roll_back, staged_path, write_intent
 from gateway.config.credentials import FOLDER as CREDENTIALS
-from gateway.config.inventory import Inventory, read_inventory
-from gateway.config.left_out_secrets import put_back
-from gateway.config.whole_file import read_whole
-from gateway.core.errors import ConfigError, StorageError
+from gateway.core.errors import StorageError
 from gateway.disk.filesystem import RealFileSystem
 from gateway.disk.state_directory import ASIDE, JOURNAL, LOCK, is_backed_up
 from gateway.fleet.gateway_user import GatewayUser
-from gateway.plan.kinds import kinds
 
 EPOCHS_SPARE: Final = 1_000_000
 """Left free above what the original can have used by now: the number of its starts since the backup that are
@@ -69,7 +66,7 @@ class Restored(msgspec.Struct, frozen=True, kw_only=True):
     aside: tuple[str, ...]
     kept: tuple[str, ...]  # secret files of this machine that the backup does not contain
     missing: tuple[str, ...]  # what neither the backup nor this machine has
-    warnings: tuple[str, ...]  # about access that returns
+    warnings: tuple[str, ...]  # about access that returns, and secrets that should be checked
     errors: tuple[str, ...]  # why the gateway will not start yet
     has_console_certificate: bool
 
@@ -135,8 +132,15 @@ def restore(
                     f"{', '.join(map(str, taken))}: not empty: --force keeps what is there aside"
                 )
             user = service_user(state)
-            current = _inventory(layout, user)
-            keeping = Keeping(layout, head, current, units=units, is_encrypted=is_encrypted(file))
+            current = ReplacedConfiguration(layout, head, user)
+            keeping = Keeping(
+                layout,
+                head,
+                current.inventory,
+                units=units,
+                is_encrypted=is_encrypted(file),
+                secret_files=current.secret_files,
+            )
             leaving = [path for path in taken if path not in keeping.untouched] + keeping.obsolete()
             intent = Intent(backup=str(file.absolute()), swaps=_swaps(layout, leaving, wall_ns()))
             staging = Staging(layout, head, manifest)
@@ -146,7 +150,8 @@ def restore(
                 for name, source in sorted(keeping.copies.items()):
                     staging.keep(name, source)
                 warnings = _merge_accounts(layout, staging, user)
-                placeholders = _put_back_inline(layout, staging, head, current, user)
+                placeholders = _put_back_inline(layout, staging, head, current, intent)
+                warnings += current.warnings
                 checked = _check(layout, intent, user, check, replaces_something=bool(taken))
                 staging.sync()
             except BaseException:
@@ -242,16 +247,6 @@ def _taken(layout: Layout) -> list[Path]:
     )
 
 
-def _inventory(layout: Layout, user: GatewayUser) -> Inventory | None:
-    """Return the inventory of the configuration that is replaced; None if there is no readable one."""
-    known = kinds(state=layout.state)
-    try:
-        with user.acting():
-            return read_inventory(layout.config, known)
-    except (ConfigError, PermissionError):
-        return None
-
-
 def _swaps(layout: Layout, leaving: list[Path], now_ns: int) -> tuple[Swap, ...]:
     stamp = f"{ASIDE}{datetime.fromtimestamp(now_ns / 1e9, UTC):%Y%m%dT%H%M%S}"
     coming = {target.path for target in layout.targets.values()}
@@ -277,21 +272,21 @@ def _merge_accounts(layout: Layout, staging: Staging, user: GatewayUser) -> list
 
 
 def _put_back_inline(
-    layout: Layout, staging: Staging, head: Head, current: Inventory | None, user: GatewayUser
+    layout: Layout, staging: Staging, head: Head, current: ReplacedConfiguration, intent: Intent
 ) -> list[str]:
-    """Replace placeholders with the secrets of the same gateway. Return the keys that remain."""
-    texts: dict[Path, bytes] = {}
-    if head.inline and current and (current.gateway == head.gateway or is_same_machine(layout.state, head)):
-        with user.acting():
-            texts = {path.resolve(): read_whole(path) for path in current.files}
+    """Replace placeholders with the secrets of the same gateway. Return a line for each that remains."""
     missing: list[str] = []
-    for member in head.inline.keys() & layout.files.keys():
+    for member in sorted(head.inline.keys() & layout.files.keys()):
         name = layout.files[member]
         own = Path(head.outside[member]) if member in head.outside else layout.path(name)
-        in_order = sorted(texts, key=own.resolve().__ne__)
-        data, keys = put_back(layout.staged(name).read_bytes(), map(texts.__getitem__, in_order), kinds())
+        data, keys = current.put_back(layout.staged(name).read_bytes(), own)
         staging.rewrite(name, data)
-        missing += [f"{name.removeprefix(f'{CONFIG}/')}: {key}" for key in keys]
+        advice = "replace its placeholder"
+        for swap in intent.swaps:
+            if swap.aside and own.is_relative_to(swap.place) and own.exists():
+                advice += f"; the previous file is kept as {swap.aside / own.relative_to(swap.place)}"
+        file = name.removeprefix(f"{CONFIG}/")
+        missing += [f"{file}: {key} (a secret in the configuration): {advice}" for key in keys]
     return sorted(missing)
 
 

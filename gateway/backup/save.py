@@ -30,6 +30,7 @@ from gateway.backup.machine import (
 )
 from gateway.backup.objects import Copied, copy_objects, size_of
 from gateway.config.inventory import Inventory, read_inventory
+from gateway.core.errors import ConfigError
 from gateway.disk.filesystem import RealFileSystem
 from gateway.disk.number import NumberFile
 from gateway.disk.state_directory import INTENT, JOURNAL, journal_home, storage_home
@@ -73,8 +74,14 @@ def save(
         raise BackupError(f"a restore into {state} is not finished: run `gateway restore --finish` first")
     known = kinds()
     reads = RootReads(state, config)
-    with reads.applied():
-        inventory = read_inventory(config, known)
+    try:
+        with reads.applied():
+            inventory = read_inventory(config, known)
+    except ConfigError as error:
+        raise ConfigError(
+            f"{error}\nno backup was made, because the configuration says where the journal and the secrets"
+            " are: correct it (see `gateway check`), or name the right one with --config"
+        ) from error
     partial = file.with_name(file.name + PARTIAL)
     collected = Collected(reads)
     try:

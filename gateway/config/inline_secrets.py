@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterable, Iterator
+from difflib import get_close_matches
+from functools import cached_property
 from typing import Final
 
 import msgspec
@@ -19,14 +21,12 @@ from gateway.config.hidden_secrets import (
 )
 from gateway.config.kinds import Kinds
 from gateway.config.reader import DEPTH_MAX
-from gateway.config.secret_fields import SECRET_NAME, Shape, marked_keys, root_shape
-from gateway.config.secret_marks import LEFT_OUT, Secret, SecretEntries, SecretInUrl
-from gateway.config.yaml_spans import Branch, Leaf, comments_of, parse
+from gateway.config.secret_entries import TEMPLATE, entries_in_text, is_secret_entry
+from gateway.config.secret_fields import SECRET_NAME, Shape, fields_of, marked_keys, root_shape
+from gateway.config.secret_marks import LEFT_OUT, Secret, SecretEntries, SecretInUrl, SecretMark
+from gateway.config.yaml_spans import Branch, Leaf, Parsed, comments_of, parse
 
 _DRIVER: Final = re.compile(r"""driver["']?\s*:\s*["']?([\w.-]+)""")
-_ENTRY_NAME: Final = re.compile(rf"{SECRET_NAME.pattern}|(.*[_-])?(key|auth|sig|signature|pass|pwd)")
-_ENTRY_IN_TEXT: Final = re.compile(r"""(?<![\w-])([\w-]{1,100})["']?[:=] ?["']?([^\s&,"'{}]+)""")
-_TEMPLATE: Final = re.compile(r".*\{\w+\}.*", re.DOTALL)  # such as `dedup_key: "{gateway}-{id}"`
 _NO_TEXT: Final = frozenset({"", "~", "null", "Null", "NULL"})
 _PROSE: Final = re.compile(r"""(?!.*(?:://|: ))[^\s"'{\[]+(?: \S+){2,}""")
 _NAMES: Final = ("password", "passwd", "passphrase", "secret", "token", "api[_-]?key", "authorization")
@@ -34,6 +34,7 @@ _LEFT_OUT: Final = re.compile(rf"{LEFT_OUT}|\w+://{LEFT_OUT}\.invalid/")
 _BARE_LOGIN: Final = re.compile(r"[^\s:/]+:(?!//)(\S+)@")  # user:password@host
 _UNKNOWN: Final = Shape()
 _BY_NAME: Final = Shape(mark=Secret())
+_IN_SECRET_ENTRY: Final = Shape(mark=SecretEntries())  # compared by identity
 
 
 class InlineSecret(msgspec.Struct, frozen=True):
@@ -49,14 +50,11 @@ class InlineSecret(msgspec.Struct, frozen=True):
 def find_secrets(text: str, kinds: Kinds) -> list[InlineSecret]:
     """Return the secrets of one file, in order and without overlap. Never raises for bad text.
 
-    These are the marked fields, logins and tokens in any URL, and unknown keys with a name such as
-    `password`. Comments, and files that do not parse, are searched with patterns.
+    These are the marked fields, logins and tokens in any URL, and misplaced or unknown keys with a name
+    such as `webhook` or `password`. Comments, and files that do not parse, are searched with patterns.
     """
     parsed = parse(text)
     root = root_shape(kinds, _DRIVER.findall(text))
-    search = _Search(text)
-    for document in parsed.documents:
-        search.visit(document, root, ())
     spans: list[Span] = []
     if not parsed.is_whole:
         spans += [*_by_patterns(text, root), *web_paths(text)]
@@ -64,7 +62,12 @@ def find_secrets(text: str, kinds: Kinds) -> list[InlineSecret]:
     elif "#" in text:
         comments = comments_of(text, parsed.leaves)
         spans += [span for span in _by_patterns(comments, root) if not _PROSE.fullmatch(text, *span)]
-    return _merge([*search.found, *(InlineSecret(*span) for span in spans)])
+    return _merge([*_in_tree(text, parsed, root), *(InlineSecret(*span) for span in spans)])
+
+
+def find_parsed_secrets(text: str, kinds: Kinds) -> list[InlineSecret]:
+    """Return the secrets that precede the first syntax error. Patterns are not used, so each has its key."""
+    return _merge(_in_tree(text, parse(text), root_shape(kinds, _DRIVER.findall(text))))
 
 
 def find_suspects(text: str, kinds: Kinds) -> list[InlineSecret]:
@@ -78,6 +81,13 @@ def find_suspects(text: str, kinds: Kinds) -> list[InlineSecret]:
 def replace_secrets(text: str, secrets: Iterable[InlineSecret], instead: Callable[[str], str]) -> str:
     """Replace each of the secrets found in `text` with `instead(its text)`."""
     return replace_spans(text, [(secret.start, secret.end) for secret in secrets], instead)
+
+
+def _in_tree(text: str, parsed: Parsed, root: Shape) -> list[InlineSecret]:
+    search = _Search(text, root)
+    for document in parsed.documents:
+        search.visit(document, root, ())
+    return search.found
 
 
 def _by_patterns(text: str, root: Shape) -> list[Span]:
@@ -103,8 +113,9 @@ def _merge(secrets: list[InlineSecret]) -> list[InlineSecret]:
 class _Search:
     """Walks a tree and its shape together."""
 
-    def __init__(self, text: str) -> None:
+    def __init__(self, text: str, root: Shape) -> None:
         self._text: Final = text
+        self._root: Final = root
         self._seen: Final[set[tuple[int, object, object]]] = set()  # aliases can form loops
         self.found: Final[list[InlineSecret]] = []
 
@@ -113,7 +124,7 @@ class _Search:
         if isinstance(node, Leaf):
             self._leaf(node, shape, path)
             return
-        visit = (id(node), shape.mark, (shape.models, tuple(shape.keys), shape.entries is None))
+        visit = (id(node), id(shape.mark), (shape.models, tuple(shape.keys), shape.entries is None))
         if visit in self._seen or len(path) > 2 * DEPTH_MAX:
             return
         self._seen.add(visit)
@@ -129,12 +140,43 @@ class _Search:
             if name == "<<":
                 self.visit(item, shape, path)
                 continue
-            child = shape if is_inherited else shape.child(name)
-            if child is None:
-                child = _BY_NAME if isinstance(item, Leaf) and SECRET_NAME.fullmatch(name) else _UNKNOWN
+            if isinstance(shape.mark, SecretEntries) and is_secret_entry(name):
+                child = _IN_SECRET_ENTRY
+            else:
+                child = shape if is_inherited else self._child(shape, name, item, path)
             self.visit(item, child, (*path, name))
 
+    @cached_property
+    def _marked(self) -> dict[str, Shape]:
+        """The shapes for misplaced keys, by the names of the marked fields."""
+        shapes: dict[str, Shape] = {}
+        for path, mark in marked_keys(self._root):
+            if isinstance(mark, Secret):  # most `url` keys are no secrets
+                shapes[path[-2] if path[-1] == "url" else path[-1]] = Shape(mark=mark)
+            elif isinstance(mark, SecretMark):
+                shapes.setdefault(path[-1], Shape(mark=mark))
+        return shapes
+
+    def _child(self, shape: Shape, name: str, item: Leaf | Branch, path: tuple[str, ...]) -> Shape:
+        """Return the shape of the value of a key, which may be misplaced or misspelled."""
+        child = shape.child(name)
+        if child is not None:
+            is_misplaced = _has_webhooks(path) and child is shape.entries and not _fits(item, child)
+            return self._marked.get(name, child) if is_misplaced else child
+        if name.lower() in self._marked:
+            return self._marked[name.lower()]
+        if SECRET_NAME.fullmatch(name) and (isinstance(item, Leaf) or not item.is_mapping):
+            return _BY_NAME
+        if _has_webhooks(path):
+            keys = [key for model in shape.models for key in fields_of(model)]
+            for meant in get_close_matches(name.lower(), keys, n=1, cutoff=0.8):
+                return self._marked.get(meant, _UNKNOWN)
+        return _UNKNOWN
+
     def _leaf(self, leaf: Leaf, shape: Shape, path: tuple[str, ...]) -> None:
+        is_unexpected = shape is _UNKNOWN or (shape.models and not shape.is_text and shape.mark is None)
+        if is_unexpected and _has_webhooks(path) and any(web_paths(leaf.value)):
+            shape = _BY_NAME
         mark = shape.mark
         if mark is None and "://" not in leaf.value and leaf.value != LEFT_OUT:
             return
@@ -142,14 +184,32 @@ class _Search:
         if isinstance(mark, Secret):
             is_whole = not mark.is_public(name, leaf.value)
         else:
-            is_named = isinstance(mark, SecretEntries) and _ENTRY_NAME.fullmatch(name) is not None
-            is_whole = is_named and not _TEMPLATE.fullmatch(leaf.value)
-        spans = list(_parts(raw, shape))
-        is_disguised = not is_whole and len(spans) < len(list(_parts(leaf.value, shape)))
+            is_whole = shape is _IN_SECRET_ENTRY and not TEMPLATE.fullmatch(leaf.value)
+        spans, in_value = list(_parts(raw, shape)), list(_parts(leaf.value, shape))
+        if isinstance(mark, SecretEntries):
+            differs = [raw[slice(*span)] for span in spans] != [leaf.value[slice(*span)] for span in in_value]
+        else:
+            differs = len(spans) < len(in_value)
+        is_disguised = not is_whole and differs and bool(in_value)
+        if isinstance(mark, SecretEntries) and not in_value:
+            spans = []  # only quotes or escapes looked like a value
         if not (is_whole or is_disguised or _LEFT_OUT.fullmatch(leaf.value)):
             self.found.extend(InlineSecret(leaf.start + start, leaf.start + end, key) for start, end in spans)
         elif leaf.value and not (leaf.is_plain and leaf.value in _NO_TEXT):
             self.found.append(InlineSecret(leaf.start, leaf.end, key, leaf.value, is_disguised))
+
+
+def _has_webhooks(path: tuple[str, ...]) -> bool:
+    """Return whether a place is in a section in which any stray URL may be a webhook."""
+    return bool(path) and path[0] in {"notify", "fleet"}
+
+
+def _fits(node: Leaf | Branch, shape: Shape) -> bool:
+    """Return whether a node can be what the models of `shape` describe."""
+    if not shape.models:
+        return True
+    keys = node.items[::2] if isinstance(node, Branch) and node.is_mapping else []
+    return any(isinstance(key, Leaf) and shape.child(key.value) is not None for key in keys)
 
 
 def _parts(text: str, shape: Shape) -> Iterator[Span]:
@@ -158,6 +218,4 @@ def _parts(text: str, shape: Shape) -> Iterator[Span]:
     if isinstance(shape.mark, SecretInUrl) and (login := _BARE_LOGIN.match(text)):
         yield login.span(1)
     if isinstance(shape.mark, SecretEntries):
-        yield from (
-            found.span(2) for found in _ENTRY_IN_TEXT.finditer(text) if _ENTRY_NAME.fullmatch(found[1])
-        )
+        yield from entries_in_text(text)

@@ -7,13 +7,15 @@ gateway can start before somebody has entered the secrets again.
 from __future__ import annotations
 
 import json
-from collections import Counter
-from collections.abc import Iterable
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Iterator
 from typing import Final
 
-from gateway.config.inline_secrets import InlineSecret, find_secrets, replace_secrets
+from gateway.config.inline_secrets import InlineSecret, find_parsed_secrets, find_secrets, replace_secrets
 from gateway.config.kinds import Kinds
+from gateway.config.readable_parts import readable_parts
 from gateway.config.secret_marks import LEFT_OUT
+from gateway.config.yaml_spans import parse
 
 _Place = tuple[str, str, int]  # the key, the text around the secret, and a count of equal places
 _UNDECODED: Final = "surrogateescape"  # keeps bytes that are not UTF-8
@@ -32,7 +34,8 @@ def put_back(data: bytes, current: Iterable[bytes], kinds: Kinds) -> tuple[bytes
     """Return the file with its placeholders replaced by secrets, and the keys that are still missing.
 
     `current`: the files of the configuration that `data` replaces; the first that has a key counts. A part of
-    a value, such as the password in a URL, is put back only if the rest of the value is unchanged.
+    a value, such as the password in a URL, is put back only if the rest of the value is unchanged. Of a file
+    with syntax errors, the readable parts count.
     """
     if LEFT_OUT.encode() not in data:
         return data, ()
@@ -41,13 +44,71 @@ def put_back(data: bytes, current: Iterable[bytes], kinds: Kinds) -> tuple[bytes
         text = file.decode(errors=_UNDECODED)
         if LEFT_OUT not in text and leave_out(file, kinds)[0] == data:
             return file, ()
-        for place, secret in _places(text, kinds).items():
-            if LEFT_OUT not in text[secret.start : secret.end]:
-                known.setdefault(place, _portable(text, secret))
+        for place, written in _readable_secrets(text, kinds):
+            known.setdefault(place, written)
+    return _fill(data.decode(errors=_UNDECODED), known, kinds)
+
+
+def put_back_renamed(
+    data: bytes, current: Iterable[bytes], kinds: Kinds
+) -> tuple[bytes, tuple[str, ...], dict[str, str]]:
+    """As `put_back`, for entries that have another name in `current`. Also return these names, by the old.
+
+    An entry counts as renamed if it is gone, and exactly one new entry next to it has a secret at the same
+    key. If that new entry could stand for several old ones, none of them gets its secrets.
+    """
     text = data.decode(errors=_UNDECODED)
+    known: dict[_Place, str] = {}
+    for file in current:
+        for place, written in _readable_secrets(file.decode(errors=_UNDECODED), kinds):
+            known.setdefault(place, written)
+    places = _places(text, find_secrets(text, kinds))
+    old, new = _entries(places), _entries(known)
+    matches = [
+        (before, after)
+        for before in old.keys() - new.keys()
+        for after in new.keys() - old.keys()
+        if before[:-1] == after[:-1] and old[before].keys() & new[after].keys()
+    ]
+    counts = Counter(entry for pair in matches for entry in pair)
+    found: dict[_Place, str] = {}
+    names: dict[str, str] = {}
+    for before, after in sorted(matches):
+        for rest, place in old[before].items() if counts[before] == counts[after] == 1 else ():
+            if rest in new[after] and LEFT_OUT in text[places[place].start : places[place].end]:
+                found[place] = known[new[after][rest]]
+                names[".".join(before)] = ".".join(after)
+    return *_fill(text, found, kinds), names
+
+
+def _entries(places: Iterable[_Place]) -> dict[tuple[str, ...], dict[_Place, _Place]]:
+    """Return for each named entry that contains secrets their places, by the place relative to the entry."""
+    entries: dict[tuple[str, ...], dict[_Place, _Place]] = defaultdict(dict)
+    for place in places:
+        path = tuple(place[0].split("."))
+        for length in range(1, len(path)):
+            if not path[length - 1].isdigit():  # a position in a list is no name
+                entries[path[:length]][".".join(path[length:]), place[1], place[2]] = place
+    return entries
+
+
+def _readable_secrets(text: str, kinds: Kinds) -> Iterator[tuple[_Place, str]]:
+    """Yield the secrets of a file that may have syntax errors. The first for a place is the most reliable."""
+    for part in readable_parts(text):
+        is_whole = parse(part).is_whole
+        secrets = find_secrets(part, kinds) if is_whole else find_parsed_secrets(part, kinds)
+        for place, secret in _places(part, secrets).items():
+            written = part[secret.start : secret.end]
+            # After a missing quote or a wrong indentation, a scalar swallows the next lines.
+            is_damaged = part != text or not is_whole
+            if LEFT_OUT not in written and not (is_damaged and "\n" in written and written[0] not in "|>"):
+                yield place, _portable(part, secret)
+
+
+def _fill(text: str, known: dict[_Place, str], kinds: Kinds) -> tuple[bytes, tuple[str, ...]]:
     wanted = {
         place: secret
-        for place, secret in _places(text, kinds).items()
+        for place, secret in _places(text, find_secrets(text, kinds)).items()
         if LEFT_OUT in text[secret.start : secret.end]
     }
     places = iter(wanted)
@@ -72,9 +133,8 @@ def _line(text: str, secret: InlineSecret) -> int:
     return text.count("\n", 0, secret.start) + 1
 
 
-def _places(text: str, kinds: Kinds) -> dict[_Place, InlineSecret]:
+def _places(text: str, secrets: list[InlineSecret]) -> dict[_Place, InlineSecret]:
     """Return the secrets by a description that is the same with a placeholder and after unrelated edits."""
-    secrets = find_secrets(text, kinds)
     counts: Counter[tuple[str, str]] = Counter()
     places: dict[_Place, InlineSecret] = {}
     for index, secret in enumerate(secrets):
