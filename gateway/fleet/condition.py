@@ -33,9 +33,9 @@ class Condition(msgspec.Struct, frozen=True, kw_only=True):
     good_tags: Amount | None = None
     bad_tags: Amount | None = None
     tags: Amount | None = None
-    backlog: Amount | None = None  # batches, summed over all uplinks
-    backlog_bytes: Amount | None = None
-    backlog_age_s: Amount | None = None  # of the oldest batch; also null without a backlog
+    backlog: Amount | None = None  # undelivered batches, documents, messages and events, over all queues
+    backlog_bytes: Amount | None = None  # of the queues that report a size
+    backlog_age_s: Amount | None = None  # of the oldest item whose age is known; also null without a backlog
     free_bytes: Amount | None = None  # the lower of the state's disk and the journal's
     drift: Lines | None = None  # differences from what the fleet sent
 

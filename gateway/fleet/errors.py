@@ -9,6 +9,10 @@ class FleetError(GatewayError):
     """Something of the fleet cannot be done. The text says what, and what to do."""
 
 
+class VersionExists(FleetError):
+    """The repository already has a version with this name and number."""
+
+
 class UpdateRefused(FleetError):
     """What was offered is not signed, not whole, or does not fit. Nothing was changed."""
 

@@ -17,6 +17,7 @@ import msgspec
 from gateway.api.control_socket import address_of, open_control_socket
 from gateway.core.errors import GatewayError
 from gateway.fleet.errors import FleetError
+from gateway.fleet.locations import Locations
 
 _log = logging.getLogger("gateway.fleet")
 
@@ -75,10 +76,15 @@ async def serve(path: Path, actions: Mapping[str, Action]) -> asyncio.Server:
     return await open_control_socket(accept, path, backlog=32)
 
 
+def _unknown_action(action: str) -> str:
+    """Return the start of the refusal. Clients recognise older releases by it, so it must not change."""
+    return f"found the action {action!r}, expected one of "
+
+
 async def _answer(question: Question, actions: Mapping[str, Action]) -> _Answer:
     action = actions.get(question.action)
     if action is None:
-        return _Answer(refusal=f"found the action {question.action!r}, expected one of {', '.join(actions)}")
+        return _Answer(refusal=_unknown_action(question.action) + ", ".join(actions))
     try:
         return _Answer(result=msgspec.Raw(msgspec.json.encode(await action(question))))
     except GatewayError as error:
@@ -103,6 +109,12 @@ async def ask(path: Path, question: Question, result: type[T], *, within_s: floa
     if not line.endswith(b"\n"):
         raise NotRunning(f"{path}: the connection ended without an answer")
     answer = msgspec.json.decode(line, type=_Answer)
+    if answer.refusal.startswith(_unknown_action(question.action)):
+        process = "fleet server" if path == Locations.of(path.parent.parent).server_socket else "fleet agent"
+        raise FleetError(
+            f"the {process} runs an older release without this function ({question.action}): "
+            f"update the {process}, or restart it if the update is installed"
+        )
     if answer.refusal:
         raise FleetError(answer.refusal)
     return msgspec.json.decode(answer.result, type=result)

@@ -27,7 +27,7 @@ from gateway.cli.fleet.repository_options import (
 )
 from gateway.cli.fleet.repository_policy import policy_options, roll_out, take_policy
 from gateway.core.figures import first_few
-from gateway.fleet.errors import FleetError
+from gateway.fleet.errors import FleetError, VersionExists
 from gateway.fleet.manifest import Kind, Manifest
 from gateway.fleet.repository.policy_text import describe_policy
 from gateway.terminal.text import echo
@@ -84,7 +84,14 @@ def deploy(
 
         check_publication(editor, manifest, groups=groups, number=number)
         _check_destinations(repository, destinations)
-        prepared = prepare(editor, manifest, path, Path(work), configuration, manifest.groups or groups)
+        try:
+            prepared = prepare(editor, manifest, path, Path(work), configuration, manifest.groups or groups)
+        except VersionExists as error:
+            raise FleetError(
+                f"{error}.\nTo repeat only the copy: gateway fleet copy {repository} "
+                f"{' '.join(destinations) or 'DEST'}\nTo publish the existing version: gateway fleet publish "
+                f"{repository} {kind} {manifest.name} {manifest.version} --to {','.join(groups)}"
+            ) from error
         if dry_run:
             for line in [*prepared.preview(groups), *describe_policy(policy), _NOTHING_CHANGED]:
                 echo(line)

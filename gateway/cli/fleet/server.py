@@ -8,6 +8,7 @@ from typing import Final
 import click
 
 from gateway.cli.fleet.tokens import token
+from gateway.cli.fleet.wait_option import FOREVER, WAIT_S
 from gateway.terminal.control_options import state_option
 
 _STATE: Final = state_option()
@@ -30,7 +31,15 @@ def serve(state: Path | None) -> None:
 @click.option(
     "--token-file", metavar="FILE", help="Pair with the enrolment token in FILE; - is standard input."
 )
-@click.option("--wait", is_flag=True, help="With a token: retry until the server is reachable.")
+@click.option(
+    "--wait",
+    "wait_s",
+    type=WAIT_S,
+    is_flag=False,
+    flag_value=FOREVER,
+    metavar="[DURATION]",
+    help="With a token: retry until the server is reachable, at most for DURATION.",
+)
 @click.option("--remove-token", is_flag=True, help="Remove the token's file once the gateway is paired.")
 @_NAME
 @_AGAIN
@@ -42,7 +51,7 @@ def pair(
     state: Path | None,
     *,
     again: bool,
-    wait: bool,
+    wait_s: float | None,
     remove_token: bool,
 ) -> None:
     """Show a code, and wait until somebody types it at the fleet server at URL. Needs root.
@@ -59,9 +68,9 @@ def pair(
         raise click.UsageError("--remove-token needs --token-file with the path of a file.")
     if token_file is not None:
         pair_with_token(
-            state, token_file, url=url, name=name, again=again, wait=wait, remove_token=remove_token
+            state, token_file, url=url, name=name, again=again, wait_s=wait_s or 0, remove_token=remove_token
         )
-    elif wait:
+    elif wait_s is not None:
         raise click.UsageError("--wait needs --token-file.")
     elif not url:
         raise click.UsageError("Missing argument 'URL'.")

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import codecs
-import contextlib
 import socket
 import sys
 import time
@@ -148,10 +147,15 @@ def _name_for_joining(locations: Locations, typed: str, *, again: bool) -> str:
         return expand_name(typed)
     if known is not None:
         return known.gateway
-    name = socket.gethostname()
-    with contextlib.suppress(GatewayError):  # the gateway does not run
-        name = msgspec.json.decode(call("GET", "/v1/status", locations.state, {}), type=_Status).gateway
-    return joining.read_name("name", name)
+    return joining.read_name("name", configured_name(locations) or socket.gethostname())
+
+
+def configured_name(locations: Locations) -> str | None:
+    """Return `gateway: name` of the running gateway, or None if it does not answer."""
+    try:
+        return msgspec.json.decode(call("GET", "/v1/status", locations.state, {}), type=_Status).gateway
+    except GatewayError:
+        return None
 
 
 def _read_authority(file: Path) -> bytes:

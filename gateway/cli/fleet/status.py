@@ -7,6 +7,7 @@ from typing import Final
 
 import click
 
+from gateway.cli.fleet.wait_option import WAIT_S
 from gateway.terminal.control_options import JSON_OPTION, state_option
 from gateway.terminal.text import echo, write_out
 
@@ -16,10 +17,9 @@ _WHY: Final = click.option("--why", default="", metavar="TEXT", help="The reason
 _WAIT: Final = click.option(
     "--wait",
     "wait_s",
-    type=click.FloatRange(min=0),
-    default=1500,
+    type=WAIT_S,
+    default="25m",
     show_default=True,
-    metavar="SECONDS",
     help="How long to wait for the gateway.",
 )
 

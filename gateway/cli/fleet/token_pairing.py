@@ -6,7 +6,7 @@ import sys
 from functools import partial
 from pathlib import Path
 
-from gateway.cli.fleet.server_client import report_joined
+from gateway.cli.fleet.server_client import configured_name, report_joined
 from gateway.config.whole_file import read_whole
 from gateway.disk.filesystem import RealFileSystem
 from gateway.fleet import joining
@@ -23,7 +23,14 @@ from gateway.terminal.text import echo
 
 
 def pair_with_token(
-    state: Path | None, token_file: str, *, url: str, name: str, again: bool, wait: bool, remove_token: bool
+    state: Path | None,
+    token_file: str,
+    *,
+    url: str,
+    name: str,
+    again: bool,
+    wait_s: float,
+    remove_token: bool,
 ) -> None:
     """Pair, unless this gateway is in the token's fleet already. Raises `FleetError`."""
     require_tuf()
@@ -38,10 +45,24 @@ def pair_with_token(
     else:
         template = name or (known.gateway if known else token.names)
         attempt = partial(enrol, locations, token, url=url, template=template)
-        member = retry_while_unavailable(attempt, on_new_error=_report_retry) if wait else attempt()
+        member = retry_while_unavailable(attempt, on_new_error=_report_retry, timeout_s=wait_s)
         report_joined(member, locations)
+        origin = (
+            "given by --name" if name else "kept from before" if known else f"from the token ({template})"
+        )
+        _report_other_name(locations, member.gateway, origin)
     if remove_token:
         _remove(Path(token_file))
+
+
+def _report_other_name(locations: Locations, name: str, origin: str) -> None:
+    configured = configured_name(locations)
+    if configured not in {None, name}:
+        echo(
+            f"Its name in the fleet is {name}, {origin}, but its configuration has `gateway: name: "
+            f"{configured}`. Fleet commands and tables of values use {name}.",
+            err=True,
+        )
 
 
 def _check_unchanged(locations: Locations, known: Identity, token: EnrolmentToken, name: str) -> None:

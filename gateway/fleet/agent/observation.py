@@ -3,13 +3,17 @@
 from __future__ import annotations
 
 import logging
+from collections.abc import Iterator
+from datetime import datetime
 from typing import Final
 
 import msgspec
 from msgspec.structs import replace
 
+from gateway.api.refused import PATH as REFUSED_PATH
 from gateway.api.updates import CONFIGURATION_PATH, LoadedConfiguration
 from gateway.disk.filesystem import RealFileSystem
+from gateway.fleet.agent.backlog import Backlog, Component, RefusedMessages, Server, Services, total
 from gateway.fleet.agent.drift import DriftDetector
 from gateway.fleet.agent.gateway_client import REQUEST_ERRORS, get
 from gateway.fleet.agent.reporting import read_installer_status
@@ -83,6 +87,10 @@ class Status(msgspec.Struct, frozen=True):
     site: str = ""
     uplinks: tuple[Uplink, ...] = ()
     cluster: _Cluster | None = None
+    time: datetime | None = None
+    servers: tuple[Server, ...] = ()
+    components: tuple[Component, ...] = ()
+    services: Services = Services()
 
 
 class Observation(msgspec.Struct, frozen=True, kw_only=True):
@@ -112,7 +120,7 @@ class Observer:
             _log.debug("the gateway does not report its status", extra={"reason": str(error)})
             condition = Condition(process="unresponsive")
         else:
-            condition = _condition_of(status)
+            condition = _condition_of(status, self._refused(status))
         loaded = None if status is None else self._loaded()
         drift = None if installer is None else self._drift.differences(installer, loaded)
         is_valid = drift is not None and installer == self._installer()  # no update has run meanwhile
@@ -140,6 +148,15 @@ class Observer:
             _log.debug("the gateway does not report its files", extra={"reason": str(error)})
             return None
 
+    def _refused(self, status: Status) -> RefusedMessages | None:
+        if not any(component.may_have_refused_messages for component in status.components):
+            return RefusedMessages()
+        try:
+            return get(self._locations, REFUSED_PATH, RefusedMessages)
+        except REQUEST_ERRORS as error:
+            _log.debug("the gateway does not report its refused messages", extra={"reason": str(error)})
+            return None
+
     def _free_bytes(self) -> int | None:
         try:
             return RealFileSystem().free_bytes(self._locations.state)
@@ -147,18 +164,28 @@ class Observer:
             return None
 
 
-def _condition_of(status: Status) -> Condition:
-    points, uplinks = status.points, status.uplinks
-    ages_s = [uplink.backlog_age_s for uplink in uplinks if uplink.backlog_age_s is not None]
+def _backlogs(status: Status, refused: RefusedMessages | None) -> Iterator[Backlog]:
+    for uplink in status.uplinks:
+        yield Backlog(uplink.backlog, uplink.backlog_bytes, uplink.backlog_age_s)
+    yield from (Backlog(server.backlog) for server in status.servers)
+    yield from (component.backlog for component in status.components)
+    yield from status.services.backlogs()
+    if refused is not None:
+        yield from refused.backlogs(status.time)
+
+
+def _condition_of(status: Status, refused: RefusedMessages | None) -> Condition:
+    """`refused` is None if unknown; an otherwise empty backlog is then unknown too."""
+    points, backlog = status.points, total(_backlogs(status, refused))
     condition = Condition(
         process="running",
         uptime_s=max(0, int(status.uptime_s)),
         good_tags=points.good,
         bad_tags=points.bad,
         tags=points.good + points.uncertain + points.bad,
-        backlog=sum(uplink.backlog for uplink in uplinks),
-        backlog_bytes=sum(uplink.backlog_bytes for uplink in uplinks),
-        backlog_age_s=max(0, int(max(ages_s))) if ages_s else None,
+        backlog=None if refused is None and not backlog.items else backlog.items,
+        backlog_bytes=backlog.size_bytes,
+        backlog_age_s=None if backlog.age_s is None else max(0, int(backlog.age_s)),
         free_bytes=status.journal.free_bytes,
     )
     if status.health is None:

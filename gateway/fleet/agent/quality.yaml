@@ -12,6 +12,12 @@ asking:
   the stream of news through a proxy: {status: todo, why: "it connects directly; behind a proxy the gateway asks at its usual times"}
   a webhook without sharing: {status: todo, why: "it is taken at the address of `share`"}
 
+reporting:
+  the backlog covers every queue: {status: done, proof: [tests/fleet/agent/test_backlog.py]}
+  size and age of events, notifications, keys for sites and documents that are set aside: {status: todo, why: "the status has only their number, so they do not trigger the limit of 15 minutes"}
+  logs and support files in the systemd sandbox: {status: todo, why: "fetching them is tested only with an agent that runs outside its unit"}
+  drift in credentials/: {status: todo, why: "these files are not compared"}
+
 fetching:
   goes on after cuts and a kill: {status: done, proof: [tests/fleet/agent/test_agent_process.py::test_a_fetch_goes_on_where_it_was_after_cuts_and_a_kill]}
   limits of size, speed and room; trickling; wrong dates; proxies: {status: done, proof: [tests/fleet/agent/test_fetching.py]}

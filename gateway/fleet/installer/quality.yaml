@@ -17,6 +17,7 @@ trial:
   power cuts and failing writes: {status: done, proof: [tests/fleet/installer/test_power_cuts.py]}
   credentials and files in one step: {status: todo, why: "after a power cut between them, the old files run with new secrets until the installer has gone on"}
   a breaking change for each kind of component: {status: done, proof: [tests/change/test_by_fleet.py, tests/change/test_verdict.py]}
+  a timeout for a console trial whose start hangs, without systemd: {status: todo, why: "only systemd ends a hanging start, so the previous configuration returns only after a manual restart"}
   a wrong AE title, URL path or token of an idle destination: {status: todo, why: "its test only connects"}
   a client that is rejected inside its protocol: {status: todo, why: "a changed unit number or user is noticed only if the client's connections end without a valid request"}
   clients of the HTTP service, the console and the storage platform: {status: todo, why: "these listeners do not report their clients"}

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import hashlib
 import http.client
+import math
 import random
 import ssl
 import time
@@ -85,18 +86,26 @@ def retry_while_unavailable(
     attempt: Callable[[], Member],
     *,
     on_new_error: Callable[[str], None],
+    timeout_s: float = math.inf,
     sleep: Callable[[float], None] = time.sleep,
+    monotonic: Callable[[], float] = time.monotonic,
 ) -> Member:
-    """Call `attempt` until it no longer raises `SourceUnavailable`, with exponential backoff and jitter."""
-    delay_s, last_error = RETRY_FIRST_S, ""
+    """Call `attempt` until it no longer raises `SourceUnavailable`, with exponential backoff and jitter.
+
+    The last attempt starts after `timeout_s`, and its error is raised.
+    """
+    delay_s, last_error, deadline_s = RETRY_FIRST_S, "", monotonic() + timeout_s
     while True:
         try:
             return attempt()
         except SourceUnavailable as error:
+            left_s = deadline_s - monotonic()
+            if left_s <= 0:
+                raise
             if str(error) != last_error:
                 last_error = str(error)
                 on_new_error(last_error)
-        sleep(random.uniform(delay_s / 2, delay_s))  # noqa: S311 - jitter
+        sleep(min(left_s, random.uniform(delay_s / 2, delay_s)))  # noqa: S311 - jitter
         delay_s = min(2 * delay_s, RETRY_MAX_S)
 
 

@@ -14,7 +14,7 @@ from gateway.fleet.content.packing import all_pieces, pack
 from gateway.fleet.content.pieces import write_piece
 from gateway.fleet.content.store import FileStore
 from gateway.fleet.content.unpacking import unpack
-from gateway.fleet.errors import FleetError
+from gateway.fleet.errors import FleetError, VersionExists
 from gateway.fleet.manifest import KINDS, MANIFEST_BYTES_MAX, Content, Kind, Manifest
 from gateway.fleet.recipients import key_id
 from gateway.fleet.repository.editor import Change, Editor, Outcome
@@ -45,7 +45,7 @@ def check_new(editor: Editor, manifest: Manifest) -> None:
     editor.require_keys(manifest.kind)
     editor.edit(Change(), manifest.kind)  # refuses while a change of the role waits
     if any(one.path.casefold() == manifest.path.casefold() for one in editor.state.entries(manifest.kind)):
-        raise FleetError(
+        raise VersionExists(
             f"the repository has {manifest.kind} {manifest.name} {manifest.version} already. "
             "A version never changes: give this one a new number"
         )

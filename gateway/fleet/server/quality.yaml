@@ -11,6 +11,8 @@ serving:
   HTTP/2 and HTTP/3: {status: exempt, why: "a gateway fetches one file after the other; plain web servers have them"}
   Last-Modified, and several ranges in one request: {status: exempt, why: "two publications may fall into one second; agents ask for one range"}
   a limit on handshakes in a second: {status: todo, why: "connections are limited, their rate is not: strangers can keep the server's core busy"}
+  open requests for logs and support files survive a restart: {status: todo, why: "they are kept in memory; the command reports the loss and must be repeated"}
+  older agents that join during a stopped roll-out: {status: todo, why: "they get no version while it is stopped"}
   metrics of the server: {status: todo, why: "not written yet; health and gateway fleet status show its troubles"}
 
 pairing:
@@ -22,6 +24,7 @@ pairing:
   joining by stick or web server, and leaving: {status: done, proof: [tests/fleet/server/test_joining.py]}
   through a proxy: {status: done, proof: [tests/fleet/server/test_joining.py::test_pairing_and_renewal_go_through_the_gateways_proxy]}
   a changed encryption key needs an administrator: {status: done, proof: [tests/fleet/server/test_enrolment.py::test_a_changed_encryption_key_needs_an_administrator]}
+  the first key of a member is verified: {status: todo, why: "it is trusted on first use; only a later change needs an administrator"}
   a deadline for peers that are not authenticated: {status: done, proof: [tests/fleet/server/test_pairing_deadline.py]}
   reviewed by somebody from outside: {status: todo, why: "the exchange around SPAKE2 is our own, and only our two ends speak it"}
 

@@ -224,3 +224,8 @@ def test_a_row_that_is_read_as_a_comment_is_named(tmp_path, text, words):
     table = read_value_table(tmp_path / "t.csv")
     assert list(table.rows) == ["p2"]
     assert [words in note for note in table.notes] == [True] * bool(words)
+
+
+def test_a_repeated_deployment_names_the_copy_command(site):
+    site.run(f"{DEPLOY} 1")
+    assert "only the copy: gateway fleet copy repo served" in site.refusal(f"{DEPLOY} 1 --copy served")

@@ -1,0 +1,100 @@
+"""Adds up what a gateway has accepted and not delivered. No I/O.
+
+Each queue is read from one place only. Data for two receivers is in two queues, and counts in each.
+The structs have only the fields that are needed: the gateway may be of another release than its agent.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from datetime import datetime
+from typing import Final
+
+import msgspec
+
+# Other components report work in progress, or repeat a queue that the status describes in more detail.
+_QUEUE_KINDS: Final = frozenset({"recipient", "site"})
+
+
+class Backlog(msgspec.Struct, frozen=True):
+    """One queue, or the sum of several. Size and age cover only the queues that report them."""
+
+    items: int
+    size_bytes: int = 0
+    age_s: float | None = None
+
+
+class _Destination(msgspec.Struct, frozen=True):
+    waiting: int = 0
+    waiting_bytes: int = 0
+    oldest_s: float | None = None
+    refused: int = 0  # set aside, and not included in `waiting`
+
+
+class _Documents(msgspec.Struct, frozen=True):
+    destinations: tuple[_Destination, ...] = ()
+
+
+class Services(msgspec.Struct, frozen=True):
+    """The field `services` of the status."""
+
+    documents: _Documents | None = None
+
+    def backlogs(self) -> Iterator[Backlog]:
+        """Yield the document queues, including held and removed ones."""
+        for queue in self.documents.destinations if self.documents else ():
+            yield Backlog(queue.waiting, queue.waiting_bytes, queue.oldest_s)
+            yield Backlog(queue.refused)
+
+
+class Server(msgspec.Struct, frozen=True):
+    """An element of `servers`."""
+
+    backlog: int = 0
+
+
+class Component(msgspec.Struct, frozen=True):
+    """An element of `components`."""
+
+    kind: str
+    state: str = "ok"
+    pending: int = 0
+    pending_unit: str = ""
+
+    @property
+    def backlog(self) -> Backlog:
+        """The part of its pending work that the status has nowhere else."""
+        return Backlog(self.pending if self.kind in _QUEUE_KINDS else 0)
+
+    @property
+    def may_have_refused_messages(self) -> bool:
+        """An uplink that is no longer configured shows them only by its state."""
+        return self.kind == "uplink" and (self.state == "degraded" or "messages" in self.pending_unit)
+
+
+class _RefusedTopic(msgspec.Struct, frozen=True):
+    messages: int
+    size_bytes: int
+    since: datetime
+
+
+class RefusedMessages(msgspec.Struct, frozen=True):
+    """The messages that brokers have refused. They have left the backlog of their uplink."""
+
+    topics: tuple[_RefusedTopic, ...] = ()
+
+    def backlogs(self, now: datetime | None) -> Iterator[Backlog]:
+        """Yield each topic, with the time since its first refusal as the age."""
+        for topic in self.topics:
+            age_s = None if now is None else (now - topic.since).total_seconds()
+            yield Backlog(topic.messages, topic.size_bytes, age_s)
+
+
+def total(queues: Iterable[Backlog]) -> Backlog:
+    """Return the sum, with the greatest age."""
+    backlogs = list(queues)
+    return Backlog(
+        sum(backlog.items for backlog in backlogs),
+        sum(backlog.size_bytes for backlog in backlogs),
+        max((backlog.age_s for backlog in backlogs if backlog.age_s is not None), default=None),
+    )
