@@ -30,6 +30,7 @@ class _Uplink(msgspec.Struct):
     state: str
     reason: str
     backlog: int
+    backlog_age_s: float | None = None
     acknowledged_total: int
     messages_per_s: float
     own_acknowledged_total: int = 0  # the status message is sent even if no value is
@@ -111,6 +112,7 @@ def snapshot_of(
                 acknowledged=uplink.acknowledged_total - uplink.own_acknowledged_total,
                 is_sending=uplink.messages_per_s > 0,
                 backlog=uplink.backlog,
+                backlog_age_s=uplink.backlog_age_s or 0.0,
             )
             for uplink in status.uplinks
         },

@@ -39,6 +39,7 @@ class UplinkSnapshot(msgspec.Struct, frozen=True, kw_only=True):
     acknowledged: int = 0  # messages with values or documents so far
     is_sending: bool = False  # some were acknowledged within the last seconds
     backlog: int = 0
+    backlog_age_s: float = 0.0  # of its oldest batch; 0 if unknown
 
 
 class DeviceSnapshot(msgspec.Struct, frozen=True, kw_only=True):

@@ -20,6 +20,7 @@ import msgspec
 
 from gateway.aio.threads import Worker
 from gateway.aio.waiting import wait_at_most
+from gateway.change.backlog import why_journal_stays
 from gateway.change.baseline import Baseline
 from gateway.change.findings import subject_of
 from gateway.change.snapshot import CONSOLE, GatewaySnapshot, Probing
@@ -79,6 +80,7 @@ class TransactionPorts(msgspec.Struct, frozen=True, kw_only=True):
     restart_pending: Callable[[], Collection[str]]  # changed sections that apply at the next start
     restart: Callable[[], None]
     kept: Callable[[TrialState], None]  # called in `worker`; may raise `StorageError`
+    is_journal_moved: Callable[[], bool] = lambda: False  # the next start would use another directory
 
 
 class _Phase(enum.Enum):
@@ -232,7 +234,8 @@ class Transaction:
     ) -> None:
         ports = self._ports
         try:
-            state.baseline = msgspec.json.encode(Baseline.of(await ports.snapshot(Probing.ALL)))
+            before = await ports.snapshot(Probing.ALL)
+            state.baseline = msgspec.json.encode(Baseline.of(before))
             await ports.worker.run(
                 partial(ports.record.files.replace, ports.home, files, state.about(), secrets=secrets)
             )
@@ -244,6 +247,10 @@ class Transaction:
         if errors := await ports.reload():
             await self._roll_back("the gateway refused it")
             raise ReloadRefused(f"the gateway refused it, and uses the previous configuration: {errors[0]}")
+        is_moving = "journal" in state.restart_for and ports.is_journal_moved()
+        if is_moving and (why := why_journal_stays(before)):
+            await self._roll_back(why)
+            raise ReloadRefused(why)
         state.runs_since_ns = ports.clock.monotonic_ns()
         state.restart_for = tuple(name for name in state.restart_for if name in ports.restart_pending())
         self._enter(state, _Phase.RESTARTING if state.restart_for else _Phase.OBSERVING)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 
@@ -12,8 +13,9 @@ from gateway.aio.threads import Worker
 from gateway.config.site import PublishRule, Site
 from gateway.core.bounded import Level
 from gateway.core.point import Layout, Priority
-from gateway.core.service import Part
+from gateway.core.service import Part, ServiceHealth
 from gateway.delivery.earlier_runs import count_backlog
+from gateway.delivery.renamed import RenamedStreams
 from gateway.flow.hub import Hub, Stream
 from gateway.flow.outbox import Cursor as OutboxCursor
 from gateway.flow.outbox import Outbox, Position
@@ -66,6 +68,7 @@ class Deliveries(Part):
         reading: Worker,
         least_buffer_bytes: int,
         spool: Spool | None,
+        renamed: RenamedStreams,
         fail: Callable[[BaseException], None],
     ) -> None:
         """`least_buffer_bytes`: smaller bounds, which only a reload can bring, hold from the next start."""
@@ -75,6 +78,8 @@ class Deliveries(Part):
         self._least_buffer_bytes = least_buffer_bytes
         self._spool = spool
         self._fail = fail
+        self._renamed = renamed
+        self._stranded: dict[tuple[str, Priority], Delivery] = {}  # with a backlog, and without an uplink
         self._wakers: dict[str, Callable[[], None]] = {}  # by taker
         self._ended: dict[str, None] = {}  # takers since the last configuration, in order
         self._known: dict[tuple[str, Priority], Delivery] = {}
@@ -88,6 +93,9 @@ class Deliveries(Part):
         self._ended.clear()
         all_layouts = tuple(layouts)
         self._correct(site)
+        before = [name for name, _lane in self._known] or [name for _lane, name in self._journal.orphans()]
+        successors = self._renamed.successors(set(before), site)
+        self._corrected |= {name: kept.rule for name, kept in successors.items() if kept.rule is not None}
         known: dict[tuple[str, Priority], Delivery] = {}
         all_kept = tuple(kept_of(site))
         for kept in all_kept:
@@ -104,7 +112,9 @@ class Deliveries(Part):
                 continue
             if gone.kept.taker in site.uplinks:
                 self._leaving[name, lane] = gone
-            if name in self._corrected:
+            elif gone.kept.rule is not None and gone.outbox.backlog and name not in successors:
+                self._stranded[name, lane] = gone
+            if name in self._corrected or name in successors:
                 continue
             _log.warning(
                 "a rule is gone, and what it has kept is not delivered yet",
@@ -118,7 +128,9 @@ class Deliveries(Part):
         self._known = known
         for one in known.values():
             one.outbox.traffic = _traffic_of(one.kept, site)
-        self._adopt(site)
+        self._adopt(site, successors)
+        for place in (*known, *self._leaving):
+            self._stranded.pop(place, None)
         self._line_up()
         for kept in all_kept:
             self._drain_other_lane(site, kept)
@@ -168,13 +180,14 @@ class Deliveries(Part):
                 found[name] = again or rule
         self._corrected = found
 
-    def _adopt(self, site: Site) -> None:
-        """What a rule had kept under its old topic when the gateway was stopped."""
+    def _adopt(self, site: Site, successors: Mapping[str, Subscription]) -> None:
+        """Deliver what a rule has kept under another topic or another uplink name."""
         for lane, name in self._journal.orphans():
             rule = self._corrected.get(name)
-            if rule is None or (name, lane) in self._leaving:
+            kept = successors.get(name) if rule is None else kept_rule(rule)
+            if kept is None or (name, lane) in self._leaving:
                 continue
-            left = self._delivery(site, msgspec.structs.replace(kept_rule(rule), name=name), lane, {})
+            left = self._delivery(site, msgspec.structs.replace(kept, name=name), lane, {})
             left.cursor.is_configured = False
             if left.outbox.is_behind:
                 self._leaving[name, lane] = left
@@ -258,6 +271,24 @@ class Deliveries(Part):
         every = (*self._known.values(), *self._leaving.values())
         return f"backlog {sum(one.outbox.backlog for one in every if one.kept.rule is not None)}"
 
+    def waiting(self) -> list[str]:
+        """Describe the backlog of each uplink that has one."""
+        counts: Counter[str] = Counter()
+        for delivery in (*self._known.values(), *self._leaving.values()):
+            if delivery.kept.rule is not None or delivery.kept.alarms is not None:
+                counts[delivery.kept.taker] += delivery.outbox.backlog
+        return [f"up to {count} batches for uplink {name}" for name, count in counts.items() if count]
+
+    def health(self) -> ServiceHealth:
+        """Warn about the backlog of uplinks that a reload has removed."""
+        return ServiceHealth(
+            warnings=tuple(
+                f"up to {gone.outbox.backlog} batches wait for uplink {gone.kept.taker}, which was removed:"
+                f" restore its rule ({name}) to deliver them"
+                for (name, _lane), gone in self._stranded.items()
+            )
+        )
+
     def levels_of(self, taker: str) -> Iterator[Level]:
         """What is bounded in its outboxes."""
         for one in self.of(taker):
@@ -304,7 +335,7 @@ class Deliveries(Part):
             is_precise=kept.rule is None,  # a server's clients know no numbers by which to drop a repetition
         )
         before = self._known.get((name, lane)) or self._leaving.get((name, lane))
-        if before is not None:
+        if before is not None and before.kept.taker == kept.taker:
             before.outbox.set_replay(replay_of(buffer))
             return Delivery(kept, lane, stream, cursor, before.outbox)
         return Delivery(kept, lane, stream, cursor, self._outbox(kept, lane, cursor))

@@ -29,6 +29,8 @@ STAGED: Final = ".restoring"  # suffix of what a restore prepares
 ASIDE: Final = ".before-"  # suffix, with a time behind it, of what a restore replaced
 AUDIT_RESERVE: Final = "audit-reserve"  # space for the audit of documents on a full disk
 JOURNAL: Final = "journal"
+RENAMED_UPLINKS: Final = "renamed-uplinks"  # which rules take over the backlog of which others
+BACKLOG_AT_STOP: Final = "backlog-at-stop"  # what waits in which journal directory
 CONFIGURATION: Final = "configuration"  # drafts, and the configurations of before
 DOCUMENTS: Final = "documents"  # in the journal's directory: a journal of its own
 PATIENTS: Final = "patients"  # who lies where, and who had which device
@@ -125,6 +127,7 @@ def is_ours(name: str) -> bool:
             RESTORE_RESULT,
             RESET_REQUEST,
             AUDIT_RESERVE,
+            BACKLOG_AT_STOP,
         }
         and STAGED not in name
         and ASIDE not in name

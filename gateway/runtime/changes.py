@@ -10,6 +10,7 @@ from gateway.aio.threads import Worker
 from gateway.change.snapshot import GatewaySnapshot, Probing
 from gateway.change.transaction import Transaction, TransactionPorts
 from gateway.change.trial_record import TrialRecord
+from gateway.disk.state_directory import journal_home
 from gateway.management.configuration_kept import record_kept
 from gateway.runtime.change_requests import ChangeRequests
 from gateway.runtime.ports import Ports
@@ -37,6 +38,10 @@ class Changes:
             restart_pending=ports.restart_pending,
             restart=ports.restart,
             kept=partial(record_kept, filesystem=filesystem, home=home, state=state, clock=ports.clock),
+            is_journal_moved=lambda: (
+                journal_home(state, ports.site().journal.directory).resolve()
+                != ports.journal.parent.resolve()
+            ),
         )
         self.transaction: Final = Transaction(own)
         self.requests: Final = ChangeRequests(self.transaction, own, state=state, try_out=ports.try_out)

@@ -22,7 +22,10 @@ from gateway.core.service import Part
 from gateway.core.tasks import RunInThread
 from gateway.delivery.counters import CounterKeeper
 from gateway.delivery.deliveries import Deliveries
+from gateway.delivery.renamed import RenamedStreams
 from gateway.delivery.server_event_log import ServerEventLog
+from gateway.disk.state_directory import RENAMED_UPLINKS
+from gateway.disk.whole import WholeFile
 from gateway.flow.audit import Audit
 from gateway.flow.counters import SPANS, Count, CounterFile
 from gateway.flow.gatekeeper import Gatekeeper
@@ -105,6 +108,7 @@ class Core:
             reading=reading,
             least_buffer_bytes=store.least_buffer_bytes,
             spool=store.spool,
+            renamed=RenamedStreams(WholeFile(store.filesystem, state / RENAMED_UPLINKS), reading),
             fail=fail,
         )
         self.commands: Final = CommandDispatcher(

@@ -66,7 +66,13 @@ def source_warning(name: str, trouble: str) -> str:
 def queue_warnings(queue: DocumentQueueView) -> Iterator[str]:
     """Yield the warnings for one destination, the most serious first."""
     waits_s = queue.oldest_s or 0.0
-    if queue.waiting and queue.state != "ok" and waits_s >= STILL_S:
+    if queue.waiting and queue.state == "removed":
+        yield (
+            f"{queue.waiting} wait for {queue.name}: {queue.reason}; restore it, or find them with"
+            f" `gateway documents list --for {queue.name} --outcome waiting`, send them with"
+            f" `gateway documents replay DESTINATION ID…`, then run `gateway documents forget {queue.name}`"
+        )
+    elif queue.waiting and queue.state != "ok" and waits_s >= STILL_S:
         why = f"held: {queue.reason}" if queue.state == "held" else queue.reason
         yield f"{queue.waiting} wait for {queue.name} for {duration(waits_s)}: {why}"
     if queue.refused:

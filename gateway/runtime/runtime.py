@@ -33,7 +33,8 @@ from gateway.core.clock import Clock, TrustedClock
 from gateway.core.command import Command, CommandResult
 from gateway.core.errors import ConfigError, GatewayError, InvariantError, StorageError
 from gateway.core.service import Part
-from gateway.disk.state_directory import remove_fleet_settings
+from gateway.disk.state_directory import BACKLOG_AT_STOP, remove_fleet_settings
+from gateway.disk.whole import WholeFile
 from gateway.explain.service import ExplainService
 from gateway.flow.audit import Audit
 from gateway.plan.alarms import has_own_alarms
@@ -41,6 +42,7 @@ from gateway.plan.compiled import Compiled, compile_site, have_same_uplinks, say
 from gateway.plan.kinds import kinds
 from gateway.plan.trial import RunningSite, TrialResult, changed_at_start, start_settings, try_out
 from gateway.plan.trial_apart import TAGS_MIN, try_out_apart
+from gateway.runtime import left_behind
 from gateway.runtime.core import Core
 from gateway.runtime.found_tags import FoundTagsWriter
 from gateway.runtime.ports import Ports
@@ -241,6 +243,9 @@ class Gateway:
             alarms=self._reported_alarms,
             clock=self._site_clock,
         )
+        self._left_behind = left_behind.LeftBehind(
+            WholeFile(self._store.filesystem, self._state / BACKLOG_AT_STOP), self._store.directory
+        )
         self._process = Process(threads=self._thread_levels, crashes=self._crashes.totals, links=self.links)
         self.status = Status(
             hub=core.hub,
@@ -335,6 +340,8 @@ class Gateway:
         }
         if self._restart_state.has_findings:
             others[restart_state.NAME] = self._restart_state
+        if self._left_behind.elsewhere:
+            others[left_behind.NAME] = self._left_behind
         return {**self._core.parts, **self.services.parts, **others}
 
     def _apply(self, compiled: Compiled) -> None:
@@ -575,9 +582,12 @@ class Gateway:
 
     async def _drain(self) -> None:
         """Stop reading, then give far ends a moment to acknowledge what is on its way."""
+        documents = left_behind.waiting_documents(self._status_of("documents"))
         await self.services.stop(outlives_links=False)
         await self._core.stop()
         await self.services.stop(outlives_links=True)
+        waiting = [*self._core.deliveries.waiting(), *documents]
+        await self._auditing.run(partial(self._left_behind.record, waiting))
         await self._supervisor.stop(MAINTENANCE_TASK)
 
     async def _close(self, audit: Audit) -> None:

@@ -49,6 +49,7 @@ class CheckResult(msgspec.Struct, frozen=True, kw_only=True):
     version: str = ""  # of the configuration
     time_zone: str | None = None
     at_start: str = ""  # a digest of what a reload does not take over
+    journal_directory: str | None = None  # as configured, empty for the default; None if unknown
     idle_uplinks: tuple[str, ...] = ()  # that no rule of `publish` names
     has_fleet_section: bool = False
     keeps_fleet: bool = False
@@ -86,6 +87,7 @@ def answer(question: Question) -> CheckResult:
         version=site.version,
         time_zone=site.time_zone,
         at_start=_at_start(site),
+        journal_directory=(site.journal.directory or "").replace(str(site.directory), "."),
         idle_uplinks=tuple(sorted(site.uplinks.keys() - {rule.uplink for rule in site.publish})),
         has_fleet_section=fleet is not None,
         keeps_fleet=fleet is not None and fleet.server is not None,

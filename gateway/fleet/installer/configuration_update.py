@@ -12,6 +12,7 @@ from typing import Final, TypeAlias
 
 import msgspec
 
+from gateway.change.backlog import why_journal_stays
 from gateway.change.baseline import Baseline
 from gateway.change.snapshot import GatewaySnapshot
 from gateway.config.credentials import FOLDER, is_credential_name
@@ -113,6 +114,7 @@ class ConfigurationUpdate(KindOfUpdate):
         if is_new:
             _check_stays_in_fleet(checked, present)
             _check_still_publishes(checked, present)
+            _check_keeps_backlog(checked, present)
         found = self._read(wanted)
         copies = self._copies(found, wanted, sent)
         size = sum(len(data or b"") for files in (found, wanted, copies) for data in files.values())
@@ -227,6 +229,14 @@ def _check_stays_in_fleet(checked: CheckResult, present: BeforeSwitch) -> None:
     else:
         return
     raise UpdateRefused(f"the configuration would take the gateway out of the fleet: {lacks}")
+
+
+def _check_keeps_backlog(checked: CheckResult, present: BeforeSwitch) -> None:
+    """Postpone a move of the journal while something waits in it."""
+    directories = {checked.journal_directory, present.checked.journal_directory}
+    is_moving = None not in directories and len(directories) > 1
+    if is_moving and present.look is not None and (why := why_journal_stays(present.look)):
+        raise UpdatePostponed(why)
 
 
 def _check_still_publishes(checked: CheckResult, present: BeforeSwitch) -> None:

@@ -1,0 +1,88 @@
+"""A change or its rollback does not abandon what the gateway has accepted."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from tests.dead_port import dead_port
+from tests.peers import mosquitto, require
+from tests.system.listeners import PahoListener
+from tests.system.plant import Plant
+from tests.system.process import Gateway
+from tests.system.test_life import counts_of, site, uplink
+from tests.system.waiting import Background, until
+
+
+def await_backlog(gateway: Gateway) -> None:
+    until(lambda: gateway.status()["uplinks"][0]["backlog"] > 10, "a backlog")
+
+
+def warnings(gateway: Gateway) -> str:
+    return "\n".join(gateway.get("/healthz").json["warnings"])
+
+
+@pytest.mark.interop
+@pytest.mark.kills
+@pytest.mark.parametrize(
+    ("change", "by_restart"),
+    [
+        ({"uplink": "other"}, False),
+        pytest.param({"uplink": "other"}, True, marks=pytest.mark.long),
+        pytest.param({"uplink": "other", "topic": "new/{device}"}, False, marks=pytest.mark.long),
+        pytest.param({"uplink": "broker", "match": ["d1/*"]}, False, marks=pytest.mark.long),
+    ],
+)
+def test_the_restored_rule_delivers_the_values_of_the_trial(
+    change: dict[str, Any],
+    by_restart: bool,
+    tmp_path: Path,
+    background: Background,
+    plant: Plant,
+    make_gateway: Callable[..., Gateway],
+) -> None:
+    require("paho")
+    with mosquitto(tmp_path) as broker:
+        listener = PahoListener(broker.port, "plant/#")
+        background.at_end.append(listener.close)
+        config = site({"d1": plant}, broker.port)
+        gateway = make_gateway(config)
+        gateway.start()
+        until(lambda: listener.on("plant/d1"), "values")
+        rule = config["publish"][0] | change
+        gateway.configure(config | {"uplinks": {rule["uplink"]: uplink(dead_port())}, "publish": [rule]})
+        gateway.reload()
+        await_backlog(gateway)
+        if by_restart:
+            gateway.stop()
+        gateway.configure(config)
+        last = max(counts_of(listener, "plant/d1"))
+        if by_restart:
+            gateway.start()
+        else:
+            gateway.reload()
+        until(lambda: set(counts_of(listener, "plant/d1")) >= {*range(last + 2, last + 9)}, "the backlog")
+        assert "removed" not in warnings(gateway)
+
+
+@pytest.mark.long
+def test_health_names_a_backlog_that_nothing_delivers(
+    tmp_path: Path, plant: Plant, make_gateway: Callable[..., Gateway]
+) -> None:
+    config = site({"d1": plant}, dead_port())
+    gateway = make_gateway(config)
+    gateway.start()
+    await_backlog(gateway)
+    gateway.configure(config | {"uplinks": {}, "publish": []})
+    gateway.reload()
+    until(lambda: "wait for uplink broker, which was removed" in warnings(gateway), "the warning")
+    gateway.configure(config)
+    gateway.reload()
+    until(lambda: "removed" not in warnings(gateway), "its end")
+    gateway.stop()
+    gateway.configure(config | {"journal": {"directory": str(tmp_path / "moved")}})
+    gateway.start()
+    until(lambda: "is no longer the journal, but has undelivered data: up to" in warnings(gateway), "it")
