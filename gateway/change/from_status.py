@@ -30,10 +30,10 @@ class _Uplink(msgspec.Struct):
     state: str
     reason: str
     backlog: int
-    backlog_age_s: float | None = None
     acknowledged_total: int
     messages_per_s: float
     own_acknowledged_total: int = 0  # the status message is sent even if no value is
+    backlog_age_s: float | None = None
 
 
 class _Member(msgspec.Struct):
