@@ -66,15 +66,16 @@ class Replacement:
     def looks_the_same(self) -> str:
         self.new.wait_for("well-3", "fleet", "status")
         self.new.wait_for("42", "cluster", "get", "recipe")
-        found: list[str] = []
+        printed: list[str] = []
 
         def is_same() -> bool:
-            found[:] = differences(self.view, look(self.new, *self.period))
+            found = differences(self.view, look(self.new, *self.period))
+            if found != printed:  # at once, because the timeout is minutes on a busy machine
+                print(*(f"         not yet equal: {line}" for line in found), sep="\n", flush=True)
+                printed[:] = found
             return not found
 
-        with contextlib.suppress(AssertionError):
-            until(is_same, "the same view", within_s=WAIT_S)
-        assert is_same(), "\n".join(found)
+        until(is_same, "the same view; the differences are above", within_s=WAIT_S)
         return f"{len(dict(flatten(self.view)))} fields of {len(self.view)} routes and commands are equal"
 
     def admits_everyone(self) -> str:
