@@ -27,6 +27,7 @@ LINE = re.compile(r"^ *(?:\$ |> )?(?:sudo )?((?:\S*/)?gateway [a-z].*)$", re.MUL
 
 def command_lines(text: str) -> Iterator[str]:
     """Those between backticks, and those that stand in a line of their own as people type them."""
+    text = re.sub(r" \\\n\s*", " ", text)  # a command that continues on the next line
     prose = re.sub(r"^```.*?^```$", "", text, flags=re.DOTALL | re.MULTILINE)
     yield from (" ".join(found.split()) for found in INLINE.findall(prose))
     blocks = re.findall(r"^```([^\n]*)\n(.*?)^```$", text, re.DOTALL | re.MULTILINE)

@@ -14,6 +14,7 @@ from gateway.config.kinds import Kinds
 from gateway.config.scalars import clip
 
 _ERROR: Final = re.compile(r"((.*?):(\d+):\d+: found )(.*?)(, expected .*)", re.DOTALL)
+_ONLY_THE_KEY: Final = re.compile(r"the secret '[\w.-]+' in the YAML")  # stars would show the word to guess
 _DISTINCT: Final = 16  # characters: a shorter secret could be a word of the advice by chance
 _CUT_MIN: Final = 4
 
@@ -37,7 +38,7 @@ def hide_in_errors(errors: Iterable[str], read: Callable[[Path], bytes], kinds: 
 
     def hidden(error: str) -> str:
         match = _ERROR.fullmatch(error)
-        if match is None:
+        if match is None or _ONLY_THE_KEY.fullmatch(match[4]):
             return error
         place, file, line, found, expected = match.groups()
         secrets = secrets_of(file)

@@ -83,7 +83,7 @@ class _Validator:
     KNOWN = frozenset(
         "$schema $defs $ref title description default type properties additionalProperties required items "
         "enum const anyOf oneOf not pattern patternProperties propertyNames minimum maximum minItems "
-        "maxItems minLength maxLength minProperties maxProperties".split()
+        "maxItems minLength maxLength minProperties maxProperties x-secret".split()
     )
     TYPES: ClassVar[dict[str, Any]] = {
         "object": dict, "array": list, "string": str, "integer": int, "number": (int, float), "boolean": bool,
