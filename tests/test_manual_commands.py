@@ -9,6 +9,7 @@ from pathlib import Path
 
 import click
 import pytest
+import yaml
 
 from gateway.cli.main import cli
 
@@ -77,3 +78,9 @@ def test_the_check_itself_notices() -> None:
     assert fault("gateway journal look") == "no command 'look'"
     assert fault("gateway probe dnp3 --host h --station 1") == "no option '--station'"
     assert fault("gateway probe dnp3 --host h --remote 1 integrity") == ""
+
+
+def test_the_ansible_task_runs_a_command_that_exists() -> None:
+    page = (ROOT / "docs/fleet-enrolment.md").read_text()
+    (task,) = yaml.safe_load(re.findall(r"^```yaml\n(- name:.*?)^```$", page, re.DOTALL | re.MULTILINE)[0])
+    assert not fault(shlex.join(task["ansible.builtin.command"]["argv"]))

@@ -33,6 +33,7 @@ ELSEWHERE = [  # page, how the blocks begin, and the test that takes all such bl
     ("docs/console.md", "\nscrape_configs:", "tests/console/test_operation_api.py"),
     ("docs/detectors.md", " plant\ndevices:", "tests/plan/test_docs_detectors.py"),
     ("docs/documents.md", (" map\n", " body\n"), "tests/maps/test_docs_translation.py"),
+    ("docs/fleet-enrolment.md", "\n- name:", "tests/test_manual_commands.py"),
     ("docs/maps.md", (PLAIN, " map\n"), "tests/maps/test_device_maps.py"),
     ("docs/maps.md", " cases\n", "tests/maps/test_docs_translation.py"),
     ("docs/shadow.md", "\nsync:", "tests/sync/test_shadow_docs.py"),

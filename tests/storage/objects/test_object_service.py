@@ -290,6 +290,9 @@ class NameJudge:
     def admit(self, _method: str, _request: Any, context: Any) -> Caller:
         return Caller(dict(context.invocation_metadata())["name"])
 
+    def judge(self, _method: str, _request: Any, _application: Any, _context: Any) -> None:
+        """Allow everything."""
+
     def readmit(self, _method: str, _request: Any, _application: Any, _answer: Any) -> float:
         return 0.0
 
