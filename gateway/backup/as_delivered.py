@@ -17,6 +17,7 @@ from gateway.backup.keeping import is_key_file
 from gateway.backup.machine import console_home
 from gateway.backup.replaced_configuration import readable_files, secret_files
 from gateway.backup.swap import locked, remove_tree
+from gateway.backup.without_secrets import copies_of
 from gateway.config.credentials import FOLDER as CREDENTIALS
 from gateway.config.files import MAIN_FILE
 from gateway.config.inventory import read_inventory
@@ -162,7 +163,7 @@ def _files(home: Path, state: Path) -> Iterator[Path]:
         named = secret_files(readable_files(home, state))
     for path in map(Path.resolve, named):
         if path.is_relative_to(home) and path.is_file() and home / CREDENTIALS not in path.parents:
-            yield path
+            yield from (path, *copies_of(path))
 
 
 def _leftovers(directory: Path, home: Path, state: Path) -> Iterator[Path]:

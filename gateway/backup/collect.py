@@ -25,6 +25,7 @@ from gateway.backup.archive import BackupError
 from gateway.backup.summed import CHUNK_BYTES
 from gateway.backup.without_secrets import (
     KEY_SUFFIXES,
+    copies_of,
     has_private_key,
     is_yaml_name,
     shadows_without_secrets,
@@ -138,6 +139,8 @@ def _open_config(
 ) -> None:
     """Open the files of `wanted`, which are paths by member name, or note them as secrets."""
     secrets = {_identity(file.path): file.key for file in inventory.named if file.is_secret}
+    for copy in [copy for named in inventory.named if named.is_secret for copy in copies_of(named.path)]:
+        secrets.setdefault(_identity(copy), "is a copy of a secret")
     for name, path in wanted.items():  # also the targets of links in that folder
         if name.startswith(f"config/{CREDENTIALS}/"):
             secrets.setdefault(_identity(path), "is a credential")

@@ -15,7 +15,7 @@ from gateway.backup.layout import Layout
 from gateway.backup.missing import is_same_machine
 from gateway.config.files import MAIN_FILE
 from gateway.config.inventory import Inventory, file_keys, read_inventory
-from gateway.config.left_out_secrets import put_back, put_back_renamed
+from gateway.config.left_out_secrets import put_back
 from gateway.config.readable_parts import readable_values
 from gateway.config.whole_file import read_regular
 from gateway.config.yaml_files import yaml_files
@@ -57,7 +57,7 @@ class ReplacedConfiguration:
     def put_back(self, data: bytes, path: Path) -> tuple[bytes, tuple[str, ...]]:
         """Return the backup's file for `path` with its secrets, and the keys that still have a placeholder.
 
-        A secret comes from the same key of the current files, else of a revision, else from a renamed entry.
+        A secret comes from the same key of the current files, else of a revision; never from another key.
         """
         known = kinds()
         current = [self._files[file] for file in sorted(self._files, key=path.resolve().__ne__)]
@@ -72,12 +72,6 @@ class ReplacedConfiguration:
             )
             if not missing:
                 break
-        if missing and current:
-            data, missing, names = put_back_renamed(data, current, known)
-            self.warnings.extend(
-                f"{old} has the secrets of {new}, which seems to be its later name: check that this is right"
-                for old, new in names.items()
-            )
         return data, missing
 
     def _is_own(self, files: Iterable[bytes]) -> bool:

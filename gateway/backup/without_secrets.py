@@ -23,6 +23,7 @@ KEY_SUFFIXES: Final = (".key", ".p12", ".pfx")  # of files that are a secret, wh
 PRIVATE_KEY_LOOK_BYTES: Final = 1 << 18
 _CHUNK_BYTES: Final = 1 << 20
 _YAML_NAME: Final = re.compile(r"(?i).*\.ya?ml(\W[^/]*)?")  # also gateway.yaml.by-hand and gateway.yaml~
+_COPY_SUFFIXES: Final = ("~", ".bak", ".old", ".orig", ".save")
 _SWAP_NAME: Final = re.compile(r"(.*/)?\..*\.sw[a-p]")
 
 
@@ -33,6 +34,12 @@ def undeclared_secret(name: str, descriptor: int) -> str:
     if _SWAP_NAME.fullmatch(name):
         return "is an editor's copy of a file, which may hold secrets"
     return "is a secret key" if name.lower().endswith(KEY_SUFFIXES) else ""
+
+
+def copies_of(path: Path) -> list[Path]:
+    """Return the copies that editors and people have left beside a file."""
+    names = [*(path.name + suffix for suffix in _COPY_SUFFIXES), f"#{path.name}#"]
+    return [copy for copy in map(path.with_name, names) if os.path.isfile(copy)]  # noqa: PTH113 - never raises
 
 
 def has_private_key(descriptor: int, size: int) -> bool:

@@ -7,7 +7,7 @@ gateway can start before somebody has entered the secrets again.
 from __future__ import annotations
 
 import json
-from collections import Counter, defaultdict
+from collections import Counter
 from collections.abc import Iterable, Iterator
 from typing import Final
 
@@ -47,49 +47,6 @@ def put_back(data: bytes, current: Iterable[bytes], kinds: Kinds) -> tuple[bytes
         for place, written in _readable_secrets(text, kinds):
             known.setdefault(place, written)
     return _fill(data.decode(errors=_UNDECODED), known, kinds)
-
-
-def put_back_renamed(
-    data: bytes, current: Iterable[bytes], kinds: Kinds
-) -> tuple[bytes, tuple[str, ...], dict[str, str]]:
-    """As `put_back`, for entries that have another name in `current`. Also return these names, by the old.
-
-    An entry counts as renamed if it is gone, and exactly one new entry next to it has a secret at the same
-    key. If that new entry could stand for several old ones, none of them gets its secrets.
-    """
-    text = data.decode(errors=_UNDECODED)
-    known: dict[_Place, str] = {}
-    for file in current:
-        for place, written in _readable_secrets(file.decode(errors=_UNDECODED), kinds):
-            known.setdefault(place, written)
-    places = _places(text, find_secrets(text, kinds))
-    old, new = _entries(places), _entries(known)
-    matches = [
-        (before, after)
-        for before in old.keys() - new.keys()
-        for after in new.keys() - old.keys()
-        if before[:-1] == after[:-1] and old[before].keys() & new[after].keys()
-    ]
-    counts = Counter(entry for pair in matches for entry in pair)
-    found: dict[_Place, str] = {}
-    names: dict[str, str] = {}
-    for before, after in sorted(matches):
-        for rest, place in old[before].items() if counts[before] == counts[after] == 1 else ():
-            if rest in new[after] and LEFT_OUT in text[places[place].start : places[place].end]:
-                found[place] = known[new[after][rest]]
-                names[".".join(before)] = ".".join(after)
-    return *_fill(text, found, kinds), names
-
-
-def _entries(places: Iterable[_Place]) -> dict[tuple[str, ...], dict[_Place, _Place]]:
-    """Return for each named entry that contains secrets their places, by the place relative to the entry."""
-    entries: dict[tuple[str, ...], dict[_Place, _Place]] = defaultdict(dict)
-    for place in places:
-        path = tuple(place[0].split("."))
-        for length in range(1, len(path)):
-            if not path[length - 1].isdigit():  # a position in a list is no name
-                entries[path[:length]][".".join(path[length:]), place[1], place[2]] = place
-    return entries
 
 
 def _readable_secrets(text: str, kinds: Kinds) -> Iterator[tuple[_Place, str]]:

@@ -56,22 +56,20 @@ def site(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Machine:
 
 
 @pytest.mark.parametrize(
-    ("edited", "warnings"),
+    "edited",
     [
-        (PLAIN + HOOK + "devices: [\n", 0),
-        ("devices: [\n" + PLAIN + HOOK, 0),
-        (PLAIN + HOOK.replace("  to:", "  x: [\n  to:"), 0),
-        (PLAIN + HOOK + "include: [absent.yaml]\n", 0),
-        (PLAIN + HOOK.replace(" a:", " shift:"), 1),
-        (PLAIN + HOOK.replace(" to:", " too:"), 1),
+        PLAIN + HOOK + "devices: [\n",
+        "devices: [\n" + PLAIN + HOOK,
+        PLAIN + HOOK.replace("  to:", "  x: [\n  to:"),
+        PLAIN + HOOK + "include: [absent.yaml]\n",
     ],
 )
-def test_a_restore_recovers_secrets_after_an_edit(site: Machine, edited: str, warnings: int) -> None:
+def test_a_restore_recovers_secrets_after_an_edit(site: Machine, edited: str) -> None:
     file = site.save()
     site.write({MAIN: edited})
     done = site.restore(file)
     assert site.read(MAIN) == {MAIN: PLAIN + HOOK}
-    assert (done.missing, len(done.warnings)) == ((), warnings)
+    assert (done.missing, len(done.warnings)) == ((), 0)
 
 
 def test_a_restore_recovers_secrets_from_a_revision(site: Machine) -> None:
@@ -87,6 +85,7 @@ def test_a_restore_recovers_secrets_from_a_revision(site: Machine) -> None:
 @pytest.mark.parametrize(
     "edited",
     [
+        PLAIN + HOOK.replace(" a:", " vendor:"),  # a new name may be another party
         PLAIN + HOOK.replace(" a:", " b:") + "    c: {webhook: 'https://h/other'}\n",
         PLAIN.replace("gw", "other") + HOOK + "devices: [\n",
         PLAIN + HOOK.replace("https", '"https') + '    c: {webhook: "https://h/other"}\n',
@@ -109,8 +108,23 @@ def test_a_secret_file_that_a_broken_configuration_names_stays(site: Machine) ->
     assert (site.config / "broker.txt").read_text() == "s3cret"
 
 
+def test_copies_of_a_secret_file_are_left_out(site: Machine, tmp_path: Path) -> None:
+    site.write({MAIN: BROKER % "pw"} | {f"config/{name}": "s3cret" for name in ("pw", "pw~", "pw.bak")})
+    spare = Machine(tmp_path / "spare")
+    spare.restore(site.save())
+    assert [path.name for path in spare.config.iterdir()] == ["gateway.yaml"]
+
+
 def test_a_factory_reset_deletes_copies_and_the_secrets_of_a_broken_configuration(site: Machine) -> None:
-    names = ("gateway.yaml.bak", "gateway.yaml~", ".gateway.yaml.swp", "#gateway.yaml#", "a/b.yml.1", "pw")
+    names = (
+        "gateway.yaml.bak",
+        "gateway.yaml~",
+        ".gateway.yaml.swp",
+        "#gateway.yaml#",
+        "a/b.yml.1",
+        "pw",
+        "pw~",
+    )
     site.write({f"config/{name}": "s3cret" for name in (*names, "notes.txt")})
     site.write({MAIN: BROKER % "pw" + "devices: [\n"})
     assert back_to_as_delivered(site.config, site.state) == []
