@@ -38,7 +38,7 @@ class PreparedConfiguration:
     ) -> None:
         """`groups`: whose members get it, if it is encrypted and has no table."""
         self.manifest = manifest
-        self._editor = editor
+        self._editor, self._groups = editor, groups
         self._accepted = listed(options.accept_key)
         # This machine's authorities say nothing about a gateway, and loading them is most of each check.
         os.environ["SSL_CERT_FILE"] = os.devnull
@@ -95,6 +95,12 @@ class PreparedConfiguration:
             return []
         if "" in self._built.packed:
             raise FleetError(f"{_title(manifest)} names its gateways: give its table with --values")
+        served = {*self._built.files, *manifest.configurations}
+        for member in self._members or ():
+            if member.group in self._groups and member.gateway not in served:
+                echo(
+                    f"{member.gateway} is in {member.group}, but has no row in the table (warning)", err=True
+                )
         newcomers, unknown = [], []
         for gateway, files in self._built.files.items():
             if gateway not in manifest.configurations or self._has_new_key(gateway, sent):

@@ -147,6 +147,7 @@ def extend(
         outcome = None
         if not gateways:
             echo(f"Nothing to add to {title}: found no new gateway, and none with a new key.")
+            echo("If one is missing, fetch the list of `gateway fleet members` again.")
         elif dry_run:
             for line in [f"{title} would be extended to", *prepared.preview_extension(gateways)]:
                 echo(line)

@@ -59,7 +59,7 @@ async def collect_log(locations: Locations, main_file: str) -> bytes:
 async def collect_support(locations: Locations, main_file: str) -> bytes:
     """Return the archive that `gateway support` writes, without the values of tags."""
     if not main_file:
-        raise FleetError("the agent does not know where the configuration is: start the gateway once")
+        raise FleetError("the agent does not know where the configuration is: start this release once")
     try:
         with tempfile.TemporaryDirectory(prefix="support-") as folder:
             file = Path(folder, "support.zip")

@@ -27,3 +27,9 @@ kinds:
   firmware on the simulated board: {status: done, proof: ["tests/fleet/installer/test_real_gateway.py::test_firmware"]}
   firmware of before that the fleet never had: {status: exempt, why: "a board does not hand out its image; its own trial still brings it back"}
   withdrawing an image that waits for a board's restart: {status: todo, why: "an order to go back waits until the board is done"}
+
+rolling back a change:
+  documents accepted during the trial, after a restart: {status: todo, why: "those of a renamed destination or a moved journal stay on disk; health names them and the commands"}
+  documents that a wrong route sent nowhere: {status: todo, why: "they are stored, but need `gateway documents replay`"}
+  values that no rule selected during the trial: {status: todo, why: "they were not recorded"}
+  access that the change itself revoked: {status: todo, why: "the rollback restores it"}

@@ -66,7 +66,10 @@ def test_a_gateway_that_joins_later_gets_the_same_roll_out(site):
     assert after.rollout.continues(before.rollout)
     assert after.manifest.configurations["pump-1"] == before.manifest.configurations["pump-1"]
     assert password(site, after, "pump-2", key) == b"MARKER-2"
-    assert "Nothing to add" in site.run(EXTEND)
+    join(site, "pump-3")
+    output = site.run(EXTEND)
+    assert "Nothing to add" in output
+    assert "pump-3 is in plants, but has no row in the table" in output
 
 
 def test_a_changed_key_is_refused_until_it_is_accepted(site):
