@@ -169,4 +169,10 @@ class FullSite(FleetMember):
     def gets_a_backlog(self) -> str:
         self.machine.run("systemctl", "stop", "mosquitto")
         until(lambda: self.backlog() >= BACKLOG, "a backlog", within_s=WAIT_S)
+
+        def is_down() -> bool:  # only after a grace period; from then on the state is stable
+            components = self.request("GET", "/status")["components"]
+            return any(part["state"] == "down" and "not connected" in part["reason"] for part in components)
+
+        until(is_down, "the uplink is reported as down", within_s=WAIT_S)
         return f"{self.backlog()} values wait"

@@ -78,6 +78,14 @@ class Replacement:
         until(is_same, "the same view; the differences are above", within_s=WAIT_S)
         return f"{len(dict(flatten(self.view)))} fields of {len(self.view)} routes and commands are equal"
 
+    def keeps_the_age(self) -> str:
+        """The age is running time, so it continues from the backup and omits the time without a gateway."""
+        before_s = self.view["/journal"]["body"]["uplinks"][0]["oldest_s"]
+        after_s = self.new.request("GET", "/journal")["uplinks"][0]["oldest_s"]
+        fact = f"{before_s:.0f} s before the backup, {after_s:.0f} s after the restore"
+        assert after_s >= before_s, fact
+        return fact
+
     def admits_everyone(self) -> str:
         for name in ("anna", "otto"):
             self.new.log_in(name)
@@ -175,6 +183,7 @@ def main(package: str) -> int:
                 table.check("the replacement installs", partial(new.install, Path(package)))
                 table.check("restore", steps.restores)
                 table.check("users see the same", steps.looks_the_same)
+                table.check("the backlog keeps its age", steps.keeps_the_age)
                 table.check("everyone can log in", steps.admits_everyone)
                 table.check("what waited is delivered", steps.delivers)
                 table.check("the fleet goes on", steps.keeps_the_fleet)

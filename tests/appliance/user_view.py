@@ -49,6 +49,7 @@ VOLATILE: Final = re.compile(
     """,
     re.VERBOSE,
 )
+OUTAGE: Final = re.compile(r"(?<=is not connected for )[^:]+")  # a duration that begins again at each start
 FIELDS_MIN: Final = 1000  # fewer mean that a pattern above hides too much
 
 View = dict[str, Any]
@@ -79,7 +80,7 @@ def flatten(value: Any, name: str = "") -> Iterator[tuple[str, Any]]:
         for key, item in value.items() if isinstance(value, dict) else enumerate(value):
             yield from flatten(item, f"{name}.{key}" if name else key)
     else:
-        yield name, value
+        yield name, OUTAGE.sub("a while", value) if isinstance(value, str) else value
 
 
 def differences(before: View, after: View) -> list[str]:
