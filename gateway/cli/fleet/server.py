@@ -27,7 +27,7 @@ def serve(state: Path | None) -> None:
 
 
 @click.command(short_help="Have this gateway join the fleet of a fleet server.")
-@click.argument("url", required=False, default="")
+@click.argument("url", required=False)
 @click.option(
     "--token-file", metavar="FILE", help="Pair with the enrolment token in FILE; - is standard input."
 )
@@ -45,7 +45,7 @@ def serve(state: Path | None) -> None:
 @_AGAIN
 @_STATE
 def pair(
-    url: str,
+    url: str | None,
     token_file: str | None,
     name: str,
     state: Path | None,
@@ -68,7 +68,13 @@ def pair(
         raise click.UsageError("--remove-token needs --token-file with the path of a file.")
     if token_file is not None:
         pair_with_token(
-            state, token_file, url=url, name=name, again=again, wait_s=wait_s or 0, remove_token=remove_token
+            state,
+            token_file,
+            url=url or "",
+            name=name,
+            again=again,
+            wait_s=wait_s or 0,
+            remove_token=remove_token,
         )
     elif wait_s is not None:
         raise click.UsageError("--wait needs --token-file.")

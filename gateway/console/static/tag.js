@@ -58,7 +58,8 @@ if (writing) {
     const query = new URLSearchParams({ value });
     request.written = await api("GET", `commands/${path}/preview?${query}`).then((found) => found.value, () => null);
     // A 32-bit float holds 12.4 as 12.399999618530273. That is the same number to the user.
-    if (request.written === Math.fround(value) && Number(value.toPrecision(7)) === value && !Number.isInteger(value)) request.written = value;
+    const isFraction = typeof value === "number" && !Number.isInteger(value) && Number(value.toPrecision(7)) === value;
+    if (isFraction && request.written === Math.fround(value)) request.written = value;
     if (request !== preview) return;
     judge();
     // An early confirmation counts only if the number on the button was the right one.
