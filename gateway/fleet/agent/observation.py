@@ -10,7 +10,6 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from gateway.api.refused import PATH as REFUSED_PATH
 from gateway.api.updates import CONFIGURATION_PATH, LoadedConfiguration
 from gateway.disk.filesystem import RealFileSystem
 from gateway.fleet.agent.backlog import Backlog, Component, RefusedMessages, Server, Services, total
@@ -24,6 +23,7 @@ from gateway.fleet.locations import Locations
 
 _log = logging.getLogger("gateway.fleet")
 
+REFUSED_PATH: Final = "/v1/uplinks/refused"  # importing it from the API would load pydantic
 _OWN_FINDING: Final = "fleet: "  # the gateway repeats the agent's warnings, which the report has already
 
 
