@@ -46,7 +46,13 @@ def laws_of(name):
     return applicable_laws(ROOT / folder / "quality.yaml", section)
 
 
-@pytest.mark.parametrize(("name", "law"), [(name, law) for name in SUBJECTS for law in laws_of(name)])
+MARKS = {"j1939": [pytest.mark.long], "canopen": [pytest.mark.long]}  # layers on the driver of "can"
+
+
+@pytest.mark.parametrize(
+    ("name", "law"),
+    [pytest.param(name, law, marks=MARKS.get(name, ())) for name in SUBJECTS for law in laws_of(name)],
+)
 def test_law(name, law):
     check_in_virtual_time(law, SUBJECTS[name][0])
 
