@@ -157,7 +157,7 @@ def test_without_a_passphrase_nothing_of_patients_is_in_it(box: Box, tmp_path: P
     made = run("backup", file, *at(box))
     assert made.exit_code == 0, "scheduled ones go on"
     assert "state/dicom/pseudonyms.key (is a secret key)" in made.stdout
-    assert f"warning: documents and patients are not in {file}, because it is not encrypted" in made.stderr
+    assert f"warning: documents and patients are not in {file}, because it is not encrypted" in made.output
     for done in run("backup", "--list", file), run("restore", file, *at(other)):
         assert "documents and patients are not in it, because it was not encrypted" in done.stdout
     assert not any(PATIENT in data for data in tree(other.state).values())
