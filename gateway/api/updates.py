@@ -1,4 +1,4 @@
-"""What the fleet's installer and agent request from the gateway, over the socket `control`."""
+"""Control socket routes for the installer and the agent of the fleet."""
 
 from __future__ import annotations
 

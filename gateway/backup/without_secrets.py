@@ -1,4 +1,4 @@
-"""What a backup without secrets omits, according to the declarations of the gateway's parts."""
+"""Selects the declared secrets that a default backup omits."""
 
 from __future__ import annotations
 

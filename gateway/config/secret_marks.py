@@ -18,7 +18,7 @@ LEFT_OUT: Final = "secret-left-out"  # replaces an inline secret in a backup wit
 
 
 class SecretMark(msgspec.Struct, frozen=True):
-    """What all marks have in common."""
+    """Base class of the marks."""
 
     kind: ClassVar[str]  # the value of `x-secret`
 

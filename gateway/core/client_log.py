@@ -8,7 +8,7 @@ from typing import Final, TypeVar
 from gateway.core.clock import NS_PER_S
 from gateway.core.components import Entrance
 
-RECENT_NS: Final = 600 * NS_PER_S  # a client may connect anew for each request
+RECENT_NS: Final = 600 * NS_PER_S  # a client may reconnect for each request
 _HOSTS_REMEMBERED: Final = 256  # besides those that are connected
 
 T = TypeVar("T")

@@ -1,4 +1,4 @@
-"""What remains to be done when a change has been kept, whoever applied it."""
+"""Final steps after a change is kept, for every source of changes."""
 
 from __future__ import annotations
 
