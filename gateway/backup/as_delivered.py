@@ -16,6 +16,7 @@ from typing import Final
 from gateway.backup.keeping import is_key_file
 from gateway.backup.machine import console_home
 from gateway.backup.replaced_configuration import readable_files, secret_files
+from gateway.backup.root_writes import open_file, pinned, real_path
 from gateway.backup.swap import locked, remove_tree
 from gateway.backup.without_secrets import copies_of
 from gateway.config.credentials import FOLDER as CREDENTIALS
@@ -41,7 +42,7 @@ from gateway.disk.state_directory import (
     journal_home,
     storage_home,
 )
-from gateway.disk.whole import replace_file
+from gateway.disk.whole import UNFINISHED
 from gateway.fleet.locations import Locations
 from gateway.plan.kinds import kinds
 
@@ -58,15 +59,15 @@ def back_to_as_delivered(config: Path, state: Path) -> list[str]:
     The configuration goes last, because it says where the journal is. Root's folder `credentials` stays.
     Unrelated files in the configuration's directory stay too, except in that of the installed gateway.
     """
-    home = config.resolve()
+    home = real_path(config)
     locations = Locations.of(state)
     with locked(state):
         files = list(_files(home, state))
         faults = _remove([*_stored(home, state), *files])
         for path in files:
             _leave_to_root(path, home)
-        for path in _entries(state, but=_STAYS):
-            _leave_to_root(path, state)
+        for path in _entries(real_path(state), but=_STAYS):
+            _leave_to_root(path, path.parent)
         for folder in sorted({above for path in files for above in path.parents if home in above.parents})[
             ::-1
         ]:
@@ -74,9 +75,9 @@ def back_to_as_delivered(config: Path, state: Path) -> list[str]:
                 faults += _remove([folder])
         if not locations.is_installed:
             faults += _remove([*_entries(state / CONSOLE_FILES), *_copies_of(home)])
-        replace_file(RealFileSystem(), home / MAIN_FILE, DELIVERED.read_bytes(), mode=0o644)
+        _replace(home / MAIN_FILE, DELIVERED.read_bytes(), 0o644)
         if locations.is_installed or faults:
-            replace_file(RealFileSystem(), state / RESET_REQUEST, b"")
+            _replace(state / RESET_REQUEST, b"", 0o640)
     return faults
 
 
@@ -85,12 +86,16 @@ def finish_reset(config: Path, state: Path) -> list[str] | None:
     request = state / RESET_REQUEST
     if not os.path.lexists(request):
         return None
-    home, locations = config.resolve(), Locations.of(state)
-    paths = [*_copies_of(home), *home.glob(f"*{FOR_ROOT}*"), *state.glob(f"*{FOR_ROOT}*")]
-    if locations.is_installed:  # elsewhere these are inside the state
-        paths += [locations.identity, *_entries(locations.updates, but=_OF_THE_IMAGE)]
-        paths += [*_entries(console_home(state)), *_entries(storage_home(state))]
-        paths += [locations.agent, locations.firmware, locations.unpacked]
+    locations = Locations.of(state)
+    try:
+        home = real_path(config)
+        paths = [*_copies_of(home), *home.glob(f"*{FOR_ROOT}*"), *state.glob(f"*{FOR_ROOT}*")]
+        if locations.is_installed:  # elsewhere these are inside the state
+            paths += [locations.identity, *_entries(real_path(locations.updates), but=_OF_THE_IMAGE)]
+            paths += [*_entries(real_path(console_home(state))), *_entries(real_path(storage_home(state)))]
+            paths += [locations.agent, locations.firmware, locations.unpacked]
+    except OSError as error:  # the request stays, so that the command can be repeated
+        return [f"{error.filename}: {error.strerror}"]
     faults = _remove(paths)
     if locations.is_installed and locations.store.is_dir():
         faults += _collect_store(locations)
@@ -110,6 +115,20 @@ def _collect_store(locations: Locations) -> list[str]:
     return []
 
 
+def _replace(path: Path, data: bytes, mode: int) -> None:
+    """Replace a file atomically. Unlike `replace_file`, it sets the mode through the descriptor."""
+    new = path.with_name(path.name + UNFINISHED)
+    remove_tree(new)
+    with open(open_file(new, os.O_WRONLY | os.O_CREAT | os.O_EXCL), "wb") as file:
+        os.fchmod(file.fileno(), mode)
+        file.write(data)
+        file.flush()
+        os.fsync(file.fileno())
+    with pinned(new) as alias:
+        alias.replace(alias.with_name(path.name))
+    RealFileSystem().sync_directory(path.parent)
+
+
 def _remove(paths: Iterable[Path]) -> list[str]:
     faults = []
     for path in paths:
@@ -124,8 +143,8 @@ def _leave_to_root(path: Path, home: Path) -> None:
     """Rename the entry of `home` that contains a path that could not be deleted, so that nothing uses it."""
     if os.path.lexists(path):
         entry = home / path.relative_to(home).parts[0]
-        with contextlib.suppress(OSError):  # the failed deletion is reported already
-            entry.rename(entry.with_name(f".{entry.name}{FOR_ROOT}"))
+        with contextlib.suppress(OSError), pinned(entry) as alias:  # the failed deletion is reported already
+            alias.rename(alias.with_name(f".{entry.name}{FOR_ROOT}"))
 
 
 def _entries(directory: Path, *, but: frozenset[str] = frozenset()) -> list[Path]:
@@ -140,7 +159,7 @@ def _copies_of(path: Path) -> list[Path]:
 
 
 def _stored(home: Path, state: Path) -> Iterator[Path]:
-    yield from _entries(state, but=_STAYS)
+    yield from _entries(real_path(state), but=_STAYS)
     try:
         directory = read_inventory(home, kinds(state=state)).journal_directory
     except ConfigError:  # a journal elsewhere is unknown then

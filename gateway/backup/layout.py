@@ -12,6 +12,7 @@ import msgspec
 from gateway.backup.archive import BackupError, Head, Manifest
 from gateway.backup.machine import CONSOLE_MEMBER, console_home, may_write
 from gateway.backup.objects import is_object
+from gateway.backup.root_writes import real_path
 from gateway.backup.swap import staged_path
 from gateway.config.credentials import FOLDER as CREDENTIALS
 from gateway.disk.state_directory import JOURNAL, is_backed_up, journal_home
@@ -46,8 +47,8 @@ class Layout:
         skipped: Collection[str] = (),
     ) -> None:
         """`in_place`: replace the entries of `config`, not the directory. `skipped`: members to ignore."""
-        self.config: Final = config.resolve()
-        self.state: Final = state.resolve()
+        self.config: Final = real_path(config)
+        self.state: Final = real_path(state)
         self.in_place: Final = in_place
         self._journal: Final = journal_home(state, head.journal_directory).absolute() / JOURNAL
         self._skipped: Final = skipped

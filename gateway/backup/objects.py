@@ -17,8 +17,8 @@ from typing import Final
 import msgspec
 
 from gateway.backup.archive import MEMBERS_MAX, ArchiveReader, ArchiveWriter, BackupError, Member
+from gateway.backup.root_writes import make_directory, open_file, owner_of_parent, pinned, read_file
 from gateway.disk.filesystem import RealFileSystem
-from gateway.disk.whole import give_to_owner
 
 OBJECTS: Final = "objects"  # the top of their names in a backup
 # Limit (Backup): Chunks of stored objects in a backup.
@@ -96,20 +96,21 @@ def restore_object(home: Path, member: Member, reader: ArchiveReader) -> None:
     path = home / member.name.partition("/")[2]
     if hashlib.sha256(data).hexdigest() != path.name:
         raise BackupError(f"{member.name}: its SHA-256 is not its name: nothing was changed")
-    if path.exists() and path.read_bytes() == data:
+    if path.exists() and not path.is_symlink() and read_file(path) == data:
         return
     for folder in reversed([path.parent, *path.parent.parents]):
         if not folder.exists():
-            folder.mkdir(mode=0o700)
-            give_to_owner(folder)
+            make_directory(folder, 0o700, owner_of_parent(folder))
     new = path.with_name(f"{secrets.token_hex(8)}{_NEW}")
-    with new.open("xb") as file:
+    with open(open_file(new, os.O_WRONLY | os.O_CREAT | os.O_EXCL), "wb") as file:
         os.fchmod(file.fileno(), 0o600)
+        if os.geteuid() == 0:
+            os.fchown(file.fileno(), *owner_of_parent(new))
         file.write(data)
         file.flush()
         os.fsync(file.fileno())
-    give_to_owner(new)
-    new.replace(path)
+    with pinned(new) as alias:
+        alias.replace(alias.with_name(path.name))
 
 
 def sync_objects(home: Path) -> None:

@@ -25,12 +25,12 @@ from gateway.backup.layout import CONFIG, CONSOLE, Layout
 from gateway.backup.machine import FLEET_RECORDS, owner_ids, service_user
 from gateway.backup.missing import still_missing
 from gateway.backup.replaced_configuration import ReplacedConfiguration
+from gateway.backup.root_writes import make_directories
 from gateway.backup.staging import Staging
 from gateway.backup.start_check import StartCheck, check_start
-from gateway.backup.swap import Intent, Swap, finish, locked, roll_back, staged_path, write_intent
+from gateway.backup.swap import Intent, Swap, finish, locked, roll_back, staged_path, take_lock, write_intent
 from gateway.config.credentials import FOLDER as CREDENTIALS
 from gateway.core.errors import StorageError
-from gateway.disk.filesystem import RealFileSystem
 from gateway.disk.state_directory import ASIDE, JOURNAL, LOCK, is_backed_up
 from gateway.fleet.gateway_user import GatewayUser
 
@@ -40,8 +40,6 @@ covered even where this machine's clock is wrong."""
 EPOCH_MAX: Final = (1 << 32) - 1  # u32 in every record
 ERRORS_SHOWN: Final = 10
 _PARTS_OF_A_STATE: Final = frozenset({JOURNAL, "audit"})
-
-_files = RealFileSystem()
 
 
 class Check(enum.Enum):
@@ -213,10 +211,8 @@ def is_fixed(directory: Path) -> bool:
 def _make_state(state: Path, head: Head) -> None:
     """Create the state directory for the gateway's user, or make sure that the existing one is a state."""
     if not state.exists():
-        _files.make_directory(state)
-        if os.geteuid() == 0 and (owner := owner_ids(head.service_user)):
-            state.chmod(0o700)
-            os.chown(state, *owner)
+        owner = owner_ids(head.service_user) if os.geteuid() == 0 else None
+        make_directories(state, None if owner is None else 0o700, owner)
     found = {path.name for path in state.iterdir() if is_backed_up(path.name)}
     if found and not found & _PARTS_OF_A_STATE:
         raise BackupError(f"{state} is not empty and is no state of a gateway: choose another with --state")
@@ -229,7 +225,7 @@ def _journal_locked(layout: Layout) -> Iterator[None]:
     with contextlib.ExitStack() as stack:
         try:
             if path.exists():
-                stack.callback(_files.lock(path).close)
+                stack.callback(take_lock(path).close)
         except StorageError as error:
             raise BackupError(f"a gateway is running: stop it first ({error})") from error
         yield
@@ -265,7 +261,7 @@ def _merge_accounts(layout: Layout, staging: Staging, user: GatewayUser) -> list
     for name in ACCOUNT_FILES:
         if name in layout.files:
             with user.acting():
-                merged = merge_accounts(name, layout.staged(name).read_bytes(), layout.state)
+                merged = merge_accounts(name, staging.read(name), layout.state)
             staging.rewrite(name, merged.data)
             warnings += merged.warnings
     return warnings
@@ -279,7 +275,7 @@ def _put_back_inline(
     for member in sorted(head.inline.keys() & layout.files.keys()):
         name = layout.files[member]
         own = Path(head.outside[member]) if member in head.outside else layout.path(name)
-        data, keys = current.put_back(layout.staged(name).read_bytes(), own)
+        data, keys = current.put_back(staging.read(name), own)
         staging.rewrite(name, data)
         advice = "replace its placeholder"
         for swap in intent.swaps:

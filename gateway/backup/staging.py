@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import shutil
 import stat
+import tempfile
 from collections.abc import Iterable
 from pathlib import Path
 from typing import Final
@@ -13,6 +14,15 @@ from gateway.backup.archive import ArchiveReader, BackupError, Head, Manifest, M
 from gateway.backup.layout import CONFIG, CONSOLE, Layout
 from gateway.backup.machine import owner_ids
 from gateway.backup.objects import is_object, restore_object, sync_objects
+from gateway.backup.root_writes import (
+    make_directories,
+    make_directory,
+    make_link,
+    open_file,
+    pinned,
+    read_file,
+    status_and_target,
+)
 from gateway.backup.summed import write_all
 from gateway.backup.swap import remove_tree, staged_path
 from gateway.config.credentials import FOLDER as CREDENTIALS
@@ -23,7 +33,7 @@ from gateway.disk.segment import HEADER_BYTES, parse_name, read_header
 from gateway.disk.state_directory import DOCUMENTS, JOURNAL, storage_home
 
 LINK_FROM_BYTES: Final = 1 << 20  # larger files that stay are linked, so that they need no room twice
-_CREATE: Final = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC | os.O_NOFOLLOW
+_CREATE: Final = os.O_WRONLY | os.O_CREAT | os.O_EXCL
 
 _files = RealFileSystem()
 
@@ -72,36 +82,33 @@ class Staging:
         sync_objects(objects)
         for log in (JOURNAL, f"{JOURNAL}/{DOCUMENTS}"):
             if layout.staged(log).is_dir():
-                NumberFile(layout.staged(log) / "epoch", filesystem=_files).write(epoch - 1)
-                self._give(f"{log}/epoch")
+                self._write_epoch(f"{log}/epoch", epoch - 1)
+
+    def read(self, name: str) -> bytes:
+        """Return the content of a staged file."""
+        return read_file(self._layout.staged(name))
 
     def rewrite(self, name: str, data: bytes) -> None:
-        """Give a staged file other content."""
-        path = self._layout.staged(name)
-        mode = stat.S_IMODE(path.lstat().st_mode)
-        path.unlink()
+        """Give a staged file of the backup other content."""
+        mode = next(item.mode for item in self._manifest.files if self._layout.files.get(item.name) == name)
+        remove_tree(self._layout.staged(name))
         self._write(name, (data,), mode)
 
     def keep(self, name: str, source: Path) -> None:
         """Stage a file, link or directory of this machine, with owner and mode but without entries."""
-        path, status = self._layout.staged(name), source.lstat()
+        path = self._layout.staged(name)
+        status, target = status_and_target(source)
         if name != self._layout.top(name) and not path.parent.is_dir():
             self.keep(name.rpartition("/")[0], source.parent)
         if stat.S_ISDIR(status.st_mode):
-            if path.is_dir():
-                return
-            path.mkdir(mode=0o700)
-            path.chmod(stat.S_IMODE(status.st_mode) | 0o700)
-        else:
-            remove_tree(path)
-            if stat.S_ISLNK(status.st_mode):
-                path.symlink_to(source.readlink())
-            elif status.st_size >= LINK_FROM_BYTES and _link(source, path):
-                return
-            else:
-                status = _copy(source, path)
-        if os.geteuid() == 0:
-            os.chown(path, status.st_uid, status.st_gid, follow_symlinks=False)
+            if not path.is_dir():
+                make_directory(path, stat.S_IMODE(status.st_mode) | 0o700, _ids(status))
+            return
+        remove_tree(path)
+        if target:
+            make_link(path, target, _ids(status))
+        elif status.st_size < LINK_FROM_BYTES or not _link(source, path):
+            _copy(source, path)
 
     def sync(self) -> None:
         """Make the names of all staged files durable."""
@@ -114,12 +121,10 @@ class Staging:
         parent = self._layout.targets[top].path.parent
         if parent.is_dir():
             return
-        _files.make_directory(parent)
-        if top != CONFIG:
-            parent.chmod(0o700)
-            # systemd gives the directory of an installed console to its own user.
-            if os.geteuid() == 0 and (top == JOURNAL or parent.is_relative_to(self._layout.state)):
-                os.chown(parent, *_ids(self._layout.state.stat()))
+        # systemd gives the directory of an installed console to its own user.
+        is_users = top != CONFIG and (top == JOURNAL or parent.is_relative_to(self._layout.state))
+        owner = _ids(self._layout.state.stat()) if is_users else None
+        make_directories(parent, None if top == CONFIG else 0o700, owner)
 
     def _make_directory(self, name: str) -> None:
         path = self._layout.staged(name)
@@ -127,16 +132,15 @@ class Staging:
             return
         if name != self._layout.top(name):
             self._make_directory(name.rpartition("/")[0])
-        path.mkdir(mode=0o700)
-        self._give(name)
-        path.chmod(self._modes.get(name, 0o750) & 0o777 | 0o700)
+        owner = self._owner(name) if os.geteuid() == 0 else None
+        make_directory(path, self._modes.get(name, 0o750) & 0o777 | 0o700, owner)
 
     def _unpack_file(self, name: str, member: Member, reader: ArchiveReader) -> None:
         if name != self._layout.top(name):
             self._make_directory(name.rpartition("/")[0])
         path = self._write(name, reader.checked(member), member.mode)
         if self._layout.top(name) == JOURNAL and parse_name(path.name) is not None:
-            with path.open("rb") as file:
+            with open(open_file(path, os.O_RDONLY), "rb") as file:
                 header = file.read(HEADER_BYTES)
             try:
                 read_header(header, path)
@@ -145,7 +149,7 @@ class Staging:
 
     def _write(self, name: str, chunks: Iterable[bytes], mode: int) -> Path:
         path = self._layout.staged(name)
-        descriptor = os.open(path, _CREATE, 0o600)
+        descriptor = open_file(path, _CREATE)
         try:
             for chunk in chunks:
                 write_all(descriptor, chunk)
@@ -157,9 +161,12 @@ class Staging:
             os.close(descriptor)
         return path
 
-    def _give(self, name: str) -> None:
-        if os.geteuid() == 0:
-            os.chown(self._layout.staged(name), *self._owner(name), follow_symlinks=False)
+    def _write_epoch(self, name: str, epoch: int) -> None:
+        with tempfile.TemporaryDirectory() as private:  # `NumberFile` follows links
+            draft = Path(private, "epoch")
+            NumberFile(draft, filesystem=_files).write(epoch)
+            remove_tree(self._layout.staged(name))
+            self._write(name, (draft.read_bytes(),), stat.S_IMODE(draft.stat().st_mode))
 
     def _owner(self, name: str) -> tuple[int, int]:
         """Return the owner for `name`. Only the configuration has files of several users."""
@@ -189,21 +196,20 @@ def _ids(status: os.stat_result) -> tuple[int, int]:
 def _link(source: Path, path: Path) -> bool:
     """Return False where there can be no hard link: across file systems, or to another user's file."""
     try:
-        os.link(source, path, follow_symlinks=False)
+        with pinned(source) as old, pinned(path) as new:
+            os.link(old, new, follow_symlinks=False)
     except OSError:
         return False
     return True
 
 
-def _copy(source: Path, path: Path) -> os.stat_result:
-    """Copy content and mode. Return the status of the file that was really opened."""
-    with (
-        open(os.open(source, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC), "rb") as old,
-        open(os.open(path, _CREATE, 0o600), "wb") as new,
-    ):
+def _copy(source: Path, path: Path) -> None:
+    """Copy content, mode and owner of the file that was really opened."""
+    with open(open_file(source, os.O_RDONLY), "rb") as old, open(open_file(path, _CREATE), "wb") as new:
         status = os.fstat(old.fileno())
         shutil.copyfileobj(old, new)
         new.flush()
+        if os.geteuid() == 0:
+            os.fchown(new.fileno(), *_ids(status))
         os.fchmod(new.fileno(), status.st_mode & 0o777)
         os.fsync(new.fileno())
-    return status

@@ -19,10 +19,12 @@ from typing import Final
 import msgspec
 
 from gateway.backup.archive import BackupError
+from gateway.backup.root_writes import descriptor_path, pinned, read_file
 from gateway.config.credentials import FOLDER as CREDENTIALS
 from gateway.config.credentials import PREFIX
 from gateway.config.yaml_files import SUFFIXES as YAML_SUFFIXES
 from gateway.fleet.gateway_user import GatewayUser
+from gateway.fleet.root_reads import STEP, is_roots
 
 CHECK_S: Final = 240.0  # within the time that systemd allows for a start
 _LOOPBACK: Final = frozenset({"127.0.0.1", "::1", "localhost"})
@@ -95,12 +97,18 @@ def _hand_credentials(folder: Path, handed: Path, user: GatewayUser) -> None:
     """Copy root's credentials for the user, as systemd does. Links are followed only in root's own folder."""
     if folder.is_symlink() or not folder.is_dir():
         return
-    for path in folder.iterdir():
-        if path.is_file() and (not path.is_symlink() or folder.stat().st_uid == 0):
-            copy = handed / f"{PREFIX}{path.name}"
-            copy.write_bytes(path.read_bytes())
-            copy.chmod(0o400)
-            os.chown(copy, user.uid, user.gid)
+    with pinned(folder) as alias:
+        descriptor = os.open(alias, STEP | os.O_DIRECTORY)
+    try:
+        follows_links = is_roots(descriptor)
+        for path in descriptor_path(descriptor).iterdir():
+            if path.is_file() and (follows_links or not path.is_symlink()):
+                copy = handed / f"{PREFIX}{path.name}"
+                copy.write_bytes(path.read_bytes() if follows_links else read_file(folder / path.name))
+                copy.chmod(0o400)
+                os.chown(copy, user.uid, user.gid)
+    finally:
+        os.close(descriptor)
     handed.chmod(0o711)
 
 

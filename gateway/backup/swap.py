@@ -9,15 +9,17 @@ from __future__ import annotations
 import os
 import shutil
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 import msgspec
 
 from gateway.backup.archive import BackupError
+from gateway.backup.root_writes import descriptor_path, open_file, owner_of_parent, pinned, real_path
 from gateway.core.errors import StorageError
-from gateway.disk.filesystem import RealFileSystem
+from gateway.disk.filesystem import File, RealFileSystem
 from gateway.disk.state_directory import INTENT, LOCK, STAGED
+from gateway.fleet.gateway_user import GatewayUser
 
 _files = RealFileSystem()
 
@@ -46,24 +48,42 @@ def staged_path(place: Path) -> Path:
 def locked(state: Path) -> Iterator[None]:
     """Keep a gateway and another restore out of a state directory. Raises `BackupError`."""
     try:
-        lock = _files.lock(state / LOCK)
-    except (OSError, StorageError) as error:
+        lock = take_lock(state / LOCK)
+    except StorageError as error:
         raise BackupError(f"{state} is in use: stop the gateway first ({error})") from error
+    except OSError as error:
+        raise BackupError(f"{state} cannot be locked: {error.filename}: {error.strerror}") from error
     try:
         yield
     finally:
         lock.close()
 
 
+def take_lock(path: Path) -> File:
+    """Lock a file, which is created if necessary. Raises `OSError`, and `StorageError` if it is locked."""
+    real = real_path(path)
+    is_new = not real.exists()
+    descriptor = open_file(real, os.O_RDWR | os.O_CREAT | (os.O_EXCL if is_new else 0), 0o640)
+    try:
+        if is_new and os.geteuid() == 0:  # the gateway must be able to open it
+            os.fchown(descriptor, *owner_of_parent(real))
+        return _files.lock(descriptor_path(descriptor))
+    except StorageError as error:
+        raise StorageError(f"{path}: another process holds it") from error
+    finally:
+        os.close(descriptor)
+
+
 def write_intent(state: Path, intent: Intent) -> None:
     """From here on it will be done. Raises `OSError`."""
     path = state / INTENT
     draft = path.with_name(INTENT + STAGED)
-    with draft.open("wb") as file:
+    remove_tree(draft)
+    with open(open_file(draft, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o644), "wb") as file:
         file.write(msgspec.json.encode(intent))
         file.flush()
         os.fsync(file.fileno())
-    _files.rename(draft, path)
+    _rename(draft, path)
     _files.sync_directory(state)
 
 
@@ -71,19 +91,26 @@ def finish(state: Path) -> Intent | None:
     """Do what a restore was about to do; None where there is nothing. Needs the lock; raises `OSError`."""
     path = state / INTENT
     try:
-        intent = msgspec.json.decode(path.read_bytes(), type=Intent)
+        with open(open_file(path, os.O_RDONLY), "rb") as file:
+            status = os.fstat(file.fileno())
+            intent = msgspec.json.decode(file.read(), type=Intent)
     except FileNotFoundError:
         return None
     except (msgspec.DecodeError, UnicodeDecodeError) as error:
         raise BackupError(f"{path}: cannot be understood: {error}; look at it, then remove it") from error
-    for swap in intent.swaps:
-        place = Path(swap.place)
-        if swap.aside is not None and not os.path.lexists(swap.aside):
-            _files.rename(place, Path(swap.aside))
-        if swap.staged is not None and os.path.lexists(swap.staged):
-            _files.rename(Path(swap.staged), place)
-        _files.sync_directory(place.parent)
-    _files.unlink(path)
+    author = GatewayUser.of(state)
+    if author.uid != status.st_uid:
+        author = GatewayUser(status.st_uid, status.st_gid)
+    with author.acting():  # the file can name any path, so it gets only the rights of its owner
+        for swap in intent.swaps:
+            place = Path(swap.place)
+            if swap.aside is not None and not os.path.lexists(swap.aside):
+                _rename(place, Path(swap.aside))
+            if swap.staged is not None and os.path.lexists(swap.staged):
+                _rename(Path(swap.staged), place)
+            _files.sync_directory(place.parent)
+    with pinned(path) as alias:
+        _files.unlink(alias)
     _files.sync_directory(state)
     return intent
 
@@ -96,11 +123,11 @@ def roll_back(state: Path, intent: Intent) -> None:
     for swap in reversed(intent.swaps):
         place = Path(swap.place)
         if swap.staged is not None and not os.path.lexists(swap.staged):
-            _files.rename(place, Path(swap.staged))
+            _rename(place, Path(swap.staged))
         if swap.aside is not None and os.path.lexists(swap.aside):
-            _files.rename(Path(swap.aside), place)
+            _rename(Path(swap.aside), place)
         _files.sync_directory(place.parent)
-    (state / INTENT).unlink(missing_ok=True)
+    remove_tree(state / INTENT)
     _files.sync_directory(state)
 
 
@@ -120,7 +147,13 @@ def finish_if_begun(state: Path) -> Intent | None:
 
 def remove_tree(path: Path) -> None:
     """Remove a file, a link, or a directory with everything in it, if it exists."""
-    if path.is_dir() and not path.is_symlink():
-        shutil.rmtree(path)
-    else:
-        path.unlink(missing_ok=True)
+    with suppress(FileNotFoundError), pinned(path) as alias:
+        if alias.is_dir() and not alias.is_symlink():
+            shutil.rmtree(alias)  # works with descriptors, and follows no link
+        else:
+            alias.unlink()
+
+
+def _rename(source: Path, target: Path) -> None:
+    with pinned(source) as old, pinned(target) as new:
+        _files.rename(old, new)

@@ -20,9 +20,9 @@ from gateway.config.whole_file import opening_with
 from gateway.fleet.gateway_user import GatewayUser
 
 DENIED: Final = "the gateway's user may not read it, and root does not follow that user's links or paths"
-_LINKS_MAX: Final = 40  # as in Linux
+LINKS_MAX: Final = 40  # as in Linux
 _PACKAGE: Final = Path(__file__).parent.parent  # has the bundled maps
-_STEP: Final = os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC
+STEP: Final = os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC
 
 
 class RootReads:
@@ -95,13 +95,13 @@ def _open_below(home: Path, names: list[str], flags: int) -> int | None:
     try:
         while names:
             name = names.pop(0)
-            opened.append(entry := os.open(name, _STEP, dir_fd=folder))
+            opened.append(entry := os.open(name, STEP, dir_fd=folder))
             status = os.fstat(entry)
             if stat.S_ISLNK(status.st_mode):
                 target, links = Path(os.readlink("", dir_fd=entry)), links + 1
                 # A user who can write the folder can move a relative link, which changes its target.
-                is_fixed = target.is_absolute() or _is_roots(folder)
-                if status.st_uid != 0 or not is_fixed or links > _LINKS_MAX:
+                is_fixed = target.is_absolute() or is_roots(folder)
+                if status.st_uid != 0 or not is_fixed or links > LINKS_MAX:
                     return None
                 names[:0] = target.parts
             elif names or stat.S_ISDIR(status.st_mode):
@@ -117,13 +117,13 @@ def _open_below(home: Path, names: list[str], flags: int) -> int | None:
 def _open_file(folder: int, name: str, flags: int) -> int | None:
     """Return None for a hard link that another user may have made."""
     descriptor = os.open(name, flags | os.O_NOFOLLOW, dir_fd=folder)
-    if os.fstat(descriptor).st_nlink > 1 and not _is_roots(folder) and not _protects_hard_links():
+    if os.fstat(descriptor).st_nlink > 1 and not is_roots(folder) and not _protects_hard_links():
         os.close(descriptor)
         return None
     return descriptor
 
 
-def _is_roots(folder: int) -> bool:
+def is_roots(folder: int) -> bool:
     """Return whether only root can change the entries of a directory."""
     status = os.fstat(folder)
     return status.st_uid == 0 and not status.st_mode & (stat.S_IWGRP | stat.S_IWOTH)

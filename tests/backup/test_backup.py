@@ -509,7 +509,6 @@ def test_a_crash_at_any_moment_leaves_the_old_or_the_new(
         with monkeypatch.context() as patch:
             stopping = Stopping(at)
             patch.setattr(swap, "_files", stopping)
-            patch.setattr("gateway.backup.restore._files", stopping)
             try:
                 other.restore(file, force=True)
                 is_done = True
