@@ -32,6 +32,7 @@ _PROSE: Final = re.compile(r"""(?!.*(?:://|: ))[^\s"'{\[]+(?: \S+){2,}""")
 _NAMES: Final = ("password", "passwd", "passphrase", "secret", "token", "api[_-]?key", "authorization")
 _LEFT_OUT: Final = re.compile(rf"{LEFT_OUT}|\w+://{LEFT_OUT}\.invalid/")
 _BARE_LOGIN: Final = re.compile(r"[^\s:/]+:(?!//)(\S+)@")  # user:password@host
+_LINE: Final = re.compile(r"[^\r\n]+")
 _UNKNOWN: Final = Shape()
 _BY_NAME: Final = Shape(mark=Secret())
 _IN_SECRET_ENTRY: Final = Shape(mark=SecretEntries())  # compared by identity
@@ -62,6 +63,7 @@ def find_secrets(text: str, kinds: Kinds) -> list[InlineSecret]:
     elif "#" in text:
         comments = comments_of(text, parsed.leaves)
         spans += [span for span in _by_patterns(comments, root) if not _PROSE.fullmatch(text, *span)]
+        spans += _commented_webhooks(text, comments, parsed)
     return _merge([*_in_tree(text, parsed, root), *(InlineSecret(*span) for span in spans)])
 
 
@@ -98,6 +100,20 @@ def _by_patterns(text: str, root: Shape) -> list[Span]:
     }
     names = [*_NAMES, "[a-z]_key", *(rf"\b{key}" for key in sorted(keys))]
     return [*assigned_secrets(text), *url_secrets(text), *values_of_keys(text, names)]
+
+
+def _commented_webhooks(text: str, comments: str, parsed: Parsed) -> list[Span]:
+    """Return the paths of URLs in comments that are in a section with webhooks, or on a line about one."""
+    paths = list(web_paths(comments))
+    if not paths:
+        return []
+    places = [line.span() for line in _LINE.finditer(text) if "hook" in line[0].lower()]
+    roots = [root for root in parsed.documents if isinstance(root, Branch) and root.is_mapping]
+    keys = [key for root in roots for key in root.items[::2] if isinstance(key, Leaf)]
+    for key, end in zip(keys, [*(key.start for key in keys[1:]), len(text)], strict=False):
+        if _has_webhooks((key.value,)) and "hook" in text[key.start : end].lower():
+            places.append((key.start, end))
+    return [path for path in paths if any(start <= path[0] < end for start, end in places)]
 
 
 def _merge(secrets: list[InlineSecret]) -> list[InlineSecret]:

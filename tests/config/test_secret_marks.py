@@ -94,6 +94,10 @@ WRITTEN = {
     "escape": 'devices: {a: {description: "https:\\/\\/gw:s3cret@h/"}}\n',
     "unknown key": "uplinks: {a: {password: s3cret, key_file: k}}\n",
     "comment": "a: 1\n#  chat: {webhook: https://h/s3cret}\nb: 2  # old password: s3cret\n",
+    "old webhook": HOOK + "webhook: https://h/new # was https://h/s3cret\n",
+    "old webhook above": HOOK + "# until May https://h/s3cret, then:\n      webhook: https://h/new\n",
+    "old fleet webhook": "fleet:\n  server:\n    webhooks:\n    - url: https://h/new  # https://h/s3cret\n",
+    "old webhook elsewhere": "a: 1  # the webhook was https://h/s3cret\n",
     "comment block": "# headers:\n#   X-Any: s3cret\n# webhooks:\n# - url: https://h/s3cret\n",
     "broken before": "a: [\n" + HOOK + "headers:\n        X-Any: s3cret\n      webhook: |\n        s3cret\n",
     "broken quote": HOOK + 'webhook: "https://h/s3cret\n',
@@ -193,3 +197,8 @@ def test_any_text_survives_hiding(text: str) -> None:
     secrets = find_secrets(text, KINDS)
     assert replace_secrets(text, secrets, str) == text
     assert all(secret.start < secret.end for secret in secrets)
+
+
+def test_a_url_in_a_comment_of_another_section_stays() -> None:
+    text = HOOK + "webhook: https://h/new\ndevices: {}  # see https://h/manual.pdf\n"
+    assert "https://h/manual.pdf" in SecretPlaceholders(b"key", KINDS).hide(text)
