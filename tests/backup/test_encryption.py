@@ -57,7 +57,7 @@ def test_what_was_written_is_read_at_any_place(tmp_path: Path, size: int) -> Non
     data = os.urandom(size)
     once, again = encrypted(tmp_path / "a", data), encrypted(tmp_path / "b", data)
     assert decrypted(tmp_path / "a") == data
-    assert data[:5] not in once
+    assert data[:16] not in once
     assert once[HEAD_BYTES:-16] != again[HEAD_BYTES:-16], "each file has a key of its own"
 
 
@@ -139,7 +139,7 @@ def test_the_message_of_a_damaged_one_says_so(box: Box, tmp_path: Path) -> None:
     file.write_bytes(whole[:-1])
     with pytest.raises(BackupError, match="truncated or not finished"):
         verify(file, passphrase=WORDS)
-    file.write_bytes(whole[:500] + b"?" + whole[501:])
+    file.write_bytes(whole[:500] + bytes((whole[500] ^ 1,)) + whole[501:])
     with pytest.raises(BackupError, match="changed or damaged: bytes"):
         verify(file, passphrase=WORDS)
 

@@ -58,4 +58,4 @@ def test_an_image_for_another_board_is_refused():
 def test_a_damaged_image_is_refused():
     data, _ = made("ecdsa-p256")
     with pytest.raises(ImageFault, match="was damaged or cut off"):
-        read_image(data[:500] + b"\xff" + data[501:])
+        read_image(data[:500] + bytes((data[500] ^ 1,)) + data[501:])

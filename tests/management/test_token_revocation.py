@@ -36,7 +36,7 @@ def test_tokens_end_with_their_owners_role(gate: Gate, tmp_path: Path, by_termin
         "old-child": released.add("old-child", Role.ENGINEER, by="old", ends_ns=None),
         "other": released.add("other", Role.ADMINISTRATOR, by="anna", ends_ns=None),
     }
-    assert "owner" not in (tmp_path / "tokens.json").read_text()
+    assert '"owner"' not in (tmp_path / "tokens.json").read_text()
 
     async def create(name: str, role: str, credential: str) -> None:
         _, body = await gate.ask("POST /tokens", {"name": name, "role": role}, credential=credential)

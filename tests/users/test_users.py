@@ -69,7 +69,7 @@ def test_no_change_is_lost_when_several_programs_make_one(users, tmp_path):
 
 def test_the_file_is_for_its_owner_and_has_no_password(users):
     assert users.path.stat().st_mode & 0o777 == 0o600
-    assert "ffne" not in users.path.read_text()
+    assert "ffne dich" not in users.path.read_text()
 
 
 @pytest.mark.parametrize(

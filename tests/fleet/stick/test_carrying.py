@@ -200,11 +200,16 @@ def _is_imported(stick, gateway):
     return True
 
 
+def flip_last_bit(path):
+    data = path.read_bytes()
+    path.write_bytes(data[:-1] + bytes((data[-1] ^ 1,)))
+
+
 @pytest.mark.long
 @pytest.mark.parametrize(
     ("spoil", "words"),
     [
-        (lambda path: path.write_bytes(path.read_bytes()[:-1] + b"?"), "the stick is damaged: .* is altered"),
+        (flip_last_bit, "the stick is damaged: .* is altered"),
         (lambda path: os.truncate(path, 4096), "the stick is damaged: .* is cut short"),
         (lambda path: os.truncate(path, 1 << 24), "the stick is damaged: .* found more than"),
         (lambda path: path.unlink(), "It was not copied whole"),
