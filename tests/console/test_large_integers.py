@@ -6,6 +6,7 @@ import pytest
 
 from tests.console.console_process import start_site
 from tests.patience import patience
+from tests.system.waiting import until
 
 pytestmark = pytest.mark.interop
 WITHIN_MS = patience(15) * 1000
@@ -22,14 +23,45 @@ def console(plant, tmp_path_factory):
     site.gateway.kill()
 
 
-def test_a_uint64_is_written_and_shown_exactly(open_page, plant):
+def open_tag(open_page):
     page = open_page("otto", "tags/oven/serial")
-    page.wait_for_selector("#now.good", timeout=WITHIN_MS)
-    for number in (2**53 + 1, 2**64 - 1):
-        page.click("[data-opens=write]")
+    page.set_default_timeout(WITHIN_MS)
+    page.wait_for_selector("#now.good")
+    return page
+
+
+def enter(page, number):
+    """Open the dialog, type a number, and wait for the gateway's preview of it."""
+    page.click("[data-opens=write]")
+    with page.expect_response(f"**/preview?value={number}") as preview:
         page.fill("#write [name=value]", str(number))
-        page.click(f"#write button.main:text-is('Set to {number}')", timeout=WITHIN_MS)
-        page.wait_for_selector("#write li:has-text('Sent')", timeout=WITHIN_MS)
-        assert struct.pack(">4H", *[value for _, _, value in plant.writes[-4:]]) == number.to_bytes(8)
-        page.wait_for_selector(f"#now.good .value:text-is('{number}')", timeout=WITHIN_MS)
+    assert preview.value.json() == {"value": number}
+
+
+def test_a_uint64_is_written_and_shown_exactly(open_page, plant):
+    page = open_tag(open_page)
+    for number in (2**53 + 1, 2**64 - 1):
+        before = len(plant.writes)
+        enter(page, number)
+        page.click(f"#write button.main:text-is('Set to {number}')")
+        page.wait_for_selector("#write li:has-text('Sent')")
+        registers = [value for _, _, value in plant.writes[before:]]
+        assert struct.pack(">4H", *registers) == number.to_bytes(8)
+        page.wait_for_selector(f"#now.good .value:text-is('{number}')")
         page.keyboard.press("Escape")
+
+
+@pytest.mark.long
+def test_a_late_response_does_not_clear_the_next_value(open_page):
+    page = open_tag(open_page)
+    posts = []
+    page.route("**/commands/oven/serial", lambda route, _request: posts.append(route))
+    enter(page, 7)
+    page.click("#write button.main")
+    until(lambda: page.evaluate("1") and posts, "the command")
+    page.keyboard.press("Escape")
+    enter(page, 8)
+    posts[0].continue_()
+    page.wait_for_selector("#write li:has-text('Sent')")
+    page.wait_for_selector("#write button.main:text-is('Set to 8'):enabled")
+    assert page.locator("#write li").first.text_content() == "Previous command: set to 7"

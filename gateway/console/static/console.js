@@ -14,8 +14,11 @@ const REFRESH_S = 5;
 const body = document.body;
 export const base = new URL(body.dataset.base || "./", location.href);
 
-/** Asks the console's API. Throws an Error with what it says where it refuses: `status`, `problem`. A file is sent as it is. */
-export async function api(method, path, content, isAgain = false) {
+/**
+ * Sends a request to the console's API; a file is sent unchanged. If it is rejected, throws an Error with `status` and `problem`.
+ * Pass `parseJson` as `parse` where 64-bit integers must be exact.
+ */
+export async function api(method, path, content, { parse = JSON.parse, isRetry = false } = {}) {
   const headers = { "X-CSRF-Token": body.dataset.csrf };
   const isPlain = content === undefined || content instanceof Blob;
   if (!isPlain) headers["Content-Type"] = "application/json";
@@ -26,10 +29,10 @@ export async function api(method, path, content, isAgain = false) {
   } catch {
     throw Object.assign(new Error("the console does not answer"), { status: 0, problem: {} });
   }
-  const found = response.status === 204 ? null : await response.json();
-  if (!isAgain && (response.status === 401 || found?.field === "X-CSRF-Token")) {
+  const found = response.status === 204 ? null : parse(await response.text());
+  if (!isRetry && (response.status === 401 || found?.field === "X-CSRF-Token")) {
     await renew();
-    return api(method, path, content, true);
+    return api(method, path, content, { parse, isRetry: true });
   }
   if (!response.ok) throw Object.assign(new Error(found.detail || found.title), { status: response.status, problem: found });
   return found;

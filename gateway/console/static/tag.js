@@ -1,7 +1,7 @@
 // The page of one tag: its trend, and dialogs to write, substitute, block or inhibit it.
 
 import { api, formatOf, onLive, valueAt, valueText } from "./console.js";
-import { parseNumber } from "./json.js";
+import { parseJson, parseNumber } from "./json.js";
 import { Trend } from "./trend.js";
 import htmx from "./vendor/htmx.js";
 
@@ -40,6 +40,7 @@ if (writing) {
   let isUnderWay = false;
   const isTyped = form.querySelector("input[type=number]") !== null;
   let preview = {}; // `written` is what the device gets for `value`: undefined until the gateway answers, null if unknown
+  let sentText; // the value of the last command, as displayed
   let submitted; // a value for which Enter was pressed before its preview arrived
 
   /** What is to be written; undefined while there is nothing. */
@@ -56,7 +57,8 @@ if (writing) {
   const requestPreview = async (value) => {
     const request = (preview = { value });
     const query = new URLSearchParams({ value });
-    request.written = await api("GET", `commands/${path}/preview?${query}`).then((found) => found.value, () => null);
+    request.written = await api("GET", `commands/${path}/preview?${query}`, undefined, { parse: parseJson })
+      .then((response) => response.value, () => null);
     // A 32-bit float holds 12.4 as 12.399999618530273. That is the same number to the user.
     const isFraction = typeof value === "number" && !Number.isInteger(value) && Number(value.toPrecision(7)) === value;
     if (isFraction && request.written === Math.fround(value)) request.written = value;
@@ -105,7 +107,7 @@ if (writing) {
     const written = isTyped ? preview.written ?? value : value;
     const id = `web-${crypto.getRandomValues(new Uint32Array(3)).join("-")}`;
     isUnderWay = true;
-    steps.replaceChildren();
+    sentText = textOf(written);
     judge();
     const ending = api("POST", `commands/${path}`, { value, id, was }).then(
       (found) => found,
@@ -123,7 +125,7 @@ if (writing) {
     was = valueAt(tag)?.value;
     if (outcome === "verified" || outcome === "sent") {
       was = written;
-      form.reset(); // the same button does not write it twice
+      if (wanted() === value) form.reset(); // prevents a second write, but keeps a value that was typed since
     }
     judge();
     htmx.trigger(document.body, "changed");
@@ -135,6 +137,8 @@ if (writing) {
     preview = {};
     submitted = undefined;
     steps.replaceChildren();
+    // The remaining steps of a command in flight must not look like the result of the next one.
+    if (isUnderWay) steps.appendChild(document.createElement("li")).textContent = `Previous command: set to ${sentText}`;
     requestAnimationFrame(judge);
   });
   form.addEventListener("input", () => {
@@ -144,6 +148,7 @@ if (writing) {
   form.addEventListener("submit", (event) => {
     event.preventDefault();
     if (confirm.disabled) return;
+    steps.replaceChildren(); // they belong to the previous command
     if (isTyped && preview.written === undefined) submitted = wanted();
     else send();
   });
