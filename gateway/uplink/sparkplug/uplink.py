@@ -1,15 +1,13 @@
-"""One Sparkplug edge node at one broker: births, data and deaths out, commands in.
+"""The connection of one Sparkplug edge node to a broker: will, subscriptions, commands and timeouts.
 
-Data are QoS 0, so nothing is acknowledged: behind them goes a round trip to the broker, and what was sent
-before it counts as delivered when it is back. While the primary host is away nothing is sent and the journal
-keeps all.
+Data have QoS 0, so nothing is acknowledged. `MessageSender` follows them with a round trip to the broker, and
+they count as delivered when it returns. While the primary host is offline, values stay in the journal.
 """
 
 from __future__ import annotations
 
 import logging
-from collections import deque
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Final, TypeAlias
 
 from gateway.aio.deadline_timer import DeadlineTimer
@@ -19,13 +17,12 @@ from gateway.core.clock import Clock
 from gateway.core.point import Layout
 from gateway.core.poison import PoisonInput, isolated
 from gateway.flow.delivery_queue import DeliveryQueue
-from gateway.flow.outbox import Entry, Outbox
-from gateway.flow.refused import RefusalScope, RefusedStore, Rejection
+from gateway.flow.outbox import Outbox
+from gateway.flow.refused import RefusedStore
 from gateway.flow.uplink import IN_FLIGHT, Counters, UplinkFeed, UplinkReport
-from gateway.uplink.line import Line
 from gateway.uplink.mqtt.broker import report_of
 from gateway.uplink.mqtt.entrance import Entrance
-from gateway.uplink.mqtt.hangups import BY_PEER, HANG_UP
+from gateway.uplink.mqtt.hangups import BY_PEER
 from gateway.uplink.mqtt.subscriptions import Subscriptions
 from gateway.uplink.mqtt.wire.events import (
     Acknowledged,
@@ -42,25 +39,23 @@ from gateway.uplink.mqtt.wire.reasons import ReasonCode, describe
 from gateway.uplink.mqtt.wire.session import ClientSession, State
 from gateway.uplink.pace import Pace
 from gateway.uplink.send_scheduler import SendScheduler
-from gateway.uplink.set_aside import SetAside
 from gateway.uplink.sparkplug.birth_echo import BirthEchoes, EchoHistory
 from gateway.uplink.sparkplug.dead_store import DeadDeviceStore
 from gateway.uplink.sparkplug.echo import UNVERIFIED, Echoes
 from gateway.uplink.sparkplug.held import HeldDeliveries
-from gateway.uplink.sparkplug.metric_publisher import MetricPublisher, room
+from gateway.uplink.sparkplug.message_sender import MessageSender
+from gateway.uplink.sparkplug.metric_publisher import MetricPublisher
 from gateway.uplink.sparkplug.metrics import metrics_of, names_of
 from gateway.uplink.sparkplug.plant import Plant
-from gateway.uplink.sparkplug.refusals import ForbiddenDevices, RefusedRecords
+from gateway.uplink.sparkplug.refusals import ForbiddenDevices
 from gateway.uplink.sparkplug.wire.columns import NO_NAMES
 from gateway.uplink.sparkplug.wire.commands import MetricCommand, MetricRefused
-from gateway.uplink.sparkplug.wire.node import EdgeNode, HostOffline, Ignored, Outgoing
+from gateway.uplink.sparkplug.wire.node import EdgeNode, HostOffline, Ignored
 
 _log = logging.getLogger("gateway.uplink")
 
-BIRTH_BYTES_AT_ONCE: Final = 65_536  # of births in one turn of the loop: other work goes on in between
 LOOK_EVERY_NS: Final = 1_000_000_000  # at devices that are gone or back
 ABOUT_EVERY_LOOKS: Final = 60  # metrics of the node itself
-ASK_EVERY_NS: Final = 10_000_000  # at least so long between two round trips, while there is room to send
 HOST_LOOKS: Final = 6  # for the primary host, before another broker is tried
 LEAVE_NS: Final = 1_000_000_000  # for the broker to close the link after DISCONNECT
 DEATH_TIMEOUT_NS: Final = 10_000_000_000  # for the response to an NDEATH of QoS 1
@@ -114,47 +109,50 @@ class SparkplugUplink:
         self.counters: Final = Counters()
         self.in_flight_max: Final = in_flight_max
         self._entrance: Final = Entrance(name, endpoint, session, clock)
-        self._set_aside: Final = SetAside(name, self.counters)
         self._is_v5 = is_v5
         self._clock = clock
         self._number = number
         self._on_command = on_command
-        self._packet_bytes_max = packet_bytes_max
         self._has_more_brokers = has_more_brokers
         self._password = password
         self._broker = broker
-        self._pace = pace
         self._store = store
         self._changed = changed
         self._feed: Final = DeliveryQueue()
-        self._births: Iterator[Outgoing] | None = None  # those that are still to be made
-        self._out: deque[tuple[Outgoing, Entry | None]] = deque()  # made; the entry with its last message
-        self._unconfirmed: deque[Entry] = deque()  # with the session
-        self._asked = 0  # how many of them the round trip under way is about
-        self._is_asked = False  # whether there is one
-        self._line: Final = Line()
         self._connecting_ns = 0  # when CONNECT went
-        self._asked_ns = 0  # when it began
         self._publisher: Final = MetricPublisher(node=node, plant=plant, clock=clock)
         births = None if echo_history is None else BirthEchoes(node.address, echo_history)
         self._echoes: Final = Echoes(node.address) if needs_echo else births
-        self._is_data_echoed: Final = needs_echo
-        self._has_left = False  # with an NDEATH of QoS 1, on this connection
         self._filters: Final = node.subscriptions() + (() if self._echoes is None else self._echoes.filters)
         self._subscriptions: Final = Subscriptions(
             name, session, len(self._filters), optional=() if needs_echo or births is None else births.filters
         )
         self._forbidden: Final = ForbiddenDevices(name, self._publisher.forbidden)
-        self._refused: Final = None if refused is None else RefusedRecords(refused)
-        self._is_refused_first = False  # refused records and new ones take turns
         self._held: Final = HeldDeliveries(hold_ns)
         self._is_accepted = False  # by the broker, on this connection, and we have not left
-        self._refusal = ""
         self._looks = 0
         self._waiting_looks = 0  # of them without the primary host, on this connection
-        self._turn: Final = SendScheduler(endpoint, self._send)
+        self._sender: Final = MessageSender(
+            name=name,
+            endpoint=endpoint,
+            session=session,
+            clock=clock,
+            node=node,
+            publisher=self._publisher,
+            feed=self._feed,
+            held=self._held,
+            forbidden=self._forbidden,
+            refused=refused,
+            echoes=self._echoes,
+            is_data_echoed=needs_echo,
+            pace=pace,
+            counters=self.counters,
+            in_flight_max=in_flight_max,
+            packet_bytes_max=packet_bytes_max,
+            wake=self.wake,
+        )
+        self._turn: Final = SendScheduler(endpoint, self._sender.send)
         self._alarm: DeadlineTimer | None = None
-        self._ask_alarm: DeadlineTimer | None = None
 
     # Life
 
@@ -188,12 +186,12 @@ class SparkplugUplink:
             await self._echoes.load()
         self._turn.begin()
         self._alarm = self._turn.alarm(self._clock, self._look)
-        self._ask_alarm = self._turn.alarm(self._clock, lambda _now_ns: self._turn.send_now())
+        self._sender.timer = self._turn.alarm(self._clock, lambda _now_ns: self._turn.send_now())
         try:
             await self.endpoint.keep(self)
         finally:
             self._alarm.cancel()
-            self._ask_alarm.cancel()
+            self._sender.timer.cancel()
 
     def wake(self) -> None:
         """There is something to send: in this turn of the loop, once for all callers."""
@@ -208,8 +206,8 @@ class SparkplugUplink:
     @property
     def refusal(self) -> str:
         """Why nothing is sent though there is a broker; else empty."""
-        if self._entrance.refusal or self._refusal:
-            return self._entrance.refusal or self._refusal
+        if self._entrance.refusal or self._sender.refusal:
+            return self._entrance.refusal or self._sender.refusal
         if self._echoes is not None and self._echoes.refusal:
             return self._echoes.refusal
         waits_for = self.node.waits_for if self.session.state is State.CONNECTED else ""
@@ -218,7 +216,7 @@ class SparkplugUplink:
     @property
     def in_flight(self) -> int:
         """Records sent and not confirmed."""
-        return len(self._unconfirmed)
+        return len(self._sender.unconfirmed)
 
     @property
     def strays(self) -> int:
@@ -228,7 +226,7 @@ class SparkplugUplink:
     @property
     def is_idle(self) -> bool:
         """Whether all that was taken has been confirmed."""
-        return not self._out and not self._unconfirmed
+        return not self._sender.out and not self._sender.unconfirmed
 
     def report(self) -> UplinkReport:
         """As `Uplink.report`."""
@@ -240,7 +238,7 @@ class SparkplugUplink:
             refusal=self.refusal,
             in_flight=self.in_flight,
             in_flight_max=self.in_flight_max,
-            line=self._line.bandwidth,
+            line=self._sender.line.bandwidth,
             restrictions="; ".join(
                 filter(None, (self._subscriptions.describe(), self._forbidden.describe()))
             ),
@@ -270,7 +268,7 @@ class SparkplugUplink:
         if self.session.state is not State.CONNECTED:
             return
         self._is_accepted = False
-        if self._has_left:
+        if self._sender.has_left:
             self.session.disconnect()
             return
         topic, payload = self.node.death(self._now_ms())
@@ -285,33 +283,27 @@ class SparkplugUplink:
         self._is_accepted = False
         is_explained = is_hang_up and self._subscriptions.hung_up(now_ns, was_alone=not self.node.is_alive)
         is_explained |= self._forbidden.lost(now_ns, is_hang_up=is_hang_up and not is_explained)
-        is_explained |= self._has_left and not self.refusal
-        self._has_left = False
+        is_explained |= self._sender.has_left and not self.refusal
+        self._sender.has_left = False
         self._entrance.lost(reason, is_explained=is_explained, has_forbidden=bool(self._publisher.forbidden))
         if self._echoes is not None:
             self._echoes.clear()
         self._feed.offline()
         self.node.end()
-        again = [*self._unconfirmed, *(entry for _, entry in self._out if entry is not None)]
-        self._unconfirmed.clear()
-        self._out.clear()
-        self._births = None
-        self._asked, self._is_asked = 0, False
-        self.counters.sent_again += len(again)
-        self._feed.send_again(again)
+        self._sender.reset()
 
     def link_events(self, events: list[Event]) -> None:
         """What the broker said."""
-        is_news = bool(self._out)  # what only went out makes room, where there was none
+        is_news = bool(self._sender.out)  # what only went out makes room, where there was none
         for event in events:
             if event.__class__ is Acknowledged:
-                if self._has_left and _DEATH in event.tokens:
+                if self._sender.has_left and _DEATH in event.tokens:
                     self._death_answered("")
                 continue
             is_news = True
             if isinstance(event, RoundTrip):
                 if self._echoes is None:
-                    self._confirmed()
+                    self._sender.confirm()
                 else:
                     self._echoes.round_trip_returned(self._clock.monotonic_ns())
             elif not isinstance(event, Message):
@@ -321,26 +313,16 @@ class SparkplugUplink:
             else:
                 self._heard(event)
         if self._echoes is not None and self._echoes.take_confirmation():
-            self._confirmed()
+            self._sender.confirm()
         if is_news:
-            self._send()
-
-    def _confirmed(self) -> None:
-        """The broker has read all that was sent before it was asked."""
-        now_ns = self._clock.monotonic_ns()
-        for _ in range(self._asked):
-            self._held.add(self._unconfirmed.popleft(), now_ns)
-        self.counters.acknowledged += self._asked
-        self._asked, self._is_asked = 0, False
-        self._forbidden.alone = b""
-        self._line.returned(now_ns)
+            self._sender.send()
 
     def _seldom(self, event: Event) -> None:
         if isinstance(event, Connected):
             self._entrance.accepted()
             self._waiting_looks = 0
             now_ns = self._clock.monotonic_ns()
-            self._line.begin(now_ns - self._connecting_ns)
+            self._sender.line.begin(now_ns - self._connecting_ns)
             if self._echoes is not None:
                 has_reason_codes = self._is_v5 and event.server.maximum_qos > 0
                 self._echoes.connected(self._broker(), has_reason_codes=has_reason_codes)
@@ -405,7 +387,7 @@ class SparkplugUplink:
         """End the connection, because hosts need new births after the gap in `seq`."""
         if echoes.needs_death:
             self._feed.offline()
-            self._has_left, self._is_accepted = True, False
+            self._sender.has_left, self._is_accepted = True, False
             topic, payload = self.node.death(self._now_ms())
             if self.session.publish(topic, payload, qos=1, retain=False, token=_DEATH) and self._alarm:
                 self._alarm.set(now_ns + DEATH_TIMEOUT_NS)
@@ -436,7 +418,7 @@ class SparkplugUplink:
             self.endpoint.drop("the broker did not close the link after DISCONNECT")
         if self.session.state is not State.CONNECTED:
             return
-        if self._has_left:
+        if self._sender.has_left:
             self.endpoint.drop("the broker did not acknowledge NDEATH")
             return
         if self._echoes is not None:
@@ -444,7 +426,7 @@ class SparkplugUplink:
                 self._echo_missing(self._echoes, missing, now_ns)
                 return
             if self._echoes.take_confirmation():  # the echo is no longer expected
-                self._confirmed()
+                self._sender.confirm()
         self._entrance.kept(now_ns)
         self.node.on_deadline(now_ns)
         self._subscriptions.retry(now_ns)
@@ -452,12 +434,14 @@ class SparkplugUplink:
             self._forbidden.check(now_ns)
             if not self.node.is_host_doubtful:
                 self._held.release(now_ns)
-            self._out.extend((said, None) for said in self._publisher.changes(is_behind=self._feed.is_behind))
+            self._sender.out.extend(
+                (message, None) for message in self._publisher.changes(is_behind=self._feed.is_behind)
+            )
             if self._store is not None:
                 self._store.save(self._publisher.dead, self._publisher.deferred, now_ns)
             self._looks += 1
-            if self._looks % ABOUT_EVERY_LOOKS == 0 and (said := self._publisher.about()):
-                self._out.append((said, None))
+            if self._looks % ABOUT_EVERY_LOOKS == 0 and (message := self._publisher.about()):
+                self._sender.out.append((message, None))
         if self._has_more_brokers and self.node.waits_for:
             self._waiting_looks += 1
             if self._waiting_looks >= HOST_LOOKS:
@@ -466,180 +450,6 @@ class SparkplugUplink:
         self._turn.send_now()
         if self._alarm is not None:
             self._alarm.set(min(now_ns + LOOK_EVERY_NS, self.node.deadline_ns() or now_ns + LOOK_EVERY_NS))
-
-    # Out
-
-    def _send(self) -> None:
-        """As much as the session takes, and a round trip behind it."""
-        if self.session.state is not State.CONNECTED or self._has_left:
-            return
-        if self.node.births_due:
-            self._begin_births()
-        born_bytes = 0
-        while self._hand_over():
-            if self._births is not None:
-                if self._echoes is not None and self._echoes.is_birth_pending:
-                    break
-                if born_bytes >= BIRTH_BYTES_AT_ONCE:
-                    self.wake()
-                    break
-                size = self._next_birth()
-                if size is None:
-                    break
-                born_bytes += size
-            elif not self._take_record():
-                break
-        if not self._is_asked and (
-            self._unconfirmed
-            or self._line.wants_mark
-            or self._forbidden.alone
-            or (self._echoes is not None and self._echoes.needs_round_trip)
-        ):
-            self._ask()
-
-    def _ask(self) -> None:
-        """A round trip behind what was sent; of many small records it is about several."""
-        now_ns, due_ns = self._clock.monotonic_ns(), self._asked_ns + ASK_EVERY_NS
-        if self._ask_alarm is not None and now_ns < due_ns and len(self._unconfirmed) < self.in_flight_max:
-            self._ask_alarm.set(due_ns)
-        elif self.session.round_trip(self, now_ns):
-            self._asked, self._asked_ns, self._is_asked = len(self._unconfirmed), now_ns, True
-            self._line.mark(now_ns)
-            if self._echoes is not None:
-                self._echoes.round_trip_began()
-
-    def _hand_over(self) -> bool:
-        """Give the session what is made; whether it, and the line, took all of it."""
-        while self._out:
-            (topic, payload), entry = self._out[0]
-            if self._line.room_bytes() <= 0 or (self._pace is not None and not self._is_due(self._pace)):
-                return False
-            if self._forbidden.is_careful and (self._forbidden.alone or self._is_asked):
-                return False
-            if not self.session.publish(topic, payload, qos=0, retain=False, token=None):
-                return False
-            if self._forbidden.is_careful:
-                self._forbidden.alone = topic
-            if (entry is None or self._is_data_echoed) and self._echoes is not None:
-                self._echoes.sent(topic, payload)
-            self._out.popleft()
-            now_ns = self._clock.monotonic_ns()
-            self._line.sent(len(topic) + len(payload), now_ns)
-            if self._pace is not None:
-                self._pace.spend(1, len(topic) + len(payload), now_ns)
-            self.counters.published += 1
-            if entry is not None:
-                entry.outbox.sent_bytes += len(topic) + len(payload)
-                self._unconfirmed.append(entry)
-        return self.session.state is State.CONNECTED
-
-    def _is_due(self, pace: Pace) -> bool:
-        """Whether the broker takes another message now; else it goes when it does."""
-        now_ns = self._clock.monotonic_ns()
-        if min(pace.allowance(now_ns)) > 0:
-            return True
-        if self._ask_alarm is not None:
-            self._ask_alarm.set(now_ns + pace.wait_ns())
-        return False
-
-    def _begin_births(self) -> None:
-        self._feed.send_again(self._held.host(self.node.host_since))
-        self._births = self._publisher.births()
-
-    def _next_birth(self) -> int | None:
-        """One more to `_out`: its size, 0 after the last one; None where the broker takes none so large."""
-        assert self._births is not None
-        said = next(self._births, None)
-        if said is None:
-            self._births = None
-            self._refusal = ""
-            if not self._feed.is_online:
-                self.endpoint.settled()
-                self._feed.online()
-            return 0
-        size, limit = len(said[1]), room(said[0], self._packet_max())
-        if size > limit:
-            found = f"{said[0].decode()} takes {size} bytes, the broker takes {limit}"
-            self._refusal = f"{found}: it needs fewer tags, or a larger limit"
-            self._births = None
-            self.node.end()  # nothing more goes out over this link
-            self.endpoint.drop(self._refusal)
-            return None
-        self._out.append((said, None))
-        return size
-
-    def _take_record(self) -> bool:
-        """The next record's messages to `_out`; False when there is nothing to send now."""
-        if not self.node.is_alive or len(self._unconfirmed) >= self.in_flight_max:
-            return False
-        refused = self._refused if self._refused is not None and self._refused.store.topics else None
-        entry = self._publisher.deferred.take(self.node.is_device_alive) or (
-            self._feed.take() if refused is None else self._take_in_turn(refused)
-        )
-        if entry is None:
-            if self._publisher.owes_births and not self._feed.is_behind:
-                self.node.renew()
-                self.wake()
-            return False
-        is_past = refused is not None and refused.owns(entry)
-        if (refused is not None or self._publisher.forbidden) and self._withhold(entry, is_past=is_past):
-            return True
-        if self._publisher.dead and self._publisher.defer(entry):
-            return True
-        try:
-            for said in self._publisher.record(entry, self._packet_max(), is_past=is_past):
-                self._out.append((said, None))
-        except Exception as error:  # noqa: BLE001 - one record that cannot be said must not silence the next
-            self._set_aside.unsaid(entry, error)
-        if self._publisher.too_large:
-            reason, *others = self._publisher.too_large
-            self._publisher.too_large.clear()
-            self.counters.quarantined += len(others)
-            if self._refuse(entry, Rejection(reason)):
-                return True
-        if self._out:
-            self._out[-1] = (self._out[-1][0], entry)  # it is through when its last message is
-        else:
-            entry.acknowledge()
-        return True
-
-    def _take_in_turn(self, refused: RefusedRecords) -> Entry | None:
-        """Return a refused record or a new one, alternately."""
-        self._is_refused_first = not self._is_refused_first
-        if refused.store.is_full:
-            return refused.take()
-        if self._is_refused_first:
-            return refused.take() or self._feed.take()
-        return self._feed.take() or refused.take()
-
-    def _withhold(self, entry: Entry, *, is_past: bool) -> bool:
-        """Give a record to the store if it cannot be sent now, and return whether that was done."""
-        device = entry.batch.layout.device
-        if device in self._publisher.forbidden:
-            if not self._refuse(entry, Rejection(HANG_UP, RefusalScope.TOPIC)):
-                entry.acknowledge()
-            return True
-        if is_past:
-            if not self.node.data_topic(device):
-                return self._refuse(entry, Rejection("no rule of this uplink publishes the device"))
-            reason = self._publisher.check_size(entry, self._packet_max())
-            return bool(reason) and self._refuse(entry, Rejection(reason))
-        is_held = self._refused is not None and self._refused.store.holds(self.node.data_topic(device))
-        return is_held and self._refuse(entry, None)
-
-    def _refuse(self, entry: Entry, rejection: Rejection | None) -> bool:
-        """Count a refused record, and return whether the store took it over."""
-        if self._refused is None:
-            self._set_aside.refused(entry, "" if rejection is None else rejection.reason)
-            return False
-        if not self._refused.owns(entry):
-            self._set_aside.count()
-        self._refused.refuse(entry, self.node.data_topic(entry.batch.layout.device), rejection)
-        return True
-
-    def _packet_max(self) -> int:
-        """The largest packet that the broker takes."""
-        return min(self._packet_bytes_max, self.session.server.maximum_packet_size or self._packet_bytes_max)
 
     def _now_ms(self) -> int:
         return self._clock.wall_ns() // 1_000_000

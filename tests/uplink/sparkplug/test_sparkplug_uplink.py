@@ -192,7 +192,7 @@ class Stage:
 
     def send(self) -> list[Packet]:
         """What the uplink sends when it is woken."""
-        self.uplink._send()
+        self.uplink._sender.send()
         return self.out()
 
     def lose(self) -> None:

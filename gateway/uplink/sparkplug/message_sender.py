@@ -1,0 +1,217 @@
+"""Publishes the births and data of a Sparkplug uplink, and confirms them with round trips."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Iterator
+from typing import Final
+
+from gateway.aio.deadline_timer import DeadlineTimer
+from gateway.aio.endpoint import Endpoint
+from gateway.core.clock import Clock
+from gateway.flow.delivery_queue import DeliveryQueue
+from gateway.flow.outbox import Entry
+from gateway.flow.refused import RefusedStore
+from gateway.flow.uplink import Counters
+from gateway.uplink.line import Line
+from gateway.uplink.mqtt.wire.session import ClientSession, State
+from gateway.uplink.pace import Pace
+from gateway.uplink.sparkplug.echo import Echoes
+from gateway.uplink.sparkplug.held import HeldDeliveries
+from gateway.uplink.sparkplug.metric_publisher import MetricPublisher, room
+from gateway.uplink.sparkplug.record_encoder import MessageQueue, RecordEncoder
+from gateway.uplink.sparkplug.refusals import ForbiddenDevices
+from gateway.uplink.sparkplug.wire.node import EdgeNode, Outgoing
+
+BIRTH_BYTES_AT_ONCE: Final = 65_536  # per event loop iteration, so that other tasks run in between
+ROUND_TRIP_EVERY_NS: Final = 10_000_000  # minimum interval, unless `in_flight_max` is reached
+
+
+class MessageSender:
+    """The outgoing side of one uplink: its message queue and its unconfirmed records."""
+
+    def __init__(
+        self,
+        *,
+        name: str,
+        endpoint: Endpoint,
+        session: ClientSession,
+        clock: Clock,
+        node: EdgeNode,
+        publisher: MetricPublisher,
+        feed: DeliveryQueue,
+        held: HeldDeliveries,
+        forbidden: ForbiddenDevices,
+        refused: RefusedStore | None,
+        echoes: Echoes | None,
+        is_data_echoed: bool,
+        pace: Pace | None,
+        counters: Counters,
+        in_flight_max: int,
+        packet_bytes_max: int,
+        wake: Callable[[], None],
+    ) -> None:
+        """`wake()` schedules another call of `send`."""
+        self.out: Final[MessageQueue] = deque()  # encoded, not yet published
+        self.unconfirmed: Final[deque[Entry]] = deque()  # published
+        self.line: Final = Line()
+        self.timer: DeadlineTimer | None = None  # calls `send`; the uplink sets it while it runs
+        self.has_left = False  # an NDEATH of QoS 1 was sent on this connection, so nothing may follow
+        self.refusal = ""  # why the births cannot be sent
+        self._endpoint: Final = endpoint
+        self._session: Final = session
+        self._clock: Final = clock
+        self._node: Final = node
+        self._publisher: Final = publisher
+        self._feed: Final = feed
+        self._held: Final = held
+        self._forbidden: Final = forbidden
+        self._echoes: Final = echoes
+        self._is_data_echoed: Final = is_data_echoed
+        self._pace: Final = pace
+        self._counters: Final = counters
+        self._in_flight_max: Final = in_flight_max
+        self._packet_bytes_max: Final = packet_bytes_max
+        self._wake: Final = wake
+        self._births: Iterator[Outgoing] | None = None  # not yet encoded
+        self._is_round_trip_pending = False
+        self._round_trip_ns = 0  # when the last one started
+        self._covered = 0  # unconfirmed records that the pending round trip covers
+        self._records: Final = RecordEncoder(
+            name=name,
+            node=node,
+            publisher=publisher,
+            feed=feed,
+            refused=refused,
+            counters=counters,
+            out=self.out,
+            packet_max=self._packet_max,
+            wake=wake,
+        )
+
+    def send(self) -> None:
+        """Publish as much as the session accepts, followed by a round trip."""
+        if self._session.state is not State.CONNECTED or self.has_left:
+            return
+        if self._node.births_due:
+            self._begin_births()
+        born_bytes = 0
+        while self._publish_queued():
+            if self._births is not None:
+                if self._echoes is not None and self._echoes.is_birth_pending:
+                    break
+                if born_bytes >= BIRTH_BYTES_AT_ONCE:
+                    self._wake()
+                    break
+                size = self._next_birth()
+                if size is None:
+                    break
+                born_bytes += size
+            elif len(self.unconfirmed) >= self._in_flight_max or not self._records.encode_next():
+                break
+        if not self._is_round_trip_pending and (
+            self.unconfirmed
+            or self.line.wants_mark
+            or self._forbidden.alone
+            or (self._echoes is not None and self._echoes.needs_round_trip)
+        ):
+            self._request_round_trip()
+
+    def _request_round_trip(self) -> None:
+        """Start a round trip, or delay it so that it covers several small records."""
+        now_ns, due_ns = self._clock.monotonic_ns(), self._round_trip_ns + ROUND_TRIP_EVERY_NS
+        if self.timer is not None and now_ns < due_ns and len(self.unconfirmed) < self._in_flight_max:
+            self.timer.set(due_ns)
+        elif self._session.round_trip(self, now_ns):
+            self._covered, self._round_trip_ns, self._is_round_trip_pending = (
+                len(self.unconfirmed),
+                now_ns,
+                True,
+            )
+            self.line.mark(now_ns)
+            if self._echoes is not None:
+                self._echoes.round_trip_began()
+
+    def _publish_queued(self) -> bool:
+        """Publish the queued messages, and return whether the session and the link accepted all of them."""
+        while self.out:
+            (topic, payload), entry = self.out[0]
+            if self.line.room_bytes() <= 0 or (self._pace is not None and not self._is_due(self._pace)):
+                return False
+            if self._forbidden.is_careful and (self._forbidden.alone or self._is_round_trip_pending):
+                return False
+            if not self._session.publish(topic, payload, qos=0, retain=False, token=None):
+                return False
+            if self._forbidden.is_careful:
+                self._forbidden.alone = topic
+            if (entry is None or self._is_data_echoed) and self._echoes is not None:
+                self._echoes.sent(topic, payload)
+            self.out.popleft()
+            now_ns = self._clock.monotonic_ns()
+            self.line.sent(len(topic) + len(payload), now_ns)
+            if self._pace is not None:
+                self._pace.spend(1, len(topic) + len(payload), now_ns)
+            self._counters.published += 1
+            if entry is not None:
+                entry.outbox.sent_bytes += len(topic) + len(payload)
+                self.unconfirmed.append(entry)
+        return self._session.state is State.CONNECTED
+
+    def _is_due(self, pace: Pace) -> bool:
+        """Return whether the rate limit allows another message now. Otherwise set the timer."""
+        now_ns = self._clock.monotonic_ns()
+        if min(pace.allowance(now_ns)) > 0:
+            return True
+        if self.timer is not None:
+            self.timer.set(now_ns + pace.wait_ns())
+        return False
+
+    def _begin_births(self) -> None:
+        self._feed.send_again(self._held.host(self._node.host_since))
+        self._births = self._publisher.births()
+
+    def _next_birth(self) -> int | None:
+        """Queue the next birth and return its size: 0 after the last one, None if it is too large."""
+        assert self._births is not None
+        birth = next(self._births, None)
+        if birth is None:
+            self._births = None
+            self.refusal = ""
+            if not self._feed.is_online:
+                self._endpoint.settled()
+                self._feed.online()
+            return 0
+        size, limit = len(birth[1]), room(birth[0], self._packet_max())
+        if size > limit:
+            problem = f"{birth[0].decode()} takes {size} bytes, the broker takes {limit}"
+            self.refusal = f"{problem}: it needs fewer tags, or a larger limit"
+            self._births = None
+            self._node.end()  # nothing more goes out over this link
+            self._endpoint.drop(self.refusal)
+            return None
+        self.out.append((birth, None))
+        return size
+
+    def _packet_max(self) -> int:
+        """Return the size of the largest packet that the broker accepts."""
+        return min(self._packet_bytes_max, self._session.server.maximum_packet_size or self._packet_bytes_max)
+
+    def confirm(self) -> None:
+        """Count the records that were sent before the last round trip as delivered."""
+        now_ns = self._clock.monotonic_ns()
+        for _ in range(self._covered):
+            self._held.add(self.unconfirmed.popleft(), now_ns)
+        self._counters.acknowledged += self._covered
+        self._covered, self._is_round_trip_pending = 0, False
+        self._forbidden.alone = b""
+        self.line.returned(now_ns)
+
+    def reset(self) -> None:
+        """Return all unconfirmed records to the feed, after the connection has ended."""
+        entries = [*self.unconfirmed, *(entry for _, entry in self.out if entry is not None)]
+        self.unconfirmed.clear()
+        self.out.clear()
+        self._births = None
+        self._covered, self._is_round_trip_pending = 0, False
+        self._counters.sent_again += len(entries)
+        self._feed.send_again(entries)

@@ -1,0 +1,117 @@
+"""Selects the next record for a Sparkplug uplink, and encodes, defers or stores it."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable
+from typing import Final, TypeAlias
+
+from gateway.flow.delivery_queue import DeliveryQueue
+from gateway.flow.outbox import Entry
+from gateway.flow.refused import RefusalScope, RefusedStore, Rejection
+from gateway.flow.uplink import Counters
+from gateway.uplink.mqtt.hangups import HANG_UP
+from gateway.uplink.set_aside import SetAside
+from gateway.uplink.sparkplug.metric_publisher import MetricPublisher
+from gateway.uplink.sparkplug.refusals import RefusedRecords
+from gateway.uplink.sparkplug.wire.node import EdgeNode, Outgoing
+
+MessageQueue: TypeAlias = deque[tuple[Outgoing, Entry | None]]  # a record's entry is with its last message
+
+
+class RecordEncoder:
+    """Fills a message queue from deferred records, the journal and the store of refused records."""
+
+    def __init__(
+        self,
+        *,
+        name: str,
+        node: EdgeNode,
+        publisher: MetricPublisher,
+        feed: DeliveryQueue,
+        refused: RefusedStore | None,
+        counters: Counters,
+        out: MessageQueue,
+        packet_max: Callable[[], int],
+        wake: Callable[[], None],
+    ) -> None:
+        """`packet_max()` returns the broker's packet size limit. `wake()` schedules another send."""
+        self._node: Final = node
+        self._publisher: Final = publisher
+        self._feed: Final = feed
+        self._refused: Final = None if refused is None else RefusedRecords(refused)
+        self._counters: Final = counters
+        self._out: Final = out
+        self._packet_max: Final = packet_max
+        self._wake: Final = wake
+        self._set_aside: Final = SetAside(name, counters)
+        self._is_refused_first = False  # refused records and new ones alternate
+
+    def encode_next(self) -> bool:
+        """Append the next record's messages to the queue. Return False if there is nothing to send now."""
+        if not self._node.is_alive:
+            return False
+        refused = self._refused if self._refused is not None and self._refused.store.topics else None
+        entry = self._publisher.deferred.take(self._node.is_device_alive) or (
+            self._feed.take() if refused is None else self._take_in_turn(refused)
+        )
+        if entry is None:
+            if self._publisher.owes_births and not self._feed.is_behind:
+                self._node.renew()
+                self._wake()
+            return False
+        is_past = refused is not None and refused.owns(entry)
+        if (refused is not None or self._publisher.forbidden) and self._withhold(entry, is_past=is_past):
+            return True
+        if self._publisher.dead and self._publisher.defer(entry):
+            return True
+        try:
+            for message in self._publisher.record(entry, self._packet_max(), is_past=is_past):
+                self._out.append((message, None))
+        except Exception as error:  # noqa: BLE001 - a record that cannot be encoded must not block the next
+            self._set_aside.unsaid(entry, error)
+        if self._publisher.too_large:
+            reason, *others = self._publisher.too_large
+            self._publisher.too_large.clear()
+            self._counters.quarantined += len(others)
+            if self._refuse(entry, Rejection(reason)):
+                return True
+        if self._out:
+            self._out[-1] = (self._out[-1][0], entry)  # it is sent when its last message is
+        else:
+            entry.acknowledge()
+        return True
+
+    def _take_in_turn(self, refused: RefusedRecords) -> Entry | None:
+        """Return a refused record or a new one, alternately."""
+        self._is_refused_first = not self._is_refused_first
+        if refused.store.is_full:
+            return refused.take()
+        if self._is_refused_first:
+            return refused.take() or self._feed.take()
+        return self._feed.take() or refused.take()
+
+    def _withhold(self, entry: Entry, *, is_past: bool) -> bool:
+        """Give a record to the store if it cannot be sent now, and return whether that was done."""
+        device = entry.batch.layout.device
+        if device in self._publisher.forbidden:
+            if not self._refuse(entry, Rejection(HANG_UP, RefusalScope.TOPIC)):
+                entry.acknowledge()
+            return True
+        if is_past:
+            if not self._node.data_topic(device):
+                return self._refuse(entry, Rejection("no rule of this uplink publishes the device"))
+            reason = self._publisher.check_size(entry, self._packet_max())
+            return bool(reason) and self._refuse(entry, Rejection(reason))
+        is_held = self._refused is not None and self._refused.store.holds(self._node.data_topic(device))
+        return is_held and self._refuse(entry, None)
+
+    def _refuse(self, entry: Entry, rejection: Rejection | None) -> bool:
+        """Count a refused record, and return whether the store accepted it."""
+        if self._refused is None:
+            self._set_aside.refused(entry, "" if rejection is None else rejection.reason)
+            return False
+        if not self._refused.owns(entry):
+            self._set_aside.count()
+        self._refused.refuse(entry, self._node.data_topic(entry.batch.layout.device), rejection)
+        return True
