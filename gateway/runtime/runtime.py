@@ -1,57 +1,45 @@
-"""A running gateway: everything wired together, started, reloaded and stopped."""
+"""A running gateway: creates its components, starts them and stops them in order."""
 
 from __future__ import annotations
 
 import asyncio
 import logging
 import signal
-from collections.abc import Callable, Mapping, Sequence
-from functools import cached_property, partial
+from collections.abc import Callable, Mapping
+from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from gateway.aio.crashes import CrashLog
-from gateway.aio.heap import growing
-from gateway.aio.memory import give_back
 from gateway.aio.supervisor import Supervisor
 from gateway.aio.threads import Worker
-from gateway.api.answers import Pending, Response
-from gateway.api.cluster import ClusterSource
-from gateway.api.reload import RELOAD_PATH, answer_reload
-from gateway.api.shadow_configuration import PATH as CHANGE_PATH
-from gateway.api.updates import PATH as UPDATES_PATH
 from gateway.change import restart_state
-from gateway.change.snapshot import SNAPSHOT_PATH
 from gateway.commands.dispatcher import REFUSED_AT_ONCE_MAX
 from gateway.config.files import main_file
-from gateway.config.load import ConfigErrors, load
 from gateway.config.site import Site
-from gateway.core.abilities import implements
-from gateway.core.alarms import Alarms, ReportedAlarms
 from gateway.core.bounded import Level
 from gateway.core.clock import Clock, TrustedClock
-from gateway.core.command import Command, CommandResult
-from gateway.core.errors import ConfigError, GatewayError, InvariantError, StorageError
+from gateway.core.errors import GatewayError, InvariantError, StorageError
 from gateway.core.service import Part
 from gateway.disk.state_directory import BACKLOG_AT_STOP, remove_fleet_settings
 from gateway.disk.whole import WholeFile
 from gateway.explain.service import ExplainService
 from gateway.flow.audit import Audit
 from gateway.plan.alarms import has_own_alarms
-from gateway.plan.compiled import Compiled, compile_site, have_same_uplinks, says_the_same
-from gateway.plan.kinds import kinds
-from gateway.plan.trial import RunningSite, TrialResult, changed_at_start, start_settings, try_out
-from gateway.plan.trial_apart import TAGS_MIN, try_out_apart
+from gateway.plan.compiled import Compiled, compile_site, says_the_same
 from gateway.runtime import left_behind
+from gateway.runtime.config_loader import ActiveConfiguration, ConfigLoader
+from gateway.runtime.control_routes import ControlRoutes
 from gateway.runtime.core import Core
 from gateway.runtime.found_tags import FoundTagsWriter
 from gateway.runtime.ports import Ports
 from gateway.runtime.process import MAINTENANCE_TASK, WATCHDOG_TASK, Process
+from gateway.runtime.reloader import Reloader
 from gateway.runtime.service_list import SERVICES
+from gateway.runtime.service_lookup import ServiceLookup
 from gateway.runtime.services import Services
 from gateway.runtime.store import Store
 from gateway.runtime.systemd import Watchdog, notify_systemd, set_watchdog, watchdog_s
-from gateway.runtime.uplinks import Uplinks
 from gateway.status.health import ClockAndCertificates
 from gateway.status.history import HistoryService
 from gateway.status.own_alarms import OwnAlarms
@@ -60,15 +48,11 @@ from gateway.status.status import Status
 
 if TYPE_CHECKING:
     from gateway.change.startup import Startup
-    from gateway.runtime.changes import Changes
-    from gateway.runtime.installer_requests import InstallerRequests
-    from gateway.runtime.snapshots import Snapshots
 
 _log = logging.getLogger("gateway")
 
 MAINTAIN_EVERY_S: Final = 1.0
-TAG_BYTES: Final = 100  # that one takes in a file, about
-EXIT_RESTART: Final = -1  # no exit code: whoever ran the gateway runs it again in the same process
+EXIT_RESTART: Final = -1  # no exit code: the caller runs the gateway again in the same process
 
 
 class Gateway:
@@ -99,8 +83,7 @@ class Gateway:
         self._changing = Worker("change")
         self._startup = startup
         self._restart_state = restart_state.RestartState(fallback="" if startup is None else startup.fallback)
-        self._reloads_asked = 0
-        self._reload_waiters: list[asyncio.Future[None]] = []
+        self._lookup = ServiceLookup()
         self._is_started = False
         self._recent_logs = keep_recent_logs()
 
@@ -109,13 +92,22 @@ class Gateway:
         """Whether the start has succeeded."""
         return self._is_started
 
+    @property
+    def compiled(self) -> Compiled:
+        """The active configuration, compiled."""
+        return self._active.compiled
+
+    @property
+    def site(self) -> Site:
+        """The active configuration."""
+        return self._active.site
+
     async def run(self, site: Site) -> int:
         """Until SIGINT or SIGTERM; the exit code. Raises `GatewayError` where it cannot even start."""
         if site.journal.unsynchronised == "trust":  # journal and status go by what the operating system says
             self._site_clock = TrustedClock(self._clock)
-        self.compiled = compile_site(site)  # the only place that keeps it: a reload replaces it
-        self.compiled.site = site.without_text()
-        self._started_with = start_settings(site)
+        self._active = ActiveConfiguration(compile_site(site))
+        self._active.site = self.compiled.site = site.without_text()
         loop = asyncio.get_running_loop()
         self._store = Store(
             site,
@@ -151,7 +143,7 @@ class Gateway:
         self._store.report_orphans(self._core.deliveries.leaving_rules())
         for number in (signal.SIGINT, signal.SIGTERM):
             loop.add_signal_handler(number, self.stop)
-        loop.add_signal_handler(signal.SIGHUP, self._ask_reload)
+        loop.add_signal_handler(signal.SIGHUP, self._reloader.request)
         failure: GatewayError | None = None
         try:
             async with self._supervisor:
@@ -174,7 +166,7 @@ class Gateway:
     async def _start(self) -> None:
         """Raises `GatewayError` where something vital cannot."""
         await self.services.start(self.compiled, outlives_links=True)
-        self.links.start(self.hub, self._reported_alarms())
+        self.links.start(self.hub, self._lookup.reported_alarms())
         self._supervisor.spawn(MAINTENANCE_TASK, self._maintain)  # a service may take its time
         self._supervisor.spawn(WATCHDOG_TASK, self._heart().run)
         await self.services.start(self.compiled, outlives_links=False)
@@ -195,9 +187,8 @@ class Gateway:
         if self._startup is not None:
             set_watchdog()  # `gateway run` has extended it for this start
             if self._startup.trial is not None:
-                self._changes.transaction.resume(self._startup.trial)
-        if self._reloads_asked:
-            self._supervisor.launch("reload", self._reload())
+                self._routes.changes.transaction.resume(self._startup.trial)
+        self._reloader.enable()
 
     def _forget_fleet(self) -> None:
         """Without the section there is no service that could take its settings back."""
@@ -229,8 +220,8 @@ class Gateway:
             run_in_thread=self._auditing.run,
             state=self._state,
             fail=self._fail,
-            leads=self._leads,
-            told=self._commanded,
+            leads=self._lookup.leads,
+            told=self._lookup.commanded,
         )
         self.hub, self.dispatcher, self.links = core.hub, core.commands, core.links
         self._surroundings = ClockAndCertificates(
@@ -239,8 +230,8 @@ class Gateway:
         self._own_alarms = OwnAlarms(
             site=lambda: self.site,
             report=lambda: self.status.model.report(),  # noqa: PLW0108 - the status is made below
-            service=self._status_of,
-            alarms=self._reported_alarms,
+            service=self._lookup.status_of,
+            alarms=self._lookup.reported_alarms,
             clock=self._site_clock,
         )
         self._left_behind = left_behind.LeftBehind(
@@ -254,13 +245,46 @@ class Gateway:
             site=compiled.site,
             crashes=self._crashes.loops,
         )
-        self._service_ports = self._ports(core, compiled.site)
-        self.services = Services(SERVICES, self._service_ports)
+        loader = ConfigLoader(
+            self._config,
+            state=self._state,
+            active=self._active,
+            hub=core.hub,
+            links=core.links,
+            worker=self._loading,
+        )
+        self._reloader = Reloader(
+            active=self._active,
+            loader=loader,
+            core=core,
+            store=self._store,
+            lookup=self._lookup,
+            status=self.status,
+            restart_state=self._restart_state,
+            supervisor=self._supervisor,
+            worker=self._loading,
+            apply=self._apply,
+            on_applied=self._on_reloaded,
+            on_loaded=self._loaded,
+        )
+        ports = self._ports(core, compiled.site, loader)
+        self.services = self._lookup.services = Services(SERVICES, ports)
+        self._routes = ControlRoutes(
+            ports,
+            active=self._active,
+            core=core,
+            services=self.services,
+            status=self.status,
+            reloader=self._reloader,
+            loading=self._loading,
+            changing=self._changing,
+            is_started=lambda: self._is_started,
+        )
         self.services.make(compiled, is_start=True)
         self._apply(compiled)
 
-    def _ports(self, core: Core, site: Site) -> Ports:
-        """What services are given of all this."""
+    def _ports(self, core: Core, site: Site, loader: ConfigLoader) -> Ports:
+        """Build the interfaces that services receive."""
         store = self._store
         history = HistoryService(store.journal, clock=self._clock)
         core.links.recall_from(history)
@@ -271,8 +295,8 @@ class Gateway:
             launch=self._supervisor.launch,
             run_in_thread=self._loading.run,
             is_as_loaded=lambda: says_the_same(self.compiled),
-            try_out=self._load,
-            reload=self._ask_reload,
+            try_out=loader.load,
+            reload=self._reloader.request,
         )
         core.links.report_tags_to(found.take)
         return Ports(
@@ -284,7 +308,7 @@ class Gateway:
             journal=store.directory,
             configuration=site.directory,
             main_file=main_file(self._config),
-            site=lambda: self.compiled.site,
+            site=lambda: self._active.compiled.site,
             commands=core.commands,
             read=core.read,
             history=history,
@@ -308,15 +332,15 @@ class Gateway:
             ),
             operators=core.overrides,
             devices=core.links,
-            alarms=self._alarms,
-            connection=self._connection,
+            alarms=self._lookup.alarms,
+            connection=self._lookup.connection,
             shadows=lambda: self.services.find("sync"),
-            leads=self._leads,
-            cluster=self._cluster,
+            leads=self._lookup.leads,
+            cluster=self._lookup.cluster,
             member=lambda: self.services.find("cluster"),
             storage=lambda: self.services.find("storage"),
-            try_out=self._try_out,
-            reload=self._reload_now,
+            try_out=loader.try_out,
+            reload=self._reloader.reload,
             analysis=lambda: self.services.find("analyze"),
             notifying=lambda: self.services.find("notify"),
             documents=lambda: self.services.find("documents"),
@@ -324,11 +348,11 @@ class Gateway:
             logs=self._recent_logs,
             restart=self._restart,
             restart_pending=lambda: self._restart_state.pending,
-            transaction=lambda: self._changes.transaction,
-            publish_document=self._publish_document,
-            publish_alarm=self._publish_alarm,
-            accept_document=self._accept_document,
-            answer=self._answer,
+            transaction=lambda: self._routes.changes.transaction,
+            publish_document=self._lookup.publish_document,
+            publish_alarm=self._lookup.publish_alarm,
+            accept_document=self._lookup.accept_document,
+            answer=lambda method, path, query, who: self._routes.answer(method, path, query, who),  # noqa: PLW0108 - created later
         )
 
     def _parts(self) -> Mapping[str, Part]:
@@ -346,11 +370,15 @@ class Gateway:
 
     def _apply(self, compiled: Compiled) -> None:
         """This is the configuration from now on. Links and services that are new are started elsewhere."""
-        self.site = compiled.site
+        self._active.site = compiled.site
         self._core.apply(compiled, self.services.connect)
-        self.compiled = compiled
-        self._own_layouts = compiled.own_layouts
+        self._active.compiled = compiled
+        self._active.own_layouts = compiled.own_layouts
         self.status.set_site(compiled.site)
+
+    def _on_reloaded(self) -> None:
+        self._forget_fleet()
+        self._surroundings.look_at_certificates()
 
     def _on_live_only(self) -> None:
         self._core.deliveries.disk_failed()
@@ -375,198 +403,7 @@ class Gateway:
 
         self._auditing.submit(work, done=lambda _: None, failed=failed)
 
-    def _commanded(self, command: Command, result: CommandResult) -> None:
-        self.services.commanded(command, result)  # as below
-
-    async def _leads(self) -> bool:
-        return await self.services.leads()  # which are made after whoever asks
-
-    async def _publish_document(self, uplink: str, topic: bytes, payload: bytes) -> str | None:
-        return await self.services.publish_document(uplink, topic, payload)  # as above
-
-    async def _publish_alarm(self, uplink: str, topic: bytes, payload: bytes) -> str | None:
-        return await self.services.publish_document(uplink, topic, payload, is_alarm=True)  # as above
-
-    async def _accept_document(self, uplink: str, topic: bytes, payload: bytes) -> None:
-        await self.services.accept_document(uplink, topic, payload)  # as above
-
-    def _connection(self, uplink: str) -> int:
-        service = self.services.find("uplinks")  # as above
-        return service.connection(uplink) if isinstance(service, Uplinks) else 0
-
-    async def _try_out(self, files: Mapping[str, bytes | None]) -> TrialResult:
-        home = main_file(self._config).parent
-        instead = {home / name: data for name, data in files.items()}
-        size = sum(len(data) for data in files.values() if data is not None)
-        if max(len(self.hub.image), size // TAG_BYTES) > TAGS_MIN:
-            return (await try_out_apart(self._config, instead, state=self._state)).below(home)
-        running = RunningSite(
-            compiled=self.compiled, site=self.site, links=dict(self.links.running), layouts=self._own_layouts
-        )
-        tried = await self._loading.run(
-            partial(try_out, self._config, instead, state=self._state, running=running)
-        )
-        return tried.below(home)
-
-    def _cluster(self) -> ClusterSource | None:
-        service: Any = self.services.find("cluster") or self.services.find("cache")  # as above
-        return service if service is not None and service.view().state != "stopped" else None
-
-    def _status_of(self, name: str) -> object:
-        part = self.services.parts.get(name)  # as above
-        return None if part is None else part.status()
-
-    def _alarms(self) -> Alarms | None:
-        service: object = self.services.find("alarms")  # as above
-        return service if implements(service, Alarms) else None
-
-    def _reported_alarms(self) -> ReportedAlarms | None:
-        service: object = self.services.find("alarms")
-        return service if implements(service, ReportedAlarms) else None
-
-    def _answer(self, method: bytes, path: str, query: str, who: str) -> Response | Pending | None:
-        if path == RELOAD_PATH:
-            return answer_reload(method, who, reload=self._reload_now, launch=self._supervisor.launch)
-        if path == SNAPSHOT_PATH:
-            return self._snapshots.answer(method, query, who)
-        if path == CHANGE_PATH:
-            return self._changes.requests.answer(method, query, who)
-        if path.startswith(UPDATES_PATH):
-            return self._installer_requests.answer(method, path, query, who)
-        return self.services.answer(method, path, query, who)  # as above
-
-    @cached_property
-    def _snapshots(self) -> Snapshots:
-        from gateway.runtime.snapshots import Snapshots  # only for changes
-
-        return Snapshots(
-            status=self.status,
-            site=lambda: self.site,
-            is_settled=lambda: self._is_started and not self._reloads_asked,
-            state=self._state,
-            clock=self._clock,
-            launch=self._supervisor.launch,
-            run_in_thread=self._loading.run,
-        )
-
-    @cached_property
-    def _changes(self) -> Changes:
-        from gateway.runtime.changes import Changes  # as above
-
-        return Changes(
-            self._service_ports,
-            worker=self._changing,
-            snapshot=lambda probing: self._snapshots.take(probing),  # noqa: PLW0108 - imported when needed
-        )
-
-    @cached_property
-    def _installer_requests(self) -> InstallerRequests:
-        from gateway.runtime.installer_requests import InstallerRequests  # for gateways of a fleet
-
-        return InstallerRequests(
-            site=lambda: self.compiled.site,
-            links=self.links,
-            read=self._core.read,
-            commands=self.dispatcher,
-            launch=self._supervisor.launch,
-            restart=self._restart,
-        )
-
-    # Reload
-
-    async def _reload_now(self) -> Sequence[str]:
-        """As `Ports.reload`."""
-        done = asyncio.get_running_loop().create_future()
-        self._reload_waiters.append(done)
-        self._ask_reload()
-        await done
-        return self.status.refused
-
-    def _ask_reload(self) -> None:
-        self._reloads_asked += 1
-        if self._is_started and self._reloads_asked == 1:
-            self._supervisor.launch("reload", self._reload())
-
-    async def _reload(self) -> None:
-        notify_systemd("RELOADING=1")
-        try:
-            while True:
-                asked = self._reloads_asked
-                if await self._loading.run(partial(says_the_same, self.compiled)):
-                    await self._unchanged()
-                else:
-                    with growing():
-                        await self._reload_config()
-                        self._loaded()  # and nothing refers to the old configuration any more
-                    await self._loading.run(give_back)
-                if self._reloads_asked == asked:  # else the files changed again meanwhile
-                    break
-            self.links.find_tags()
-        finally:
-            self._reloads_asked = 0
-            waiters, self._reload_waiters = self._reload_waiters, []
-            for waiter in waiters:
-                if not waiter.done():
-                    waiter.set_result(None)
-            notify_systemd(f"READY=1\nSTATUS={self.status.line()}")
-
-    async def _reload_config(self) -> None:
-        """Take over a new configuration, or keep the old one and say why; restart only what changed."""
-        try:
-            compiled = await self._loading.run(self._load)  # seconds of work where there are many tags
-        except ConfigError as error:
-            self.status.refused = error.errors if isinstance(error, ConfigErrors) else (str(error),)
-            for line in self.status.refused:
-                _log.error("the new configuration is wrong, the old one stays", extra={"fault": line})
-            return
-        site = compiled.site
-        is_same = site.version == self.site.version and compiled.files == self.compiled.files
-        if is_same and have_same_uplinks(compiled.uplinks, self.compiled.uplinks):
-            self.compiled.sources = compiled.sources
-            await self._unchanged()
-            return
-        self.status.refused = ()
-        stopped = await self.links.stop_changed(compiled)
-        self.services.make(compiled)
-        ended = await self.services.release(compiled)
-        for layout, shown in zip(compiled.layouts, compiled.shown, strict=True):  # no await from here …
-            layout.show_as(shown)
-        self._store.set_config(site.version, compiled.journaled)
-        self._apply(compiled)  # … to the hub's new connections
-        self.links.start(self.hub, self._reported_alarms())
-        later = (*changed_at_start(self._started_with, site), *await self.services.reload(compiled))
-        self._restart_state.pending = later = tuple(dict.fromkeys(later))
-        self._restart_state.fallback = ""
-        self._forget_fleet()
-        self._surroundings.look_at_certificates()
-        _log.info(
-            "configuration is taken over",
-            extra={
-                "version": site.version,
-                "links_restarted": len(stopped) + ended.get("servers", 0),
-                "uplinks_restarted": ended.get("uplinks", 0),
-                "rules_leaving": len(self._core.deliveries.leaving_rules()),
-                "at_next_start": ", ".join(later) or "nothing",
-            },
-        )
-
-    async def _unchanged(self) -> None:
-        self.status.refused = ()
-        await self.services.start_failed(self.compiled)
-        _log.info("configuration is unchanged", extra={"version": self.site.version})
-
-    def _load(self, tried: Mapping[str, bytes] | None = None) -> Compiled:
-        """The configuration as it is on disk now. Nothing but a reload changes what is read here.
-
-        `tried`: as `Kinds.tried`.
-        """
-        known = kinds(state=self._state, tried=tried)
-        site = load(self._config, known, before=self.site).beside(self.site)
-        compiled = compile_site(site, known=self.links.running, layouts_known=self._own_layouts)
-        compiled.site = site.without_text()
-        return compiled
-
-    # Care and end
+    # Maintenance and shutdown
 
     def _heart(self) -> Watchdog:
         journal = self._store.journal
@@ -578,11 +415,11 @@ class Gateway:
             self._core.maintain()
             self.status.each_second()
             if self._is_started and has_own_alarms(self.site):
-                self._restart_state.report_alarm(self.site.name, self._reported_alarms)
+                self._restart_state.report_alarm(self.site.name, self._lookup.reported_alarms)
 
     async def _drain(self) -> None:
         """Stop reading, then give far ends a moment to acknowledge what is on its way."""
-        documents = left_behind.waiting_documents(self._status_of("documents"))
+        documents = left_behind.waiting_documents(self._lookup.status_of("documents"))
         await self.services.stop(outlives_links=False)
         await self._core.stop()
         await self.services.stop(outlives_links=True)

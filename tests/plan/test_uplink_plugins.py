@@ -105,7 +105,7 @@ def test_what_an_uplink_did_not_acknowledge_goes_to_the_one_after_it(tmp_path: P
         async with running(tmp_path) as gateway:
             await until(lambda: out.exists() and out.read_text().endswith("\n"))
             site(tmp_path, dead_port(), file="later.jsonl")
-            gateway._ask_reload()
+            gateway._reloader.request()
             await until(lambda: later.exists() and later.read_text().endswith("\n"))
             assert later.read_text().splitlines()[0] == out.read_text().splitlines()[0]
             await until(lambda: gateway.status.status().uplinks[-1].backlog == 0)

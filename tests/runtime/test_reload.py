@@ -14,7 +14,7 @@ from gateway.aio.clock import SystemClock
 from gateway.config.load import load
 from gateway.config.site import Site
 from gateway.plan.kinds import kinds
-from gateway.runtime import runtime
+from gateway.runtime import config_loader, runtime
 from tests.aio.memory import until
 from tests.dead_port import dead_port
 from tests.patience import patience
@@ -42,9 +42,9 @@ def test_the_loop_goes_on_while_a_configuration_is_read(
         gateway = runtime.Gateway(config, state=tmp_path / "state", clock=SystemClock())
         task = asyncio.get_running_loop().create_task(gateway.run(load(config, kinds())))
         await until(lambda: "maintenance" in gateway._supervisor._tasks)
-        monkeypatch.setattr(runtime, "load", slow)
+        monkeypatch.setattr(config_loader, "load", slow)
         config.write_text(CONFIG % 2)
-        gateway._ask_reload()
+        gateway._reloader.request()
         await until(began.is_set)  # this loop turns although the configuration is being read
         assert gateway.site.name == "g1"
         gate.set()
@@ -85,7 +85,7 @@ class Reloading:
             self.loads += 1
             return load(path, known, before=before)  # type: ignore[arg-type]  # as it was called
 
-        monkeypatch.setattr(runtime, "load", counted)
+        monkeypatch.setattr(config_loader, "load", counted)
 
     def write(self, name: str, text: str) -> None:
         (self.directory / name).write_text(text)
@@ -104,8 +104,8 @@ class Reloading:
     async def reload(self) -> int:
         """How often the files were parsed for it."""
         before = self.loads
-        self.gateway._ask_reload()
-        await until(lambda: not self.gateway._reloads_asked)
+        self.gateway._reloader.request()
+        await until(lambda: not self.gateway._reloader.requested)
         return self.loads - before
 
 

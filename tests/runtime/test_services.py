@@ -106,8 +106,8 @@ class Site:
 
     async def reload(self, name: str, *, site: str = "s") -> None:
         self.name(name, site=site)
-        self.gateway._ask_reload()
-        await until(lambda: not self.gateway._reloads_asked)
+        self.gateway._reloader.request()
+        await until(lambda: not self.gateway._reloader.requested)
 
 
 @pytest.fixture
@@ -225,9 +225,9 @@ def test_the_gateway_works_while_a_service_takes_its_time(site: Site) -> None:
         async with site:  # it is looked after already
             assert site.echo.log == []
             site.name("two")
-            site.gateway._ask_reload()  # somebody does not wait either
+            site.gateway._reloader.request()  # somebody does not wait either
             site.echo.gate.set()
-            await until(lambda: site.gateway.site.name == "two" and not site.gateway._reloads_asked)
+            await until(lambda: site.gateway.site.name == "two" and not site.gateway._reloader.requested)
             assert site.echo.log == ["start one", "reload two"]
 
     asyncio.run(main())

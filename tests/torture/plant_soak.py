@@ -229,7 +229,7 @@ class PlantSoak:
         is_first = "timeout: 3s" in (self._config / "areas/boiler-house.yaml").read_text()
         for pair in (("timeout: 3s", "timeout: 2s"), ("high: 95", "high: 87")):
             self._edit("areas/boiler-house.yaml", *(pair if is_first else reversed(pair)))
-        self._gateway._ask_reload()
+        self._gateway._reloader.request()
         await asyncio.sleep(for_s)
         if self._gateway.site.version == before:
             self._faults.append("a reload changed nothing")

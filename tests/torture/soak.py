@@ -216,7 +216,7 @@ class Soak:
             text.replace("devices:\n", f"{extra}devices:\n") if self._is_extended else text.replace(extra, "")
         )
         path.write_text(text)
-        self.site.gateway._ask_reload()
+        self.site.gateway._reloader.request()
         await asyncio.sleep(for_s)
         if self.site.gateway.site.version == self._version:
             self._faults.append("a reload changed nothing")

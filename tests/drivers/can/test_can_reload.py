@@ -62,8 +62,8 @@ def test_only_what_changed_is_started_again(tmp_path: Path) -> None:
             for change, value in CHANGES:
                 if change:
                     write(**change)
-                    gateway._ask_reload()
-                    await until(lambda: not gateway._reloads_asked)
+                    gateway._reloader.request()
+                    await until(lambda: not gateway._reloader.requested)
                 driver = gateway.links.driver_of("pump")
                 await until(partial(is_up, driver))
                 peer.send(can.Message(arbitration_id=291, is_extended_id=False, data=[7, 0]))

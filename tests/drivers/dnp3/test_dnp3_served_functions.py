@@ -358,11 +358,11 @@ def test_a_reload_that_changes_nothing_of_it_keeps_the_connection(tmp_path: Path
     async def work(site: OutstationSite, centre: Centre) -> None:
         path = site.config / "gateway.yaml"
         path.write_text(path.read_text().replace("keep: 1h", "keep: 2h"))
-        await site.gateway._reload()
+        await site.gateway._reloader._run()
         await centre.rest(5)
         assert not centre.is_cut
         path.write_text(path.read_text().replace('d1/energy: {at: "ctr:7"', 'd1/energy: {at: "ctr:8"'))
-        await site.gateway._reload()
+        await site.gateway._reloader._run()
         await centre.until(lambda: centre.is_cut)
         centre.cut()
         await centre.start()

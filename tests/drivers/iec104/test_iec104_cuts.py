@@ -147,7 +147,7 @@ def test_a_reload_that_changes_the_server_loses_nothing(tmp_path: Path) -> None:
                     re.sub(r"listen: 10.0.0.1[^}]*}", f"listen: 10.0.0.1, cyclic: {period}s}}", text)
                 )
                 before = site.server
-                await gateway._reload_config()
+                await gateway._reloader._reload_config()
                 assert site.server is not before
                 assert master.is_cut
                 await until(lambda: site.server.is_up)

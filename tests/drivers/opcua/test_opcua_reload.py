@@ -47,7 +47,7 @@ def test_a_running_server_takes_other_points_over(tmp_path):
             (", security: sign", "d/b: {}", 1),
         ):
             config.write_text(CONFIG % (port, link, points))
-            gateway._ask_reload()
+            gateway._reloader.request()
             await until(partial(shows, count))
             found.append(server_of(gateway, "mes"))
         gateway._stop.set()

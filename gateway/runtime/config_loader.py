@@ -1,0 +1,72 @@
+"""The configuration of a running gateway, and the loading of candidates to replace it."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from functools import partial
+from pathlib import Path
+from typing import Final
+
+from gateway.aio.threads import Worker
+from gateway.config.files import main_file
+from gateway.config.load import load
+from gateway.flow.hub import Hub
+from gateway.plan.compiled import Compiled, compile_site
+from gateway.plan.kinds import kinds
+from gateway.plan.trial import RunningSite, TrialResult, try_out
+from gateway.plan.trial_apart import TAGS_MIN, try_out_apart
+from gateway.runtime.links import Links
+
+TAG_BYTES: Final = 100  # approximate size of a tag in a file
+
+
+class ActiveConfiguration:
+    """The only long-lived reference to the compiled configuration, so that a reload frees the old one."""
+
+    def __init__(self, compiled: Compiled) -> None:
+        self.compiled = compiled
+        self.site = compiled.site  # during a reload, replaced before `compiled`
+        self.own_layouts = compiled.own_layouts
+
+
+class ConfigLoader:
+    """Compiles configuration files, reusing the unchanged parts of the active configuration."""
+
+    def __init__(
+        self, path: Path, *, state: Path, active: ActiveConfiguration, hub: Hub, links: Links, worker: Worker
+    ) -> None:
+        self._path: Final = path
+        self._state: Final = state
+        self._active: Final = active
+        self._hub: Final = hub
+        self._links: Final = links
+        self._worker: Final = worker
+
+    def load(self, tried: Mapping[str, bytes] | None = None) -> Compiled:
+        """Load and compile the files on disk. Safe in a thread: only a reload changes the state it reads.
+
+        `tried` is as `Kinds.tried`.
+        """
+        available = kinds(state=self._state, tried=tried)
+        site = load(self._path, available, before=self._active.site).beside(self._active.site)
+        compiled = compile_site(site, known=self._links.running, layouts_known=self._active.own_layouts)
+        compiled.site = site.without_text()
+        return compiled
+
+    async def try_out(self, files: Mapping[str, bytes | None]) -> TrialResult:
+        """Validate the configuration with `files` in place of those on disk, without applying it."""
+        config_dir = main_file(self._path).parent
+        instead = {config_dir / name: data for name, data in files.items()}
+        size = sum(len(data) for data in files.values() if data is not None)
+        if max(len(self._hub.image), size // TAG_BYTES) > TAGS_MIN:
+            return (await try_out_apart(self._path, instead, state=self._state)).below(config_dir)
+        running = RunningSite(
+            compiled=self._active.compiled,
+            site=self._active.site,
+            links=dict(self._links.running),
+            layouts=self._active.own_layouts,
+        )
+        tried = await self._worker.run(
+            partial(try_out, self._path, instead, state=self._state, running=running)
+        )
+        return tried.below(config_dir)

@@ -1,0 +1,155 @@
+"""Reloads the configuration of a running gateway, one request at a time."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import Final
+
+from gateway.aio.heap import growing
+from gateway.aio.memory import give_back
+from gateway.aio.supervisor import Supervisor
+from gateway.aio.threads import Worker
+from gateway.change.restart_state import RestartState
+from gateway.config.load import ConfigErrors
+from gateway.core.errors import ConfigError
+from gateway.plan.compiled import Compiled, have_same_uplinks, says_the_same
+from gateway.plan.trial import changed_at_start, start_settings
+from gateway.runtime.config_loader import ActiveConfiguration, ConfigLoader
+from gateway.runtime.core import Core
+from gateway.runtime.service_lookup import ServiceLookup
+from gateway.runtime.store import Store
+from gateway.runtime.systemd import notify_systemd
+from gateway.status.status import Status
+
+_log = logging.getLogger("gateway")
+
+
+class Reloader:
+    """Serialises reload requests, and switches links and services to the new configuration."""
+
+    def __init__(
+        self,
+        *,
+        active: ActiveConfiguration,
+        loader: ConfigLoader,
+        core: Core,
+        store: Store,
+        lookup: ServiceLookup,
+        status: Status,
+        restart_state: RestartState,
+        supervisor: Supervisor,
+        worker: Worker,
+        apply: Callable[[Compiled], None],
+        on_applied: Callable[[], None],
+        on_loaded: Callable[[], None],
+    ) -> None:
+        """`apply(compiled)` makes a configuration the active one.
+
+        `on_applied()` is called once the services use it, and `on_loaded()` after every attempt to load one.
+        """
+        self.requested = 0  # requests since the reloader was last idle
+        self._active: Final = active
+        self._loader: Final = loader
+        self._core: Final = core
+        self._store: Final = store
+        self._lookup: Final = lookup
+        self._status: Final = status
+        self._restart_state: Final = restart_state
+        self._supervisor: Final = supervisor
+        self._worker: Final = worker
+        self._apply: Final = apply
+        self._on_applied: Final = on_applied
+        self._on_loaded: Final = on_loaded
+        self._started_with: Final = start_settings(active.site)
+        self._waiters: list[asyncio.Future[None]] = []
+        self._is_enabled = False
+
+    def enable(self) -> None:
+        """Allow reloads once the gateway has started, and run any that was requested before."""
+        self._is_enabled = True
+        if self.requested:
+            self._supervisor.launch("reload", self._run())
+
+    async def reload(self) -> Sequence[str]:
+        """As `Ports.reload`."""
+        done = asyncio.get_running_loop().create_future()
+        self._waiters.append(done)
+        self.request()
+        await done
+        return self._status.refused
+
+    def request(self) -> None:
+        """Schedule a reload. Requests during a reload cause one more after it."""
+        self.requested += 1
+        if self._is_enabled and self.requested == 1:
+            self._supervisor.launch("reload", self._run())
+
+    async def _run(self) -> None:
+        notify_systemd("RELOADING=1")
+        try:
+            while True:
+                requested = self.requested
+                if await self._worker.run(partial(says_the_same, self._active.compiled)):
+                    await self._unchanged()
+                else:
+                    with growing():
+                        await self._reload_config()
+                        self._on_loaded()  # and nothing refers to the old configuration any more
+                    await self._worker.run(give_back)
+                if self.requested == requested:  # else the files changed again meanwhile
+                    break
+            self._core.links.find_tags()
+        finally:
+            self.requested = 0
+            waiters, self._waiters = self._waiters, []
+            for waiter in waiters:
+                if not waiter.done():
+                    waiter.set_result(None)
+            notify_systemd(f"READY=1\nSTATUS={self._status.line()}")
+
+    async def _reload_config(self) -> None:
+        """Apply a new configuration and restart only what changed, or keep the old one and report why."""
+        try:
+            compiled = await self._worker.run(self._loader.load)  # seconds of work where there are many tags
+        except ConfigError as error:
+            self._status.refused = error.errors if isinstance(error, ConfigErrors) else (str(error),)
+            for line in self._status.refused:
+                _log.error("the new configuration is wrong, the old one stays", extra={"fault": line})
+            return
+        site = compiled.site
+        is_same = site.version == self._active.site.version and compiled.files == self._active.compiled.files
+        if is_same and have_same_uplinks(compiled.uplinks, self._active.compiled.uplinks):
+            self._active.compiled.sources = compiled.sources
+            await self._unchanged()
+            return
+        self._status.refused = ()
+        stopped = await self._core.links.stop_changed(compiled)
+        self._lookup.services.make(compiled)
+        ended = await self._lookup.services.release(compiled)
+        for layout, shown in zip(compiled.layouts, compiled.shown, strict=True):  # no await from here …
+            layout.show_as(shown)
+        self._store.set_config(site.version, compiled.journaled)
+        self._apply(compiled)  # … to the hub's new connections
+        self._core.links.start(self._core.hub, self._lookup.reported_alarms())
+        later = (*changed_at_start(self._started_with, site), *await self._lookup.services.reload(compiled))
+        self._restart_state.pending = later = tuple(dict.fromkeys(later))
+        self._restart_state.fallback = ""
+        self._on_applied()
+        _log.info(
+            "configuration is taken over",
+            extra={
+                "version": site.version,
+                "links_restarted": len(stopped) + ended.get("servers", 0),
+                "uplinks_restarted": ended.get("uplinks", 0),
+                "rules_leaving": len(self._core.deliveries.leaving_rules()),
+                "at_next_start": ", ".join(later) or "nothing",
+            },
+        )
+
+    async def _unchanged(self) -> None:
+        self._status.refused = ()
+        await self._lookup.services.start_failed(self._active.compiled)
+        _log.info("configuration is unchanged", extra={"version": self._active.site.version})
