@@ -117,7 +117,7 @@ class IncomingOpener:
 
     @property
     def awaited(self) -> str:
-        """What `open` waits for."""
+        """A description of the event that `open` waits for."""
         return "connection from the other station"
 
     def load(self) -> ListenerLoad:

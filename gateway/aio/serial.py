@@ -224,7 +224,7 @@ def _forbidden(path: str) -> str:
     elif status.st_gid or 0 in groups:
         needed = stat.S_IRGRP | stat.S_IWGRP
     else:
-        needed = stat.S_IROTH | stat.S_IWOTH  # nobody should join the group root for a port
+        needed = stat.S_IROTH | stat.S_IWOTH  # do not advise joining the group root for a port
     if mode & needed != needed:
         owner = _name(pwd.getpwuid, status.st_uid)
         return (

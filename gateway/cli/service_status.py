@@ -44,7 +44,7 @@ class Finding(msgspec.Struct, frozen=True):
 
 
 class Report(msgspec.Struct, frozen=True):
-    """What `status` shows; nothing wrong where there is no finding."""
+    """The report that `status` prints. It has no findings if the service is healthy."""
 
     lines: tuple[str, ...]
     findings: tuple[Finding, ...]
@@ -55,8 +55,8 @@ def look(host: HostSystem) -> Report:
     answer = host.run("systemctl", "show", UNIT, "--no-pager", *(f"-p{name}" for name in _SHOWN.split()))
     if answer.code:
         return Report((), (Finding(answer.text, "start it with what runs services here"),))
-    said = _properties(answer)
-    if said.get("LoadState") != "loaded":
+    properties = _properties(answer)
+    if properties.get("LoadState") != "loaded":
         return Report(
             (f"{NAME} is not installed",), (Finding("no unit", "sudo gateway service install DIR"),)
         )
@@ -66,8 +66,8 @@ def look(host: HostSystem) -> Report:
         for unit in (CONSOLE_UNIT, STORAGE_UNIT, RESET_UNIT)
         for finding in _failures(unit, _show(host, unit))
     ]
-    findings = (*_findings(said), *_outdated(host), *beside, *_read_only(host), *fleet.findings)
-    return Report((*_lines(said), *fleet.lines), findings)
+    findings = (*_findings(properties), *_outdated(host), *beside, *_read_only(host), *fleet.findings)
+    return Report((*_lines(properties), *fleet.lines), findings)
 
 
 def _properties(answer: Answer) -> dict[str, str]:
@@ -82,9 +82,9 @@ def _short_name(unit: str) -> str:
     return unit.removeprefix(f"{NAME}-").removesuffix(".service").replace("-", " ")
 
 
-def _failures(unit: str, said: dict[str, str]) -> list[Finding]:
+def _failures(unit: str, properties: dict[str, str]) -> list[Finding]:
     """Report a unit that has failed or waits for its next restart."""
-    if said.get("ActiveState") == "failed" or said.get("SubState", "").startswith("auto-restart"):
+    if properties.get("ActiveState") == "failed" or properties.get("SubState", "").startswith("auto-restart"):
         return [Finding(f"the {_short_name(unit)} fails", f"journalctl -u {unit} -n 20 --no-pager")]
     return []
 
@@ -122,8 +122,10 @@ def _outdated(host: HostSystem) -> list[Finding]:
 def _look_at_fleet(host: HostSystem) -> Report:
     """Report on the fleet's units. A fleet server need not be a member, and then has no releases."""
     units = {unit: _show(host, unit) for unit in (*FLEET_UNITS, ENROL_UNIT)}
-    running = [_short_name(unit) for unit, said in units.items() if said.get("ActiveState") in _UP]
-    findings = [finding for unit, said in units.items() for finding in _failures(unit, said)]
+    running = [
+        _short_name(unit) for unit, properties in units.items() if properties.get("ActiveState") in _UP
+    ]
+    findings = [finding for unit, properties in units.items() for finding in _failures(unit, properties)]
     lines = [("fleet", f"running: {', '.join(running) or 'nothing'}")]
     if host.at(Locations().updates).exists():
         from gateway.fleet.releases.overview import overview
@@ -136,22 +138,31 @@ def _look_at_fleet(host: HostSystem) -> Report:
     return Report(tuple(f"  {heading:<9} {text}" for heading, text in lines), tuple(findings))
 
 
-def _lines(said: dict[str, str]) -> list[str]:
+def _lines(properties: dict[str, str]) -> list[str]:
     state = {"active": "runs", "reloading": "runs", "failed": "has failed", "inactive": "is stopped"}.get(
-        said.get("ActiveState", ""), f"is {said.get('ActiveState')} ({said.get('SubState')})"
+        properties.get("ActiveState", ""),
+        f"is {properties.get('ActiveState')} ({properties.get('SubState')})",
     )
-    text = said.get("StatusText", "")
+    text = properties.get("StatusText", "")
     lines = [f"{NAME} {state}{f': {text}' if text else ''}"]
-    lines.append(f"  unit      {said.get('FragmentPath')}, {said.get('UnitFileState') or 'unknown'}")
-    if said.get("ActiveState") in _UP:
-        lines.append(f"  since     {said.get('ActiveEnterTimestamp')}, pid {said.get('MainPID')}")
-    lines.append(f"  restarts  {said.get('NRestarts')} by systemd since it was started by hand or at boot")
+    lines.append(
+        f"  unit      {properties.get('FragmentPath')}, {properties.get('UnitFileState') or 'unknown'}"
+    )
+    if properties.get("ActiveState") in _UP:
+        lines.append(f"  since     {properties.get('ActiveEnterTimestamp')}, pid {properties.get('MainPID')}")
+    lines.append(
+        f"  restarts  {properties.get('NRestarts')} by systemd since it was started by hand or at boot"
+    )
     return lines
 
 
-def _findings(said: dict[str, str]) -> list[Finding]:
+def _findings(properties: dict[str, str]) -> list[Finding]:
     errors = f"journalctl -u {NAME} -p err -n 20 --no-pager"
-    active, result, code = said.get("ActiveState"), said.get("Result"), said.get("ExecMainStatus")
+    active, result, code = (
+        properties.get("ActiveState"),
+        properties.get("Result"),
+        properties.get("ExecMainStatus"),
+    )
     found: list[Finding] = []
     if code == str(EXIT_CONFIG) and active not in _UP:
         found.append(
@@ -163,12 +174,14 @@ def _findings(said: dict[str, str]) -> list[Finding]:
         )
     elif active == "inactive":
         found.append(Finding("it is stopped", f"systemctl start {NAME}"))
-    elif active == "activating" and said.get("SubState") == "auto-restart":
+    elif active == "activating" and properties.get("SubState") == "auto-restart":
         found.append(Finding(f"it ends again and again: {result}, exit {code}", errors))
-    elif active in _UP and "; " in said.get("StatusText", ""):
-        found.append(Finding(said["StatusText"].split("; ", 1)[1], "docs/operation.md, `When things break`"))
-    elif active in _UP and "does not answer" in said.get("StatusText", ""):
-        found.append(Finding(said["StatusText"], "look at the disk: dmesg, free space, smartctl"))
-    if said.get("UnitFileState") not in {"enabled", "enabled-runtime", "static"}:
+    elif active in _UP and "; " in properties.get("StatusText", ""):
+        found.append(
+            Finding(properties["StatusText"].split("; ", 1)[1], "docs/operation.md, `When things break`")
+        )
+    elif active in _UP and "does not answer" in properties.get("StatusText", ""):
+        found.append(Finding(properties["StatusText"], "look at the disk: dmesg, free space, smartctl"))
+    if properties.get("UnitFileState") not in {"enabled", "enabled-runtime", "static"}:
         found.append(Finding("it does not start at boot", f"systemctl enable {NAME}"))
     return found

@@ -80,11 +80,11 @@ def write_support(file: Path, *, config: Path | None, url: str) -> None:
             zipfile.ZipFile(opened, "w", zipfile.ZIP_DEFLATED) as archive,
         ):
             for part in (_versions, lambda: _answers(url), configured, _system):
-                for name, said in part():
-                    if isinstance(said, Exception):
-                        missing.append(f"{name}: {said}")
+                for name, content in part():
+                    if isinstance(content, Exception):
+                        missing.append(f"{name}: {content}")
                     else:
-                        archive.writestr(name, hide_known(said, values))
+                        archive.writestr(name, hide_known(content, values))
                         names.append(name)
             lines = [*sorted(names), *(["", "not there:", *missing] if missing else [])]
             archive.writestr("README.txt", _README + "\n".join(lines) + "\n")

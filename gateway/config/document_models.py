@@ -43,7 +43,7 @@ Texts = Annotated[
 
 
 class ProbeTarget(NamedTuple):
-    """What to connect to, or which folder to check, to find out whether a destination is reachable."""
+    """The address or folder with which to test whether a destination is reachable."""
 
     host: str = ""
     port: int = 0

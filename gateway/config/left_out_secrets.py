@@ -1,7 +1,7 @@
 """Inline secrets in a backup without secrets: replacing them with a placeholder, and putting them back.
 
 The placeholder reveals nothing, not even a hash. It keeps the configuration valid, so that a replacement
-gateway can start before somebody has entered the secrets again.
+gateway can start before the operator has entered the secrets again.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""What can still be read of a YAML file that has syntax errors."""
+"""Parses the readable parts of a YAML file that has syntax errors."""
 
 from __future__ import annotations
 

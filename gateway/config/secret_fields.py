@@ -57,7 +57,7 @@ _LISTED_MODELS: Final[dict[str, type[BaseModel]]] = {
 
 
 class Shape(msgspec.Struct, frozen=True, kw_only=True):
-    """What the models say about one place in a configuration."""
+    """The models' declarations for one field path of a configuration."""
 
     models: tuple[type[BaseModel], ...] = ()  # any of them describes the keys of a mapping
     keys: dict[str, Shape] = {}  # keys that the loader handles without a model

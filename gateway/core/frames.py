@@ -8,7 +8,7 @@ from typing import Any, Final, Literal, Protocol, TypeAlias, runtime_checkable
 
 import msgspec
 
-# Limit (Devices): Frames of one link that are kept while somebody watches its traffic.
+# Limit (Devices): Frames of one link that are kept while its traffic is monitored.
 # Beyond: The oldest are dropped and counted.
 FRAMES_MAX: Final = 1000  # kept for one link; the reader learns how many older ones were dropped
 WATCH_MAX_NS: Final = 600_000_000_000  # longest time for which one request keeps frames

@@ -1,6 +1,6 @@
 """Handles large JSON texts in slices.
 
-A decoder holds the GIL for a whole call, so moving it to a thread does not free the event loop by itself.
+A decoder holds the GIL for a whole call, so moving it to a thread is not enough to free the event loop.
 """
 
 from __future__ import annotations

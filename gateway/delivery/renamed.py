@@ -36,7 +36,7 @@ class RenamedStreams:
             _log.error("cannot read which uplinks were renamed", extra={"reason": str(error)})
 
     def successors(self, before: Collection[str], site: Site) -> dict[str, Subscription]:
-        """Return the rule that takes over each stream whose uplink is gone. `before` has stream names."""
+        """Return the rule that inherits each stream whose uplink is gone. `before` has stream names."""
         now = {kept.name: kept for kept in kept_of(site) if kept.taker in site.uplinks}
         pairs = {pair for pair in self._pairs if not now.keys() >= set(pair)}
         gone = [name for name in before if name not in now and _uplink_of(name) not in site.uplinks]

@@ -32,7 +32,7 @@ class SecretFile(msgspec.Struct, frozen=True):
     `pattern`: its path below the state directory; `*` matches any text within one name.
     `reason`: what it holds, for the list of what a backup leaves out.
     `is_needed`: whether a replacement gateway lacks something without it. False for history, copies and
-    what the gateway generates again without anybody noticing.
+    files that the gateway regenerates with no visible effect.
     """
 
     pattern: str

@@ -80,7 +80,7 @@ class Report(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     shares_at: Short = ""  # URL at which neighbours get its pieces
     trouble: Reason = ""  # not about one roll-out: an expired repository, a wrong clock
     condition: Condition | None = None  # None: unknown; older agents send none of the following fields
-    run: Short = ""  # random, and new at each start of the agent: it tells clones apart
+    run: Short = ""  # random, and new at each start of the agent: it distinguishes clones
     host: Short = ""  # names the machine for operators
     ask_s: Count = 0  # the usual interval between reports
     remote_support: bool | None = None  # whether the agent uploads logs and support files

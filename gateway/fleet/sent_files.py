@@ -1,4 +1,4 @@
-"""What the fleet has put into the configuration folder. The installer writes it, and the agent compares."""
+"""The record of the configuration files from the fleet. The installer writes it, and the agent compares."""
 
 from __future__ import annotations
 

@@ -45,7 +45,7 @@ _PRIVATE_KEY: Final = "key_file"  # proves an identity, but is never sent
 
 
 class AccessSettings(msgspec.Struct, frozen=True, kw_only=True):
-    """What one configuration says about access."""
+    """The access settings of one configuration."""
 
     values: dict[Key, object]
     files: dict[Key, tuple[Path, ...]]  # that these settings name, with links resolved

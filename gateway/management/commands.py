@@ -65,7 +65,7 @@ class PreviewQuery(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class CommandPreview(msgspec.Struct, frozen=True, kw_only=True):
-    """What a command would write."""
+    """The value that a command would write."""
 
     value: Any  # rounded to the device's step; null if that is not known in advance, or the value is invalid
 

@@ -211,10 +211,15 @@ class FleetRoutes:
         return await self._change(request, self._server, action, f"roll-out {number}", arguments)
 
     async def _admit(self, request: Request) -> Answer:
-        said = request.json(Admission)
-        replace = "yes" if said.replace else "no"
-        arguments = {"code": said.code, "group": said.group.strip(), "name": said.name, "replace": replace}
-        return await self._change(request, self._server, "admit", f"group {said.group}", arguments)
+        admission = request.json(Admission)
+        replace = "yes" if admission.replace else "no"
+        arguments = {
+            "code": admission.code,
+            "group": admission.group.strip(),
+            "name": admission.name,
+            "replace": replace,
+        }
+        return await self._change(request, self._server, "admit", f"group {admission.group}", arguments)
 
     async def _create_token(self, request: Request) -> Answer:
         new = request.json(NewEnrolmentToken)

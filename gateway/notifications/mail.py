@@ -58,8 +58,8 @@ def send_mail(server: MailServer, to: Sequence[str], subject: str, text: str) ->
     with _session(server) as link:
         refused = _submit(link, server.sender, to, subject, text)
     return {
-        address: Rejection(f"{server.server} refuses {address}: {_reply(code, said)}", code >= _PERMANENT)
-        for address, (code, said) in refused.items()
+        address: Rejection(f"{server.server} refuses {address}: {_reply(code, message)}", code >= _PERMANENT)
+        for address, (code, message) in refused.items()
     }
 
 

@@ -1,4 +1,4 @@
-"""What the configuration says about each component: a digest of its settings, and how to test its peer."""
+"""The configuration of each component: a digest of its settings, and how to test its peer."""
 
 from __future__ import annotations
 
@@ -105,7 +105,9 @@ def _check_fleet_server(site: Site, locations: Locations, clock: Clock) -> None:
         try:
             upstream.read(TIMESTAMP_PATH, TIMESTAMP_BYTES_MAX)
         except NotPublished:
-            if not identity.url.startswith("https:"):  # without TLS, any web server may have said that
+            if not identity.url.startswith(
+                "https:"
+            ):  # without TLS, any web server may have sent the response
                 raise
 
 

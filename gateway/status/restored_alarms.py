@@ -55,7 +55,7 @@ class RestoredAlarms:
         self._alarms: dict[Key, _Restored] = {}
 
     def adopt(self, engine: ActiveFaults, site: Site, now_ns: int, *, raised: Container[Key]) -> None:
-        """Take over the engine's active system alarms, except those that this run has `raised`."""
+        """Adopt the engine's active system alarms, except those that this run has `raised`."""
         for group, subject in _groups(site):
             for fault in engine.active_faults(group[0], part=group[1]):
                 key = group, fault.code

@@ -337,10 +337,10 @@ def test_a_forbidden_port_gets_advice_that_helps(monkeypatch, mode: int, group: 
         patch.setattr(os, "geteuid", lambda: 1000)
         patch.setattr(os, "getegid", lambda: 1000)
         patch.setattr(os, "getgroups", list)
-        said = explain(PermissionError(errno.EACCES, "Permission denied"), "/dev/ttyUSB0", LINE)
-    assert " may not open /dev/ttyUSB0" in said
-    assert words in said
-    assert ("usermod" in said) == ("usermod" in words)
+        output = explain(PermissionError(errno.EACCES, "Permission denied"), "/dev/ttyUSB0", LINE)
+    assert " may not open /dev/ttyUSB0" in output
+    assert words in output
+    assert ("usermod" in output) == ("usermod" in words)
 
 
 @pytest.mark.parametrize(

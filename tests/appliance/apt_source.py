@@ -59,9 +59,9 @@ class AptSource:
         run("install", "-D", "-m644", "/srv/apt/edge-gateway.asc", "/etc/apt/keyrings/edge-gateway.asc")
         run("systemd-run", "--unit=web", "python3", "-m", "http.server", "-b127.0.0.1", "-d/srv/apt", "8000")
         until(lambda: "Packages" in self._update(), "apt reads the repository", within_s=WAIT_S)
-        said = self._update()
-        assert "W:" not in said, said
-        assert "E:" not in said, said
+        output = self._update()
+        assert "W:" not in output, output
+        assert "E:" not in output, output
         return f"{run('apt-get', '--version').splitlines()[0]} has no warning"
 
     def refuses_changes(self) -> str:
@@ -115,6 +115,6 @@ class AptSource:
 
     def _is_refused(self, words: str) -> None:
         install = ("apt-get", "-y", "--no-install-recommends", "install", "edge-gateway")
-        said = self._update() + self._machine.run(*install, check=False)
-        assert words in said, said
-        assert not (self._machine.root / "opt/edge-gateway").exists(), said
+        output = self._update() + self._machine.run(*install, check=False)
+        assert words in output, output
+        assert not (self._machine.root / "opt/edge-gateway").exists(), output

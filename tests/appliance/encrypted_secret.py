@@ -22,8 +22,8 @@ def upgrades_with_an_encrypted_secret(it: Appliance) -> str:
         run("systemctl", "restart", "edge-gateway")
         it.flows()
         before = it.pid()
-        said = run("dpkg", "-i", "/srv/2.deb")
-        assert it.pid() not in {0, before}, said
+        output = run("dpkg", "-i", "/srv/2.deb")
+        assert it.pid() not in {0, before}, output
         it.flows()
         it.is_up("gateway")
     finally:

@@ -73,14 +73,16 @@ class FleetMember(Appliance):
         )
         status = run("gateway", "service", "status", check=False)
         assert re.search(r"fleet +running: .*fleet server", status), status
-        said = self.machine.root / "srv/pair"
-        said.touch()  # systemd-run may return before the unit has created it
+        output_file = self.machine.root / "srv/pair"
+        output_file.touch()  # systemd-run may return before the unit has created it
         run("systemd-run", "--unit=pair", "-pStandardOutput=append:/srv/pair", "-pStandardError=inherit",
             "gateway", "fleet", "pair", "https://127.0.0.1:7443")  # fmt: skip
-        code = until(lambda: re.search(r"fleet admit (\S+)", said.read_text()), "a code", within_s=WAIT_S)
+        code = until(
+            lambda: re.search(r"fleet admit (\S+)", output_file.read_text()), "a code", within_s=WAIT_S
+        )
         run("gateway", "fleet", "admit", code[1], "--group", "plants")
         until(lambda: show("ActiveState", "pair") != "active", "the end of pairing", within_s=2 * WAIT_S)
-        assert "has joined the fleet as gw1" in said.read_text(), said.read_text()
+        assert "has joined the fleet as gw1" in output_file.read_text(), output_file.read_text()
         assert self.linked() == self.linked("last-good")
         return f"the package's files are release {self.linked()[:12]}"
 

@@ -35,8 +35,8 @@ def runs_read_only(site: FullSite) -> str:
     site.wait_for("42", "cluster", "get", "recipe")
     site.writes_to_the_store()
     site.wait_for("running: agent, fleet server", "service", "status")
-    said = site.gateway("service", "status", check=False)
-    assert not re.search("fails|read-only", said), said
+    output = site.gateway("service", "status", check=False)
+    assert not re.search("fails|read-only", output), output
 
     run("systemctl", "stop", "edge-gateway-console")
     run(

@@ -40,10 +40,10 @@ class Replacement:
         self.view = look(old, *self.period)
         self.committed = old.committed()
         old.machine.run("sh", "-c", "umask 077; echo 'a long passphrase for a test' >/srv/passphrase")
-        said = old.gateway(
+        output = old.gateway(
             "backup", "/srv/backup", "--with-secrets", "--with-objects", "--encrypt", *PASSPHRASE
         )
-        return said.splitlines()[0]
+        return output.splitlines()[0]
 
     def restores(self) -> str:
         old, new, run = self.old, self.new, self.new.machine.run
@@ -57,8 +57,8 @@ class Replacement:
         broker_log = new.machine.root / "var/log/mosquitto/mosquitto.log"
         until(lambda: "as subscriber" in broker_log.read_text(), "the subscriber's session", within_s=WAIT_S)
         run("systemctl", "stop", "mosquitto", "edge-gateway")
-        said = new.gateway("restore", "/srv/backup", "--force", *PASSPHRASE)
-        assert "still missing" not in said, said
+        output = new.gateway("restore", "/srv/backup", "--force", *PASSPHRASE)
+        assert "still missing" not in output, output
         run("systemctl", "restart", "edge-gateway", "edge-gateway-console")
         new.wait_for_console()
         return "the console has a certificate that the old authority signed"

@@ -281,21 +281,21 @@ class Life(FleetMember):
     def refuses_nonsense(self) -> str:
         before, release = self.pid(), self.linked()
         self.configure(CONFIG + "pumps: {}\n")
-        said = self.machine.run("sh", "-c", "systemctl reload edge-gateway; echo exit $?")
-        assert said.endswith("exit 1\n"), said
+        output = self.machine.run("sh", "-c", "systemctl reload edge-gateway; echo exit $?")
+        assert output.endswith("exit 1\n"), output
         until(
             lambda: "found unknown section 'pumps'" in self.machine.show("StatusText"),
             "the fault in the status",
             within_s=WAIT_S,
         )
         assert "the old one stays" in self.machine.log("-n", "20")
-        said = self.machine.run("gateway", "service", "status", check=False)
-        assert "the configuration on disk is refused" in said, said
+        output = self.machine.run("gateway", "service", "status", check=False)
+        assert "the configuration on disk is refused" in output, output
         assert self.pid() == before, "a reload with a fault must change nothing"
-        said = self.machine.run("dpkg", "-i", "/srv/1.deb")
-        assert "the version before goes on running" in said, said
-        said = self.machine.run("gateway", "service", "status", check=False)
-        assert "the previous version still runs" in said, said
+        output = self.machine.run("dpkg", "-i", "/srv/1.deb")
+        assert "the version before goes on running" in output, output
+        output = self.machine.run("gateway", "service", "status", check=False)
+        assert "the previous version still runs" in output, output
         assert self.linked() != release, "the package did not become the current release"
         assert self.pid() == before, "an update must not stop what runs over a configuration it refuses"
         self.machine.run("systemctl", "restart", "edge-gateway", check=False)
@@ -304,8 +304,8 @@ class Life(FleetMember):
         assert "gateway.yaml:" in self.machine.log("-p", "err", "-n", "5"), (
             "the fault is not an error in the log"
         )
-        said = self.machine.run("gateway", "service", "status", check=False)
-        assert "the configuration is wrong" in said, said
+        output = self.machine.run("gateway", "service", "status", check=False)
+        assert "the configuration is wrong" in output, output
         self.configure()
         self.machine.run("systemctl", "start", "edge-gateway")
         self.flows()

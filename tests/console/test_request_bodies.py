@@ -128,8 +128,8 @@ def test_nesting_is_reported_before_size(tmp_path: Path, start: bytes, unit: byt
         app, body = console(tmp_path), start + unit * 1_000_000
         Gateway().meet(app)
         headers: dict[str, Any] = {"content_length": str(len(body))}
-        said = await ask(app, "POST", "/api/v1/session", body, **headers)
-        assert (said.code, b"nested too deeply" in said.body) == (code, code == 400)
+        response = await ask(app, "POST", "/api/v1/session", body, **headers)
+        assert (response.code, b"nested too deeply" in response.body) == (code, code == 400)
 
     asyncio.run(scenario())
 

@@ -1,4 +1,4 @@
-"""Block a member, replica, cache, index or site: it alone is named, writes go on, and nothing is lost."""
+"""Block a member, replica, cache, index or site: it alone is named, writes continue, and nothing is lost."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`gateway service reload`, which `systemctl reload` runs, reports what became of the reload."""
+"""`gateway service reload`, which `systemctl reload` runs, reports the result of the reload."""
 
 from __future__ import annotations
 

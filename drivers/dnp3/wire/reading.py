@@ -53,23 +53,23 @@ class Reading:
         self._choices: list[Choice] = []
         self._blocks: deque[Objects] = deque()  # as long as the database is
         static: list[Objects] = []
-        for one in request:
-            if one.group == CLASS_GROUP and one.variation != 1:
-                self._choose_class(one)
-            elif one.group in _EVENT_GROUPS:
-                self._choose_group(one)
+        for header in request:
+            if header.group == CLASS_GROUP and header.variation != 1:
+                self._choose_class(header)
+            elif header.group in _EVENT_GROUPS:
+                self._choose_group(header)
             else:
-                static.append(one)
+                static.append(header)
         count = 0
-        for one in static:
+        for header in static:
             if count > VALUES_MAX:
                 self.refusal |= Indications.PARAMETER_ERROR
                 break
-            everything = one.qualifier == Qualifier.ALL or one.group == CLASS_GROUP
-            if not everything and not one.indexes:  # a count of zero
+            everything = header.qualifier == Qualifier.ALL or header.group == CLASS_GROUP
+            if not everything and not header.indexes:  # a count of zero
                 self.refusal |= Indications.PARAMETER_ERROR
                 continue
-            found = database.read(one.group, one.variation, None if everything else one.indexes)
+            found = database.read(header.group, header.variation, None if everything else header.indexes)
             if isinstance(found, Indications):
                 self.refusal |= found
             else:

@@ -24,7 +24,7 @@ from gateway.cli.fleet.repository_options import (
     new_passphrase,
     now_ms,
     opened,
-    tell,
+    print_outcome,
     usual_keys,
 )
 from gateway.cli.fleet.repository_policy import policy_options, roll_out, take_policy
@@ -123,7 +123,7 @@ def _publish_waiting(repository: Path, keys: Sequence[Path], passphrase_file: Pa
         outcome = editor.conclude(*editor.waiting)
         if outcome.publication is None:
             editor.require_keys("snapshot", "timestamp")
-        tell(editor, outcome)
+        print_outcome(editor, outcome)
 
 
 @click.command(short_help="Show and sign what waits for your key.")
@@ -165,7 +165,7 @@ def approve(
                 else:
                     outcome = editor.approve(change.code)
                     echo("Signed.")
-                    tell(editor, outcome)
+                    print_outcome(editor, outcome)
 
 
 def _to_decide(state: RepositoryState, ring: KeyRing, code: str | None, *, needs_key: bool) -> list[Change]:
@@ -229,7 +229,7 @@ def withdraw(
     with opened(repository, keys, passphrase_file) as editor:
         from gateway.fleet.repository import plans
 
-        tell(editor, plans.withdraw(editor, kind, name, groups=listed(groups)))
+        print_outcome(editor, plans.withdraw(editor, kind, name, groups=listed(groups)))
 
 
 @click.command(short_help="Remove old versions from a repository.")
@@ -254,7 +254,7 @@ def remove(
         from gateway.fleet.repository.versions import remove_unused, remove_versions
 
         if kind is not None and name is not None:
-            tell(editor, remove_versions(editor, kind, name, versions))
+            print_outcome(editor, remove_versions(editor, kind, name, versions))
         echo(f"Deleted {size(remove_unused(editor))} that nothing needs.")
 
 

@@ -19,7 +19,7 @@ from gateway.cli.fleet.repository_options import (
     key_options,
     listed,
     opened,
-    tell,
+    print_outcome,
     with_options,
 )
 from gateway.fleet.errors import FleetError
@@ -139,7 +139,7 @@ def add(
     with opened(repository, keys, passphrase_file) as editor, work_folder(kind) as work:
         prepared = prepare(editor, manifest, path, Path(work), configuration, manifest.groups)
         outcome, manifest = add_prepared(prepared), prepared.manifest
-        tell(editor, outcome)
+        print_outcome(editor, outcome)
         if not outcome.waiting:
             echo(
                 f"Next: gateway fleet publish {repository} {kind} {manifest.name} {manifest.version} --to "

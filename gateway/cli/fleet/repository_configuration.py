@@ -79,7 +79,7 @@ class PreparedConfiguration:
         echo(
             "It is encrypted for each gateway."
             if built.keys
-            else "It is not encrypted: whoever reaches the repository can read it."
+            else "It is not encrypted: anyone with access to the repository can read it."
         )
         return outcome
 
@@ -169,6 +169,6 @@ def _members(options: ConfigurationOptions, reason: str) -> list[Member]:
         return ask_for_members(options.state)
     except NotRunning as error:
         raise FleetError(
-            f"the configuration is encrypted, as {reason}, and no fleet server here tells the gateways' keys "
+            f"the configuration is encrypted, as {reason}, and no fleet server here has the gateways' keys "
             f"({error}). Run `gateway fleet members > FILE` where it runs, and name the file with --members"
         ) from error

@@ -23,7 +23,7 @@ from gateway.cli.fleet.repository_options import (
     key_options,
     listed,
     opened,
-    tell,
+    print_outcome,
 )
 from gateway.cli.fleet.repository_policy import policy_options, roll_out, take_policy
 from gateway.core.figures import first_few
@@ -98,7 +98,7 @@ def deploy(
             return
         outcome, manifest = add_prepared(prepared), prepared.manifest
         if outcome.waiting:
-            tell(editor, outcome)
+            print_outcome(editor, outcome)
             raise FleetError(
                 "the version is not published yet. Once it is approved: gateway fleet publish "
                 f"{repository} {kind} {manifest.name} {manifest.version} --to {','.join(groups)}"
@@ -154,7 +154,7 @@ def extend(
         else:
             outcome = prepared.extend(gateways)
             echo(f"Extended {title} to {first_few(gateways, 20)}. The other gateways install nothing.")
-            tell(editor, outcome)
+            print_outcome(editor, outcome)
         if dry_run:
             echo(_NOTHING_CHANGED)
         else:

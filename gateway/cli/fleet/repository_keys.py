@@ -16,7 +16,7 @@ from gateway.cli.fleet.repository_options import (
     listed,
     new_passphrase,
     opened,
-    tell,
+    print_outcome,
     usual_keys,
 )
 from gateway.terminal.options import FILE
@@ -95,7 +95,7 @@ def change_key(
         from gateway.fleet.repository.roles import change_keys
 
         added = [read_public(path) for path in add]
-        tell(
+        print_outcome(
             editor,
             change_keys(
                 editor, listed([role.lower()]), add=added, revoke=listed(revoke), threshold=threshold
@@ -128,7 +128,7 @@ def group(
         from gateway.fleet.repository.roles import set_group
 
         approvers = [read_public(path) for path in approver] if approver or no_approver else None
-        tell(editor, set_group(editor, name, approvers))
+        print_outcome(editor, set_group(editor, name, approvers))
 
 
 @click.command(short_help="Move gateways to another group.")
@@ -150,7 +150,7 @@ def move(
     with opened(repository, keys, passphrase_file) as editor:
         from gateway.fleet.repository import plans
 
-        tell(editor, plans.move(editor, listed(gateways), source=source, destination=destination))
+        print_outcome(editor, plans.move(editor, listed(gateways), source=source, destination=destination))
 
 
 @click.command(short_help="Renew signatures before they expire.")
@@ -175,4 +175,4 @@ def renew(
     with opened(repository, keys, passphrase_file) as editor:
         from gateway.fleet.repository.roles import renew as renew_roles
 
-        tell(editor, renew_roles(editor, roles, months=months))
+        print_outcome(editor, renew_roles(editor, roles, months=months))

@@ -131,8 +131,8 @@ def opened(
     return editing(repository, ring, now_ms())
 
 
-def tell(editor: Editor, outcome: Outcome) -> None:
-    """What was published, what waits for whom, and what expires soon."""
+def print_outcome(editor: Editor, outcome: Outcome) -> None:
+    """Print what was published, which signatures are missing, and what expires soon."""
     from gateway.fleet.repository.editor import missing_signatures
     from gateway.fleet.repository.overview import expiry_warnings
     from gateway.fleet.repository.review import describe_waiting

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import click
 
-from gateway.cli.fleet.repository_options import parsed, tell, with_options
+from gateway.cli.fleet.repository_options import parsed, print_outcome, with_options
 from gateway.fleet.manifest import Kind
 from gateway.fleet.repository.policy_text import (
     describe_policy,
@@ -117,5 +117,5 @@ def roll_out(
     echo(f"Roll-out {rollout.number}: {rollout.title} to {', '.join(groups)}")
     for line in describe_policy(policy):
         echo(f"  {line}")
-    tell(editor, outcome)
+    print_outcome(editor, outcome)
     return outcome

@@ -121,7 +121,9 @@ def _rollout_lines(one: RolloutView) -> Iterator[str]:
 
 
 def _gateway_row(gateway: GatewayView, now_ms: int) -> tuple[str, ...]:
-    heard = "never" if gateway.heard_ms is None else f"{duration((now_ms - gateway.heard_ms) / 1000)} ago"
+    last_contact = (
+        "never" if gateway.heard_ms is None else f"{duration((now_ms - gateway.heard_ms) / 1000)} ago"
+    )
     remark = (
         "shut out"
         if gateway.is_shut_out
@@ -131,8 +133,17 @@ def _gateway_row(gateway: GatewayView, now_ms: int) -> tuple[str, ...]:
     )
     text = format_condition(gateway.condition)
     state = f"was {text.state}" if gateway.is_outdated and gateway.condition is not None else text.state
-    heard = f"{heard}, {remark}" if remark else heard
-    return gateway.gateway, gateway.group, heard, state, text.tags, text.backlog, text.free_disk, text.drift
+    last_contact = f"{last_contact}, {remark}" if remark else last_contact
+    return (
+        gateway.gateway,
+        gateway.group,
+        last_contact,
+        state,
+        text.tags,
+        text.backlog,
+        text.free_disk,
+        text.drift,
+    )
 
 
 def _gateway_details(gateway: GatewayView) -> Iterator[str]:

@@ -78,24 +78,24 @@ export const askWhichVersion = (files, chosen) => mergeVersions(show, close, fil
 export async function showRevisions({ open }) {
   const revisions = await api("GET", "config/revisions").catch(() => []);
   if (!revisions.length) return;
-  const rows = revisions.map((one, index) => element("tr", {},
-    element("td", { className: "number" }, String(one.number)), element("td", {}, timeText(one.at_ms)),
-    element("td", {}, one.by || "by hand"), element("td", {}, one.by ? one.why : ""),
-    element("td", {}, index ? button("Compare", () => compare(one, open), "quiet") : "now")));
+  const rows = revisions.map((revision, index) => element("tr", {},
+    element("td", { className: "number" }, String(revision.number)), element("td", {}, timeText(revision.at_ms)),
+    element("td", {}, revision.by || "by hand"), element("td", {}, revision.by ? revision.why : ""),
+    element("td", {}, index ? button("Compare", () => compare(revision, open), "quiet") : "now")));
   document.getElementById("revisions").replaceChildren(element("table", {},
     element("thead", {}, element("tr", {}, ["Number", "Time", "Who", "Why"].map((title, index) => element("th", index ? {} : { className: "number" }, title)), element("td"))),
     element("tbody", {}, rows)));
 }
 
-async function compare(one, open) {
-  const found = await api("GET", `config/revisions/${one.number}`);
+async function compare(revision, open) {
+  const found = await api("GET", `config/revisions/${revision.number}`);
   const secrets = element("input", { type: "checkbox", checked: true });
-  show(`Roll back to configuration ${one.number}`, element("p", { className: "hint" }, "What would change on disk:"), ...differences(found.files),
+  show(`Roll back to configuration ${revision.number}`, element("p", { className: "hint" }, "What would change on disk:"), ...differences(found.files),
     found.files.length ? null : element("p", {}, "The files are the same."),
     found.secrets.length ? element("label", { className: "check" }, secrets, `Restore its secrets too: ${found.secrets.join(", ")}`) : null,
     element("div", { className: "actions" }, button("Close", close), button("Open in the editor", () => {
       close();
-      open(Object.fromEntries(found.files.map((file) => [file.name, found.texts[file.name]])), found.secrets.length && secrets.checked ? one.number : null);
+      open(Object.fromEntries(found.files.map((file) => [file.name, found.texts[file.name]])), found.secrets.length && secrets.checked ? revision.number : null);
     }, "main")));
 }
 

@@ -1,4 +1,4 @@
-"""What the agent learns about its gateway: its condition, the cluster, and the traffic on the line."""
+"""Monitors the agent's gateway: its condition, its cluster and its network traffic."""
 
 from __future__ import annotations
 

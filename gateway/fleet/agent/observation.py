@@ -138,7 +138,7 @@ class Observer:
     def _installer(self) -> InstallerStatus | None:
         try:
             return read_installer_status(self._locations)
-        except FleetError:  # the agent reports this as its trouble
+        except FleetError:  # the agent reports this error itself
             return None
 
     def _loaded(self) -> LoadedConfiguration | None:

@@ -80,14 +80,14 @@ def view_of(identity: Identity, settings: FleetSettings, memory: Memory) -> Agen
         report=memory.report,
         offers=tuple(
             OfferView(
-                rollout=one.rollout.number,
-                kind=one.rollout.kind,
-                name=one.rollout.name,
-                version=one.rollout.version,
-                notes="" if one.manifest is None else one.manifest.notes,
+                rollout=offer.rollout.number,
+                kind=offer.rollout.kind,
+                name=offer.rollout.name,
+                version=offer.rollout.version,
+                notes="" if offer.manifest is None else offer.manifest.notes,
             )
-            for one in (() if verified is None else (*verified.offers, *verified.fallbacks))
-            if one.rollout.number in memory.fallbacks or (verified is not None and one in verified.offers)
+            for offer in (() if verified is None else (*verified.offers, *verified.fallbacks))
+            if offer.rollout.number in memory.fallbacks or (verified is not None and offer in verified.offers)
         ),
         publication=0 if verified is None else verified.publication,
         repository_expires_ms=0 if verified is None else verified.expires_ms,

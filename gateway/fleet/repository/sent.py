@@ -1,4 +1,4 @@
-"""What a version of a configuration gives each gateway.
+"""The files that each gateway receives from a version of a configuration.
 
 Only its gateway can open an encrypted configuration. So a summary without secrets is stored beside the
 signing key, outside the repository.

@@ -76,12 +76,12 @@ class ValueSender:
             return
         messages, room_bytes = self._flow.budget(now_ns)
         if messages > 0 < room_bytes and self.is_urgent(self._session.next_waiting):
-            messages, room_bytes = self._send_again_what_waits(messages, room_bytes, now_ns, is_all=False)
+            messages, room_bytes = self._resend_waiting(messages, room_bytes, now_ns, is_all=False)
         if messages > 0 < room_bytes:
             messages, room_bytes = self._send_alarms(messages, room_bytes, now_ns)
         room_bytes = min(room_bytes, self._flow.line.at_once_bytes - self._endpoint.unsent_bytes)
         if messages > 0 < room_bytes and self._session.waiting:
-            messages, room_bytes = self._send_again_what_waits(messages, room_bytes, now_ns)
+            messages, room_bytes = self._resend_waiting(messages, room_bytes, now_ns)
         if messages > 0 < room_bytes and not self._session.waiting:
             if self._stored:
                 self._send_values_and_stored(messages, room_bytes, now_ns)
@@ -90,10 +90,13 @@ class ValueSender:
         if wait_ns := self._flow.pace.wait_ns():
             self._later(now_ns + wait_ns)
 
-    def _send_again_what_waits(
+    def _resend_waiting(
         self, messages: int, room_bytes: int, now_ns: int, *, is_all: bool = True
     ) -> tuple[int, int]:
-        """Of an earlier link, or dropped by the broker; else only the alarms. What is left of the room."""
+        """Resend messages from an earlier connection or that the broker dropped; only alarms unless `is_all`.
+
+        Return how many messages and bytes may still be sent.
+        """
         if self._hangups.is_careful:
             messages = 0 if self._session.unacknowledged() else 1
         while self._session.waiting and messages > 0 < room_bytes:
@@ -155,7 +158,7 @@ class ValueSender:
     def _send_records(
         self, messages: int, room_bytes: int, now_ns: int, has_next: Callable[[int, int], bool]
     ) -> tuple[int, int]:
-        """What is begun, while `has_next` says so. What is left of the room."""
+        """Send records while `has_next` is true. Return how many messages and bytes may still be sent."""
         records, left, left_bytes, is_confirmed = self._records, messages, room_bytes, True
         while left > 0 < left_bytes and has_next(left, left_bytes):
             if records.is_idle:  # no rule wants the record any more

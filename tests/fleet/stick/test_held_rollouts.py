@@ -1,4 +1,4 @@
-"""A roll-out that was stopped or sent back does not go on a stick unnoticed."""
+"""A roll-out that was stopped or sent back is not exported to a stick without notice."""
 
 from contextlib import closing
 
