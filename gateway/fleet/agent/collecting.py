@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import io
+import re
 import sys
 import tempfile
 import zipfile
@@ -30,9 +31,11 @@ _JOURNAL: Final = (
     *(f"--unit=edge-gateway{part}.service" for part in ("", "-agent", "-installer")),
 )
 _POINT_FIELDS: Final = frozenset({"name", "unit", "quality", "time", "time_origin", "age_s"})
+_LOG: Final = "log.txt"
 _NOTE: Final = b"""
 The fleet's agent made this file. points.json has no values. The agent cannot read credentials/, so check.txt
-may report credentials as missing that the gateway does have.
+may report credentials as missing that the gateway does have. Without a journal, log.txt has the gateway's
+recent log, or the reason why there is none.
 """
 
 
@@ -57,9 +60,13 @@ async def collect_log(locations: Locations, main_file: str) -> bytes:
 
 
 async def collect_support(locations: Locations, main_file: str) -> bytes:
-    """Return the archive that `gateway support` writes, without the values of tags."""
+    """Return the archive that `gateway support` writes, without the values of tags, and with a log."""
     if not main_file:
         raise FleetError("the agent does not know where the configuration is: start this release once")
+    try:
+        log = await collect_log(locations, main_file)
+    except FleetError as error:
+        log = f"There is no log: {error}\n".encode()
     try:
         with tempfile.TemporaryDirectory(prefix="support-") as folder:
             file = Path(folder, "support.zip")
@@ -68,20 +75,30 @@ async def collect_support(locations: Locations, main_file: str) -> bytes:
                 *(*_PYTHON, "gateway.cli.main", "support", str(file), f"--config={main_file}"),
                 f"--url=unix:{locations.state / SOCKET}",
             )
-            return await BlockingCall("support file", partial(without_values, file)).result()
+            copy = partial(_for_upload, file, log, is_installed=locations.is_installed)
+            return await BlockingCall("support file", copy).result()
     except (OSError, zipfile.BadZipFile) as error:
         raise FleetError(f"the support file cannot be written: {error}") from error
 
 
-def without_values(file: Path) -> bytes:
-    """Return a copy of a support file without the values of tags, which may be a patient's."""
+def _for_upload(file: Path, log: bytes, *, is_installed: bool) -> bytes:
+    """Return a copy of a support file without the values of tags, which may be a patient's.
+
+    `log` replaces its `log.txt`, unless that has journal entries of the installed gateway.
+    """
     result = io.BytesIO()
     with zipfile.ZipFile(file) as source, zipfile.ZipFile(result, "w", zipfile.ZIP_DEFLATED) as archive:
+        journal = source.read(_LOG) if is_installed and _LOG in source.namelist() else b""
+        archive.writestr(_LOG, journal if b" edge-gateway[" in journal else log)
         for name in source.namelist():
+            if name == _LOG:
+                continue
             data = source.read(name)
             if name == "points.json":
                 data = _qualities(data)
-            archive.writestr(name, data + _NOTE if name == "README.txt" else data)
+            elif name == "README.txt":
+                data = re.sub(rb"(?m)^log\.txt: .*\n", b"", data).removesuffix(b"\nnot there:\n") + _NOTE
+            archive.writestr(name, data)
     return result.getvalue()
 
 

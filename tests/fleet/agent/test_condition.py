@@ -159,12 +159,16 @@ def test_log_and_support_file_come_through_a_real_agent(make_gateway, config, tm
             save_support_file(state, "gw", tmp_path / "support.zip", patience(60))
             with zipfile.ZipFile(tmp_path / "support.zip") as archive:
                 assert "configuration/gateway.yaml" in archive.namelist()
+                assert b"gateway runs" in archive.read("log.txt")
                 [point] = json.loads(archive.read("points.json"))["points"]
             assert (point["quality"], "value" in point) == ("good", False)
             gateway.kill()
             until(lambda: view().attention == ("the gateway is not running",), "the server shows it")
             with pytest.raises(FleetError, match="does not provide its log"):
                 fetch_file(state, "gw", "log", patience(30))
+            save_support_file(state, "gw", tmp_path / "stopped.zip", patience(60))
+            with zipfile.ZipFile(tmp_path / "stopped.zip") as archive:
+                assert b"There is no log: the gateway does not provide" in archive.read("log.txt")
             agent.configure(ask_s=1, remote_support=False)
             until(lambda: view().remote_support is False, "it is turned off")
             with pytest.raises(FleetError, match="remote_support: false"):
