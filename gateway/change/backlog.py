@@ -5,26 +5,60 @@ from __future__ import annotations
 from typing import Final
 
 from gateway.change.snapshot import GatewaySnapshot
+from gateway.core.figures import counted
 
 IN_FLIGHT_S_MAX: Final = 5.0  # a connected uplink delivers younger values while the gateway stops
+RECHECKS: Final = 10  # further snapshots while documents are in flight
+RECHECK_S: Final = 0.3
 
 
-def why_journal_stays(now: GatewaySnapshot) -> str:
-    """Return why `journal: directory` cannot change now; empty if nothing waits."""
-    waiting = [
-        f"{uplink.backlog} batches for uplink {name}"
+class JournalBacklog:
+    """Judges successive snapshots, so that a document in flight does not prevent the move."""
+
+    def __init__(self, first: GatewaySnapshot) -> None:
+        self._documents = _waiting_documents(first)
+        self._now = first
+
+    @property
+    def why(self) -> str:
+        """Why `journal: directory` cannot change; empty if nothing waits."""
+        return _refusal([*_waiting_values(self._now), *self._documents.values()])
+
+    @property
+    def may_clear(self) -> bool:
+        """Whether only documents wait, so that another snapshot is worth taking."""
+        return bool(self._documents) and not _waiting_values(self._now)
+
+    def see(self, now: GatewaySnapshot) -> None:
+        """Take the next snapshot. A destination that was idle once is not awaited again."""
+        self._documents = {
+            key: text for key, text in _waiting_documents(now).items() if key in self._documents
+        }
+        self._now = now
+
+
+def _waiting_values(now: GatewaySnapshot) -> list[str]:
+    return [
+        f"{uplink.backlog} {'batch' if uplink.backlog == 1 else 'batches'} for uplink {name}"
         for name, uplink in now.uplinks.items()
         if uplink.backlog and (uplink.trouble or uplink.backlog_age_s > IN_FLIGHT_S_MAX)
     ]
-    waiting += [
-        f"{component.pending or 'the'} documents for destination {key.partition('/')[2]}"
+
+
+def _waiting_documents(now: GatewaySnapshot) -> dict[str, str]:
+    return {
+        key: f"{counted(component.pending, 'document') if component.pending else 'the documents'}"
+        f" for destination {key.partition('/')[2]}"
         for key, component in now.components.items()
         # Documents that are held or set aside are not pending, but they make their destination a finding.
         if key.startswith("destination/") and (component.pending or component.state in {"down", "degraded"})
-    ]
+    }
+
+
+def _refusal(waiting: list[str]) -> str:
     if not waiting:
         return ""
     return (
         f"a new `journal: directory` would abandon {', '.join(waiting)}:"
-        " wait until they are delivered, or stop the gateway and move the directory"
+        " wait for the delivery, or stop the gateway and move the directory"
     )

@@ -20,7 +20,7 @@ import msgspec
 
 from gateway.aio.threads import Worker
 from gateway.aio.waiting import wait_at_most
-from gateway.change.backlog import why_journal_stays
+from gateway.change.backlog import RECHECK_S, RECHECKS, JournalBacklog
 from gateway.change.baseline import Baseline
 from gateway.change.findings import subject_of
 from gateway.change.snapshot import CONSOLE, GatewaySnapshot, Probing
@@ -235,6 +235,8 @@ class Transaction:
         ports = self._ports
         try:
             before = await ports.snapshot(Probing.ALL)
+            # Before the reload, which may break the destination that is awaited.
+            why = await self._why_journal_stays(before) if "journal" in state.restart_for else ""
             state.baseline = msgspec.json.encode(Baseline.of(before))
             await ports.worker.run(
                 partial(ports.record.files.replace, ports.home, files, state.about(), secrets=secrets)
@@ -247,8 +249,7 @@ class Transaction:
         if errors := await ports.reload():
             await self._roll_back("the gateway refused it")
             raise ReloadRefused(f"the gateway refused it, and uses the previous configuration: {errors[0]}")
-        is_moving = "journal" in state.restart_for and ports.is_journal_moved()
-        if is_moving and (why := why_journal_stays(before)):
+        if why and ports.is_journal_moved():
             await self._roll_back(why)
             raise ReloadRefused(why)
         state.runs_since_ns = ports.clock.monotonic_ns()
@@ -256,6 +257,15 @@ class Transaction:
         self._enter(state, _Phase.RESTARTING if state.restart_for else _Phase.OBSERVING)
         work = self._restart(state) if state.restart_for else self._observe(state)
         ports.launch("configuration on trial", work)
+
+    async def _why_journal_stays(self, before: GatewaySnapshot) -> str:
+        backlog = JournalBacklog(before)
+        for _ in range(RECHECKS):
+            if not backlog.may_clear:
+                break
+            await asyncio.sleep(RECHECK_S)
+            backlog.see(await self._ports.snapshot(Probing.NONE))
+        return backlog.why
 
     async def _restart(self, state: TrialState) -> None:
         await asyncio.sleep(RESTART_AFTER_S)

@@ -31,6 +31,7 @@ AUDIT_RESERVE: Final = "audit-reserve"  # space for the audit of documents on a 
 JOURNAL: Final = "journal"
 RENAMED_UPLINKS: Final = "renamed-uplinks"  # which rules take over the backlog of which others
 BACKLOG_AT_STOP: Final = "backlog-at-stop"  # what waits in which journal directory
+DOCUMENT_ROUTING: Final = "document-routing"  # lets documents follow a rollback
 CONFIGURATION: Final = "configuration"  # drafts, and the configurations of before
 DOCUMENTS: Final = "documents"  # in the journal's directory: a journal of its own
 PATIENTS: Final = "patients"  # who lies where, and who had which device
@@ -128,6 +129,7 @@ def is_ours(name: str) -> bool:
             RESET_REQUEST,
             AUDIT_RESERVE,
             BACKLOG_AT_STOP,
+            DOCUMENT_ROUTING,
         }
         and STAGED not in name
         and ASIDE not in name

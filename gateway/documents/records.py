@@ -6,7 +6,7 @@ destinations: one record serves all of them, and each reads only its own.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from typing import Final
 
 import msgspec
@@ -23,7 +23,9 @@ from gateway.journal.reader import Record
 LANE: Final = Priority.NORMAL  # of the documents' own journal, which has no other
 NOWHERE: Final = "(no destination)"  # the stream of what is only kept
 REFUSED: Final = " (refused)"  # behind a destination's name: the queue of what it refused
+TAKEN_OVER: Final = "taken over from another journal"  # the note of such a copy
 _SEPARATOR: Final = ", "
+_NOT_TO: Final = "not routed to: "
 
 _COLUMNS: Final = {
     "type": ValueType.STRING,
@@ -100,6 +102,16 @@ def stream_of(destinations: Iterable[str]) -> str:
 def destinations_of(stream: str) -> tuple[str, ...]:
     """The way back."""
     return () if stream == NOWHERE else tuple(stream.split(_SEPARATOR))
+
+
+def exclusion_note(destinations: Collection[str]) -> str:
+    """Return the note for a document that must not be routed to these destinations."""
+    return _NOT_TO + stream_of(destinations) if destinations else ""
+
+
+def excluded_by(note: str) -> tuple[str, ...]:
+    """Return the destinations that `exclusion_note` was given."""
+    return destinations_of(note.removeprefix(_NOT_TO)) if note.startswith(_NOT_TO) else ()
 
 
 def to_batch(

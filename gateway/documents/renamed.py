@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 from functools import partial
 from itertools import islice
 from typing import Final
@@ -14,7 +14,6 @@ from gateway.core.errors import StorageError
 from gateway.disk.record import Position
 from gateway.documents.queue import Delivery
 from gateway.documents.records import LANE
-from gateway.documents.routes import Route
 from gateway.documents.sender import committed
 from gateway.documents.service import DocumentService
 
@@ -31,9 +30,7 @@ class Rename(msgspec.Struct, frozen=True, kw_only=True):
     since: Position  # the end of the journal at that time
 
 
-def find_renames(
-    before: Mapping[str, Sequence[Route]], now: Mapping[str, Sequence[Route]], *, since: Position
-) -> list[Rename]:
+def find_renames(before: Mapping[str, object], now: Mapping[str, object], *, since: Position) -> list[Rename]:
     """Pair each removed destination with the added one that has the same routes, if that is unambiguous."""
     pairs = [
         (old, new)

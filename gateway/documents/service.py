@@ -23,7 +23,7 @@ from gateway.documents.catalogue import DocumentCatalogue
 from gateway.documents.fatal_attempts import FatalAttempts
 from gateway.documents.levels import levels
 from gateway.documents.ordering import KeysOf
-from gateway.documents.records import LANE, StoredDocument
+from gateway.documents.records import LANE, StoredDocument, exclusion_note
 from gateway.documents.routes import Route, Routes
 from gateway.documents.sender import DocumentSender, Left, Send, committed
 from gateway.documents.store import Destination, DocumentSettings, DocumentStore
@@ -254,6 +254,7 @@ class DocumentService:
             source=source,
             file_name=file_name,
             fields=fields,
+            note=exclusion_note(not_to),
             translations=translations,
             repeated_within_ns=repeated_within_ns,
         )

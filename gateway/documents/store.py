@@ -190,6 +190,10 @@ class DocumentStore:
         self.journal.set_history_limits(keep_ns=keep_ns, max_bytes=max_bytes)
         self._cleaner.set_limit(max_bytes)
 
+    def add_queue(self, name: str, *, max_bytes: int = _ANY) -> None:
+        """Make sure that a queue exists. Its limit applies until the next `configure`."""
+        self._queue(name).max_bytes = max_bytes
+
     def _queue(self, name: str) -> DocumentQueue:
         queue = self.queues.get(name)
         if queue is None:

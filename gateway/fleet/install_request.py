@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
-from typing import Literal
+from typing import Final, Literal
 
 import msgspec
 
 from gateway.fleet.manifest import Count
 from gateway.fleet.report import Installed, Update
+
+ROLLING_BACK: Final = "it goes back: "  # starts the reason of such an update; the gateway reads it too
 
 
 class InstallRequest(msgspec.Struct, frozen=True, kw_only=True):

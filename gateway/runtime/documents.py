@@ -7,8 +7,6 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
-import msgspec
-
 from gateway.aio.supervisor import Supervisor
 from gateway.api.answers import Handler, Pending, Response, refusal
 from gateway.api.document_metrics import document_families
@@ -36,8 +34,6 @@ from gateway.core.service import Service, ServiceHealth
 from gateway.core.tasks import RunInThread
 from gateway.disk.filesystem import FileSystem
 from gateway.documents.fields import FieldReader
-from gateway.documents.records import LANE
-from gateway.documents.renamed import Rename, find_renames, move_back
 from gateway.documents.routes import Route
 from gateway.documents.search import DocumentQuery
 from gateway.documents.service import DocumentService
@@ -48,6 +44,7 @@ from gateway.runtime.document_audit import DocumentAudit
 from gateway.runtime.document_components import destination_component, source_components
 from gateway.runtime.document_ends import Publish, RunningDestination, RunningSource
 from gateway.runtime.document_requests import DocumentRequests
+from gateway.runtime.document_rollback import DocumentRollback, Routed, StoredRouter
 from gateway.runtime.document_trail import AuditTrail
 from gateway.runtime.document_translations import DocumentTranslations
 from gateway.runtime.document_views import queue_view, warnings_of
@@ -87,7 +84,9 @@ class Documents(Service[DocumentsSpec]):
         self._sources: dict[str, RunningSource] = {}
         self._destinations: dict[str, RunningDestination] = {}
         self._readers: dict[str, FieldReader] = {}  # by source: what routes ask of its documents
-        self._renames: list[Rename] = []  # of this run, while the new name is in use
+        self._rollback: Final = DocumentRollback(
+            journal=journal, state=state, filesystem=filesystem, clock=clock
+        )
         self._translations: Final = DocumentTranslations(types)
         self._patients: Final = AssignedDevices(
             filesystem=filesystem, state=state, clock=clock, run_in_thread=run_in_thread, types=types
@@ -123,6 +122,7 @@ class Documents(Service[DocumentsSpec]):
         self._supervisor.spawn(TRAIL_TASK, self._trail.run)
         try:
             await self._trail.open(service)
+            await self._rollback.start(service, self._routed(section))
             await self._use(section, *self._made(section, service))
         except BaseException:
             await self.stop()
@@ -134,29 +134,19 @@ class Documents(Service[DocumentsSpec]):
         assert service is not None
         made = self._made(section, service)
         await self._patients.use(section.patients)
-        await self._follow_renames(section, service)
-        service.reload(_destinations(section), _routes(section))
-        service.opened()[0].set_limits(keep_ns=section.keep_ns, max_bytes=section.max_bytes)
-        self._translations.use(section, self._patients.register)
-        await self._use(section, *made)
+        for name in self._destinations.keys() - section.destinations.keys():
+            await self._end_destination(name)
+        async with self._rollback.switching(service, self._routed(section)):
+            service.reload(_destinations(section), _routes(section))
+            service.opened()[0].set_limits(keep_ns=section.keep_ns, max_bytes=section.max_bytes)
+            self._translations.use(section, self._patients.register)
+            await self._use(section, *made)
         return True
 
-    async def _follow_renames(self, section: DocumentsSpec, service: DocumentService) -> None:
-        """Record renamed destinations. If `section` undoes a rename, move the documents to the old name."""
-        assert self._spec is not None
-        before, now = _routes_by_destination(self._spec), _routes_by_destination(section)
-        renames = {(rename.old, rename.new): rename for rename in self._renames}
-        added = []
-        for rename in find_renames(before, now, since=service.opened()[0].journal.end(LANE)):
-            undone = renames.get((rename.new, rename.old))
-            if undone is None or undone.old not in service.opened()[0].queues:
-                added.append(rename)
-            else:
-                await self._end_destination(undone.new)
-                await move_back(service, undone)
-        self._renames = [
-            rename for rename in (*self._renames, *added) if rename.new in now and rename.old not in now
-        ]
+    def _routed(self, section: DocumentsSpec) -> Routed:
+        routes = _routes(section)
+        router = StoredRouter(section, routes, self._types, places=partial(_places, section))
+        return Routed(destinations=_destinations(section), routes=routes, route=router.route)
 
     async def stop(self) -> None:
         """Sources first: nothing is accepted that nobody would send."""
@@ -289,7 +279,7 @@ class Documents(Service[DocumentsSpec]):
             return ServiceHealth(reasons=(str(journal.failure),))
         if journal.is_full:
             return ServiceHealth(reasons=("the disk is full, no documents are accepted",))
-        return ServiceHealth(warnings=tuple(warnings_of(self.status())))
+        return ServiceHealth(warnings=(*warnings_of(self.status()), *self._rollback.warnings.values()))
 
     def components(self) -> Iterator[Component]:
         """Yield each source with its index, and each destination."""
@@ -393,13 +383,6 @@ def _routes(section: DocumentsSpec) -> list[Route]:
         for one in section.routes
         for name in one.to
     ]
-
-
-def _routes_by_destination(section: DocumentsSpec) -> dict[str, list[Route]]:
-    found: dict[str, list[Route]] = {name: [] for name in section.destinations}
-    for route in _routes(section):
-        found[route.to[0]].append(msgspec.structs.replace(route, to=()))
-    return found
 
 
 def _both(

@@ -10,12 +10,15 @@ from typing import Final
 import msgspec
 
 from gateway.core.errors import StorageError
+from gateway.core.figures import counted
 from gateway.core.service import Part, ServiceHealth
+from gateway.disk.filesystem import RealFileSystem
 from gateway.disk.whole import WholeFile
 
 _log = logging.getLogger("gateway.journal")
 
 NAME: Final = "earlier journal"
+_FOR_DESTINATION: Final = " for destination "
 
 
 def waiting_documents(status: object) -> list[str]:
@@ -26,7 +29,9 @@ def waiting_documents(status: object) -> list[str]:
 
     queues = status.destinations if isinstance(status, DocumentsView) else ()
     counts = {queue.name: queue.waiting + queue.refused for queue in queues}
-    return [f"{count} documents for destination {name}" for name, count in counts.items() if count]
+    return [
+        f"{counted(count, 'document')}{_FOR_DESTINATION}{name}" for name, count in counts.items() if count
+    ]
 
 
 class LeftBehind(Part):
@@ -46,6 +51,17 @@ class LeftBehind(Part):
             for directory, waiting in self._stored.items()
             if directory != self._journal and Path(directory).is_dir()
         }
+        if any(_FOR_DESTINATION in waiting for waiting in self.elsewhere.values()):
+            self._omit_documents_taken_over()
+
+    def _omit_documents_taken_over(self) -> None:
+        """The service `documents` moves these when it starts, and warns if it cannot."""
+        from gateway.runtime.document_rollback import journal_to_take_over  # for sites that have documents
+
+        directory = journal_to_take_over(RealFileSystem(), self._file.path.parent, self._journal)
+        waiting = self.elsewhere.pop(directory, "").split(", ")
+        if rest := ", ".join(part for part in waiting if _FOR_DESTINATION not in part):
+            self.elsewhere[directory] = rest
 
     def health(self) -> ServiceHealth:
         """Return a warning for each directory that has a backlog and is not in use."""

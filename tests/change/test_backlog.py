@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import contextlib
 from pathlib import Path
 
 import msgspec
 import pytest
 
-from gateway.change.backlog import why_journal_stays
+from gateway.change.backlog import JournalBacklog
 from gateway.change.snapshot import ComponentSnapshot, GatewaySnapshot, Probing, UplinkSnapshot
 from gateway.change.transaction import ReloadRefused, Transaction
 from tests.change.test_transaction import Gateway
@@ -21,6 +22,8 @@ from tests.virtual_time import run
         (UplinkSnapshot(backlog=3, backlog_age_s=1), ComponentSnapshot(), ""),
         (UplinkSnapshot(backlog=3, trouble="refused"), ComponentSnapshot(), "3 batches for uplink cloud"),
         (UplinkSnapshot(backlog=3, backlog_age_s=60), ComponentSnapshot(), "3 batches for uplink cloud"),
+        (UplinkSnapshot(backlog=1, trouble="refused"), ComponentSnapshot(), "1 batch for uplink cloud"),
+        (UplinkSnapshot(), ComponentSnapshot(pending=1), "1 document for destination lab"),
         (UplinkSnapshot(), ComponentSnapshot(pending=2), "2 documents for destination lab"),
         (UplinkSnapshot(), ComponentSnapshot(state="down"), "the documents for destination lab"),
     ],
@@ -30,7 +33,7 @@ def test_what_waits_is_named(uplink: UplinkSnapshot, destination: ComponentSnaps
     now = GatewaySnapshot(
         pid=1, started="", configuration="", uplinks={"cloud": uplink}, components=components
     )
-    why = why_journal_stays(now)
+    why = JournalBacklog(now).why
     assert named in why if named else not why
 
 
@@ -50,5 +53,27 @@ def test_the_transaction_refuses_to_move_a_journal_with_a_backlog(tmp_path: Path
             await gateway.begin(restart_for=["journal"])
         assert "would abandon" in gateway.outcome()
         assert not gateway.restarts
+
+    run(main())
+
+
+@pytest.mark.parametrize(("busy_snapshots", "outcome"), [(3, "open"), (100, "would abandon 1 document for")])
+def test_a_document_in_flight_is_awaited(tmp_path: Path, busy_snapshots: int, outcome: str) -> None:
+    pending = [0] + [1] * busy_snapshots
+
+    class Busy(Gateway):
+        async def _snapshot(self, probing: Probing) -> GatewaySnapshot:
+            is_broken = self.reloads > 0  # by the new configuration
+            components = {"destination/lab": ComponentSnapshot(pending=1 if is_broken else pending.pop())}
+            return msgspec.structs.replace(await super()._snapshot(probing), components=components)
+
+    async def main() -> None:
+        gateway = Busy(tmp_path)
+        gateway.pending = ("journal",)
+        ports = msgspec.structs.replace(gateway.transaction._ports, is_journal_moved=lambda: True)
+        gateway.transaction = Transaction(ports)
+        with contextlib.suppress(ReloadRefused):
+            await gateway.begin(restart_for=["journal"])
+        assert outcome in gateway.outcome()
 
     run(main())

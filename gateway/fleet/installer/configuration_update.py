@@ -12,7 +12,7 @@ from typing import Final, TypeAlias
 
 import msgspec
 
-from gateway.change.backlog import why_journal_stays
+from gateway.change.backlog import RECHECK_S, RECHECKS, JournalBacklog
 from gateway.change.baseline import Baseline
 from gateway.change.snapshot import GatewaySnapshot
 from gateway.config.credentials import FOLDER, is_credential_name
@@ -32,6 +32,7 @@ from gateway.fleet.installer.machine import Machine
 from gateway.fleet.installer.record import Side, Switch, Version
 from gateway.fleet.installer.rules import UpdatePostponed
 from gateway.fleet.installer.running_configuration import RunningConfiguration
+from gateway.fleet.installer.running_gateway import NoAnswer
 from gateway.fleet.manifest import Manifest
 from gateway.fleet.trust.configurations import open_configuration
 
@@ -114,7 +115,7 @@ class ConfigurationUpdate(KindOfUpdate):
         if is_new:
             _check_stays_in_fleet(checked, present)
             _check_still_publishes(checked, present)
-            _check_keeps_backlog(checked, present)
+            _check_keeps_backlog(checked, present, machine)
         found = self._read(wanted)
         copies = self._copies(found, wanted, sent)
         size = sum(len(data or b"") for files in (found, wanted, copies) for data in files.values())
@@ -231,12 +232,23 @@ def _check_stays_in_fleet(checked: CheckResult, present: BeforeSwitch) -> None:
     raise UpdateRefused(f"the configuration would take the gateway out of the fleet: {lacks}")
 
 
-def _check_keeps_backlog(checked: CheckResult, present: BeforeSwitch) -> None:
+def _check_keeps_backlog(checked: CheckResult, present: BeforeSwitch, machine: Machine) -> None:
     """Postpone a move of the journal while something waits in it."""
     directories = {checked.journal_directory, present.checked.journal_directory}
     is_moving = None not in directories and len(directories) > 1
-    if is_moving and present.look is not None and (why := why_journal_stays(present.look)):
-        raise UpdatePostponed(why)
+    if not is_moving or present.look is None:
+        return
+    backlog = JournalBacklog(present.look)
+    for _ in range(RECHECKS):
+        if not backlog.may_clear:
+            break
+        machine.sleep(RECHECK_S)
+        try:
+            backlog.see(machine.gateway.look())
+        except NoAnswer:  # the last snapshot decides
+            break
+    if backlog.why:
+        raise UpdatePostponed(backlog.why)
 
 
 def _check_still_publishes(checked: CheckResult, present: BeforeSwitch) -> None:

@@ -29,7 +29,10 @@ kinds:
   withdrawing an image that waits for a board's restart: {status: todo, why: "an order to go back waits until the board is done"}
 
 rolling back a change:
-  documents accepted during the trial, after a restart: {status: todo, why: "those of a renamed destination or a moved journal stay on disk; health names them and the commands"}
-  documents that a wrong route sent nowhere: {status: todo, why: "they are stored, but need `gateway documents replay`"}
+  documents accepted during the trial, after a restart: {status: done, proof: [tests/documents/test_rollback.py, tests/system/test_documents_after_changes.py]}
+  documents that a wrong route sent nowhere: {status: done, proof: [tests/documents/test_rollback.py]}
+  a journal move while a document is in flight: {status: done, proof: [tests/change/test_backlog.py]}
+  documents that a removed destination took or refused during the trial: {status: todo, why: "it may be the same receiver, so they need a person; the log or health names them"}
+  values in a moved journal: {status: todo, why: "those that wait at the rollback stay there; health names the directory"}
   values that no rule selected during the trial: {status: todo, why: "they were not recorded"}
   access that the change itself revoked: {status: todo, why: "the rollback restores it"}

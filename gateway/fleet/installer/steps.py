@@ -16,6 +16,7 @@ import msgspec
 from gateway.change.snapshot import GatewaySnapshot, Probing
 from gateway.change.trial import Outcome, Trial, Verdict, patience_for
 from gateway.core.errors import GatewayError
+from gateway.fleet.install_request import ROLLING_BACK
 from gateway.fleet.installer.kind import KindOfUpdate, UpdateFailed
 from gateway.fleet.installer.machine import Machine
 from gateway.fleet.installer.progress import Progress
@@ -72,7 +73,7 @@ class Steps:
             job, step="go_back", reason=reason, is_ordered=is_ordered, may_be_outside=may_be_outside
         )
         try:
-            self._tell(job, "installing", f"it goes back: {reason}", job=job)
+            self._tell(job, "installing", ROLLING_BACK + reason, job=job)
         except (GatewayError, OSError):
             self._apply(job, job.switch.reversed())
             raise

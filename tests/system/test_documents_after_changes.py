@@ -1,0 +1,50 @@
+"""A real gateway delivers the documents of a trial after a rollback with restarts."""
+
+from __future__ import annotations
+
+import copy
+import json
+from collections import Counter
+from collections.abc import Callable
+from pathlib import Path
+
+import pytest
+
+from gateway.change.trial_record import TrialRecord, TrialState
+from gateway.disk.filesystem import RealFileSystem
+from tests.system.process import Gateway
+from tests.system.test_documents import arrived, drop, message, site
+from tests.system.waiting import until
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("fault", ["route", "path"])
+def test_the_restored_configuration_delivers_what_the_trial_did_not(
+    fault: str, tmp_path: Path, make_gateway: Callable[..., Gateway]
+) -> None:
+    config = site(tmp_path)
+    gateway = make_gateway(config)
+    gateway.start()
+    gateway.stop()
+    tried = copy.deepcopy(config) | {"journal": {"directory": str(tmp_path / "moved")}}
+    if fault == "route":
+        tried["documents"]["routes"][1]["where"] = {"MSH-10": "none"}
+    else:
+        tried["documents"]["destinations"]["lab"]["path"] = str(tmp_path / "missing")
+    record = TrialRecord(RealFileSystem(), gateway.state)
+    trial = TrialState(by="erik", why="", files=(), applied_ms=7, confirm_s=3600, baseline=b"{}")
+    record.files.replace(gateway.config_dir, {"gateway.yaml": json.dumps(tried).encode()}, trial.about())
+    record.save_restart(trial)
+    gateway.start()
+    order, admission = message("ORM^O01", 1), message("ADT^A01", 2)
+    drop(tmp_path / "in", "1.hl7", order)
+    drop(tmp_path / "in", "2.hl7", admission)
+    until(lambda: len(arrived(tmp_path / "archive")) == 2, "both in the archive")
+    until(lambda: not any((tmp_path / "in").glob("*.hl7")), "an empty folder")
+    gateway.stop()
+    gateway.start()  # rolls back
+    until(lambda: arrived(tmp_path / "lab"), "the order")
+    assert "no longer the journal" not in str(gateway.get("/healthz").json)
+    gateway.stop()
+    assert arrived(tmp_path / "lab") == Counter([order])
+    assert arrived(tmp_path / "archive") == Counter([order, admission])
