@@ -281,7 +281,7 @@ class Life(FleetMember):
     def refuses_nonsense(self) -> str:
         before, release = self.pid(), self.linked()
         self.configure(CONFIG + "pumps: {}\n")
-        output = self.machine.run("sh", "-c", "systemctl reload edge-gateway; echo exit $?")
+        output = self.machine.run("sh", "-c", "systemctl reload edge-gateway 2>&1; echo exit $?")
         assert output.endswith("exit 1\n"), output
         until(
             lambda: "found unknown section 'pumps'" in self.machine.show("StatusText"),
