@@ -100,7 +100,7 @@ class Transaction:
         self._phase = _Phase.APPLYING
         self._verdict = _NO_VERDICT
         self._deadline_ns = 0  # monotonic: setting the clock changes nothing
-        self._is_stopping = False  # the process is about to restart
+        self._is_restarting = False  # the process is about to restart, or is still starting
         self._wake: Final = asyncio.Event()
         self._tasks: Final[set[asyncio.Task[None]]] = set()
 
@@ -187,8 +187,14 @@ class Transaction:
         self._enter(state, _Phase.APPLYING)
         await self._uninterrupted(self._apply(state, {**files, **secrets}, secrets))
 
+    def expect(self, state: TrialState) -> None:
+        """Show the change while its trial start runs: the console answers before the start has finished."""
+        self._enter(state, _Phase.RESTARTING)
+        self._is_restarting = True
+
     def resume(self, state: TrialState) -> None:
         """Continue after the trial start has succeeded."""
+        self._is_restarting = False
         now_ns = self._ports.clock.monotonic_ns()
         state.runs_since_ns = min(state.runs_since_ns or now_ns, now_ns)  # the machine may have rebooted
         self._enter(state, _Phase.OBSERVING)
@@ -210,7 +216,7 @@ class Transaction:
     async def roll_back(self, by: str) -> None:
         """Roll back now. Raises `TransactionConflict`."""
         self.require_open()
-        if self._phase is _Phase.APPLYING or self._is_stopping:
+        if self._phase is _Phase.APPLYING or self._is_restarting:
             raise TransactionConflict(f"the gateway is {self._phase.value}: try again in a moment")
         self._phase = _Phase.ROLLING_BACK
         await self._uninterrupted(self._roll_back(f"{by} rolled it back"))
@@ -271,11 +277,11 @@ class Transaction:
         await asyncio.sleep(RESTART_AFTER_S)
         if not self._is_in(state, _Phase.RESTARTING):
             return
-        self._is_stopping = True
+        self._is_restarting = True
         try:
             await self._ports.worker.run(partial(self._ports.record.save_restart, state))
         except StorageError as error:
-            self._is_stopping = False
+            self._is_restarting = False
             await self._roll_back(f"the restart could not be prepared: {error}")
             return
         _log.warning("restarting to try the new configuration", extra={"for": ", ".join(state.restart_for)})

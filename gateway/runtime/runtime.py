@@ -165,6 +165,8 @@ class Gateway:
 
     async def _start(self) -> None:
         """Raises `GatewayError` where something vital cannot."""
+        if self._startup is not None and self._startup.trial is not None:
+            self._routes.changes.transaction.expect(self._startup.trial)
         await self.services.start(self.compiled, outlives_links=True)
         self.links.start(self.hub, self._lookup.reported_alarms())
         self._supervisor.spawn(MAINTENANCE_TASK, self._maintain)  # a service may take its time

@@ -208,6 +208,21 @@ def test_a_confirmation_survives_the_restart(tmp_path: Path, confirm_after_s: fl
 
 
 @scenario
+async def test_the_change_is_open_during_its_trial_start(gateway: Gateway) -> None:
+    gateway.pending = ("journal",)
+    await gateway.begin(restart_for=["journal"])
+    gateway, trial = await gateway.restart_on_trial()
+    gateway.transaction.expect(trial)
+    with pytest.raises(TransactionConflict, match="is on trial"):
+        await gateway.begin()
+    with pytest.raises(TransactionConflict, match="restarting"):
+        await gateway.transaction.roll_back("anna")
+    gateway.transaction.resume(trial)
+    await gateway.transaction.roll_back("anna")
+    assert gateway.outcome() == "anna rolled it back"
+
+
+@scenario
 async def test_a_loss_after_the_restart_causes_a_second_one(gateway: Gateway) -> None:
     gateway.pending = ("journal",)
     await gateway.begin(restart_for=["journal"], is_confirmed=True, confirm_s=5)
