@@ -242,7 +242,7 @@ class Transaction:
         try:
             before = await ports.snapshot(Probing.ALL)
             # Before the reload, which may break the destination that is awaited.
-            why = await self._why_journal_stays(before) if "journal" in state.restart_for else ""
+            why = (await self._await_documents(before)).why if "journal" in state.restart_for else ""
             state.baseline = msgspec.json.encode(Baseline.of(before))
             await ports.worker.run(
                 partial(ports.record.files.replace, ports.home, files, state.about(), secrets=secrets)
@@ -264,14 +264,15 @@ class Transaction:
         work = self._restart(state) if state.restart_for else self._observe(state)
         ports.launch("configuration on trial", work)
 
-    async def _why_journal_stays(self, before: GatewaySnapshot) -> str:
-        backlog = JournalBacklog(before)
+    async def _await_documents(self, first: GatewaySnapshot) -> JournalBacklog:
+        """Give the documents in flight a moment to arrive, and return what still waits."""
+        backlog = JournalBacklog(first)
         for _ in range(RECHECKS):
             if not backlog.may_clear:
                 break
             await asyncio.sleep(RECHECK_S)
             backlog.see(await self._ports.snapshot(Probing.NONE))
-        return backlog.why
+        return backlog
 
     async def _restart(self, state: TrialState) -> None:
         await asyncio.sleep(RESTART_AFTER_S)
@@ -363,8 +364,11 @@ class Transaction:
 
     async def _restart_with_previous(self) -> None:
         await asyncio.sleep(OBSERVE_EVERY_S)  # lets the response reach the client
-        _log.warning("restarting with the previous configuration")
-        self._ports.restart()
+        try:  # the trial's documents are being sent, and a stop would repeat the one in flight
+            await self._await_documents(await self._ports.snapshot(Probing.NONE))
+        finally:
+            _log.warning("restarting with the previous configuration")
+            self._ports.restart()
 
     async def _retry(self, write: Callable[[], object], failure: str) -> None:
         while True:

@@ -29,7 +29,7 @@ from gateway.core.poison import isolated
 from gateway.disk.record import Position
 from gateway.documents.fields import FieldReader, shown_label
 from gateway.documents.queue import Delivery
-from gateway.documents.records import StoredDocument, id_of, id_text
+from gateway.documents.records import TAKEN_OVER, StoredDocument, id_of, id_text
 from gateway.documents.service import DocumentService
 from gateway.documents.translation import Translation
 from gateway.plan.plugins import destination_of, source_of
@@ -374,4 +374,5 @@ class RunningDestination:
 
 def _may_be_there(delivery: Delivery) -> bool:
     """Also where somebody has it sent again, whatever became of it."""
-    return delivery.may_be_repeated or delivery.stored.origin is not None
+    stored = delivery.stored
+    return delivery.may_be_repeated or stored.origin is not None or stored.note == TAKEN_OVER

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 from pathlib import Path
 
@@ -75,5 +76,30 @@ def test_a_document_in_flight_is_awaited(tmp_path: Path, busy_snapshots: int, ou
         with contextlib.suppress(ReloadRefused):
             await gateway.begin(restart_for=["journal"])
         assert outcome in gateway.outcome()
+
+    run(main())
+
+
+def test_the_restart_of_a_rollback_lets_documents_in_flight_arrive(tmp_path: Path) -> None:
+    class Sending(Gateway):
+        in_flight = 1
+
+        async def _snapshot(self, probing: Probing) -> GatewaySnapshot:
+            components = {"destination/lab": ComponentSnapshot(pending=self.in_flight)}
+            return msgspec.structs.replace(await super()._snapshot(probing), components=components)
+
+    async def main() -> None:
+        first = Gateway(tmp_path)
+        first.pending = ("journal",)
+        await first.begin(restart_for=["journal"])
+        _, trial = await first.restart_on_trial()
+        gateway = Sending(tmp_path)
+        gateway.pending = ("journal",)
+        gateway.transaction.resume(trial)
+        await gateway.transaction.roll_back("anna")
+        await asyncio.sleep(2)
+        before, gateway.in_flight = gateway.restarts, 0
+        await asyncio.sleep(0.5)
+        assert (before, gateway.restarts) == (0, 1)
 
     run(main())
