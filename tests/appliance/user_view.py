@@ -33,11 +33,12 @@ FILES: Final = ("find", "/etc/edge-gateway", "-printf", r"%p %u:%g %m\n")
 VOLATILE: Final = re.compile(
     r"""
       (_total|_per_s|_percent|_bytes|age_s|oldest_s|uptime_s|now|now_ms|used_ms)$  # counters, rates and ages
-    | ^/(status|links|devices)\..*\.(since|last_progress|pending)$
+    | ^/(status|links|devices)\..*\.(since|last_progress|pending|in_flight)$
     | ^/status\.body\.(time|started|epoch|seq|notices|commands\.last|journal\.commit)
     | ^/status\.body\.health\.(warnings|reasons)  # texts with ages; the components are compared
     | ^/status\.body\.uplinks\.0\.(backlog|line_|in_flight_limit)  # delivery is checked apart
     | ^/journal\.body\.(lanes|uplinks\.0\.(batches|bytes))  # as above
+    | ^/journal/values\.body\.rows\.0\.to$  # a gap ends with the first record of any lane, to the millisecond
     | ^/(cluster|status)\..*\.(applied|committed|keys|revision|term)$  # the fleet server writes
     | ^/tags\.body\.tags\.(\d+\.time|0\.(text|value))$  # the first tag counts the scans
     | ^/alarms\.body\.alarms\.\d+\.(changed|sequence)$
