@@ -6,6 +6,7 @@ our own, written in the same transaction: it holds only while both have the same
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from typing import Final, TypeAlias
 
 import msgspec
@@ -80,3 +81,14 @@ def object_line(manifest: Manifest, content_type: str) -> bytes:
     """What the key of an object holds, for people who read it without this interface."""
     kind = content_type or "application/octet-stream"
     return f"object of {manifest.size} bytes, sha256 {manifest.sha256.hex()}, {kind}".encode()
+
+
+def quota_bytes(key: bytes, size: int, labels: Mapping[str, object]) -> int:
+    """Return what an entry counts against a quota: its key, `size` bytes of content, and its labels.
+
+    A label counts as its name plus its text, or plus 8 bytes if it is not a text.
+    """
+    size += len(key)
+    for name, value in labels.items():
+        size += len(name.encode()) + (len(value.encode()) if isinstance(value, str) else 8)
+    return size
