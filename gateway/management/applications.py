@@ -28,8 +28,8 @@ class ApplicationView(msgspec.Struct, frozen=True, kw_only=True):
     state: str  # active, revoked, ended
     made_ms: int
     made_by: str
-    stored_bytes: int  # in values and objects that it wrote
-    keys: int
+    stored_bytes: int | None  # in keys, labels, values and objects; None until the first count after a start
+    keys: int | None
     calls: int
     denied: int
     used_ms: int | None  # last call

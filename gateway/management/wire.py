@@ -254,6 +254,7 @@ class ApplicationState(msgspec.Struct, frozen=True, array_like=True):
     calls: int = 0
     denied: int = 0
     stored_bytes: int = 0
+    is_counted: bool = True  # False while `stored_bytes` is unknown
 
 
 class SiteLag(msgspec.Struct, frozen=True, kw_only=True):

@@ -12,10 +12,16 @@ import grpc
 from google.protobuf.descriptor import Descriptor, MethodDescriptor, ServiceDescriptor
 from google.protobuf.message_factory import GetMessageClass
 
+from gateway.cluster.refusals import WriteDenied, WriteInvalid
 from gateway.core.errors import GatewayError
-from gateway.storage.engine import NoAnswer
+from gateway.storage.engine import NoAnswer, SessionEnded
 from gateway.storage.errors import Failure
-from gateway.storage.generated.error_pb2 import REASON_UNAVAILABLE, REASON_UNKNOWN
+from gateway.storage.generated.error_pb2 import (
+    REASON_DENIED,
+    REASON_INVALID,
+    REASON_UNAVAILABLE,
+    REASON_UNKNOWN,
+)
 from gateway.storage.parsing import RequestParser
 
 _log = logging.getLogger("gateway.storage")
@@ -29,6 +35,11 @@ class Application(Protocol):
     @property
     def name(self) -> str:
         """As audit, metrics and `Details.application` have it."""
+        ...
+
+    @property
+    def quota_bytes(self) -> int:
+        """How many bytes it may store; 0 is no limit."""
         ...
 
     def may_read(self, key: str) -> bool:
@@ -205,6 +216,13 @@ def as_failure(error: BaseException) -> Failure | None:
         return error
     if isinstance(error, NoAnswer):
         return Failure(REASON_UNKNOWN if error.may_have_happened else REASON_UNAVAILABLE, str(error))
+    if isinstance(error, WriteDenied):
+        return Failure(REASON_DENIED, str(error))
+    if isinstance(error, WriteInvalid):
+        return Failure(REASON_INVALID, str(error))
+    if isinstance(error, SessionEnded):
+        text = "the session has ended: whether this was written before is not known. Open a new one"
+        return Failure(REASON_UNKNOWN, text, field="identity.session")
     if isinstance(error, GatewayError):
         return Failure(REASON_UNAVAILABLE, str(error))
     return None

@@ -12,8 +12,10 @@ __all__ = ["VALUE_BYTES_MAX"]
 # Beyond: The request is refused as `Invalid`.
 KEY_BYTES_MAX: Final = 1000  # the store takes a few more, for keys of our own about it
 # Limit (Storage platform): One request over gRPC or HTTP.
-# Beyond: `RESOURCE_EXHAUSTED` over gRPC, 400 over HTTP.
+# Beyond: The request is refused as `Invalid`. Above twice this size, gRPC reports `RESOURCE_EXHAUSTED`.
 MESSAGE_BYTES_MAX: Final = 4 << 20  # what clients of gRPC take by default
+RECEIVED_BYTES: Final = 2 * MESSAGE_BYTES_MAX  # gRPC delivers this much, so that the refusal can say why
+ENTRIES_BYTES: Final = MESSAGE_BYTES_MAX - (16 << 10)  # of a response without pages; the rest is framing
 # Limit (Storage platform): One gRPC request without a valid token.
 # Beyond: It is refused without being parsed.
 ANONYMOUS_BYTES_MAX: Final = 16 << 10

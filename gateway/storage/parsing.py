@@ -9,8 +9,8 @@ from google.protobuf.descriptor import Descriptor
 from google.protobuf.message import DecodeError
 from google.protobuf.message_factory import GetMessageClass
 
-from gateway.storage.errors import invalid
-from gateway.storage.limits import ANONYMOUS_BYTES_MAX, LIST_ITEMS_MAX
+from gateway.storage.errors import Failure, invalid
+from gateway.storage.limits import ANONYMOUS_BYTES_MAX, LIST_ITEMS_MAX, MESSAGE_BYTES_MAX, VALUE_BYTES_MAX
 
 Authenticate: TypeAlias = Callable[[Any], object]
 """Checks the credentials in the context of a call, without its request. Raises `Failure`."""
@@ -31,8 +31,11 @@ class RequestParser:
     def parse(self, data: bytes, context: Any) -> Any:
         """Return the message. Raises `Failure`."""
         is_large = len(data) > ANONYMOUS_BYTES_MAX
-        if is_large and self._authenticate is not None:
-            self._authenticate(context)
+        if is_large:
+            if self._authenticate is not None:
+                self._authenticate(context)
+            if len(data) > MESSAGE_BYTES_MAX:
+                raise too_large("request", f"{len(data)} bytes")
         try:
             message = self._from_bytes(data)
         except DecodeError:
@@ -48,6 +51,12 @@ class RequestParser:
         """Yield the messages of a client stream. Raises `Failure`."""
         async for data in stream:
             yield self.parse(data, context)
+
+
+def too_large(field: str, found: str) -> Failure:
+    """Return the refusal of a request above `MESSAGE_BYTES_MAX`."""
+    expected = f"at most {MESSAGE_BYTES_MAX}, and at most {VALUE_BYTES_MAX} in a value: more is an object"
+    return invalid(field, found, expected)
 
 
 def refuse_large(_context: Any) -> None:

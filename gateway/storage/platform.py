@@ -114,7 +114,12 @@ def offered(platform: Platform) -> OfferedServices:
         GatewayService(platform.tags),
     ]
     applications = ApplicationAccess(
-        engine, copy, clock, audience=platform.settings.cluster, count=indexer.usages
+        engine,
+        copy,
+        clock,
+        audience=platform.settings.cluster,
+        count=indexer.usages,
+        retention=objects.retention,
     )
     platform.supervisor.spawn("applications", applications.run)
 

@@ -155,7 +155,7 @@ class Query:
             position = tuple(columns)
             if is_readable:
                 found.append(FoundEntry(columns[-1], Item(value, created, revision, lease), details))
-                size += len(value) + len(details)
+                size += len(columns[-1]) + len(value) + len(details)
             else:
                 unreadable += 1
         return found, ""

@@ -22,7 +22,7 @@ from gateway.core.peer_log import PeerLog
 from gateway.storage.calls import Application, Call, Context, Judge, RpcService, handler_of, method_handler
 from gateway.storage.errors import Failure
 from gateway.storage.generated.error_pb2 import REASON_FULL
-from gateway.storage.limits import MESSAGE_BYTES_MAX
+from gateway.storage.limits import MESSAGE_BYTES_MAX, RECEIVED_BYTES
 from gateway.storage.parsing import Authenticate, RequestParser, refuse_large
 
 _log = logging.getLogger("gateway.storage")
@@ -43,7 +43,7 @@ CONNECTIONS_MAX: Final = 8192  # half of the service's file descriptors
 STOP_S: Final = 2.0  # for calls under way
 OPTIONS: Final = MappingProxyType(
     {
-        "grpc.max_receive_message_length": MESSAGE_BYTES_MAX,
+        "grpc.max_receive_message_length": RECEIVED_BYTES,
         "grpc.max_send_message_length": MESSAGE_BYTES_MAX,
         "grpc.so_reuseport": 0,  # else two servers share a port, and nobody notices
         "grpc.max_allowed_incoming_connections": CONNECTIONS_MAX,
@@ -62,6 +62,7 @@ class _Anybody:
     """Admits calls that need no token, but not so many that they use up `CALLS_MAX`."""
 
     name: Final = "anybody"
+    quota_bytes: Final = 0
 
     def __init__(self) -> None:
         self._calls: Final = ConnectionTable[object](OPEN_CALLS_MAX, peer_connections_max=PEER_OPEN_CALLS_MAX)

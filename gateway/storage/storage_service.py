@@ -30,15 +30,14 @@ from gateway.storage.generated.error_pb2 import (
     REASON_COMPACTED,
     REASON_NOT_FOUND,
     REASON_UNAVAILABLE,
-    REASON_UNKNOWN,
 )
 from gateway.storage.given_up_copies import GivenUpCopies
 from gateway.storage.leases import Leases
 from gateway.storage.limits import (
+    ENTRIES_BYTES,
     LEASE_MS_MAX,
     LEASE_MS_MIN,
     LEASES_MAX,
-    MESSAGE_BYTES_MAX,
     PAGE_BYTES,
     PART_BYTES,
     RANGES_MAX,
@@ -121,13 +120,14 @@ class StorageService:
             item = copy.get(key)
             if self._reading is not None:
                 self._reading(key, 0 if item is None else len(item.value))
+            entry = add()
             if item is None:
-                add().address.key = name
-                continue
-            size += len(item.value)
-            if size > MESSAGE_BYTES_MAX - (1 << 20):
-                raise invalid("keys", f"values of more than {size} bytes", "fewer keys in one call")
-            fill(add(), name, item, copy.details(key, item))
+                entry.address.key = name
+            else:
+                fill(entry, name, item, copy.details(key, item))
+            size += entry.ByteSize()
+            if size > ENTRIES_BYTES:  # the SDKs split the call when they see this `expected`
+                raise invalid("keys", f"entries of more than {ENTRIES_BYTES} bytes", "fewer keys in one call")
         return response
 
     async def List(self, request: messages.ListRequest, call: Call) -> messages.ListResponse:  # noqa: N802
@@ -148,8 +148,9 @@ class StorageService:
             details = None if request.keys_only else copy.details(key, item)
             if self._reading is not None and not request.keys_only:
                 self._reading(key, len(item.value))
-            fill(response.entries.add(), name, item, details, keys_only=request.keys_only)
-            size += len(key) + (0 if request.keys_only else len(item.value))
+            entry = response.entries.add()
+            fill(entry, name, item, details, keys_only=request.keys_only)
+            size += entry.ByteSize()
         return response
 
     async def _shown(
@@ -359,7 +360,7 @@ class StorageService:
             outcome = await self._execute(plan.transaction, request, call)
         except NeedsChanged:
             await self._copy.catch_up()
-            raise changed_meanwhile() from None
+            raise plan.denial or changed_meanwhile() from None
         return messages.TransactResponse(held=outcome.is_done, revision=outcome.revision)
 
     async def _check_leases(self, writes: Iterable[messages.Write], call: Call) -> None:
@@ -460,9 +461,6 @@ def _refusal_of(error: BaseException) -> Failure | None:
     """What a client is told of an engine's error; None for a fault of ours."""
     if isinstance(error, NoLease):
         return Failure(REASON_NOT_FOUND, str(error), field="lease")
-    if isinstance(error, SessionEnded):
-        text = "the session has ended: whether this was written before is not known. Open a new one"
-        return Failure(REASON_UNKNOWN, text, field="identity.session")
     return as_failure(error)
 
 

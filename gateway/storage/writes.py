@@ -11,7 +11,7 @@ from gateway.cluster.wire.changes import Item
 from gateway.cluster.wire.commands import Check, Delete, Put, Transaction
 from gateway.core.clock import Clock
 from gateway.storage.copy import StoreCopy
-from gateway.storage.entries import DETAILS, Details
+from gateway.storage.entries import DETAILS, LOCKS, Details
 from gateway.storage.entry_messages import content_type_of, key_of, labels_of
 from gateway.storage.errors import Failure, invalid
 from gateway.storage.generated import storage_service_pb2 as messages
@@ -58,6 +58,7 @@ class WritePlan:
         self._keys: set[bytes] = set()
         self._bytes = 0
         self._is_otherwise = False
+        self.denial: Failure | None = None  # applies unless the engine recognises the write as a retry
 
     @property
     def transaction(self) -> Transaction:
@@ -104,7 +105,15 @@ class WritePlan:
         self._bytes += len(write.value) + len(encoded)
         if self._bytes > WRITE_BYTES_MAX:
             raise invalid(field, f"values of {self._bytes} bytes", f"at most {WRITE_BYTES_MAX} in one call")
-        self._replace(key)
+        try:
+            self._replace(key)
+        except Failure as denial:
+            if not self._holds(key, write.value):
+                raise
+            # The lock may be from the first attempt of this write. If so, the engine returns that
+            # attempt's outcome. If not, this condition fails.
+            self.denial = denial
+            self._needs[self._is_otherwise].append(Check(LOCKS + key, revision=0))
         self._do(Put(key, write.value, write.lease), Put(DETAILS + key, encoded, write.lease))
 
     def delete(self, name: str, field: str, *, if_revision: int | None = None) -> None:
@@ -128,6 +137,14 @@ class WritePlan:
             self._writing(key)
         return key
 
+    def _holds(self, key: bytes, value: bytes) -> bool:
+        """Whether the key already has this value from this application."""
+        item = self._copy.get(key)
+        if item is None or item.value != value:
+            return False
+        details = self._copy.details(key, item)
+        return details is not None and details.manifest is None and details.application == self._application
+
     def _replace(self, key: bytes) -> None:
         if self._replacing is not None:
             checks, operations = self._replacing.replace(key, self._copy.get(key))
@@ -145,6 +162,8 @@ class WritePlan:
 
     def changed(self) -> Failure:
         """Which condition did not hold, by what the copy has now."""
+        if self.denial is not None:
+            return self.denial
         for check, field in zip(self._checks, self._fields, strict=True):
             item = self._copy.get(check.key)
             revision = 0 if item is None else item.changed

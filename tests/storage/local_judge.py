@@ -15,6 +15,7 @@ class LocalApplication:
     """Whoever calls from this machine."""
 
     name: Final = "local"
+    quota_bytes: Final = 0
 
     def may_read(self, _key: str) -> bool:
         """Everything."""

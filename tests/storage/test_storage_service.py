@@ -401,7 +401,7 @@ def test_too_much_at_once_is_refused_with_the_limit(monkeypatch: pytest.MonkeyPa
             )
             with pytest.raises(grpc.aio.AioRpcError) as failed:
                 await it.storage.WriteMany(request)
-            assert failed.value.code() is grpc.StatusCode.RESOURCE_EXHAUSTED
+            assert failed.value.code() is grpc.StatusCode.INVALID_ARGUMENT
             assert "4194304" in (failed.value.details() or "")
             assert it.engine.store.revision == 0
 

@@ -21,6 +21,7 @@ from gateway.storage.applications.quotas import Count, Quotas
 from gateway.storage.applications.signing import SigningKeys
 from gateway.storage.copy import StoreCopy
 from gateway.storage.engine import Engine
+from gateway.storage.objects.retention import Retention
 
 _log = logging.getLogger("gateway.storage")
 
@@ -39,11 +40,12 @@ class ApplicationAccess:
         *,
         audience: str,
         count: Count,
+        retention: Retention | None = None,
     ) -> None:
         """`audience`: the store that tokens are for. `count()`: what each application has written."""
         self._copy: Final = copy
         self.directory: Final = Directory()
-        self._quotas: Final = Quotas(self.directory, copy, count)
+        self._quotas: Final = Quotas(self.directory, copy, count, retention)
         self._keys: Final = SigningKeys(engine, clock, published=self.directory.take)
         self.notes: Final = AccessNotes(clock)
         self.judge: Final = ApplicationJudge(
@@ -52,7 +54,9 @@ class ApplicationAccess:
         self.issuer: Final = TokenIssuer(
             self.directory, self._keys, engine, clock, audience=audience, notes=self.notes
         )
-        self.administration: Final = Administration(engine, self.directory, clock)
+        self.administration: Final = Administration(
+            engine, self.directory, clock, is_counted=lambda: self._quotas.is_counted
+        )
         self.service: Final = ApplicationService(self.issuer)
 
     async def answer(self, ask: Ask) -> Reply:
@@ -68,7 +72,9 @@ class ApplicationAccess:
         """Of each application."""
         return tuple(
             [
-                ApplicationState(one.record.id, one.calls, one.denied, one.usage.stored_bytes)
+                ApplicationState(
+                    one.record.id, one.calls, one.denied, one.usage.stored_bytes, self._quotas.is_counted
+                )
                 for one in self.directory
             ]
         )

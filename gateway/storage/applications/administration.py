@@ -24,6 +24,7 @@ from gateway.management.applications import (
 )
 from gateway.management.request import Answer, Caller, Refused, Request, answer
 from gateway.storage.applications.directory import Directory
+from gateway.storage.applications.limits import Usage
 from gateway.storage.applications.records import (
     SECRETS_MAX,
     Application,
@@ -48,7 +49,16 @@ _LIMITS: Final = msgspec.structs.fields(Limits)
 class Administration:
     """Answers what the gateway hands on of `/applications`."""
 
-    def __init__(self, engine: Engine, directory: Directory, clock: Clock) -> None:
+    def __init__(
+        self,
+        engine: Engine,
+        directory: Directory,
+        clock: Clock,
+        *,
+        is_counted: Callable[[], bool] = lambda: True,
+    ) -> None:
+        """`is_counted`: whether it is known yet what the applications store."""
+        self._is_counted: Final = is_counted
         self._engine: Final = engine
         self._directory: Final = directory
         self._clock: Final = clock
@@ -170,6 +180,7 @@ class Administration:
     def _view(self, one: Application) -> ApplicationView:
         known, now_ms = self._directory.find(one.id), self._now_ms()
         state = "revoked" if one.is_revoked else "ended" if one.has_ended(now_ms) else "active"
+        usage, is_counted = Usage() if known is None else known.usage, self._is_counted()
         return ApplicationView(
             id=one.id,
             may=one.rights,
@@ -178,8 +189,8 @@ class Administration:
             state=state,
             made_ms=one.made_ms,
             made_by=one.made_by,
-            stored_bytes=0 if known is None else known.usage.stored_bytes,
-            keys=0 if known is None else known.usage.keys,
+            stored_bytes=usage.stored_bytes if is_counted else None,
+            keys=usage.keys if is_counted else None,
             calls=0 if known is None else known.calls,
             denied=0 if known is None else known.denied,
             used_ms=None if known is None else known.used_ms or None,

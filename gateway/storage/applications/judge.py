@@ -10,7 +10,7 @@ import grpc
 from gateway.core.clock import Clock
 from gateway.storage.applications.access_notes import AccessNotes
 from gateway.storage.applications.directory import Directory, KnownApplication
-from gateway.storage.applications.quotas import Quotas
+from gateway.storage.applications.quotas import COMMIT, Quotas
 from gateway.storage.applications.rare_log import RareLog
 from gateway.storage.applications.rights import READ, READ_TAGS, WRITE
 from gateway.storage.applications.rules import CHANGING, RULES
@@ -35,6 +35,11 @@ class Caller:
         self.name: Final = application.record.id
         self.generation: Final = generation
         self.ends_ms: Final = ends_ms
+
+    @property
+    def quota_bytes(self) -> int:
+        """How many bytes it may store; 0 is no limit."""
+        return self.known.record.limits.stored_bytes_max
 
     def may_read(self, key: str) -> bool:
         """Whether lists, queries and watches show it this key."""
@@ -90,7 +95,9 @@ class ApplicationJudge:
         application.calls += 1
         if application.rates.is_limited:
             self._slow_down(application, request)
-        self.judge(method, request, caller, context)
+        self._judge(method, request, application, context)
+        if self._quotas is not None and method != COMMIT:  # its service checks, as it can recognise a retry
+            self._quotas.check(application, method, request)
         return caller
 
     def judge(self, method: str, request: Any, application: Caller, context: Any) -> None:

@@ -11,24 +11,29 @@ import logging
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from typing import Any, Final, TypeAlias
 
-from gateway.cluster.wire.changes import Item
 from gateway.core.errors import StorageError
 from gateway.storage.applications.directory import Directory, KnownApplication
 from gateway.storage.copy import StoreCopy
-from gateway.storage.entries import Details
+from gateway.storage.entries import quota_bytes
 from gateway.storage.errors import Failure
 from gateway.storage.generated.error_pb2 import REASON_FULL
+from gateway.storage.objects.retention import Retention
 
 _log = logging.getLogger("gateway.storage")
 
 COUNT_EVERY_S: Final = 5.0
-Written: TypeAlias = Iterable[tuple[str, int]]  # key and size of what it is to hold
+Written: TypeAlias = Iterable[tuple[str, int]]  # each key, and its size as `quota_bytes` counts it
 Count: TypeAlias = Callable[[], Awaitable[Mapping[str, tuple[int, int]]]]
 """Keys that each application has written, and bytes with those of older versions of objects."""
 
 
 def _of_write(write: Any) -> tuple[str, int]:
-    return write.key, len(write.value)
+    return _sized(write, len(write.value))
+
+
+def _sized(request: Any, content_bytes: int) -> tuple[str, int]:
+    labels = {name: label.text if label.HasField("text") else None for name, label in request.labels.items()}
+    return request.key, quota_bytes(request.key.encode(), content_bytes, labels)
 
 
 def _of_transaction(request: Any) -> Written:
@@ -41,13 +46,12 @@ def _of_transaction(request: Any) -> Written:
 
 
 _STORAGE: Final = "edgegateway.v1.StorageService/"
+COMMIT: Final = "edgegateway.v1.ObjectService/Commit"
 WRITTEN: Final[Mapping[str, Callable[[Any], Written]]] = {
     f"{_STORAGE}Write": lambda request: (_of_write(request.write),),
     f"{_STORAGE}WriteMany": lambda request: map(_of_write, request.writes),
     f"{_STORAGE}Transact": _of_transaction,
-    "edgegateway.v1.ObjectService/Commit": lambda request: (
-        (request.key, sum(chunk.size for chunk in request.chunks)),
-    ),
+    COMMIT: lambda request: (_sized(request, sum(chunk.size for chunk in request.chunks)),),
 }
 _UPLOAD: Final = "edgegateway.v1.ObjectService/PutChunks"
 
@@ -55,10 +59,15 @@ _UPLOAD: Final = "edgegateway.v1.ObjectService/PutChunks"
 class Quotas:
     """Asked by the judge for applications that have a quota."""
 
-    def __init__(self, directory: Directory, copy: StoreCopy, count: Count) -> None:
+    def __init__(
+        self, directory: Directory, copy: StoreCopy, count: Count, retention: Retention | None = None
+    ) -> None:
         self._directory: Final = directory
         self._copy: Final = copy
         self._count: Final = count
+        self._retention: Final = retention
+        self._is_estimated = False  # a write was added since the last count; it may have failed
+        self.is_counted = False  # until then, the usage of applications is unknown
 
     def check(self, application: KnownApplication, method: str, request: Any) -> None:
         """Raises `Failure`."""
@@ -69,16 +78,30 @@ class Quotas:
         written = WRITTEN.get(method)
         if written is None or not (keys_max or bytes_max):
             return
-        keys, size = usage.keys, usage.stored_bytes
+        keys, size, hint = usage.keys, usage.stored_bytes, ""
         for key, new in written(request):
             old = self._size_of(key, name)
             keys += old is None
             size += new - (old or 0)
+            if method == COMMIT and (kept := self._kept_as_version(key.encode(), name, old or 0)):
+                size += kept
+                hint = ", including older versions: delete the key first to drop them" if kept > 0 else ""
         if keys_max and keys > max(keys_max, usage.keys):
             raise _full(f"{name} may keep {keys_max} keys", keys, keys_max)
         if bytes_max and size > max(bytes_max, usage.stored_bytes):
-            raise _full(f"{name} may store {bytes_max} bytes", size, bytes_max)
+            raise _full(f"{name} may store {bytes_max} bytes", size, bytes_max, hint)
         usage.keys, usage.stored_bytes = keys, size
+        self._is_estimated = True
+
+    def _kept_as_version(self, key: bytes, application: str, current_bytes: int) -> int:
+        """Return by how much the older versions grow when the object at a key is replaced by another."""
+        if self._retention is None or not self._retention.history(key):
+            return 0
+        return current_bytes - sum(
+            quota_bytes(key, old.manifest.size, old.labels)
+            for old in self._retention.displaced(key)
+            if old.manifest is not None and old.application == application
+        )
 
     def _size_of(self, key: str, application: str) -> int | None:
         """What a key holds already of the same application; None: it is not its own."""
@@ -87,18 +110,21 @@ class Quotas:
         details = None if item is None else self._copy.details(encoded, item)
         if item is None or details is None or details.application != application:
             return None
-        return _size_of(item, details)
+        size = len(item.value) if details.manifest is None else details.manifest.size
+        return quota_bytes(encoded, size, details.labels)
 
     async def run(self) -> None:
         """Count, until it is cancelled."""
-        revision = 0
+        await self._copy.reach(0)
+        revision = None
         while True:
-            if self._copy.revision != revision:
-                revision = self._copy.revision
+            if self._copy.revision != revision or self._is_estimated:
+                revision, self._is_estimated = self._copy.revision, False
                 try:
                     await self._count_anew()
                 except StorageError as error:  # the index is made anew: what was counted last holds
                     _log.warning("what applications store is not counted", extra={"reason": str(error)})
+                    revision = None
             await asyncio.sleep(COUNT_EVERY_S)
 
     async def _count_anew(self) -> None:
@@ -109,6 +135,7 @@ class Quotas:
             (keys, size), (keys_before, size_before) = found.get(name, (0, 0)), before.get(name, (0, 0))
             usage.keys = _corrected(usage.keys, counted=keys, before=keys_before)
             usage.stored_bytes = _corrected(usage.stored_bytes, counted=size, before=size_before)
+        self.is_counted = True
 
 
 def _corrected(assumed: int, *, counted: int, before: int) -> int:
@@ -117,11 +144,10 @@ def _corrected(assumed: int, *, counted: int, before: int) -> int:
     return min(max(assumed, least), most)
 
 
-def _size_of(item: Item, details: Details) -> int:
-    return len(item.value) if details.manifest is None else details.manifest.size
-
-
-def _full(text: str, found: int, expected: int) -> Failure:
+def _full(text: str, found: int, expected: int, hint: str = "") -> Failure:
     return Failure(
-        REASON_FULL, f"{text}, and has or would have {found}", found=found, expected=f"{expected} at most"
+        REASON_FULL,
+        f"{text}, and has or would have {found}{hint}",
+        found=found,
+        expected=f"{expected} at most",
     )

@@ -24,7 +24,7 @@ from gateway.storage.calls import Judge, RpcService, as_failure, handler_of
 from gateway.storage.errors import Failure, fault_of, invalid
 from gateway.storage.http.message_pack import WrongMessage, check_size, decode, encode
 from gateway.storage.limits import MESSAGE_BYTES_MAX
-from gateway.storage.parsing import Authenticate
+from gateway.storage.parsing import Authenticate, too_large
 
 TYPE: Final = "application/vnd.msgpack"  # as IANA has it
 _INLINE_BYTES_MAX: Final = 8 << 10  # a larger request may take long to decode, so a thread does it
@@ -177,7 +177,7 @@ async def _body_of(request: Request) -> bytes:
     async for part in request.stream():
         size += len(part)
         if size > MESSAGE_BYTES_MAX:
-            raise invalid("", f"more than {MESSAGE_BYTES_MAX} bytes", f"at most {MESSAGE_BYTES_MAX}")
+            raise too_large("", f"more than {MESSAGE_BYTES_MAX} bytes")
         parts.append(part)
     return b"".join(parts)
 

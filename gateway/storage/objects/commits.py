@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Final
 
 import msgspec
@@ -11,9 +11,10 @@ import msgspec
 from gateway.cluster.wire.changes import Item
 from gateway.cluster.wire.commands import Check, Put, Transaction
 from gateway.core.clock import Clock
+from gateway.core.errors import GatewayError
 from gateway.storage.calls import Application
 from gateway.storage.copy import StoreCopy
-from gateway.storage.engine import Engine, WriteIdentity
+from gateway.storage.engine import Engine, NoAnswer, SessionEnded, WriteIdentity
 from gateway.storage.entries import CHUNK_BYTES, DETAILS, Details, Manifest, object_line
 from gateway.storage.entry_messages import content_type_of, key_of, labels_of
 from gateway.storage.errors import Failure, invalid
@@ -28,6 +29,7 @@ from gateway.storage.objects.running_hashes import RunningHashes
 
 CHUNKS_MAX: Final = 16_384  # 16 GiB
 _FOREVER_MS: Final = 1000 * 365 * 86_400_000
+_NO_REVISION: Final = 1 << 62  # no key ever has it
 _encode: Final = msgspec.msgpack.Encoder().encode
 
 
@@ -46,7 +48,7 @@ class Commits:
         hashes: RunningHashes,
         clock: Clock,
     ) -> None:
-        self._engine: Final = engine
+        self.engine = engine  # see `ObjectStorage.write_through`
         self._copy: Final = copy
         self._indexer: Final = indexer
         self._replicas: Final = replicas
@@ -56,17 +58,63 @@ class Commits:
         self._clock: Final = clock
 
     async def commit(
-        self, request: CommitRequest, application: Application, identity: WriteIdentity | None
+        self,
+        request: CommitRequest,
+        application: Application,
+        identity: WriteIdentity | None,
+        *,
+        check_quota: Callable[[], None],
     ) -> tuple[Item, Details]:
-        """What the key holds then. Raises `Failure`, and as `Engine.change`."""
+        """Store the object and return its entry. A retry gets the entry of its first attempt.
+
+        Raises `Failure`, and as `Engine.change`.
+        """
         key = key_of(request.key, "key")
         details = self._details(request, application)
         self._check_sizes(request.chunks)
         await self._copy.catch_up()
-        await self._check_receipts(request.chunks, application)
-        self._retention.supersede(key, self._copy.get(key))  # a locked one is refused before much is read
-        await self._check_content(request, application)
-        return await self._write(key, request, details, identity)
+        try:
+            await self._check_receipts(request.chunks, application)
+            self._retention.supersede(key, self._copy.get(key))  # a locked one is refused before much is read
+            check_quota()
+            await self._check_content(request, application)
+            return await self._write(key, request, details, identity)
+        except Failure as refusal:
+            if identity is None or refusal.reason == REASON_CHANGED:  # the engine has seen the identity
+                raise
+            first = await self._first_attempt(key, details, identity)
+            if first is None:
+                raise
+            return first
+
+    async def _first_attempt(
+        self, key: bytes, details: Details, identity: WriteIdentity
+    ) -> tuple[Item, Details] | None:
+        """Return what an earlier attempt with this identity stored, or None if there was none.
+
+        That attempt may have set the lock, or used up the quota, that now refuses the retry.
+        """
+        assert details.manifest is not None
+        if not any(
+            (old.application, old.manifest) == (details.application, details.manifest)
+            for _, old in self._retention.history(key)
+        ):
+            return None
+        # The condition never holds, so this succeeds only as a retry. It names the key in order to take the
+        # same route through the sites' rules as the first attempt.
+        put = Put(key, object_line(details.manifest, details.content_type))
+        try:
+            outcome = await self.engine.change(
+                Transaction((Check(key, revision=_NO_REVISION),), (put,)), identity
+            )
+        except (NoAnswer, SessionEnded):
+            raise
+        except GatewayError:  # refused, so it is not a retry; the caller reports the original reason
+            return None
+        return self._stored(key, outcome.revision) if outcome.is_done else None
+
+    def _stored(self, key: bytes, revision: int) -> tuple[Item, Details] | None:
+        return next((found for found in self._retention.history(key) if found[0].changed == revision), None)
 
     # What the request says
 
@@ -176,14 +224,15 @@ class Commits:
             puts.append(self._retention.lock(key, details.locked_until_ms))
         if not fits([*operations, *puts]):  # the older version first: until the object follows, it is none
             versions = [one for one in operations if isinstance(one, Put)]
-            await self._engine.change(Transaction(tuple(checks), tuple(versions)))
+            await self.engine.change(Transaction(tuple(checks), tuple(versions)))
             operations = [one for one in operations if one not in versions]
-        outcome = await self._engine.change(Transaction(tuple(checks), (*operations, *puts)), identity)
+        outcome = await self.engine.change(Transaction(tuple(checks), (*operations, *puts)), identity)
         if not outcome.is_done:
             await self._copy.catch_up()
             raise _changed(request, self._copy.get(key))
         await self._copy.reach(outcome.revision)  # whoever deletes it next hears of its lock
-        return Item(line, outcome.revision if before is None else before.created, outcome.revision), details
+        created = outcome.revision if before is None else before.created
+        return self._stored(key, outcome.revision) or (Item(line, created, outcome.revision), details)
 
 
 def _changed(request: CommitRequest, item: Item | None) -> Failure:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import threading
 from collections.abc import Sequence
 from typing import Final
 
@@ -9,6 +10,8 @@ from gateway.aio.threads import Worker
 from gateway.core.errors import StorageFull
 from gateway.storage.objects.chunk_files import ChunkFiles, DamagedChunk
 from gateway.storage.objects.s3_chunks import S3Chunks
+
+DISCARDABLE_MAX: Final = 32_768  # new chunks that are remembered; older ones are left to the sweep
 
 
 class ChunkDisk:
@@ -28,6 +31,8 @@ class ChunkDisk:
         self.damaged: Final[set[bytes]] = set()  # found so, and not mended yet
         self.damaged_count = 0
         self.is_full = False
+        self._discardable: Final[dict[bytes, None]] = {}  # stored once and not accessed since, oldest first
+        self._discarding: Final = threading.Lock()
 
     async def begin(self) -> None:
         """Raises `StorageError`."""
@@ -36,17 +41,44 @@ class ChunkDisk:
     async def keep(self, digest: bytes, data: bytes) -> None:
         """Have a chunk durable. Raises `StorageError`."""
         try:
-            await self.writer.run(lambda: self.files.keep(digest, data))
+            await self.writer.run(lambda: self._keep(digest, data))
         except StorageFull:
             self.is_full = True
             raise
         self.is_full = False
         self.damaged.discard(digest)
 
+    def _keep(self, digest: bytes, data: bytes) -> None:
+        with self._discarding:
+            self._discardable.pop(digest, None)
+            # Other members use the chunks in an S3 store without this member's knowledge.
+            if isinstance(self.files, ChunkFiles) and not self.files.has(digest):
+                if len(self._discardable) >= DISCARDABLE_MAX:
+                    del self._discardable[next(iter(self._discardable))]
+                self._discardable[digest] = None
+        self.files.keep(digest, data)
+
+    async def discard(self, digest: bytes) -> None:
+        """Undo the caller's `keep`, unless the chunk was here before or has been accessed since."""
+
+        def discard() -> None:
+            with self._discarding:
+                if digest in self._discardable:
+                    del self._discardable[digest]
+                    self.files.remove(digest)
+
+        await self.writer.run(discard)
+
+    def _pin(self, digest: bytes) -> bytes:
+        """Protect a chunk from `discard`, and return its digest."""
+        with self._discarding:
+            self._discardable.pop(digest, None)
+        return digest
+
     async def read(self, digest: bytes) -> bytes | None:
         """A good chunk; None where there is none. One that is damaged is noted in `damaged`."""
         try:
-            return await self.reader.run(lambda: self.files.read(digest))
+            return await self.reader.run(lambda: self.files.read(self._pin(digest)))
         except DamagedChunk:
             if digest not in self.damaged:
                 self.damaged.add(digest)
@@ -56,13 +88,13 @@ class ChunkDisk:
     async def has(self, digests: Sequence[bytes]) -> set[bytes]:
         """Which of these are here."""
         has = self.files.has
-        found = await self.reader.run(lambda: {digest for digest in digests if has(digest)})
+        found = await self.reader.run(lambda: {digest for digest in digests if has(self._pin(digest))})
         return found - self.damaged
 
     async def claim(self, digests: Sequence[bytes]) -> set[bytes]:
         """Which of these are here; they stay for a day."""
         touch = self.files.touch
-        found = await self.writer.run(lambda: {digest for digest in digests if touch(digest)})
+        found = await self.writer.run(lambda: {digest for digest in digests if touch(self._pin(digest))})
         return found - self.damaged
 
     def close(self) -> None:

@@ -3,16 +3,20 @@
 from __future__ import annotations
 
 import hmac
+import logging
 from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
 from typing import Any, Final
 
 import grpc
 
-from gateway.core.errors import StorageError, StorageFull
+from gateway.core.errors import GatewayError, StorageFull
 from gateway.storage.objects.chunk_files import DIGEST_BYTES, digest_of
 from gateway.storage.objects.disk import ChunkDisk
 from gateway.storage.objects.members import PROOF, SERVICE, proof
 from gateway.storage.shared_keys import SharedKey
+
+_log = logging.getLogger("gateway.storage")
 
 
 class ChunkExchange:
@@ -22,22 +26,48 @@ class ChunkExchange:
         """`key`: the members' own."""
         self._disk: Final = disk
         self._key: Final = key
+        self._last_refusal = ""
 
     def handler(self) -> Any:
         """For `add_generic_rpc_handlers`."""
-        methods = {"Keep": self._keep, "Read": self._read, "Has": self._has, "Claim": self._claim}
-        return grpc.method_handlers_generic_handler(
-            SERVICE, {name: grpc.unary_unary_rpc_method_handler(method) for name, method in methods.items()}
-        )
+        methods = {
+            "Keep": self._keep,
+            "Read": self._read,
+            "Has": self._has,
+            "Claim": self._claim,
+            "Discard": self._discard,
+        }
+        handlers = {
+            name: grpc.unary_unary_rpc_method_handler(partial(self._handle, method))
+            for name, method in methods.items()
+        }
+        return grpc.method_handlers_generic_handler(SERVICE, handlers)
+
+    async def _handle(
+        self, method: Callable[[bytes, Any], Awaitable[bytes]], request: bytes, context: Any
+    ) -> bytes:
+        """Turn an expected error into a status. It is logged once, however many chunks it affects."""
+        try:
+            return await method(request, context)
+        except GatewayError as error:
+            if str(error) != self._last_refusal:
+                self._last_refusal = str(error)
+                _log.warning("a member's request for chunks is refused", extra={"reason": str(error)})
+            is_full = isinstance(error, StorageFull)
+            code = grpc.StatusCode.RESOURCE_EXHAUSTED if is_full else grpc.StatusCode.UNAVAILABLE
+            await context.abort(code, str(error))
+            raise  # not reached: `abort` raises
 
     async def _keep(self, request: bytes, context: Any) -> bytes:
         digest = await self._judged("Keep", request, context)
-        try:
-            await self._disk.keep(digest, request)
-        except StorageFull as error:
-            await context.abort(grpc.StatusCode.RESOURCE_EXHAUSTED, str(error))
-        except StorageError as error:
-            await context.abort(grpc.StatusCode.UNAVAILABLE, str(error))
+        await self._disk.keep(digest, request)
+        return b""
+
+    async def _discard(self, request: bytes, context: Any) -> bytes:
+        await self._judged("Discard", request, context)
+        if len(request) != DIGEST_BYTES:
+            await context.abort(grpc.StatusCode.INVALID_ARGUMENT, "expected the digest of one chunk")
+        await self._disk.discard(request)
         return b""
 
     async def _read(self, request: bytes, context: Any) -> bytes:

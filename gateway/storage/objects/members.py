@@ -73,6 +73,10 @@ class ChunkHolder:
         """Have a chunk on its disk. Raises `MemberAway`, `StorageFull`."""
         await self._ask("Keep", digest, data)
 
+    async def discard(self, digest: bytes) -> None:
+        """As `ChunkDisk.discard`. Raises `MemberAway`."""
+        await self._ask("Discard", digest_of(digest), digest)
+
     async def read(self, digest: bytes) -> bytes | None:
         """A good chunk, or None. Raises `MemberAway`."""
         data = await self._ask("Read", digest_of(digest), digest)
@@ -107,6 +111,8 @@ class ChunkHolder:
         except grpc.aio.AioRpcError as error:
             if error.code() is grpc.StatusCode.RESOURCE_EXHAUSTED:
                 raise StorageFull(f"member {self.name}: {error.details()}") from None
+            if method == "Discard" and error.code() is grpc.StatusCode.UNIMPLEMENTED:
+                return b""  # an older release: its sweep removes the chunk
             now_ns = self._clock.monotonic_ns()
             if not self.away_since_ns:
                 self.away_since_ns = now_ns

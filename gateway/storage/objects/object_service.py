@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import contextmanager
 from functools import partial
 from typing import Final, Protocol
@@ -24,6 +24,7 @@ from gateway.storage.given_up_copies import GivenUpCopies
 from gateway.storage.new_rules import wait_for_guards
 from gateway.storage.objects.chunk_files import DIGEST_BYTES
 from gateway.storage.objects.commits import Commits
+from gateway.storage.objects.pending_chunks import PendingChunks
 from gateway.storage.objects.receipts import ReceiptSigner
 from gateway.storage.objects.replicas import Replicas
 from gateway.storage.objects.retention import Retention
@@ -34,6 +35,7 @@ from gateway.storage.sessions import Sessions
 # Beyond: The call is refused and can be retried.
 STREAMS_MAX: Final = 64  # uploads and downloads at a time: each takes some megabytes of memory
 IDLE_S: Final = 120.0  # until an upload that sends nothing is ended; its receipts still hold
+_COMMIT: Final = "edgegateway.v1.ObjectService/Commit"
 
 
 class FileReader(Protocol):
@@ -73,20 +75,22 @@ class ObjectService:
         self._sessions: Final = sessions
         self._files: Final = files
         self._clock: Final = clock
+        self._pending: Final = PendingChunks(replicas)
         self._streams = 0
         self.guards: RuleGuards | None = None  # of a site with others
+        self.reading: Callable[[bytes, int], None] | None = None  # called with key and size of each download
 
     async def PutChunks(  # noqa: N802
         self, requests: AsyncIterator[messages.PutChunksRequest], call: Call
     ) -> AsyncIterator[messages.PutChunksResponse]:
         """As in the schema."""
-        with self._stream():
+        with self._stream(), self._pending.upload(call.application.name) as upload:
             running = self._hashes.begin(call.application.name)
             while (data := await _next_data(requests)) is not None:
                 if not 0 < len(data) <= CHUNK_BYTES:
                     raise invalid("data", f"{len(data)} bytes", f"1 to {CHUNK_BYTES}")
                 digest = await self._replicas.disk.reader.run(partial(running.add, data))
-                await self._replicas.keep(digest, data)
+                await self._pending.keep(upload, digest, data, quota_bytes=call.application.quota_bytes)
                 now_s = self._clock.wall_ns() // 1_000_000_000
                 receipt = self._signer.sign(call.application.name, digest, len(data), now_s=now_s)
                 yield messages.PutChunksResponse(receipt=receipt)
@@ -111,7 +115,10 @@ class ObjectService:
         await self._need(key)
         if self.guards is not None:
             await wait_for_guards(self.guards, self._copy, [Put(key, b"")])
-        item, details = await self._commits.commit(request, call.application, identity)
+        item, details = await self._commits.commit(
+            request, call.application, identity, check_quota=partial(call.judge, _COMMIT, request)
+        )
+        self._pending.committed(name, [chunk.sha256 for chunk in request.chunks])
         return messages.CommitResponse(entry=entry_of(request.key, item, details))
 
     async def Download(  # noqa: N802
@@ -129,6 +136,8 @@ class ObjectService:
             if request.length < 0:
                 raise invalid("length", request.length, "a number of bytes, or none for all")
             end = min(size, request.offset + request.length) if request.HasField("length") else size
+            if self.reading is not None:
+                self.reading(address.key.encode(), end - request.offset)
             yield messages.DownloadResponse(entry=entry)
             async for data in self._content(item, details, request.offset, end):
                 yield messages.DownloadResponse(data=data)

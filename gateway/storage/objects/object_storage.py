@@ -93,7 +93,7 @@ class ObjectStorage:
         )
         self.retention: Final = Retention(copy, clock=clock, versions_max=settings.versions)
         signer, hashes = ReceiptSigner(self._key), RunningHashes()
-        commits = Commits(
+        self._commits: Final = Commits(
             engine,
             copy,
             indexer,
@@ -106,7 +106,7 @@ class ObjectStorage:
         self.service: Final = ObjectService(
             copy,
             self.replicas,
-            commits,
+            self._commits,
             retention=self.retention,
             signer=signer,
             hashes=hashes,
@@ -122,6 +122,10 @@ class ObjectStorage:
         self._has_begun = False
         self._record: MemberRecord | None = None
         self.handler: Final[Any] = ChunkExchange(self.disk, self._key).handler()
+
+    def write_through(self, engine: Engine) -> None:
+        """Commit and expire objects through `engine`, which applies the rules of the sites."""
+        self._commits.engine = self.upkeep.programs = engine
 
     def join(self, record: MemberRecord | None) -> None:
         """The server listens, or has another certificate. `record`: where the others reach it, if they do."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
+import logging
 from collections.abc import Sequence
 from typing import Final, TypeAlias
 
@@ -12,6 +13,8 @@ from gateway.storage.errors import Failure
 from gateway.storage.generated.error_pb2 import REASON_FULL, REASON_UNAVAILABLE
 from gateway.storage.objects.disk import ChunkDisk
 from gateway.storage.objects.members import ChunkHolder, Members
+
+_log = logging.getLogger("gateway.storage")
 
 Holder: TypeAlias = ChunkDisk | ChunkHolder
 
@@ -27,29 +30,43 @@ class Replicas:
         self.copies_min: Final = min(copies_min, copies)
         self.mended_count = 0
 
-    async def keep(self, digest: bytes, data: bytes) -> None:
-        """Return once the chunk is synced on `copies` disks. Raises `Failure`."""
-        await self._spread(digest, data, [self.disk, *self.members.ranked(digest)], held=0)
+    async def keep(self, digest: bytes, data: bytes) -> list[Holder]:
+        """Sync the chunk to `copies` disks, and return them. Raises `Failure`."""
+        return await self._spread(digest, data, [self.disk, *self.members.ranked(digest)], held=0)
 
-    async def _spread(self, digest: bytes, data: bytes, places: Sequence[Holder], *, held: int) -> None:
+    async def discard(self, digest: bytes, holders: Sequence[Holder]) -> None:
+        """Undo a `keep` that returned `holders`. The sweep removes a copy that cannot be discarded now."""
+        for holder in holders:
+            if isinstance(holder, ChunkDisk) or holder in self.members.ranked(digest):
+                try:
+                    await holder.discard(digest)
+                except GatewayError as error:
+                    _log.info("an unused chunk is removed later", extra={"reason": str(error)})
+
+    async def _spread(
+        self, digest: bytes, data: bytes, places: Sequence[Holder], *, held: int
+    ) -> list[Holder]:
         """`places`: where the chunk is not yet; `held`: on how many disks it is."""
         waiting, faults = list(places), list[Exception]()
+        holders: list[Holder] = []
         while held < self.copies and waiting:
             some = waiting[: self.copies - held]
             del waiting[: len(some)]
             found = await asyncio.gather(*[one.keep(digest, data) for one in some], return_exceptions=True)
-            for result in found:
+            for place, result in zip(some, found, strict=True):
                 if isinstance(result, GatewayError):
                     faults.append(result)
                 elif isinstance(result, BaseException):
                     raise result
                 else:
                     held += 1
+                    holders.append(place)
         if held < self.copies_min:
             is_full = any(isinstance(fault, StorageFull) for fault in faults)
             reasons = "; ".join(map(str, faults)) or self._why_alone()
             text = f"{held} of {self.copies_min} members have the chunk: {reasons}"
             raise Failure(REASON_FULL if is_full else REASON_UNAVAILABLE, text)
+        return holders
 
     def _why_alone(self) -> str:
         if self.members.others():

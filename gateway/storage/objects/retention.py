@@ -52,6 +52,18 @@ class Retention:
             operations.append(Put(version_key(key, item.changed), _encode(Version(item.created, details))))
         return checks, operations
 
+    def history(self, key: bytes) -> list[tuple[Item, Details]]:
+        """Return the object at a key and its older versions, newest first. Empty if it is not an object."""
+        item = self._copy.get(key)
+        details = None if item is None else self._copy.details(key, item)
+        if item is None or details is None or details.manifest is None:
+            return []
+        return [(item, details), *self.versions(key)]
+
+    def displaced(self, key: bytes) -> list[Details]:
+        """Return the versions that are dropped when another object is committed to a key."""
+        return [details for _, details in self.history(key)[self._versions_max :]]
+
     def lock(self, key: bytes, until_ms: int) -> Put:
         """Let nobody replace it before."""
         return Put(LOCKS + key, b"%d" % until_ms)

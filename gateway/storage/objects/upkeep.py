@@ -38,6 +38,7 @@ UNUSED_S: Final = KEPT_S + 3600  # clocks of members differ
 AWAY_S: Final = 3600.0  # a member that is away for longer is replaced
 _FOLDERS_AT_ONCE: Final = 16
 _TIDY_MAX: Final = 50  # keys in one transaction, which has two conditions for each
+_DELETES_AT_ONCE: Final = 50
 _TIDY_STEP: Final = 500
 
 
@@ -55,6 +56,7 @@ class Upkeep:
         clock: Clock,
     ) -> None:
         self._engine: Final = engine
+        self.programs = engine  # deletes expired objects; see `ObjectStorage.write_through`
         self._copy: Final = copy
         self._indexer: Final = indexer
         self._replicas: Final = replicas
@@ -96,18 +98,24 @@ class Upkeep:
         for digest in list(self._replicas.disk.damaged):
             await self._replicas.read(digest)
         now_ms = self._clock.wall_ns() // 1_000_000
-        for key, revision in await self._indexer.ask(lambda index: index.ended(now_ms)):
-            item = self._copy.get(key)
-            if item is not None and item.changed == revision:
-                await self._delete(key, item)
+        ended = await self._indexer.ask(lambda index: index.ended(now_ms))
+        errors: list[BaseException] = []
+        for at in range(0, len(ended), _DELETES_AT_ONCE):  # one that is refused or waits holds up no other
+            deletes = [self._delete(*entry) for entry in ended[at : at + _DELETES_AT_ONCE]]
+            errors += filter(None, await asyncio.gather(*deletes, return_exceptions=True))
+        if errors:
+            raise next((error for error in errors if not isinstance(error, GatewayError)), errors[0])
 
-    async def _delete(self, key: bytes, item: Item) -> None:
+    async def _delete(self, key: bytes, revision: int) -> None:
+        item = self._copy.get(key)
+        if item is None or item.changed != revision:
+            return
         try:
             checks, operations = self._retention.replace(key, item)
         except Failure:  # it is locked
             return
         now = Check(key, revision=item.changed)
-        await self._engine.change(
+        await self.programs.change(
             Transaction((now, *checks), (Delete(key), Delete(DETAILS + key), *operations))
         )
 

@@ -277,6 +277,8 @@ def test_a_value_can_be_read_as_a_stream_too(tmp_path: Path) -> None:
 
 
 class Caller:
+    quota_bytes = 0
+
     def __init__(self, name: str) -> None:
         self.name = name
 
