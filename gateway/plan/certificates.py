@@ -14,6 +14,7 @@ from gateway.config.cache import MemberCache
 from gateway.config.links import file_reference
 from gateway.config.site import Site
 from gateway.config.whole_file import SECRET_BYTES_MAX, read_whole
+from gateway.plan.storage_files import storage_sections
 
 WARN_BEFORE: Final = datetime.timedelta(days=30)
 _PEM: Final = b"-----BEGIN CERTIFICATE-----"
@@ -54,10 +55,7 @@ def _files(site: Site) -> Iterator[tuple[str, Path]]:
         models.append(("cluster", site.cluster))
     if site.cache is not None and not isinstance(site.cache, MemberCache):  # else it has those above
         models.append(("cache", site.cache))
-    if site.storage is not None:
-        models.append(("storage", site.storage))
-        parts = {"etcd": site.storage.etcd, "nats": site.storage.nats, "s3": site.storage.s3}
-        models += [(f"storage.{name}", part) for name, part in parts.items() if part is not None]
+    models += storage_sections(site)
     for where, model in models:
         for name, field in type(model).model_fields.items():
             reference, value = file_reference(field), getattr(model, name)

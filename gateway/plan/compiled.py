@@ -31,6 +31,7 @@ from gateway.plan.packages import PluginFault
 from gateway.plan.plugins import client_of, server_of
 from gateway.plan.presentation import as_now, is_same_to_driver
 from gateway.plan.rules import check_rules
+from gateway.plan.storage_files import storage_files
 from gateway.plan.tallies import tally_blocks
 from gateway.plan.uplink_plugins import compile_uplink
 from gateway.plan.virtual import compile_virtual
@@ -67,7 +68,7 @@ class Compiled(msgspec.Struct):
     virtual: VirtualPlan
     bridges: BridgePlan
     sources: Sources
-    files: tuple[str, ...]  # digests of what links, callers and routes of documents name
+    files: tuple[str, ...]  # digests of the files that links, callers, documents and storage name
     shown: tuple[Layout, ...]  # `layouts` with the texts and attributes of today
     history: tuple[Stream, ...]  # what history records by itself
     writables: Mapping[str, Writable]
@@ -245,7 +246,8 @@ def _digests(site: Site) -> tuple[str, ...]:
     links = [file for spec in site.links.values() for file in spec.model.files()]
     devices = sorted({file for spec in site.devices.values() for file in spec.model.files()})
     tokens = [caller.model.token_file for caller in site.callers.values()]
-    return tuple(map(digest_of_file, [*links, *devices, *tokens, *_files_of_documents(site)]))
+    services = [*_files_of_documents(site), *storage_files(site)]
+    return tuple(map(digest_of_file, [*links, *devices, *tokens, *services]))
 
 
 def _files_of_documents(site: Site) -> list[str]:

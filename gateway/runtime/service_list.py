@@ -154,13 +154,18 @@ def _servers(ports: Ports) -> Service[Any]:
 def _cluster(ports: Ports) -> Service[Any]:
     from gateway.runtime.cluster import EmbeddedMember
 
+    cached: tuple[object, RuleGuards] | None = None  # with the configuration that they were made for
+
     def guards() -> RuleGuards | None:
+        nonlocal cached
         site = ports.site()
         if site.sites is None or site.storage is None or site.storage.engine != "embedded":
             return None
-        from gateway.cluster.rule_guards import RuleGuards
+        if cached is None or cached[0] is not site:
+            from gateway.cluster.rule_guards import RuleGuards
 
-        return RuleGuards(site.sites.section.rules, site.site)
+            cached = site, RuleGuards(site.sites.section.rules, site.site)
+        return cached[1]
 
     return EmbeddedMember(
         guards=guards,
@@ -335,7 +340,7 @@ SERVICES: Final = (
     ),
     ServiceKind(
         name="storage",
-        section=lambda compiled: None if compiled.site.storage is None else compiled.site,
+        section=lambda compiled: None if compiled.site.storage is None else (compiled.site, compiled.files),
         make=_storage,
     ),
     ServiceKind(name="documents", section=lambda compiled: compiled.site.documents, make=_documents),

@@ -12,7 +12,7 @@ import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
 from pathlib import Path
-from typing import Any, Final, Literal, Protocol
+from typing import Any, Final, Literal, Protocol, TypeAlias
 from urllib.parse import parse_qs
 
 import msgspec
@@ -110,7 +110,11 @@ class Listener(Protocol):
         ...
 
 
-class StorageAccess(Service[Site]):
+StorageSetup: TypeAlias = tuple[Site, tuple[str, ...]]
+"""The configuration and the digests of its files, so that a renewed certificate counts as a change."""
+
+
+class StorageAccess(Service[StorageSetup]):
     """Opens the store for the process, and tells how that is."""
 
     def __init__(
@@ -138,17 +142,17 @@ class StorageAccess(Service[Site]):
         self._heard_ns = 0  # when a process last reported its state
         self._missed_ns = 0  # since when there is none
 
-    async def start(self, section: Site) -> None:
+    async def start(self, section: StorageSetup) -> None:
         """Raises `ConfigError` where the certificate cannot be read."""
         self._missed_ns = self._clock.monotonic_ns()
-        await self._use(section)
+        await self._use(section[0])
         self._server = await open_control_socket(
             partial(_Entrance, self._member, PeerLog()), self._socket, backlog=BACKLOG, mode=MODE
         )
 
-    async def reload(self, section: Site) -> bool:
+    async def reload(self, section: StorageSetup) -> bool:
         """The process hears of it, and listens elsewhere where that is new."""
-        await self._use(section)
+        await self._use(section[0])
         return True
 
     async def stop(self) -> None:
