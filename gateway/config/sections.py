@@ -85,6 +85,8 @@ def read_sites(
         return None
     for problem in section.problems_at(gateway.site):
         faults.add((locate(node, problem.path, place), problem.found, problem.expected))
+    for problem in section.hidden_rules():
+        faults.warn((locate(node, problem.path, place), problem.found, problem.expected))
     for at, rule in enumerate(section.rules):  # commands ask the gateways' own store who leads
         if rule.commands and gateway.site in rule.at and storage is not None and storage.engine != "embedded":
             where = locate(node, ("rules", at, "commands"), place)

@@ -202,6 +202,11 @@ class SiteRule(Model):
         description="Policies that adapt this rule to cost and use: see [Policies](#policies).",
     )
 
+    @property
+    def may_pause(self) -> bool:
+        """Whether a policy may pause a copy, or give it up, while no client uses it."""
+        return not {"adaptive", "predictive", "analyst"}.isdisjoint(self.policies)
+
     def is_spare_at(self, site: str) -> bool:
         """Whether that site may give up its copy."""
         return bool(self.always_at) and site in self.at and site not in self.always_at
@@ -347,6 +352,24 @@ class SitesSection(Model):
             if rule.both_changed not in {*MERGES, *sites}:
                 expected = choice(rule.both_changed, (*MERGES, *sites))
                 yield Problem((*path, "both_changed"), rule.both_changed, expected)
+
+    def hidden_rules(self) -> Iterable[Problem]:
+        """Yield a warning for each rule that never applies, because an earlier one matches all its keys."""
+        for at, rule in enumerate(self.rules):
+            earlier = next((other for other in self.rules[:at] if _covers(other.match, rule.match)), None)
+            if earlier is not None:
+                found = (
+                    f"the rule {rule.match}, which never applies: the earlier rule {earlier.match} "
+                    f"(at {', '.join(earlier.at)}) matches all its keys"
+                )
+                is_same = earlier.match == rule.match
+                expected = "one rule for these keys" if is_same else f"it before {earlier.match}"
+                yield Problem(("rules", at, "match"), found, expected)
+
+
+def _covers(earlier: str, later: str) -> bool:
+    """Return whether every key of the later match also fits the earlier one."""
+    return earlier == later or (earlier.endswith("*") and later.startswith(earlier[:-1]))
 
 
 def _overlap(earlier: str, later: str) -> bool:
