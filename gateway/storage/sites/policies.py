@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import math
+from collections import Counter
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
 from datetime import datetime
 from typing import Any, ClassVar, Final
@@ -36,6 +37,7 @@ from gateway.storage.sites.ports import (
     SiteRequest,
     Urgency,
 )
+from gateway.storage.sites.sizes import stored_size
 from gateway.storage.sites.unused_copies import UnusedCopies
 from gateway.storage.sites.use import UseSums
 
@@ -108,6 +110,8 @@ class Policies:
         self._unused: Final = UnusedCopies(store, section.rules, lines.own)
         self._odd: Final[dict[str, str]] = {}  # figures that cannot be
         self._hour = self._shift = -1
+        self._has_spent = False  # since the state was last persisted
+        self.arrived: Final = Counter[tuple[str, str]]()  # bytes that were delivered, by site and rule
 
     def lead_by(self, leads: LeadPort) -> None:
         """Let the policy `latency` say who leads."""
@@ -135,10 +139,11 @@ class Policies:
     def sent(self, backlog: Backlog, *, keys: int, size: int, delay_s: float) -> None:
         """As `SendPolicy.sent`."""
         policies = self._of(backlog.site, backlog.match)
-        if delay_s >= 0:  # otherwise the clock was set back
+        if keys and delay_s >= 0:  # otherwise the clock was set back
             policies.arrived(keys, delay_s, now_s=self._now_s())
         key = backlog.site, backlog.match
         self._written[key] = self._written.get(key, 0.0) + size
+        self.arrived[key] += size
         figures = self._lines.figures(backlog.site)
         if figures is not None and "cost" in policies.rule.policies:
             line = f"{backlog.site}/{figures.line}"
@@ -147,6 +152,11 @@ class Policies:
                 days = self._spent.setdefault(line, {})
                 today = self._day()
                 days[today] = days.get(today, 0.0) + price * size / GIGABYTE
+                self._has_spent = True
+
+    def is_paused(self, backlog: Backlog) -> bool:
+        """Return whether a policy holds these changes back on purpose."""
+        return self._lines.is_reached(backlog.site) and not self._decide(backlog).is_due
 
     def _of(self, site: str, match: str) -> SitePolicies:
         key = site, match
@@ -229,7 +239,21 @@ class Policies:
                     found.append(
                         f"the budget of the line {line} to {site} is spent: only urgent changes use it"
                     )
-        return found
+        return [*found, *filter(None, map(self._over_budget, self.backlogs()))]
+
+    def _over_budget(self, backlog: Backlog) -> str:
+        """Return a warning if changes wait because they cost more than the rest of the budget."""
+        figures = self._lines.figures(backlog.site)
+        if figures is None or "cost" not in self._facts[backlog.match].policies:
+            return ""
+        left = self._budget(backlog.site, figures.line)
+        cost = self._price(backlog.site, figures.line) * backlog.size / GIGABYTE
+        if left is None or not 0 < left < cost or not self.is_paused(backlog):
+            return ""
+        return (
+            f"changes of {backlog.match} wait: they cost more than is left of the budget of the line "
+            f"{figures.line} to {backlog.site}; see `gateway cluster explain`"
+        )
 
     async def run(self) -> None:
         """As `Part.run`."""
@@ -258,6 +282,8 @@ class Policies:
                 await self._unused.end_hour()
                 if self._nearest is not None:
                     await self._nearest.end_hour()
+                await self._keep()
+            elif self._has_spent:  # a restart must not renew the budget
                 await self._keep()
 
     def _is_measured(self, match: str) -> bool:
@@ -373,8 +399,9 @@ class Policies:
             if MEASURED & facts.policies:
                 first = match.removesuffix("*").encode()
                 end = first + (b"\xff" * 8 if match.endswith("*") else b"\x00")
+                copy = self._store.copy
                 found[match] = float(
-                    sum([len(key) + len(item.value) for key, item in self._store.copy.range(first, end)])
+                    sum([len(key) + stored_size(copy, key, item) for key, item in copy.range(first, end)])
                 )
         return found
 
@@ -406,11 +433,13 @@ class Policies:
         kept.costs = {site: ahead.rivals.costs for site, ahead in self._ahead.items()}
         if not (kept.rules or kept.spent or kept.costs or kept.unused):
             return
+        self._has_spent = False
         try:
             await self._store.change([Put(MEMORY, _encode(kept))])
         except NotAgent:
             raise
         except GatewayError as error:
+            self._has_spent = True
             _log.info("what policies know is kept later", extra={"reason": str(error)})
 
     # People

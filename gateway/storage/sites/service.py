@@ -88,7 +88,7 @@ class SitesService:
             engine,
             member=member,
             run=secrets.token_hex(4),
-            spare=[rule.match for rule in self._section.rules if rule.is_spare_at(settings.own)],
+            on_demand=[rule.match for rule in self._section.rules if rule.may_pause],
         )
         copies.used = self.use.need
         self._agent: Final = Agent(engine, copy, member=member, clock=clock, speak=self._speak)

@@ -39,13 +39,13 @@ class UseCounter:
     """Of one member. `read` and `write` are called for each key, `run` runs beside them."""
 
     def __init__(
-        self, matches: Sequence[str], engine: Engine, *, member: str, run: str, spare: Sequence[str] = ()
+        self, matches: Sequence[str], engine: Engine, *, member: str, run: str, on_demand: Sequence[str] = ()
     ) -> None:
         """`matches`: of the rules. `run`: a name that no process of this member ever had.
 
-        `spare`: matches of the rules whose copy this site may give up.
+        `on_demand`: matches of the rules whose copy may be paused or given up while it is not used.
         """
-        self._spare: Final = tuple(spare)
+        self._on_demand: Final = {match: _range_of(match) for match in on_demand}
         self._matches: Final = tuple(matches)
         self._rules: Final = RuleFinder(matches)
         self._engine: Final = engine
@@ -64,10 +64,12 @@ class UseCounter:
         self._count(self._writes, key, 1)
 
     def need(self, first: bytes, end: bytes) -> None:
-        """Somebody lists, watches or downloads keys: copies that could be given up are in use."""
-        for match in self._spare:
-            prefix = match.removesuffix("*").encode()
-            if first.startswith(prefix) or first < prefix < end:
+        """Count any access to the keys from `first` up to `end`, or to `first` alone, as use of their copy.
+
+        This covers lists, queries, watches and downloads, also of keys that have not arrived yet.
+        """
+        for match, (begin, stop) in self._on_demand.items():
+            if begin <= first < stop or first < begin < end:
                 self._bytes[match] = self._bytes.get(match, 0) + 1
                 self._is_new = True
 
@@ -109,6 +111,11 @@ class UseSums:
             _add(written, new.writes, known.writes)
             self._before[key] = new
         return read, written
+
+
+def _range_of(match: str) -> tuple[bytes, bytes]:
+    first = match.removesuffix("*").encode()
+    return first, end_of(first) if match.endswith("*") else first + b"\x00"
 
 
 def _add(sums: dict[str, int], new: Mapping[str, int], known: Mapping[str, int]) -> None:

@@ -9,6 +9,7 @@ from gateway.core.clock import Clock
 from gateway.storage.sites.changes.rules import KeyRule
 from gateway.storage.sites.changes.table import Entry
 from gateway.storage.sites.ports import Backlog, Sending, SendPolicy, Urgency
+from gateway.storage.sites.sizes import content_size
 
 LOOK_MS: Final = 1000  # between two looks at all that a site lacks …
 LOOK_SHARE: Final = 20  # … which takes at most this part of the time
@@ -19,7 +20,7 @@ KEY_BYTES: Final = 60  # about, that a message has for each key beside its name 
 
 
 def size_of(key: bytes, entry: Entry) -> int:
-    """Bytes that a key takes on the line, about."""
+    """Return the approximate size of a key in a message, without the content of an object or file."""
     return KEY_BYTES + len(key) + entry.content.size
 
 
@@ -45,14 +46,28 @@ class Pace:
         self._took_ms = 0
         self._backlogs: dict[str, Backlog] = {}
         self._sendings: dict[str, Sending | None] = {}
+        self._counted: dict[bytes, int] = {}  # objects and files in `_backlogs`, with their places
 
     def backlogs(self) -> Collection[Backlog]:
         """What the site lacks, by rule; at most some seconds old."""
         now_ms = self._clock.monotonic_ns() // 1_000_000
         if now_ms - self._looked_ms >= max(LOOK_MS, LOOK_SHARE * self._took_ms):
-            self._backlogs, self._sendings, self._looked_ms = self._look(), {}, now_ms
-            self._took_ms = self._clock.monotonic_ns() // 1_000_000 - now_ms
+            self._refresh()
         return self._backlogs.values()
+
+    def _refresh(self) -> None:
+        self._looked_ms = self._clock.monotonic_ns() // 1_000_000
+        self._counted = {}
+        self._backlogs, self._sendings = self._look(), {}
+        self._took_ms = self._clock.monotonic_ns() // 1_000_000 - self._looked_ms
+
+    def _count_content(self, unit: Mapping[bytes, Entry]) -> None:
+        """Refresh the backlogs if they lack an object or file: a single one can exceed a budget."""
+        for key, entry in unit.items():
+            content, place = entry.content, entry.record.place
+            if content_size(content.value, content.details) and self._counted.get(key) != place:
+                self._refresh()
+                self._counted[key] = place
 
     def _look(self) -> dict[str, Backlog]:
         now_ms, found = self._clock.wall_ns() // 1_000_000, dict[str, list[int]]()
@@ -62,6 +77,9 @@ class Pace:
                 figures = found.setdefault(rule.match, [0, 0, now_ms])
                 figures[0] += 1
                 figures[1] += size_of(key, entry)
+                if size := content_size(entry.content.value, entry.content.details):
+                    figures[1] += size
+                    self._counted[key] = entry.record.place
                 figures[2] = min(figures[2], entry.record.place)
         return {
             match: Backlog(
@@ -92,6 +110,8 @@ class Pace:
         )
         if is_relayed and min(ages_ms) < RELAY_MS:
             return False
+        if self._send_policy is not None:
+            self._count_content(unit)
         for key in unit:
             rule = self._rule_for(key)
             if rule is None:
@@ -114,6 +134,12 @@ class Pace:
             min(one.urgency for one in found),
             all(one.is_compressed for one in found),
         )
+
+    def sent_chunk(self, key: bytes, size: int) -> None:
+        """Record that `size` bytes of the content of an object or file have arrived."""
+        rule = self._rule_for(key)
+        if self._send_policy is not None and rule is not None:
+            self._send_policy.sent(self._backlog(rule.match), keys=0, size=size, delay_s=0.0)
 
     def sent(self, entries: Mapping[bytes, Entry]) -> None:
         """These have arrived."""
