@@ -11,7 +11,9 @@ from typing import Final
 import msgspec
 
 from gateway.cluster.guards import LOCKED
+from gateway.cluster.refusals import RefusalKind, kind_of
 from gateway.cluster.wire.commands import Check, Delete, Put, Transaction
+from gateway.core.errors import GatewayError
 
 WRITES: Final = b"\x00sites/writes/"  # and a name that nobody else has
 WRITTEN: Final = b"\x00sites/written/"  # and the same name: the answer
@@ -29,6 +31,13 @@ class WriteAnswer(msgspec.Struct, frozen=True, array_like=True):
     error: str = ""
     is_sure: bool = True  # whether nothing was written where there is an error
     revision: int = 0  # 0: that of the key which holds this
+    refusal: RefusalKind = RefusalKind.TEMPORARY  # of the error
+    awaited: tuple[bytes, ...] = ()  # keys that are written here, and that no other site has confirmed yet
+
+    @classmethod
+    def refusing(cls, error: GatewayError, prefix: str = "") -> WriteAnswer:
+        """Return the answer for a write that changed nothing. `prefix` precedes the error's text."""
+        return cls(is_done=False, error=f"{prefix}{error}", refusal=kind_of(error))
 
 
 class PassedWrite(msgspec.Struct, frozen=True, array_like=True):
@@ -68,6 +77,13 @@ def asking(name: bytes, operation: Put | Delete | Transaction) -> Transaction:
         operation = Transaction((), (operation,))
     unheard = Check(WRITES + name, revision=0), Check(WRITTEN + name, revision=0)
     return Transaction(unheard, (Put(WRITES + name, encode(AskedWrite(operation))),))
+
+
+def resuming(name: bytes, operation: Transaction, answer: WriteAnswer, revision: int) -> Transaction:
+    """Ask the agent to wait again for the `awaited` keys. `revision` is that of the stored answer."""
+    written = WriteAnswer(answer.is_done, answer.count, revision=answer.revision, awaited=answer.awaited)
+    then = Put(WRITES + name, encode(AskedWrite(operation, written))), Delete(WRITTEN + name)
+    return Transaction((Check(WRITTEN + name, revision=revision),), then)
 
 
 def taking_back(name: bytes, revision: int) -> Transaction:

@@ -4,19 +4,23 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from gateway.cluster.member import Member
 from gateway.cluster.queries import look_up
-from gateway.cluster.requests import Answer, Refusal, Unknown
+from gateway.cluster.requests import Answer, Answered, Refusal, Unknown
 from gateway.cluster.vouching import vouched
 from gateway.cluster.watchers import Watchers
 from gateway.cluster.wire.changes import Follow
-from gateway.cluster.wire.commands import Outcome
+from gateway.cluster.wire.commands import Operation, Outcome
 from gateway.cluster.wire.files import FileAsk
 from gateway.cluster.wire.frames import Ask, Look, Reply, Signed, Vouch
 from gateway.consensus.pbft.keys import Keys
 from gateway.consensus.strategy import NOBODY
+from gateway.core.errors import GatewayError
+
+if TYPE_CHECKING:
+    from gateway.cluster.write_rules import WriteRules
 
 ANSWER_NS: Final = 5_000_000_000  # then the client hears that the outcome is not known
 
@@ -24,9 +28,20 @@ _Told = Callable[[Reply], None]
 
 
 def execute(
-    member: Member, watchers: Watchers, ask: Ask, reply: _Told, now_ns: int, *, keys: Keys | None = None
+    member: Member,
+    watchers: Watchers,
+    ask: Ask,
+    reply: _Told,
+    now_ns: int,
+    *,
+    keys: Keys | None = None,
+    rules: WriteRules | None = None,
+    wall_ms: int = 0,
 ) -> None:
-    """`reply` is called exactly once. `keys`: where members do not trust each other."""
+    """`reply` is called exactly once. `keys`: where members do not trust each other.
+
+    `rules` are those of a site with others; they need the time `wall_ms`.
+    """
     until_ns, what = now_ns + ANSWER_NS, ask.what
     assert not isinstance(what, FileAsk)  # `MemberFiles` answers these
     if isinstance(what, Follow):
@@ -44,15 +59,37 @@ def execute(
         else:
             member.doubts.submit(what.request, partial(_submitted, member, ask.id, reply), now_ns)
         return
+    answered: Answered = partial(_answered, ask.id, reply)
+    if rules is not None:
+        admitted = admit(rules, member, what, answered, wall_ms)
+        if admitted is None:
+            return
+        what, answered = admitted
     member.ask(
         what,
-        partial(_answered, ask.id, reply),
+        answered,
         now_ns,
         until_ns=until_ns,
         session=ask.session,
         serial=ask.serial,
         settled=ask.settled,
     )
+
+
+def admit(
+    rules: WriteRules, member: Member, operation: Operation, answered: Answered, wall_ms: int
+) -> tuple[Operation, Answered] | None:
+    """Return the operation to propose and its callback. If a rule forbids it, answer and return None."""
+    try:
+        admitted = rules.admit(operation, wall_ms)
+    except GatewayError as error:
+        answered(Outcome(member.store.revision, is_done=False, error=str(error)))
+        return None
+
+    def without_locks(answer: Answer) -> None:
+        answered(admitted.outcome(answer) if isinstance(answer, Outcome) else answer)
+
+    return admitted.operation, without_locks
 
 
 def _answered(id_: int, reply: _Told, answer: Answer) -> None:

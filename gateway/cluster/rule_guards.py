@@ -15,6 +15,7 @@ from gateway.cluster.guards import Guards, guard_of_prefix
 from gateway.cluster.replication.intelligent import WAIT
 from gateway.cluster.wire.changes import Item
 from gateway.cluster.wire.commands import Delete, Put
+from gateway.cluster.write_rules import WriteRules
 
 if TYPE_CHECKING:
     from gateway.config.sites import SiteRule
@@ -74,6 +75,7 @@ class RuleGuards:
             if guard_text(rule, own, leader=""):
                 self._rules.setdefault(guard_of_prefix(prefix_of(rule)), []).append(rule)
         self._guards: Final = Guards(self._rules)
+        self.writes: Final = WriteRules(rules, own)
         self.has_commands: Final = any(rule.commands and own in rule.at for rule in rules)
 
     def wanted(self, read: ReadKey) -> dict[bytes, bytes]:

@@ -35,6 +35,7 @@ from gateway.cluster.watchers import Watchers
 from gateway.cluster.wire.files import FileAsk
 from gateway.cluster.wire.frames import Ask, Condition, Reply
 from gateway.cluster.wire.sessions import SnapshotReceived
+from gateway.cluster.write_rules import WriteRules
 from gateway.consensus import quorum
 from gateway.consensus.strategy import NOBODY, NodeId, Record, Transfer
 from gateway.core.bounded import Level
@@ -92,6 +93,7 @@ class ClusterMember:
         self._save_ns = 0
         self.channels: Final = Channels(identity.node)
         self.watchers: Final = Watchers()
+        self.write_rules: Callable[[], WriteRules | None] = lambda: None  # of a site with others
         self.peers: Final = Peers(
             identity,
             memory=self.memory,
@@ -426,6 +428,8 @@ class ClusterMember:
             return
         now_ns = self._clock.monotonic_ns()
         keys = self._groups[CLIENTS_GROUP].algorithm.keys
+        rules = self.write_rules()
+        wall_ms = 0 if rules is None else self._clock.wall_ns() // 1_000_000
         for ask in asks:
             if isinstance(ask.what, FileAsk):
                 if self._is_doubting:
@@ -433,7 +437,7 @@ class ClusterMember:
                 else:
                     self.files.answer(ask.id, ask.what, reply)
                 continue
-            execute(member, self.watchers, ask, reply, now_ns, keys=keys)
+            execute(member, self.watchers, ask, reply, now_ns, keys=keys, rules=rules, wall_ms=wall_ms)
         self.wake()
 
     def reminded(self, by: NodeId, reason: str) -> None:

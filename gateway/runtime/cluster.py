@@ -56,6 +56,7 @@ from gateway.runtime.cluster_status import member_components, member_health, mem
 if TYPE_CHECKING:
     from gateway.cluster.keyring import Keyring
     from gateway.cluster.rule_guards import RuleGuards
+    from gateway.cluster.write_rules import WriteRules
 
 _log = logging.getLogger("gateway.cluster")
 
@@ -119,6 +120,11 @@ class EmbeddedMember(Service[ClusterSection]):
             is_joining=birth.is_joining,
             advice=advice,
         )
+        self._service.write_rules = self._write_rules
+
+    def _write_rules(self) -> WriteRules | None:
+        guards = self._guards()
+        return guards.writes if guards is not None and guards.writes else None
 
     async def leads(self) -> bool:
         """Whether this gateway leads, as a majority confirms after it was asked: two never both do."""

@@ -17,12 +17,13 @@ from gateway.api.cluster import (
     text_of,
 )
 from gateway.cluster.asked_writes import is_for_agent
+from gateway.cluster.clients import admit
 from gateway.cluster.member import Member
 from gateway.cluster.queries import FOUND_MAX, look_up
 from gateway.cluster.requests import Answer, Answered, Refusal, Unknown
 from gateway.cluster.service import ClusterMember
 from gateway.cluster.wire.changes import end_of, first_of
-from gateway.cluster.wire.commands import Delete, Outcome, Put
+from gateway.cluster.wire.commands import Delete, Operation, Outcome, Put
 from gateway.cluster.wire.frames import Look
 from gateway.consensus import quorum
 from gateway.consensus.strategy import Members, Transfer
@@ -159,8 +160,14 @@ class ClusterRequests:
             asyncio.get_running_loop().call_later(AGAIN_S, write)
 
         if not why:
-            asked = partial(self._written, change, answered)
-            member.ask(change, asked, now_ns, until_ns=now_ns + ANSWER_NS)
+            written = partial(self._written, change, answered)
+            asked: tuple[Operation, Answered] | None = change, written
+            if self._guards is not None and self._guards.writes:
+                asked = admit(
+                    self._guards.writes, member, change, written, self._clock.wall_ns() // 1_000_000
+                )
+            if asked is not None:
+                member.ask(*asked, now_ns, until_ns=now_ns + ANSWER_NS)
         elif now_ns < until_ns:
             self._confirm(again)  # a store without a majority says so itself
         else:

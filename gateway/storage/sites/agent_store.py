@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import Final
 
 from gateway.cluster.guards import guard_of_prefix
 from gateway.cluster.wire.changes import end_of
-from gateway.cluster.wire.commands import Check, Delete, Outcome, Put, Transaction
+from gateway.cluster.wire.commands import Check, Delete, Outcome, Put, Transaction, problem_of
+from gateway.cluster.write_rules import Changes
 from gateway.core.errors import GatewayError
 from gateway.storage.copy import StoreCopy
 from gateway.storage.engine import Engine
@@ -32,6 +33,7 @@ class AgentStore:
         self._engine: Final = engine
         self.copy: Final = copy
         self._agent: Final = Check(AGENT, revision=term)
+        self.with_locks: Callable[[Changes], Changes] | None = None  # adds the locks that `keep` needs
 
     async def change(self, then: Sequence[Put | Delete], *, checks: Sequence[Check] = ()) -> Outcome | None:
         """All of it at one revision, which the copy has once this returns. None where a check did not hold.
@@ -39,7 +41,12 @@ class AgentStore:
         Raises `NotAgent`, and as `Engine.change`: after `NoAnswer` it may have happened.
         """
         held = self._agent, *checks, *self._passing(then)
-        outcome = await self._engine.change(Transaction(held, tuple(then)))
+        transaction = Transaction(held, tuple(then))
+        if self.with_locks is not None:
+            locked = Transaction(held, self.with_locks(transaction.then))
+            if not problem_of(locked):  # otherwise `Retention` adds the locks in the next transaction
+                transaction = locked
+        outcome = await self._engine.change(transaction)
         if outcome.is_done:
             if outcome.count:
                 await self.copy.reach(outcome.revision)

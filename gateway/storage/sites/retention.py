@@ -6,23 +6,26 @@ import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import aclosing
-from datetime import UTC, datetime
 from typing import Any, ClassVar, Final
 
 import msgspec
 
 from gateway.cluster.guards import guard_of
+from gateway.cluster.refusals import KEPT
 from gateway.cluster.replication.compliance import Compliance, Entry, Law, Violation
 from gateway.cluster.wire.changes import Item, end_of
 from gateway.cluster.wire.commands import Check, Delete, Put
+from gateway.cluster.write_rules import Changes, WriteRules, keep_lock
 from gateway.config.sites import SiteRule
 from gateway.core.clock import Clock
+from gateway.core.decoding import DECODE_ERRORS
 from gateway.core.errors import GatewayError
 from gateway.storage.copy import LAST
 from gateway.storage.engine import Compacted
-from gateway.storage.entries import DETAILS, versions_prefix
+from gateway.storage.entries import DETAILS, Details, versions_prefix
 from gateway.storage.sites.agent_store import AgentStore, NotAgent
 from gateway.storage.sites.ports import SITES, AgentAnswer, Handler, SiteLines, SiteRequest
+from gateway.storage.sites.sizes import stored_size
 
 _log = logging.getLogger("gateway.sites")
 
@@ -33,7 +36,7 @@ LATE_S: Final = 600.0  # how long a removal may take
 AT_ONCE: Final = 100  # keys in one transaction
 EXAMPLES_MAX: Final = 10
 REPORT_S: Final = 20.0
-KEPT: Final = b"kept until "  # begins what our guards say
+_details: Final = msgspec.msgpack.Decoder(Details).decode
 _encode: Final = msgspec.msgpack.Encoder().encode
 
 
@@ -92,6 +95,22 @@ class Retention:
         self._laws: Final = [law_of(rule) for rule in rules]
         self._compliance: Final = Compliance(self._laws)
         self._is_needed: Final = any(law.keep_s or law.delete_after_s for law in self._laws)
+        self._writes: Final = WriteRules(rules, lines.own)
+        if any(law.keep_s for law in self._laws):
+            store.with_locks = self._with_locks
+
+    def _with_locks(self, changes: Changes) -> Changes:
+        """Lock the kept keys that the agent writes, counting from their write at whichever site."""
+        now_ms = self._clock.wall_ns() // 1_000_000
+        values = {change.key: change.value for change in changes if isinstance(change, Put)}
+
+        def written_ms(key: bytes) -> int:
+            try:
+                return min(_details(values[DETAILS + key]).written_ms or now_ms, now_ms)
+            except (KeyError, *DECODE_ERRORS):
+                return now_ms
+
+        return self._writes.with_locks(changes, now_ms, written_ms)
 
     @property
     def handlers(self) -> Mapping[type[SiteRequest], Handler]:
@@ -161,8 +180,7 @@ class Retention:
             since = Since(self._written_ms(key, item, now_ms), item.changed)
             new: list[Put | Delete] = [Put(SINCE + key, _encode(since))]
             if now_ms - since.ms < 1000 * law.keep_s and copy.get(guard_of(key)) is None:
-                until = datetime.fromtimestamp(since.ms / 1000 + law.keep_s, UTC).isoformat(" ", "minutes")
-                new.append(Put(guard_of(key), KEPT + f"{until} by the rule {law.match}".encode()))
+                new.append(keep_lock(key, law.match, until_s=since.ms / 1000 + law.keep_s))
                 checks.append(Check(guard_of(key), revision=0))
             return checks, new
         if not self._clock.is_synchronised():
@@ -203,7 +221,7 @@ class Retention:
             law = compliance.law(key)
             if law is not None:
                 counts[law.match][0] += 1
-                counts[law.match][1] += len(item.value)
+                counts[law.match][1] += stored_size(copy, key, item)
         for one in compliance.violations(self._lines.own, self._entries(), late_s=LATE_S):
             counts[one.match][2] += 1
             if len(examples[one.match]) < EXAMPLES_MAX:

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import secrets
-from collections.abc import AsyncGenerator, Callable
+from collections.abc import AsyncGenerator, Callable, Sequence
 from contextlib import aclosing, suppress
 from typing import Final
 
+from gateway.aio.clock import SystemClock
 from gateway.cluster.asked_writes import (
     ANSWER_S,
     WRITES,
@@ -16,17 +17,26 @@ from gateway.cluster.asked_writes import (
     decode_answer,
     decode_write,
     is_for_agent,
+    resuming,
     taking_back,
 )
 from gateway.cluster.queries import FOUND_MAX
-from gateway.cluster.rule_guards import RuleGuards
+from gateway.cluster.refusals import RefusalKind, WriteDenied, error_of, kind_of
+from gateway.cluster.rule_guards import ReadKey, RuleGuards
 from gateway.cluster.wire.commands import Check, Delete, Operation, Outcome, Put, Transaction
+from gateway.config.sites import SiteRule
+from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError
 from gateway.storage.copy import StoreCopy
 from gateway.storage.engine import Compacted, Engine, Found, Gather, NoAnswer, Update, WriteIdentity
 from gateway.storage.given_up_copies import GivenUpCopies
 from gateway.storage.new_rules import wait_for_guards
 from gateway.storage.sites.agreement.records import Changes, keys_in
+from gateway.storage.sites.agreement.rules import AgreementRules
+
+
+def _random_name() -> str:
+    return secrets.token_hex(8)
 
 
 class AskingEngine:
@@ -37,31 +47,41 @@ class AskingEngine:
         engine: Engine,
         copy: StoreCopy,
         *,
-        waits: Callable[[Changes], bool] = lambda _changes: False,
+        waits: Callable[[Changes, ReadKey], bool] = lambda _changes, _read: False,
         copies: GivenUpCopies | None = None,
         guards: RuleGuards | None = None,
+        clock: Clock | None = None,
         patience_s: float = ANSWER_S,
-        new_name: Callable[[], str] = lambda: secrets.token_hex(8),
+        new_name: Callable[[], str] = _random_name,
     ) -> None:
         """`waits`: whether another site must have some of it. `new_name`: another one for each call."""
         self._waits: Final = waits
         self._copies: Final = copies
         self._guards: Final = guards
+        self._writes: Final = guards.writes if guards is not None and guards.writes else None
+        self._clock: Final = clock or SystemClock()
         self._engine: Final = engine
         self._copy: Final = copy
         self._patience_s: Final = patience_s
         self._new_name: Final = new_name
 
     async def change(self, operation: Operation, identity: WriteIdentity | None = None) -> Outcome:
-        """As `Engine.change`."""
+        """As `Engine.change`. Also raises `WriteDenied` and `WriteInvalid`."""
+        admitted = None
+        if self._writes is not None:
+            admitted = self._writes.admit(operation, self._clock.wall_ns() // 1_000_000)
         if self._copies is not None and isinstance(operation, Put | Delete | Transaction):
             await self._copies.need_each(keys_in(operation))
         if self._guards is not None and isinstance(operation, Put | Delete | Transaction):
             await wait_for_guards(self._guards, self._copy, _changes_of(operation))
-        if not (isinstance(operation, Transaction) and self._waits(_changes_of(operation))):
+        if not (isinstance(operation, Transaction) and self._waits(_changes_of(operation), self._copy.get)):
             try:
-                return await self._engine.change(operation, identity)
+                if admitted is None:
+                    return await self._engine.change(operation, identity)
+                return admitted.outcome(await self._engine.change(admitted.operation, identity))
             except GatewayError as error:
+                if kind_of(error) is RefusalKind.DENIED:
+                    raise WriteDenied(str(error)) from None
                 if not (isinstance(operation, Put | Delete | Transaction) and is_for_agent(str(error))):
                     raise
         if identity is None:
@@ -75,6 +95,8 @@ class AskingEngine:
         try:
             async with asyncio.timeout(self._patience_s):
                 await self._copy.reach(left.revision)
+                if not left.is_done:
+                    await self._resume(name, operation)
                 while (item := self._copy.get(key)) is None:
                     async with aclosing(self._copy.subscribe(key, key + b"\x00")) as updates:
                         with suppress(Compacted):
@@ -89,8 +111,16 @@ class AskingEngine:
         if answer.error:
             if not answer.is_sure:
                 raise NoAnswer(answer.error, may_have_happened=True)
-            raise GatewayError(answer.error)
+            raise error_of(answer.error, answer.refusal)
         return Outcome(answer.revision or item.changed, is_done=answer.is_done, count=answer.count)
+
+    async def _resume(self, name: bytes, operation: Put | Delete | Transaction) -> None:
+        """Wait again if the first attempt wrote the keys here, and timed out before another site had them."""
+        item = self._copy.get(WRITTEN + name)
+        if item is not None and (answer := decode_answer(item.value)).awaited:
+            whole = operation if isinstance(operation, Transaction) else Transaction((), (operation,))
+            outcome = await self._engine.change(resuming(name, whole, answer, item.changed))
+            await self._copy.reach(outcome.revision)
 
     async def _take_back(self, name: bytes) -> None:
         """Raises `NoAnswer` in each case: what was not begun never will be."""
@@ -127,6 +157,23 @@ class AskingEngine:
     ) -> AsyncGenerator[Update, None]:
         """As `Engine.watch`."""
         return self._engine.watch(first, end, from_revision=from_revision, gather=gather)
+
+
+def programs_engine(
+    engine: Engine,
+    copy: StoreCopy,
+    rules: Sequence[SiteRule],
+    own: str,
+    *,
+    clock: Clock,
+    copies: GivenUpCopies | None = None,
+    new_name: Callable[[], str] = _random_name,
+) -> AskingEngine:
+    """Return the engine through which programs at the site `own` write under these rules."""
+    waits, guards = AgreementRules(rules, own).waits_by_label(), RuleGuards(rules, own)
+    return AskingEngine(
+        engine, copy, waits=waits, copies=copies, guards=guards, clock=clock, new_name=new_name
+    )
 
 
 def _changes_of(operation: Put | Delete | Transaction) -> Changes:

@@ -7,7 +7,8 @@ from typing import Final
 
 from gateway.cluster.replication.intelligent import WAIT
 from gateway.cluster.replication.rules import RuleFinder
-from gateway.cluster.wire.commands import Put
+from gateway.cluster.rule_guards import ReadKey
+from gateway.cluster.wire.commands import Delete, Put
 from gateway.config.sites import SiteRule
 from gateway.storage.entries import DETAILS
 from gateway.storage.sites.agreement.records import Changes, keys_of, subject_of
@@ -45,8 +46,19 @@ class AgreementRules:
     def _is_shared(self, rule: SiteRule) -> bool:
         return not rule.all_or_none and self.own in rule.at and {*rule.at} != {self.own}
 
-    def waiting(self, changes: Changes) -> dict[bytes, SiteRule]:
-        """The keys among them of which another site must have what is written, with their rules."""
+    def waiting(self, changes: Changes, read: ReadKey) -> dict[bytes, SiteRule]:
+        """Return the keys that another site must confirm, with their rules. Call it before the write.
+
+        A deletion waits if the rule says so, or if the labels of the deleted value do.
+        """
+        deleted = {
+            change.key: stored.value
+            for change in changes
+            if isinstance(change, Delete)
+            and (item := read(change.key)) is not None
+            and (stored := read(DETAILS + change.key)) is not None
+            and stored.changed == item.changed
+        }
         details = {
             subject_of(change.key): change.value
             for change in changes
@@ -56,11 +68,14 @@ class AgreementRules:
         return {
             key: rule
             for key, rule in found.items()
-            if rule is not None and self.waits(rule, details.get(key, b""))
+            if rule is not None
+            and (
+                self.waits(rule, details.get(key, b"")) or (key in deleted and self.waits(rule, deleted[key]))
+            )
         }
 
-    def waits_by_label(self) -> Callable[[Changes], bool]:
+    def waits_by_label(self) -> Callable[[Changes, ReadKey], bool]:
         """Says of a write whether a label makes it wait. Rules whose keys all wait have guards for that."""
         if not any(rule.send_by is not None and rule.send_by.wait for rule in self.all):
-            return lambda _changes: False
-        return lambda changes: bool(self.waiting(changes))
+            return lambda _changes, _read: False
+        return lambda changes, read: bool(self.waiting(changes, read))

@@ -48,7 +48,7 @@ class WaitingWrites:
         """Whether it is confirmed later than it is written. Raises `GatewayError` where it never would be."""
         if trouble := self._unled(changes, 0):
             raise GatewayError(f"nothing was written: {trouble}")
-        waiting = self._rules.waiting(changes)
+        waiting = self._rules.waiting(changes, self._store.copy.get)
         for key, rule in waiting.items():
             if rule.alone == "refuse" and not self._is_company(rule):
                 name = key.decode(errors="backslashreplace")
@@ -73,7 +73,7 @@ class WaitingWrites:
         then = operation.then if asked.written.is_done else operation.otherwise
         now_s = asyncio.get_running_loop().time
         until_s, pause_s = now_s() + WAIT_S, LOOK_S
-        waiting, error = self._rules.waiting(then), ""
+        waiting, error = self._rules.waiting(then, self._store.copy.get), ""
         while waiting := {
             key: rule for key, rule in waiting.items() if not self._is_elsewhere(key, item.changed)
         }:

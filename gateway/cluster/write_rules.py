@@ -1,0 +1,111 @@
+"""Enforces `at` and `keep` where a write enters the store.
+
+A kept key gets its guard in the transaction that writes it, so every engine refuses the next write.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING, Final, TypeAlias
+
+import msgspec
+
+from gateway.cluster.guards import guard_of
+from gateway.cluster.refusals import KEPT, NOT_HERE, WriteDenied
+from gateway.cluster.replication.rules import RuleFinder
+from gateway.cluster.wire.commands import Delete, Operation, Outcome, Put, Transaction, problem_of
+
+if TYPE_CHECKING:
+    from gateway.config.sites import SiteRule
+
+_FIRST: Final = b"\x01"  # keys below this are internal: no rule applies to them
+_AGENT: Final = b"\x00sites/agent"  # every transaction of the site's agent checks this key
+
+Changes: TypeAlias = tuple[Put | Delete, ...]
+
+
+class Admitted(msgspec.Struct, frozen=True):
+    """An operation with its locks, and how many locks each branch got."""
+
+    operation: Operation
+    then_locks: int = 0
+    otherwise_locks: int = 0
+
+    def outcome(self, outcome: Outcome) -> Outcome:
+        """Return the outcome as the writer expects it: locks do not count as changed keys."""
+        locks = self.then_locks if outcome.is_done else self.otherwise_locks
+        return msgspec.structs.replace(outcome, count=max(0, outcome.count - locks)) if locks else outcome
+
+
+def keep_lock(key: bytes, match: str, *, until_s: float) -> Put:
+    """Return the guard that protects a key under the rule `match`. `until_s` counts from 1970."""
+    until = datetime.fromtimestamp(until_s, UTC).isoformat(" ", "minutes")
+    return Put(guard_of(key), KEPT + f"{until} by the rule {match}".encode())
+
+
+class WriteRules:
+    """The rules of one site. Falsy if none of them restricts writes."""
+
+    def __init__(self, rules: Sequence[SiteRule], own: str) -> None:
+        self._rules: Final = tuple(rules)
+        self._own: Final = own
+        self._finder: Final = RuleFinder([rule.match for rule in rules])
+        self._is_needed: Final = any(rule.keep_ns or own not in rule.at for rule in rules)
+
+    def __bool__(self) -> bool:
+        return self._is_needed
+
+    def admit(self, operation: Operation, now_ms: int) -> Admitted:
+        """Check a program's write and add its locks. Raises `WriteDenied`.
+
+        The agent's own transactions pass unchanged: it adds their locks itself.
+        """
+        if not isinstance(operation, Put | Transaction):
+            return Admitted(operation)
+        whole = Transaction((), (operation,)) if isinstance(operation, Put) else operation
+        if whole.checks and whole.checks[0].key == _AGENT:
+            return Admitted(operation)
+        is_kept = False
+        for change in (*whole.then, *whole.otherwise):
+            if isinstance(change, Put) and (rule := self._rule_of(change.key)) is not None:
+                self._check_site(change.key, rule)
+                is_kept |= bool(rule.keep_ns)
+        if not is_kept:
+            return Admitted(operation)
+        then, otherwise = self.with_locks(whole.then, now_ms), self.with_locks(whole.otherwise, now_ms)
+        locked = msgspec.structs.replace(whole, then=then, otherwise=otherwise)
+        if (problem := problem_of(locked)) and not problem_of(whole):
+            raise WriteDenied(f"nothing was written: with the locks that `keep` needs, {problem}")
+        return Admitted(locked, len(then) - len(whole.then), len(otherwise) - len(whole.otherwise))
+
+    def with_locks(
+        self, changes: Changes, now_ms: int, written_ms: Callable[[bytes], int] | None = None
+    ) -> Changes:
+        """Return the changes followed by a lock for each kept key that they write.
+
+        `written_ms` returns when a key was first written, if that was at another site or earlier than now.
+        """
+        last = {change.key: change for change in changes}
+        locks: dict[bytes, Put] = {}
+        for key, change in last.items():
+            rule = self._rule_of(key) if isinstance(change, Put) else None
+            if rule is None or not rule.keep_ns or isinstance(last.get(guard_of(key)), Put):
+                continue
+            until_ms = (now_ms if written_ms is None else written_ms(key)) + rule.keep_ns / 1e6
+            if until_ms > now_ms:
+                locks[guard_of(key)] = keep_lock(key, rule.match, until_s=until_ms / 1000)
+        if not locks:
+            return changes
+        return (*[change for change in changes if change.key not in locks], *locks.values())
+
+    def _rule_of(self, key: bytes) -> SiteRule | None:
+        at = None if key < _FIRST else self._finder.find(key)
+        return None if at is None else self._rules[at]
+
+    def _check_site(self, key: bytes, rule: SiteRule) -> None:
+        if self._own not in rule.at:
+            raise WriteDenied(
+                f"{key.decode(errors='backslashreplace')}{NOT_HERE}{self._own}: the rule {rule.match} "
+                f"allows it only at {' and '.join(rule.at)}. Write it there, or add {self._own} to `at`"
+            )
