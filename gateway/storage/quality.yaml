@@ -41,6 +41,9 @@ the server:
   a new certificate while handshakes overlap: {status: todo, why: "not tested here. In that case grpcio's dynamic credentials crashed the fleet's stream of news, which no longer uses them"}
 
 applications:
+  a quota counts keys, labels, older versions and pending uploads: {status: done, proof: [tests/storage/objects/test_quotas_and_retries.py]}
+  a quota bounds all chunks: {status: todo, why: "those of deleted objects, of abandoned uploads in S3, and of uploads before a restart stay for a day"}
+  ListVersions in pages: {status: todo, why: "with `versions` above 55 and the largest labels, the response exceeds one message and is refused"}
   each right and each call of the schema: {status: done, proof: [tests/storage/applications/test_each_right.py]}
   lists, watches and queries show only what may be read; leases belong to who got them; quotas: {status: done, proof: &rights [tests/storage/applications/test_rights_in_the_store.py]}
   revoked during a call or a stream is denied, within 2 s at all gateways: {status: done, proof: [tests/storage/applications/test_judged_calls.py, tests/storage/applications/test_all_members.py]}
