@@ -10,7 +10,7 @@ from gateway.cluster.wire.changes import Item
 from gateway.cluster.wire.commands import Grant, Operation, Outcome, Renew, Revoke
 from gateway.core.clock import Clock
 from gateway.storage.calls import Call, as_failure
-from gateway.storage.copy import StoreCopy
+from gateway.storage.copy import WORD_S, StoreCopy
 from gateway.storage.engine import (
     Compacted,
     Engine,
@@ -202,6 +202,8 @@ class StorageService:
         def is_shown(key: bytes, name: str) -> bool:
             return any(begin <= key < stop for begin, stop in ranges) and may_read(name)
 
+        now_s = asyncio.get_running_loop().time
+        sent_s = now_s()
         try:
             async for update in copy.subscribe(first, end, from_revision=from_revision):
                 if not update.changes and copy.silent_s() > SILENT_S:  # a word would say that nothing happens
@@ -211,6 +213,10 @@ class StorageService:
                     self._given_up.check_update(update, ranges)
                 for response in self._told(update, is_shown, request.keys_only):
                     yield response
+                    sent_s = now_s()
+                if now_s() - sent_s >= WORD_S:  # only hidden keys change: the client still needs a heartbeat
+                    yield messages.WatchResponse(revision=update.revision)
+                    sent_s = now_s()
         except Compacted as error:
             raise _compacted(error.oldest) from None
 

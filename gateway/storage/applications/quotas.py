@@ -22,6 +22,7 @@ from gateway.storage.objects.retention import Retention
 _log = logging.getLogger("gateway.storage")
 
 COUNT_EVERY_S: Final = 5.0
+ADMITTED_MAX: Final = 10_000  # writes remembered since the last count; a retry of a later one counts again
 Written: TypeAlias = Iterable[tuple[str, int]]  # each key, and its size as `quota_bytes` counts it
 Count: TypeAlias = Callable[[], Awaitable[Mapping[str, tuple[int, int]]]]
 """Keys that each application has written, and bytes with those of older versions of objects."""
@@ -66,7 +67,7 @@ class Quotas:
         self._copy: Final = copy
         self._count: Final = count
         self._retention: Final = retention
-        self._is_estimated = False  # a write was added since the last count; it may have failed
+        self._admitted: Final[set[int]] = set()  # hashes of the writes that were added since the last count
         self.is_counted = False  # until then, the usage of applications is unknown
 
     def check(self, application: KnownApplication, method: str, request: Any) -> None:
@@ -78,8 +79,12 @@ class Quotas:
         written = WRITTEN.get(method)
         if written is None or not (keys_max or bytes_max):
             return
+        entries, identity = tuple(written(request)), request.identity
+        attempt = hash((name, identity.session, identity.serial, entries))
+        if identity.serial and attempt in self._admitted:  # a retry must not be refused for its own size
+            return
         keys, size, hint = usage.keys, usage.stored_bytes, ""
-        for key, new in written(request):
+        for key, new in entries:
             old = self._size_of(key, name)
             keys += old is None
             size += new - (old or 0)
@@ -91,7 +96,8 @@ class Quotas:
         if bytes_max and size > max(bytes_max, usage.stored_bytes):
             raise _full(f"{name} may store {bytes_max} bytes", size, bytes_max, hint)
         usage.keys, usage.stored_bytes = keys, size
-        self._is_estimated = True
+        if len(self._admitted) < ADMITTED_MAX:
+            self._admitted.add(attempt)
 
     def _kept_as_version(self, key: bytes, application: str, current_bytes: int) -> int:
         """Return by how much the older versions grow when the object at a key is replaced by another."""
@@ -118,8 +124,9 @@ class Quotas:
         await self._copy.reach(0)
         revision = None
         while True:
-            if self._copy.revision != revision or self._is_estimated:
-                revision, self._is_estimated = self._copy.revision, False
+            if self._copy.revision != revision or self._admitted:  # an admitted write may have failed
+                revision = self._copy.revision
+                self._admitted.clear()
                 try:
                     await self._count_anew()
                 except StorageError as error:  # the index is made anew: what was counted last holds

@@ -178,7 +178,7 @@ async def test_quotas_count_what_is_there_and_let_it_be_replaced(tmp_path: Path)
         indexing = asyncio.create_task(indexer.run())
         quotas = Quotas(it.directory, it.copy, indexer.usages)
         it.judge._quotas = quotas
-        mes = await it.log_in("mes", "read,write *", keys_max=3, stored_bytes_max=40)
+        mes = await it.log_in("mes", "read,write *", keys_max=3, stored_bytes_max=43)
 
         async def write(key: str, size: int) -> None:
             request = m.WriteRequest(write={"key": key, "value": b"x" * size})
@@ -187,7 +187,7 @@ async def test_quotas_count_what_is_there_and_let_it_be_replaced(tmp_path: Path)
 
         await write("a", 10)
         await write("b", 10)
-        assert (await indexer.usages())["mes"] == (2, 20)
+        assert (await indexer.usages())["mes"] == (2, 22)
         counting = asyncio.create_task(quotas.run())  # the same: what was let through is counted once
         await write("c", 10)
         for _ in range(5):
@@ -195,7 +195,7 @@ async def test_quotas_count_what_is_there_and_let_it_be_replaced(tmp_path: Path)
         code, text, fault = await refusal(write("d", 0))
         assert (code, fault.reason) == (grpc.StatusCode.RESOURCE_EXHAUSTED, errors.REASON_FULL)
         assert text == "mes may keep 3 keys, and has or would have 4"
-        assert (await refusal(write("a", 11)))[1] == "mes may store 40 bytes, and has or would have 41"
+        assert (await refusal(write("a", 11)))[1] == "mes may store 43 bytes, and has or would have 44"
         await write("a", 1)
         for task in (counting, indexing):
             task.cancel()
