@@ -59,7 +59,7 @@ def test_the_policy_gives_up_a_copy_that_nobody_uses(monkeypatch: pytest.MonkeyP
         async with plant_with(rules) as plant:
             north, south, west = plant.sites.values()
             await fill(plant)
-            use = UseCounter(["recipes/*"], west.engine, member="1", run="a", spare=["recipes/*"])
+            use = UseCounter(["recipes/*"], west.engine, member="1", run="a", on_demand=["recipes/*"])
             counting = asyncio.create_task(use.run())
             for hour in range(5):
                 assert hour > 2 or held(south) == RECIPES
