@@ -35,6 +35,7 @@ from gateway.management.router import Router
 from gateway.management.status_routes import StatusRoutes
 from gateway.management.system import SystemPorts, system_routes
 from gateway.management.translation import TranslationResource
+from gateway.management.verification_routes import VerificationRoutes
 from gateway.plan.compiled import Compiled
 from gateway.status.own_version import own_version
 
@@ -114,6 +115,7 @@ class Resources:
             ).routes(),
             *certificate_routes(log),
             *ApplicationRoutes(ask_storage, log).routes(),
+            *VerificationRoutes(ask_storage, log).routes(),
             *FleetRoutes(Locations.of(state), log).routes(),
             *AlarmRoutes(alarms=alarms, notifying=notifying, clock=clock).routes(),
             *DocumentResource(documents, DocumentHistory(state, self._reading), clock=clock).routes(),
