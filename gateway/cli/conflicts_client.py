@@ -27,8 +27,14 @@ def listed(state: Path | None, *, as_json: bool) -> Iterator[str]:
     elif not conflicts:
         yield "no key waits for a decision"
     else:
-        rows = [_row(one, choice) for one in conflicts for choice in one.choices]
+        rows = [row for conflict in conflicts for row in _rows(conflict)]
         yield from table([("KEY", "SITE", "CHANGED", "VALUE"), *rows])
+
+
+def _rows(conflict: Conflict) -> Iterator[tuple[str, ...]]:
+    yield from (_row(conflict, choice) for choice in conflict.choices)
+    if (unapplied := conflict.unapplied) is not None:
+        yield conflict.key, unapplied.site, "", f"(not applied here: {unapplied.reason})"
 
 
 def _row(conflict: Conflict, choice: Choice) -> tuple[str, ...]:

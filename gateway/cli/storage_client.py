@@ -11,6 +11,7 @@ from gateway.core.errors import GatewayError
 from gateway.terminal.access_audit import who
 from gateway.terminal.control_client import Refused, call
 
+TIMEOUT_S: Final = 45.0  # longer than the gateway waits for the service, so that its error is shown
 _NOT_SERVED: Final = 405  # what a gateway says to a change of something that it does not have
 
 
@@ -21,7 +22,7 @@ def ask_storage(method: str, path: str, state: Path | None, body: object = None,
     """
     fields = {"by": who(), **({} if body is None else {"body": msgspec.json.encode(body).decode()})}
     try:
-        return call(method, f"/v1{path}", state, fields)
+        return call(method, f"/v1{path}", state, fields, timeout_s=TIMEOUT_S)
     except Refused as refused:
         if refused.code == _NOT_SERVED or str(refused).startswith("nothing at "):
             raise GatewayError(missing) from None

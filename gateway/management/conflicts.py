@@ -14,12 +14,20 @@ class Choice(msgspec.Struct, frozen=True, omit_defaults=True):
     is_removed: bool = False
 
 
-class Conflict(msgspec.Struct, frozen=True):
+class Unapplied(msgspec.Struct, frozen=True):
+    """A change from another site that this site could not apply."""
+
+    site: str
+    reason: str
+
+
+class Conflict(msgspec.Struct, frozen=True, omit_defaults=True):
     """A key, and what each site has in its place."""
 
     key: str
     shown: str  # the site whose value this one has
     choices: tuple[Choice, ...]
+    unapplied: Unapplied | None = None
 
 
 class Decision(msgspec.Struct, frozen=True):

@@ -39,13 +39,14 @@ def call(
     fields: Mapping[str, str | Sequence[str]],
     *,
     missing: str = "",
+    timeout_s: float | None = None,
 ) -> bytes:
     """The answer of the gateway whose state is there. Raises `NoGateway`, `Refused`, `GatewayError`.
 
     `missing`: what people are told where it knows no such path, because the service is not configured.
     """
     path = (state or usual_state()) / SOCKET
-    connection = SocketConnection(path, timeout_s=ANSWER_TIMEOUT_S)
+    connection = SocketConnection(path, timeout_s=timeout_s or ANSWER_TIMEOUT_S)
     try:
         query = urlencode(fields, doseq=True)
         if len(query) > _TARGET_BYTES_MAX:

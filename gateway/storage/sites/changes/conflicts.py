@@ -2,21 +2,22 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 from typing import ClassVar, Final
 
 import msgspec
 
 from gateway.core.decoding import DECODE_ERRORS
 from gateway.core.errors import GatewayError
-from gateway.management.conflicts import Choice, Conflict, Decision
+from gateway.management.conflicts import Choice, Conflict, Decision, Unapplied
 from gateway.storage.sites.changes import versions
 from gateway.storage.sites.changes.keeper import Pending, RecordKeeper
 from gateway.storage.sites.changes.records import digest_of, site_of
 from gateway.storage.sites.changes.table import Entry
-from gateway.storage.sites.ports import AgentAnswer, SiteLines, SiteRequest
+from gateway.storage.sites.ports import AgentAnswer, SiteLines, SiteRequest, SiteSilent
 
 TEXT_MAX: Final = 1000  # characters of a value that people see
+RESOLVE_S: Final = 20.0  # timeout for the site whose value wins
 
 
 class Preferred(msgspec.Struct, frozen=True, array_like=True):
@@ -34,9 +35,18 @@ class Conflicts:
     """Lists them, and writes down what people decide."""
 
     def __init__(
-        self, keeper: RecordKeeper, lines: SiteLines, *, bring: Callable[[str, bytes], Awaitable[None]]
+        self,
+        keeper: RecordKeeper,
+        lines: SiteLines,
+        *,
+        bring: Callable[[str, bytes], Awaitable[None]],
+        unapplied: Callable[[], Mapping[bytes, tuple[str, str]]] = dict,
     ) -> None:
-        """`bring`: has another site know of a key what this one knows, and of all that belongs to it."""
+        """`bring`: has another site know of a key what this one knows, and of all that belongs to it.
+
+        `unapplied` returns the keys that this site could not apply, each with the sender and the reason.
+        """
+        self._unapplied: Final = unapplied
         self._keeper: Final = keeper
         self._lines: Final = lines
         self._bring: Final = bring
@@ -48,12 +58,22 @@ class Conflicts:
         """All of them, by key."""
         table = self._keeper.table
         found = [(key, table.get(key)) for key in sorted(table.conflicts)]
-        return [_view(key, entry) for key, entry in found if entry is not None]
+        views = {key: _view(key, entry) for key, entry in found if entry is not None}
+        for key, (site, reason) in self._unapplied().items():
+            view = views.get(key) or Conflict(_text(key), self._lines.own, ())
+            views[key] = msgspec.structs.replace(view, unapplied=Unapplied(site, reason))
+        return [views[key] for key in sorted(views)]
 
     async def decide(self, key: bytes, site: str) -> None:
         """Have the value of a site count for all. Raises `GatewayError`."""
         entry = self._keeper.table.get(key)
         if entry is None or not entry.record.version.is_open:
+            if (unapplied := self._unapplied().get(key)) is not None:
+                sender, reason = unapplied
+                raise GatewayError(
+                    f"{_text(key)}: the change from {sender} cannot be applied here: {reason}. "
+                    "It is retried automatically"
+                )
             raise GatewayError(f"{_text(key)}: no sites have changed this key without knowing of each other")
         sites = sorted({site_of(one.site) for one in entry.record.version.changes})
         if site not in sites:
@@ -63,7 +83,20 @@ class Conflicts:
         elif site == self._lines.own:
             raise GatewayError(f"{_text(key)}: {site} has the value of another site by now: name that one")
         else:
-            await self._lines.ask(site, PreferYours(key))
+            await self._decide_there(key, site)
+
+    async def _decide_there(self, key: bytes, site: str) -> None:
+        """Only the site that has the complete value can record the decision."""
+        problem = f"{_text(key)}: {site} does not answer, and only that site has its value"
+        if not self._lines.is_reached(site):
+            raise GatewayError(f"{problem}. Nothing was changed: retry when it is back")
+        try:
+            await self._lines.ask(site, PreferYours(key), within_s=RESOLVE_S)
+        except SiteSilent as error:
+            outcome = (
+                "It may have recorded the decision" if error.may_have_happened else "Nothing was changed"
+            )
+            raise GatewayError(f"{problem}. {outcome}: see `gateway cluster conflicts`") from error
 
     async def hear(self, site: str, decide: PreferYours) -> Preferred:
         """Somebody has decided at another site for what this one has.
