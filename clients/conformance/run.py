@@ -9,6 +9,7 @@ import re
 import struct
 import sys
 import tempfile
+import threading
 import time
 import uuid
 from collections.abc import Callable
@@ -31,18 +32,21 @@ ERRORS = {
     "unknown": eg.Unknown,
     "compacted": eg.Compacted,
 }
+SAFE_MAX = 2**53 - 1  # larger integers are written as text, because JSON parsers round them
 
 
 class Case:
     """One case: its keys are under a name of their own, and steps can use what others gave."""
 
-    def __init__(self, client: eg.Client, other_client: Callable[[str], eg.Client]) -> None:
-        """`other_client`: with another secret."""
-        self.client = client
+    def __init__(self, client: eg.Client, other_client: Callable[..., eg.Client]) -> None:
+        """`other_client`: makes a client with other options."""
+        self.sdk = client
         self.other_client = other_client
         self.base = f"conformance/{uuid.uuid4().hex}"
         self.kept: dict[str, Any] = {}
         self.open: list[Any] = []
+        self.leases: dict[int, Any] = {}
+        self.lost = threading.Event()
 
     def run(self, steps: list[dict[str, Any]]) -> str:
         """What went wrong; empty where nothing did."""
@@ -82,31 +86,51 @@ class Case:
 
     # What steps can do
 
+    def client(self, timeout_s: float, gateways: int) -> None:
+        self.sdk = self.other_client(timeout_s=timeout_s, count=gateways)
+        self.open.append(self.sdk)
+
+    def fault(self, **request: Any) -> None:
+        print(json.dumps({"request": request}), flush=True)
+        sys.stdin.readline()
+
+    def sleep(self, seconds: float) -> None:
+        time.sleep(seconds)
+
     def get_in(self, secret: str) -> None:
         with self.other_client(secret) as client:
             client.read("any")
 
     def read(self, key: str, *, may_be_old: bool = False) -> Any:
-        return self.client.read(key, may_be_old=may_be_old)
+        return self.sdk.read(key, may_be_old=may_be_old)
 
     def read_many(self, keys: list[str]) -> Any:
-        return self.client.read_many(keys)
+        return self.sdk.read_many(keys)
 
     def list(self, prefix: str, *, keys_only: bool = False) -> Any:
-        return [*self.client.list(prefix, keys_only=keys_only)]
+        return [*self.sdk.list(prefix, keys_only=keys_only)]
 
     def count(self, prefix: str) -> int:
-        return sum(1 for _ in self.client.list(prefix))
+        return sum(1 for _ in self.sdk.list(prefix))
 
     def query(self, prefix: str, where: Any, min_revision: int, sort: Any = (), page_size: int = 100) -> Any:
         options = {"sort": sort, "min_revision": min_revision, "page_size": page_size}
-        return [*self.client.query(prefix, filter_of(where), **options)]
+        return [*self.sdk.query(prefix, filter_of(where), **options)]
+
+    def list_all(self, prefix: str) -> Any:
+        return summary(self.sdk.list_all(prefix))
+
+    def query_all(self, prefix: str, where: Any, **options: Any) -> Any:
+        return summary(self.sdk.query_all(prefix, filter_of(where), **options))
+
+    def write_large(self, key: str, size: int) -> int:
+        return self.sdk.write(key, bytes(size))
 
     def write(self, labels: Any = None, **fields: Any) -> int:
-        return self.client.write(**fields, labels=labels_of(labels))
+        return self.sdk.write(**fields, labels=labels_of(labels))
 
     def write_many(self, writes: Any) -> int:
-        return self.client.write_many([write_of(one) for one in writes])
+        return self.sdk.write_many([write_of(one) for one in writes])
 
     def write_each(self, writes: Any) -> Any:
         def result(fields: Any) -> str:
@@ -122,87 +146,97 @@ class Case:
     def fill(self, prefix: str, count: int) -> None:
         for begin in range(0, count, 100):
             numbers = range(begin, min(count, begin + 100))
-            self.client.write_many([eg.Write(f"{prefix}{number:06}", "x") for number in numbers])
+            self.sdk.write_many([eg.Write(f"{prefix}{number:06}", "x") for number in numbers])
 
     def delete(self, key: str, if_revision: int | None = None) -> bool:
-        return self.client.delete(key, if_revision=if_revision)
+        return self.sdk.delete(key, if_revision=if_revision)
 
     def delete_many(self, keys: Any) -> int:
-        return self.client.delete_many(keys)
+        return self.sdk.delete_many(keys)
 
     def transact(self, conditions: Any, then: Any, otherwise: Any) -> bool:
         parts = [
             [one if isinstance(one, str) else write_of(one) for one in part] for part in (then, otherwise)
         ]
-        return self.client.transact([eg.Condition(**one) for one in conditions], *parts)
+        return self.sdk.transact([eg.Condition(**one) for one in conditions], *parts)
 
     def add(self, key: str, times: int) -> int:
         """Count up by compare-and-set; the last number."""
         for _ in range(times):
             while True:
                 try:
-                    before = self.client.read(key)
+                    before = self.sdk.read(key)
                     number, revision = int(before.text), before.revision
                 except eg.NotFound:
                     number = revision = 0
                 try:
-                    self.client.write(key, str(number + 1), if_revision=revision)
+                    self.sdk.write(key, str(number + 1), if_revision=revision)
                     break
                 except eg.Changed:
                     pass
-        return int(self.client.read(key).text)
+        return int(self.sdk.read(key).text)
 
     def watch(self, prefix: str, from_revision: int | None = None) -> Any:
-        watch = self.client.watch(prefix, from_revision=from_revision).__enter__()
+        watch = self.sdk.watch(prefix, from_revision=from_revision).__enter__()
         self.open.append(watch)
         return watch
+
+    def watch_after(self, prefix: str, listing: Any) -> Any:
+        return self.watch(prefix, listing["revision"] + 1)
 
     def next(self, watch: Any, count: int) -> Any:
         return [*islice(watch, count)]
 
-    def lease(self, seconds: float) -> int:
-        lease = self.client.lease(seconds).__enter__()
-        self.kept["leases"] = {**self.kept.get("leases", {}), lease.id: lease}
+    def lease(self, seconds: float, *, notify: bool = False) -> int:
+        lease = self.sdk.lease(seconds, on_lost=(lambda _: self.lost.set()) if notify else None).__enter__()
+        self.leases[lease.id] = lease
         return lease.id
 
+    def check_lease(self, lease: int) -> bool:
+        self.leases[lease].check()
+        return True
+
+    def await_lost(self, lease: int) -> bool:
+        return lease in self.leases and self.lost.wait(60)
+
     def end_lease(self, lease: int) -> None:
-        self.kept["leases"][lease].__exit__(None, None, None)
+        self.leases[lease].__exit__(None, None, None)
 
     def upload(self, content: dict[str, int], labels: Any = None, **fields: Any) -> Any:
-        return self.client.upload(source=content_of(**content), labels=labels_of(labels), **fields)
+        return self.sdk.upload(source=content_of(**content), labels=labels_of(labels), **fields)
 
     def download(self, key: str) -> Any:
         with tempfile.TemporaryDirectory() as folder:
-            self.client.download(key, Path(folder, "file"))
+            self.sdk.download(key, Path(folder, "file"))
             data = Path(folder, "file").read_bytes()
         return {"size": len(data), "sha256": hashlib.sha256(data).hexdigest()}
 
     def open_at(self, key: str, offset: int, size: int) -> str:
-        with self.client.open(key) as file:
+        with self.sdk.open(key) as file:
             file.seek(offset)
             return file.read(size).hex()
 
     def versions(self, key: str) -> Any:
-        return self.client.versions(key)
+        return self.sdk.versions(key)
 
     def tags(self, match: str) -> Any:
-        return [vars(tag) for tag in self.client.tags(match)]
+        return [vars(tag) for tag in self.sdk.tags(match)]
 
     def read_tags(self, tags: Any) -> Any:
-        return [vars(reading) for reading in self.client.read_tags(*tags)]
+        return [vars(reading) for reading in self.sdk.read_tags(*tags)]
 
     def command(self, tag: str, value: Any) -> Any:
-        return vars(self.client.command(tag, value))
+        return vars(self.sdk.command(tag, value))
 
     def await_tag(self, tag: str, value: Any) -> Any:
         """The first reading with this value."""
-        updates = self.client.subscribe_tags(tag)
+        updates = self.sdk.subscribe_tags(tag)
         return next(vars(one) for update in updates for one in update.readings if one.value == value)
 
     def await_history(self, tag: str, count: int) -> bool:
         """Once there are as many good values."""
         while True:
-            readings = self.client.history(tag, begin=datetime.now(UTC) - timedelta(hours=1))
+            readings = self.sdk.history(tag, begin=datetime.now(UTC) - timedelta(hours=1))
             if sum(one.quality == "good" for one in readings) >= count:
                 return True
             time.sleep(0.2)
@@ -214,8 +248,20 @@ def content_of(begin: int, size: int) -> bytes:
     return struct.pack(f">{count}I", *range(begin, begin + count))[:size]
 
 
+def summary(listing: eg.Listing) -> Any:
+    return {"count": len(listing.entries), "revision": listing.revision}
+
+
 def label_of(value: Any) -> Any:
-    return datetime.fromisoformat(value["time"]) if isinstance(value, dict) else value
+    if not isinstance(value, dict):
+        return value
+    return int(value["integer"]) if "integer" in value else datetime.fromisoformat(value["time"])
+
+
+def shown_label(value: Any) -> Any:
+    if isinstance(value, datetime):
+        return {"time": re.sub(r"\+00:00$", "Z", value.isoformat())}
+    return {"integer": str(value)} if isinstance(value, int) and abs(value) > SAFE_MAX else value
 
 
 def labels_of(labels: Any) -> Any:
@@ -253,9 +299,8 @@ def shown(found: Any) -> Any:
         return {"key": found.key, "revision": found.revision, "value": found.entry and found.entry.text}
     if isinstance(found, eg.Entry):
         text = None if found.value is None else found.text
-        times = {name: {"time": re.sub(r"\+00:00$", "Z", one.isoformat())}
-                 for name, one in found.labels.items() if isinstance(one, datetime)}  # fmt: skip
-        more = {"value": text, "sha256": found.sha256.hex(), "labels": {**found.labels, **times}}
+        labels = {name: shown_label(value) for name, value in found.labels.items()}
+        more = {"value": text, "sha256": found.sha256.hex(), "labels": labels}
         return {**vars(found), **more, "is_object": found.is_object}
     return found
 
@@ -286,9 +331,9 @@ def main() -> int:
     cases = json.loads(Path(__file__).parent.joinpath(options.list).read_text())["cases"]
     code = 0
 
-    def client_with(secret: str) -> eg.Client:
+    def client_with(secret: str = options.secret, count: int | None = None, **more: Any) -> eg.Client:
         who = {"application": options.application, "secret": secret}
-        return eg.Client(*options.gateways, **who, authority=options.authority)
+        return eg.Client(*options.gateways[:count], **who, **more, authority=options.authority)
 
     with client_with(options.secret) as client:
         for _ in range(options.rounds):

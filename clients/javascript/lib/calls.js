@@ -2,13 +2,15 @@
 import { create } from "@bufbuild/protobuf";
 import { WriteIdentitySchema } from "./generated/entry_pb.js";
 import { StorageService } from "./generated/storage_service_pb.js";
-import { NotAuthenticated, Unknown } from "./errors.js";
-import { Attempts } from "./gateways.js";
+import { NotAuthenticated, Unavailable, Unknown } from "./errors.js";
+import { Attempts } from "./attempts.js";
+import { serialize } from "./limits.js";
 
 const ATTEMPT_MS = 5_000; // until another gateway is asked
 
 export class Calls {
   #session;
+  #isOpen = false;
   #serial = 0n;
   #unanswered = new Set();
 
@@ -17,24 +19,32 @@ export class Calls {
     this.timeoutMs = timeoutMs;
   }
 
-  /** `fields`: of the request. */
-  read(method, fields) {
-    return this.#ask(method, create(method.input, fields), new Attempts(this.gateways, this.timeoutMs), ATTEMPT_MS);
+  /** `fields`: of the request. `beganMs`: the `performance.now()` from which the timeout counts, if not from now. */
+  read(method, fields, { beganMs, timeoutMs = this.timeoutMs } = {}) {
+    return this.#ask(method, create(method.input, fields), new Attempts(this.gateways, timeoutMs, { beganMs }));
   }
 
-  /** As `read`; done once, however often it has to be repeated. `workMs`: what a gateway needs for it. */
-  async change(method, fields, workMs = 0) {
+  /** As `read`, but applied once however often it is retried. `workMs`: added to the timeout. */
+  async change(method, fields, { workMs = 0, beganMs = performance.now() } = {}) {
     const request = create(method.input, fields);
     for (;;) {
-      const opened = (this.#session ??= this.#open());
-      const session = await opened;
+      if (!this.#isOpen) serialize(method, request); // an invalid request does not wait for a session
+      const opened = (this.#session ??= this.#open(beganMs));
+      let session;
+      try {
+        session = await opened;
+      } catch (error) {
+        // An earlier call, whose timeout ends sooner, may have asked for it
+        if (error instanceof Unavailable && performance.now() < beganMs + this.timeoutMs) continue;
+        throw error;
+      }
       const serial = ++this.#serial;
       this.#unanswered.add(serial);
       const settled = this.#unanswered.values().next().value - 1n;
       request.identity = create(WriteIdentitySchema, { session, serial, settled });
-      const attempts = new Attempts(this.gateways, this.timeoutMs + workMs, { isChange: true });
+      const attempts = new Attempts(this.gateways, this.timeoutMs, { isChange: true, workMs, beganMs });
       try {
-        return await this.#ask(method, request, attempts, ATTEMPT_MS + workMs);
+        return await this.#ask(method, request, attempts);
       } catch (error) {
         if (error.field !== "identity.session") throw error;
         if (this.#session === opened) this.#session = undefined;
@@ -45,9 +55,11 @@ export class Calls {
     }
   }
 
-  async #open() {
+  async #open(beganMs) {
     try {
-      return (await this.read(StorageService.method.openSession, {})).session;
+      const { session } = await this.read(StorageService.method.openSession, {}, { beganMs });
+      this.#isOpen = true;
+      return session;
     } catch (error) {
       this.#session = undefined;
       throw error;
@@ -56,11 +68,12 @@ export class Calls {
 
   /** Sent once: nobody but the gateway that has got it knows whether it was carried out. */
   async command(method, fields, withinMs) {
+    const data = serialize(method, create(method.input, fields));
     const attempts = new Attempts(this.gateways, this.timeoutMs, { isChange: true });
     for (;;) {
       const [gateway, metadata] = await attempts.begin();
       try {
-        return await gateway.ask(method, create(method.input, fields), metadata, withinMs + ATTEMPT_MS);
+        return await gateway.ask(method, data, metadata, withinMs + Math.min(ATTEMPT_MS, attempts.leftMs));
       } catch (error) {
         if (!(error instanceof NotAuthenticated)) throw error;
         await attempts.failed(error);
@@ -68,13 +81,14 @@ export class Calls {
     }
   }
 
-  async #ask(method, request, attempts, attemptMs) {
+  async #ask(method, request, attempts) {
+    const data = serialize(method, request);
     for (;;) {
       const [gateway, metadata] = await attempts.begin();
       try {
-        const timeoutMs = Math.min(attempts.patienceMs(attemptMs), attempts.leftMs);
-        if (method === StorageService.method.write) return await gateway.writes.write(request, metadata, timeoutMs);
-        return await gateway.ask(method, request, metadata, timeoutMs);
+        const timeoutMs = attempts.patienceMs(ATTEMPT_MS);
+        if (method === StorageService.method.write) return await gateway.writes.write(data, metadata, timeoutMs);
+        return await gateway.ask(method, data, metadata, timeoutMs);
       } catch (error) {
         await attempts.failed(error);
       }

@@ -3,21 +3,23 @@ import { randomUUID } from "node:crypto";
 import { Readable } from "node:stream";
 import { create } from "@bufbuild/protobuf";
 import { durationFromMs, timestampFromDate } from "@bufbuild/protobuf/wkt";
+import { Attempts } from "./attempts.js";
 import { Calls } from "./calls.js";
-import { conditionTo, entryOf, operationTo, revisionTo, writeTo } from "./entries.js";
-import { Attempts, Gateways, messagesOf } from "./gateways.js";
+import { conditionTo, entryOf, operationsTo, writeTo } from "./entries.js";
+import { Invalid, Silent, Unavailable } from "./errors.js";
+import { Gateways, messagesOf } from "./gateways.js";
 import { GatewayService } from "./generated/gateway_service_pb.js";
 import { ObjectService } from "./generated/object_service_pb.js";
-import { Freshness, StorageService } from "./generated/storage_service_pb.js";
+import { StorageService } from "./generated/storage_service_pb.js";
 import { Lease } from "./leases.js";
+import { exact, integerTo } from "./limits.js";
 import { bytesOf, download, upload } from "./objects.js";
+import { entriesOf, freshness, listOf, listing, queryOf } from "./pages.js";
 import { readingOf, tagOf, valueTo } from "./tags.js";
 import { Watch } from "./watches.js";
 
 const { method: storage } = StorageService;
 const { method: gateway } = GatewayService;
-const SILENCE_MS = 30_000;
-const freshness = ({ mayBeOld }) => (mayBeOld ? Freshness.MAY_BE_OLD : Freshness.NEWEST);
 
 /** What each method does is said in index.d.ts. */
 export class Client {
@@ -40,34 +42,33 @@ export class Client {
   }
 
   async readMany(keys, options = {}) {
-    const { entries } = await this.#calls.read(storage.readMany, { keys: [...keys], freshness: freshness(options) });
-    return entries.map((entry) => (entry.address.revision === undefined ? undefined : entryOf(entry)));
+    const names = [...keys];
+    try {
+      const { entries } = await this.#calls.read(storage.readMany, { keys: names, freshness: freshness(options) });
+      return entries.map((entry) => (entry.address.revision === undefined ? undefined : entryOf(entry)));
+    } catch (error) {
+      const half = names.length >> 1;
+      const isTooLarge = error.field === "keys" && error.expected === "fewer keys in one call";
+      if (!(error instanceof Invalid && isTooLarge && half)) throw error;
+      const first = await this.readMany(names.slice(0, half), options);
+      return first.concat(await this.readMany(names.slice(half), options));
+    }
   }
 
-  list(prefix = "", { keysOnly = false, ...options } = {}) {
-    const range = { range: { case: "prefix", value: prefix } };
-    return this.#pages(storage.list, { range, keysOnly, freshness: freshness(options) });
+  list(prefix, options) {
+    return entriesOf(this.#calls, listOf(prefix, options));
   }
 
-  query(prefix = "", where = undefined, { sort = [], minRevision, pageSize } = {}) {
-    const keys = [sort].flat().map((name) => ({ label: name.replace(/^-/, ""), descending: name.startsWith("-") }));
-    const range = { range: { case: "prefix", value: prefix } };
-    return this.#pages(storage.query, {
-      range,
-      filter: where,
-      sort: keys,
-      minRevision: revisionTo(minRevision),
-      pageSize,
-    });
+  query(prefix, where, options) {
+    return entriesOf(this.#calls, queryOf(prefix, where, options));
   }
 
-  async *#pages(method, fields) {
-    let pageToken;
-    do {
-      const page = await this.#calls.read(method, { ...fields, pageToken });
-      for (const entry of page.entries) yield entryOf(entry);
-      pageToken = page.nextPageToken;
-    } while (pageToken);
+  async listAll(prefix, options) {
+    return listing(this.#calls, listOf(prefix, options));
+  }
+
+  async queryAll(prefix, where, options) {
+    return listing(this.#calls, queryOf(prefix, where, options));
   }
 
   watch(prefixes = "", { fromRevision } = {}) {
@@ -77,15 +78,18 @@ export class Client {
   // Writing
 
   async write(key, value, options = {}) {
-    return Number((await this.#calls.change(storage.write, { write: writeTo({ ...options, key, value }) })).revision);
+    const write = writeTo({ ...options, key, value }, "write");
+    return exact((await this.#calls.change(storage.write, { write })).revision);
   }
 
   async writeMany(writes) {
-    return Number((await this.#calls.change(storage.writeMany, { writes: [...writes].map(writeTo) })).revision);
+    const fields = { writes: [...writes].map((write, at) => writeTo(write, `writes[${at}]`)) };
+    return exact((await this.#calls.change(storage.writeMany, fields)).revision);
   }
 
   async delete(key, { ifRevision } = {}) {
-    return (await this.#calls.change(storage.delete, { key, ifRevision: revisionTo(ifRevision) })).wasThere ?? false;
+    const fields = { key, ifRevision: integerTo(ifRevision, "if_revision") };
+    return (await this.#calls.change(storage.delete, fields)).wasThere ?? false;
   }
 
   async deleteMany(keys) {
@@ -95,14 +99,14 @@ export class Client {
   async transact(conditions, then, otherwise = []) {
     const fields = {
       conditions: conditions.map(conditionTo),
-      then: then.map(operationTo),
-      otherwise: otherwise.map(operationTo),
+      then: operationsTo(then, "then"),
+      otherwise: operationsTo(otherwise, "otherwise"),
     };
     return (await this.#calls.change(storage.transact, fields)).held ?? false;
   }
 
-  lease(seconds) {
-    return Lease.open(this.#calls, seconds);
+  lease(seconds, { onLost } = {}) {
+    return Lease.open(this.#calls, seconds, onLost);
   }
 
   // Objects
@@ -139,7 +143,8 @@ export class Client {
   }
 
   async *subscribeTags(match = []) {
-    for await (const { readings, isLive } of this.#stream(gateway.subscribeTags, { match: [match].flat() }, 0)) {
+    const messages = this.#stream(gateway.subscribeTags, { match: [match].flat() }, { mayIdle: true });
+    for await (const { readings, isLive } of messages) {
       yield { readings: readings.map(readingOf), isLive: isLive ?? false };
     }
   }
@@ -155,10 +160,20 @@ export class Client {
     for await (const { readings } of messages) yield* readings.map(readingOf);
   }
 
-  async *#stream(method, fields, silenceMs = SILENCE_MS) {
-    const [asked, metadata] = await new Attempts(this.#gateways, this.#calls.timeoutMs).begin();
+  /** `mayIdle`: the timeout applies to the first message only. */
+  async *#stream(method, fields, { mayIdle = false } = {}) {
+    const attempts = new Attempts(this.#gateways, this.#calls.timeoutMs);
+    const [asked, metadata] = await attempts.begin();
     const call = asked.stream(method, metadata, create(method.input, fields));
-    yield* messagesOf(call, asked.address, silenceMs);
+    let waitMs = attempts.leftMs;
+    try {
+      for await (const message of messagesOf(call, asked.address, () => waitMs)) {
+        yield message;
+        waitMs = mayIdle ? Infinity : this.#calls.timeoutMs;
+      }
+    } catch (error) {
+      throw error instanceof Silent ? new Unavailable(error.message) : error;
+    }
   }
 
   async command(tag, value, { withinMs = 10_000 } = {}) {

@@ -24,13 +24,7 @@ export class Compacted extends EdgeGatewayError {}
 /** The client asks for a new token before it says so. */
 export class NotAuthenticated extends Denied {}
 /** A gateway took the call and said nothing for a while: it stands still, or the line is slow. */
-export class Silent extends Unknown {
-  /** `forMs`: how long, where that does not count as time of the call. */
-  constructor(text, forMs = 0) {
-    super(text);
-    this.forMs = forMs;
-  }
-}
+export class Silent extends Unknown {}
 
 const BY_REASON = new Map([
   [Reason.INVALID, Invalid],

@@ -1,16 +1,16 @@
 // The gateways of a site, one of which is asked, with a token where they want one.
 import { readFileSync } from "node:fs";
-import { setTimeout as sleep } from "node:timers/promises";
 import { Client, Metadata, connectivityState as State, credentials } from "@grpc/grpc-js";
-import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
+import { create, fromBinary } from "@bufbuild/protobuf";
 import { ApplicationService, GetTokenRequestSchema } from "./generated/application_service_pb.js";
 import { SharedWrites } from "./shared_writes.js";
-import { NotAuthenticated, Silent, Unavailable, Unknown, errorOf } from "./errors.js";
+import { Silent, Unavailable, Unknown, errorOf } from "./errors.js";
+import { serialize } from "./limits.js";
+import { after, settles } from "./timers.js";
 
 const PORT = 7410; // of a gateway that nobody gave another one
 const GATEWAYS_MAX = 64; // that are remembered
-const CONNECT_MS = 3_000; // until another gateway is tried
-const SILENCES_MAX = 3; // in a row, that a call gets more time for
+export const CONNECT_MS = 3_000; // until another gateway is tried
 const RENEW_AT = 0.8; // of a token's life
 const OPTIONS = {
   "grpc.keepalive_time_ms": 10_000, // a gateway that stands still is noticed
@@ -33,38 +33,39 @@ class Gateway {
   }
 
   /** Resolves once it answers. Throws `Unavailable`: then nothing was sent. */
-  async connect() {
+  async connect(withinMs) {
     const channel = this.#client.getChannel();
-    const end = Date.now() + CONNECT_MS;
+    const end = Date.now() + withinMs;
     for (;;) {
       const state = channel.getConnectivityState(true);
       if (state === State.READY) return;
       if (state === State.TRANSIENT_FAILURE) {
-        throw new Unavailable(`${this.address} cannot be reached: ${await this.#trouble()}`);
+        throw new Unavailable(`${this.address} cannot be reached: ${await this.#trouble(withinMs)}`);
       }
       const late = await new Promise((resolve) => channel.watchConnectivityState(state, end, resolve));
-      if (late) throw new Unavailable(`${this.address} did not answer within ${CONNECT_MS / 1000} s`);
+      if (late) throw new Unavailable(`${this.address} did not answer within ${seconds(withinMs)} s`);
     }
   }
 
   /** Why it cannot be reached, such as a wrong certificate: only a call that fails says so. */
-  async #trouble() {
+  async #trouble(withinMs) {
     try {
       const { getKeys } = ApplicationService.method;
-      await this.ask(getKeys, create(getKeys.input), new Metadata(), CONNECT_MS);
+      await this.ask(getKeys, create(getKeys.input), new Metadata(), withinMs);
       return "now it can";
     } catch (error) {
       return error.message;
     }
   }
 
-  /** A method of the schema that answers once. */
+  /** A method of the schema that answers once. `request`: a message, or its bytes. */
   async ask(method, request, metadata, timeoutMs) {
+    const data = request instanceof Uint8Array ? request : serialize(method, request);
     try {
       return await new Promise((resolve, reject) => {
         this.#client.makeUnaryRequest(
           ...wire(method),
-          request,
+          data,
           metadata,
           { deadline: Date.now() + timeoutMs },
           (error, answer) => (error ? reject(error) : resolve(answer)),
@@ -75,10 +76,10 @@ class Gateway {
     }
   }
 
-  /** A method that answers a stream; without a request it takes one too. */
+  /** A method that answers a stream; without a request it takes a stream of serialized requests. */
   stream(method, metadata, request) {
     const call = request
-      ? this.#client.makeServerStreamRequest(...wire(method), request, metadata)
+      ? this.#client.makeServerStreamRequest(...wire(method), serialize(method, request), metadata)
       : this.#client.makeBidiStreamRequest(...wire(method), metadata);
     return call.on("error", () => {}); // who reads it is told
   }
@@ -88,10 +89,12 @@ class Gateway {
   }
 }
 
-function wire({ parent, name, input, output }) {
-  const serialize = (message) => Buffer.from(toBinary(input, message));
-  return [`/${parent.typeName}/${name}`, serialize, (data) => fromBinary(output, data)];
+function wire({ parent, name, output }) {
+  const toBuffer = (data) => Buffer.from(data.buffer, data.byteOffset, data.length);
+  return [`/${parent.typeName}/${name}`, toBuffer, (data) => fromBinary(output, data)];
 }
+
+export const seconds = (ms) => (ms / 1000).toFixed(1);
 
 /** One at a time, renewed before it ends. */
 class Tokens {
@@ -99,18 +102,25 @@ class Tokens {
   #metadata = new Metadata();
   #renewMs = 0;
   #endsMs = 0;
-  #renewing;
+  #renewing = new Map(); // by gateway, so that a frozen one delays no login elsewhere
 
   constructor(application, secret) {
     if (application) this.#request = create(GetTokenRequestSchema, { id: application, secret });
   }
 
-  async metadata(gateway) {
-    if (this.#request && performance.now() >= this.#renewMs) {
-      this.#renewing ??= this.#renew(gateway).finally(() => (this.#renewing = undefined));
-      await this.#renewing;
+  /** Resolves to the metadata for a call, after a login if one is due. */
+  async metadata(gateway, withinMs) {
+    if (!this.#request || performance.now() < this.#renewMs) return this.#metadata;
+    const isValid = () => performance.now() < this.#endsMs;
+    if (isValid() && this.#renewing.size) return this.#metadata;
+    if (!this.#renewing.has(gateway)) {
+      const login = this.#renew(gateway).finally(() => this.#renewing.delete(gateway));
+      this.#renewing.set(gateway, login);
     }
-    return this.#metadata;
+    if ((await settles(this.#renewing.get(gateway), isValid() ? withinMs / 2 : withinMs)) || isValid()) {
+      return this.#metadata;
+    }
+    throw new Unavailable(`${gateway.address} did not answer a login within ${seconds(withinMs)} s`);
   }
 
   async #renew(gateway) {
@@ -140,6 +150,7 @@ export class Gateways {
   #gateways;
   #roots;
   #at = 0;
+  isClosed = false;
 
   constructor(addresses, { application = "", secret = "", authority }) {
     if (!addresses.length) throw new TypeError('found no address, expected one such as "10.0.0.11:7410"');
@@ -157,6 +168,16 @@ export class Gateways {
 
   get current() {
     return this.#gateways[this.#at];
+  }
+
+  /** The gateway that would be asked after so many failures. */
+  afterCurrent(steps) {
+    return this.#gateways[(this.#at + steps) % this.count];
+  }
+
+  /** Sends the next requests to `gateway`, which has just answered. */
+  prefer(gateway) {
+    this.#at = this.#gateways.indexOf(gateway);
   }
 
   /** It failed: others are asked from now on. */
@@ -177,98 +198,19 @@ export class Gateways {
   }
 
   close() {
+    this.isClosed = true;
     for (const gateway of this.#gateways) gateway.close();
   }
 }
 
-/** One call, tried at one gateway after another until it is answered or its time is over. */
-export class Attempts {
-  #gateways;
-  #withinMs;
-  #isChange;
-  #gateway;
-  #metadata;
-  #endMs;
-  #failures;
-  #silences;
-  #hasNewToken;
-  mayHaveHappened = false;
-
-  /** `isChange`: whether it matters if it happened. */
-  constructor(gateways, withinMs, { isChange = false } = {}) {
-    this.#gateways = gateways;
-    this.#withinMs = withinMs;
-    this.#isChange = isChange;
-    this.succeeded();
-  }
-
-  /** Something of a stream came: the time begins anew. `isSlow`: silences may still be as long. */
-  succeeded({ isSlow = false } = {}) {
-    this.#endMs = performance.now() + this.#withinMs;
-    this.#failures = 0;
-    if (!isSlow) this.#silences = 0;
-    this.#hasNewToken = false;
-  }
-
-  /** How long to wait for a word: twice as long after each silence, as the line may be slow. */
-  patienceMs(firstMs) {
-    return firstMs * 2 ** this.#silences;
-  }
-
-  /** For an attempt. The last one too gets time for its answer: else nobody knows if it happened. */
-  get leftMs() {
-    return Math.max(Math.min(1_000, this.#withinMs), this.#endMs - performance.now());
-  }
-
-  /** Whom to ask, with the metadata for it. Throws at the end. */
-  async begin() {
-    for (;;) {
-      this.#gateway = this.#gateways.current;
-      try {
-        await this.#gateway.connect();
-        this.#metadata = await this.#gateways.tokens.metadata(this.#gateway);
-        return [this.#gateway, this.#metadata];
-      } catch (error) {
-        await this.failed(error, { wasSent: false });
-      }
-    }
-  }
-
-  /** Resolves when it is time for the next attempt. Throws where that is of no use. */
-  async failed(error, { wasSent = true } = {}) {
-    if (error instanceof NotAuthenticated && wasSent && !this.#hasNewToken) {
-      this.#hasNewToken = true;
-      this.#gateways.tokens.forget(this.#metadata);
-      return;
-    }
-    const isOver = !(error instanceof Unavailable || error instanceof Unknown);
-    if (isOver || error.field === "identity.session") throw error;
-    if (error instanceof Silent && this.#silences < SILENCES_MAX) {
-      this.#silences += 1;
-      this.#endMs += error.forMs;
-    }
-    this.mayHaveHappened ||= wasSent && error instanceof Unknown;
-    this.#gateways.learn(error);
-    this.#gateways.leave(this.#gateway);
-    if (performance.now() >= this.#endMs) {
-      const kind = this.#isChange && this.mayHaveHappened ? Unknown : Unavailable;
-      throw new kind(`no gateway answered within ${this.#withinMs / 1000} s; the last one: ${error.message}`);
-    }
-    this.#failures += 1;
-    if (this.#failures % this.#gateways.count === 0) {
-      const leftMs = Math.max(0, this.#endMs - performance.now());
-      await sleep(Math.min(1_000, 50 * this.#failures, leftMs)); // all of them, in a row
-    }
-  }
-}
-
-/** Messages of a stream. Throws where nothing comes for a while; 0: however long that is. */
-export async function* messagesOf(call, address, silenceMs) {
+/** Messages of a stream. `patience` returns the milliseconds to wait for the next one. */
+export async function* messagesOf(call, address, patience) {
   const messages = call[Symbol.asyncIterator]();
-  const fail = () => call.destroy(new Silent(`${address} said nothing for ${silenceMs / 1000} s`, silenceMs));
   try {
     for (;;) {
-      const timer = silenceMs ? setTimeout(fail, silenceMs) : undefined;
+      const silenceMs = patience();
+      const fail = () => call.destroy(new Silent(`${address} said nothing for ${seconds(silenceMs)} s`));
+      const timer = silenceMs === Infinity ? undefined : after(silenceMs, fail);
       const next = await messages.next().finally(() => clearTimeout(timer));
       if (next.done) return;
       yield next.value;

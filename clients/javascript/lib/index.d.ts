@@ -4,6 +4,14 @@ import type { Readable } from "node:stream";
 /** What a label says. Whole numbers and others are compared by value. */
 export type Label = string | number | bigint | boolean | Date;
 
+/**
+ * A 64-bit integer: a number if that is exact, else a bigint. The lease ids of etcd are bigints.
+ *
+ * Revisions and sizes follow the same rule. They are declared as numbers, because a store would need 2^53 writes to
+ * leave that range.
+ */
+export type Int64 = number | bigint;
+
 /** One key with what it holds: a value, or an object, which is read as a file. */
 export interface Entry {
   key: string;
@@ -20,7 +28,7 @@ export interface Entry {
   labels: Record<string, Label>;
   createdRevision: number;
   writtenAt?: Date;
-  lease?: number;
+  lease?: Int64;
 }
 
 export interface WriteOptions {
@@ -28,9 +36,9 @@ export interface WriteOptions {
   /** Such as image/png. */
   contentType?: string;
   /** Only if the key has this revision, else it throws `Changed`; 0: only if it is not there. */
-  ifRevision?: number;
+  ifRevision?: Int64;
   /** The key goes when this lease ends. */
-  lease?: number;
+  lease?: Int64;
 }
 
 export interface Write extends WriteOptions {
@@ -39,11 +47,20 @@ export interface Write extends WriteOptions {
 }
 
 /** That a key has this revision (0: that it is not there), or this value. */
-export type Condition = { key: string; revision: number } | { key: string; value: string | Uint8Array };
+export type Condition = { key: string; revision: Int64 } | { key: string; value: string | Uint8Array };
 
 export interface ReadOptions {
   /** As a rule less than 2 s old, and there without a majority of the gateways too. */
   mayBeOld?: boolean;
+}
+
+/**
+ * All entries of a list or a query. A watch from `revision + 1` misses no change to them. Entries of later pages can be
+ * newer than `revision`; the watch reports their changes too.
+ */
+export interface Listing {
+  entries: Entry[];
+  revision: number;
 }
 
 export interface Change {
@@ -64,8 +81,8 @@ export interface Watch extends AsyncIterable<Change> {
 
 /** Renewed until it is ended; then its keys are deleted. */
 export interface Lease {
-  readonly id: number;
-  /** Throws `NotFound` where it has ended, as after a long time without any gateway. */
+  readonly id: Int64;
+  /** Throws `NotFound` if the lease has ended or may have expired. It does not ask a gateway. */
   check(): void;
   end(): Promise<void>;
 }
@@ -121,7 +138,7 @@ export interface ClientOptions {
    * without TLS, others with the authorities that Node.js knows.
    */
   authority?: string;
-  /** For each call, however often it is repeated: 30,000. */
+  /** For each call with all its retries; for a stream, the longest time without progress. Default: 30,000. */
   timeoutMs?: number;
 }
 
@@ -137,7 +154,10 @@ export class Client {
 
   /** Throws `NotFound`. */
   read(key: string, options?: ReadOptions): Promise<Entry>;
-  /** In the order of the keys; undefined for one that is not there. */
+  /**
+   * In the order of the keys; undefined for one that is not there. Entries that do not fit into one response are read in
+   * several, which can be of different revisions.
+   */
   readMany(keys: Iterable<string>, options?: ReadOptions): Promise<(Entry | undefined)[]>;
   /** All keys that begin so, in order. */
   list(prefix?: string, options?: ReadOptions & { keysOnly?: boolean }): AsyncGenerator<Entry, void>;
@@ -148,20 +168,24 @@ export class Client {
   query(
     prefix?: string,
     where?: Filter,
-    options?: { sort?: string | readonly string[]; minRevision?: number; pageSize?: number },
+    options?: { sort?: string | readonly string[]; minRevision?: Int64; pageSize?: number },
   ): AsyncGenerator<Entry, void>;
+  /** All entries of `list` with their revision, to `watch` from `revision + 1`. */
+  listAll(...parameters: Parameters<Client["list"]>): Promise<Listing>;
+  /** All entries of `query` with their revision, to `watch` from `revision + 1`. */
+  queryAll(...parameters: Parameters<Client["query"]>): Promise<Listing>;
   /**
    * What changes under keys that begin so, from now on or from a revision. It goes on at another gateway where one fails.
    * It throws `Unavailable` after `timeoutMs` without any of them, and `Compacted` where it began too late.
    */
-  watch(prefixes?: string | readonly string[], options?: { fromRevision?: number }): Promise<Watch>;
+  watch(prefixes?: string | readonly string[], options?: { fromRevision?: Int64 }): Promise<Watch>;
 
   /** The revision. A value has up to 256 KiB: `upload` what is larger. */
   write(key: string, value: string | Uint8Array, options?: WriteOptions): Promise<number>;
   /** All or none, at one revision. */
   writeMany(writes: Iterable<Write>): Promise<number>;
   /** Whether it was there. */
-  delete(key: string, options?: { ifRevision?: number }): Promise<boolean>;
+  delete(key: string, options?: { ifRevision?: Int64 }): Promise<boolean>;
   /** All at one revision. How many were there. */
   deleteMany(keys: Iterable<string>): Promise<number>;
   /** Whether all conditions held: then `then` was done, else `otherwise`. A text is a key to delete. */
@@ -170,8 +194,11 @@ export class Client {
     then: readonly (Write | string)[],
     otherwise?: readonly (Write | string)[],
   ): Promise<boolean>;
-  /** Keys written with it go when the program ends. */
-  lease(seconds: number): Promise<Lease>;
+  /**
+   * Keys written with it go when the program ends. `onLost` is called once, with the error that `check` throws from then
+   * on.
+   */
+  lease(seconds: number, options?: { onLost?: (error: NotFound) => void }): Promise<Lease>;
 
   /** An object of any size up to 16 GiB: the path of a file, bytes, or parts such as a stream. */
   upload(
@@ -180,9 +207,9 @@ export class Client {
     options?: UploadOptions,
   ): Promise<Entry>;
   /** Into a file, which is there as a whole at the end. */
-  download(key: string, target: string, options?: { revision?: number }): Promise<Entry>;
+  download(key: string, target: string, options?: { revision?: Int64 }): Promise<Entry>;
   /** As `fs.createReadStream`: `end` is the last byte. */
-  createReadStream(key: string, options?: { start?: number; end?: number; revision?: number }): Readable;
+  createReadStream(key: string, options?: { start?: number; end?: number; revision?: Int64 }): Readable;
   /** Of an object, newest first. */
   versions(key: string): Promise<Entry[]>;
 

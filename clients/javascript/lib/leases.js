@@ -1,41 +1,155 @@
-// Leases: keys that go when the program that wrote them ends.
+// Leases: keys that are deleted when the program that wrote them ends.
+import { create } from "@bufbuild/protobuf";
 import { durationFromMs } from "@bufbuild/protobuf/wkt";
-import { NotFound, Unavailable } from "./errors.js";
+import { Denied, Invalid, NotAuthenticated, NotFound, Unavailable } from "./errors.js";
 import { StorageService } from "./generated/storage_service_pb.js";
+import { exact } from "./limits.js";
+import { nowMs } from "./timers.js";
 
-/** Renewed until it is ended; then its keys are deleted. */
+const { grantLease, renewLeases, revokeLeases } = StorageService.method;
+const VALID_FOR = 0.9; // of the lease's time, from when a renewal was sent: clocks run at different rates
+const RENEW_AFTER = 0.25; // of the lease's time
+const RETRY_MIN_MS = 100;
+const RETRY_MAX_MS = 2_000;
+const ATTEMPT_MAX_MS = 10_000;
+const TICK_MS = 1_000; // timers stop during a suspend, so the clock is read this often
+const REVOKE_LOST_MS = 1_000;
+
+/**
+ * Renewed until it is ended; then its keys are deleted.
+ *
+ * A loss is final once `check` or `onLost` has reported it. Until then renewals continue past the deadline, because a
+ * successful one proves that the lease never expired.
+ */
 export class Lease {
   #calls;
+  #ttlMs;
+  #onLost;
+  #leases; // the field of requests
   #timer;
-  #trouble = "";
+  #lost = "";
+  #sentMs; // when the newest successful request was sent
+  #dueMs; // when the next attempt starts
+  #tries = 0; // since the last success
+  #lastError = "no response";
 
-  static async open(calls, seconds) {
+  static async open(calls, seconds, onLost) {
     const lease = new Lease();
     lease.#calls = calls;
-    const answer = await calls.change(StorageService.method.grantLease, { ttl: durationFromMs(seconds * 1000) });
-    lease.id = Number(answer.lease);
-    lease.#timer = setInterval(() => lease.#renew(), (seconds * 1000) / 3);
-    lease.#timer.unref();
+    lease.#ttlMs = seconds * 1000;
+    lease.#onLost = onLost;
+    const beganMs = performance.now();
+    while (!(await lease.#grant(beganMs)));
+    lease.#dueMs = lease.#sentMs + RENEW_AFTER * lease.#ttlMs;
+    lease.#wakeIn(0);
     return lease;
   }
 
-  /** Throws `NotFound` where it has ended, as after a long time without any gateway. */
+  /** Throws `NotFound` if the lease has ended or may have expired. It does not ask a gateway. */
   check() {
-    if (this.#trouble) throw new NotFound(this.#trouble, { field: "lease", found: String(this.id) });
+    if (this.#isLost()) throw this.#error();
   }
 
   async end() {
-    clearInterval(this.#timer);
-    if (!this.#trouble) await this.#calls.read(StorageService.method.revokeLeases, { leases: [BigInt(this.id)] });
+    const wasLost = this.#isLost();
+    this.#lost ||= "was ended by this program";
+    this.#onLost = undefined;
+    clearTimeout(this.#timer);
+    if (this.#calls.gateways.isClosed) return;
+    const timeoutMs = wasLost ? Math.min(REVOKE_LOST_MS, this.#calls.timeoutMs) : undefined;
+    try {
+      await this.#calls.read(revokeLeases, { leases: this.#leases }, { timeoutMs });
+    } catch (error) {
+      if (!wasLost || !(error instanceof Unavailable || error instanceof Denied)) throw error; // else it expires
+    }
   }
 
-  async #renew() {
-    try {
-      const { ended } = await this.#calls.read(StorageService.method.renewLeases, { leases: [BigInt(this.id)] });
-      if (ended.length) this.#trouble = `lease ${this.id} has ended: no gateway was reached in time`;
-    } catch (error) {
-      if (!(error instanceof Unavailable)) this.#trouble = `lease ${this.id} cannot be renewed: ${error.message}`;
+  /** Resolves to false if the lease expired before its grant arrived. */
+  async #grant(beganMs) {
+    this.#sentMs = nowMs();
+    const { lease } = await this.#calls.change(grantLease, { ttl: durationFromMs(this.#ttlMs) }, { beganMs });
+    this.id = exact(lease);
+    this.#leases = [lease];
+    if (nowMs() - this.#sentMs <= RENEW_AFTER * this.#ttlMs) return true;
+    this.#sentMs = nowMs();
+    return !(await this.#calls.read(renewLeases, { leases: this.#leases }, { beganMs })).ended.length;
+  }
+
+  get #leftMs() {
+    return this.#sentMs + VALID_FOR * this.#ttlMs - nowMs();
+  }
+
+  /** Decides whether the lease is lost. A positive answer is final. */
+  #isLost() {
+    if (this.#calls.gateways.isClosed) this.#lost ||= "is no longer renewed: the client is closed";
+    if (this.#leftMs <= 0) this.#lost ||= `may have expired: it was not renewed in time (${this.#lastError})`;
+    return Boolean(this.#lost);
+  }
+
+  #error() {
+    return new NotFound(`lease ${this.id} ${this.#lost}`, { field: "lease", found: String(this.id) });
+  }
+
+  #wakeIn(delayMs) {
+    clearTimeout(this.#timer);
+    this.#timer = setTimeout(() => this.#keep(), Math.max(0, delayMs)).unref();
+  }
+
+  /** Starts a renewal if one is due. Earlier ones keep running, because the line may be slow. */
+  #keep() {
+    const { gateways } = this.#calls;
+    const onLost = this.#onLost;
+    if (onLost && this.#isLost()) {
+      this.#onLost = undefined;
+      onLost(this.#error());
     }
-    if (this.#trouble) clearInterval(this.#timer);
+    if (this.#lost || gateways.isClosed) return;
+    const leftMs = this.#leftMs;
+    if (nowMs() >= this.#dueMs) {
+      const retryMs = (leftMs > 0 ? leftMs : this.#ttlMs) / 4;
+      this.#dueMs = nowMs() + Math.min(Math.max(retryMs, RETRY_MIN_MS), RETRY_MAX_MS);
+      this.#renew(gateways.afterCurrent(this.#tries++)).then(() => this.#wakeIn(0));
+    }
+    this.#wakeIn(Math.min(this.#dueMs - nowMs(), TICK_MS, leftMs > 0 ? leftMs : TICK_MS));
+  }
+
+  async #renew(gateway) {
+    const { gateways } = this.#calls;
+    const beganMs = nowMs();
+    try {
+      const { sentMs, hasEnded } = await this.#sendRenewal(gateway);
+      if (hasEnded) {
+        this.#lost ||= "has ended: it expired or was revoked";
+      } else if (sentMs > this.#sentMs) {
+        this.#sentMs = sentMs;
+        this.#dueMs = sentMs + RENEW_AFTER * this.#ttlMs;
+        this.#tries = 0;
+        this.#lastError = "no response";
+        gateways.prefer(gateway);
+      }
+    } catch (error) {
+      if (error instanceof Denied || error instanceof Invalid) this.#lost ||= `cannot be renewed: ${error.message}`;
+      gateways.learn(error);
+      if (beganMs > this.#sentMs) {
+        this.#lastError = error.message;
+        this.#dueMs = Math.min(this.#dueMs, nowMs() + (this.#tries % gateways.count ? 0 : RETRY_MIN_MS));
+      }
+    }
+  }
+
+  async #sendRenewal(gateway) {
+    const { tokens } = this.#calls.gateways;
+    const limitMs = Math.min(this.#ttlMs, ATTEMPT_MAX_MS);
+    await gateway.connect(limitMs);
+    const metadata = await tokens.metadata(gateway, limitMs);
+    const request = create(renewLeases.input, { leases: this.#leases });
+    const sentMs = nowMs();
+    try {
+      return { sentMs, hasEnded: (await gateway.ask(renewLeases, request, metadata, limitMs)).ended.length > 0 };
+    } catch (error) {
+      if (!(error instanceof NotAuthenticated)) throw error;
+      tokens.forget(metadata); // the next attempt logs in again
+      throw new Unavailable(error.message);
+    }
   }
 }

@@ -5,16 +5,21 @@ import { open, rename, rm } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
 import { create } from "@bufbuild/protobuf";
 import { durationFromMs } from "@bufbuild/protobuf/wkt";
-import { entryOf, labelsTo, revisionTo } from "./entries.js";
+import { Attempts } from "./attempts.js";
+import { entryOf, labelsTo } from "./entries.js";
 import { EdgeGatewayError, Silent, Unknown, errorOf } from "./errors.js";
-import { Attempts, messagesOf } from "./gateways.js";
+import { messagesOf, seconds } from "./gateways.js";
 import { DownloadRequestSchema, ObjectService, PutChunksRequestSchema } from "./generated/object_service_pb.js";
+import { integerTo, serialize } from "./limits.js";
+import { after } from "./timers.js";
 
 const CHUNK_BYTES = 1 << 20;
 const SILENCE_MS = 15_000; // until a chunk is on the disks, or comes from them
 const COMMIT_BYTES_PER_MS = 20_000; // a gateway may have to read all of it once more
 
 export async function upload(calls, key, source, options) {
+  const labels = labelsTo(options.labels, "labels");
+  const ifRevision = integerTo(options.ifRevision, "if_revision");
   const whole = createHash("sha256");
   const chunks = [];
   const sender = new ChunkSender(calls);
@@ -33,12 +38,12 @@ export async function upload(calls, key, source, options) {
     chunks,
     sha256: whole.digest(),
     contentType: options.contentType,
-    labels: labelsTo(options.labels),
-    ifRevision: revisionTo(options.ifRevision),
+    labels,
+    ifRevision,
     keepFor: duration(options.keepForMs),
     lockFor: duration(options.lockForMs),
   };
-  return entryOf((await calls.change(ObjectService.method.commit, fields, workMs)).entry);
+  return entryOf((await calls.change(ObjectService.method.commit, fields, { workMs })).entry);
 }
 
 /** Sends one chunk after the other. After a cut, only the one without a receipt goes again. */
@@ -69,11 +74,11 @@ class ChunkSender {
   }
 
   async #exchange(data) {
-    const silenceMs = this.#attempts.patienceMs(SILENCE_MS);
-    const late = new Silent(`a chunk was not confirmed within ${silenceMs / 1000} s`, silenceMs);
-    const timer = setTimeout(() => this.#call.destroy(late), silenceMs);
+    const silenceMs = this.#attempts.transferMs(SILENCE_MS);
+    const late = new Silent(`a chunk was not confirmed within ${seconds(silenceMs)} s`);
+    const timer = after(silenceMs, () => this.#call.destroy(late));
     try {
-      this.#call.write(create(PutChunksRequestSchema, { data }));
+      this.#call.write(serialize(ObjectService.method.putChunks, create(PutChunksRequestSchema, { data })));
       const answer = await this.#receipts.next();
       if (answer.done) throw new Unknown("the gateway ended the upload");
       return answer.value.receipt;
@@ -109,25 +114,31 @@ async function* chunksOf(source) {
 
 /** The entry, then bytes in order. After a cut it goes on with the same version. */
 export async function* contents(calls, key, { revision, offset = 0, length } = {}) {
-  const address = { key, revision: revisionTo(revision) };
-  const request = create(DownloadRequestSchema, { address, offset: BigInt(offset), length: revisionTo(length) });
+  const address = { key, revision: integerTo(revision, "address.revision") };
+  const request = create(DownloadRequestSchema, {
+    address,
+    offset: integerTo(offset, "offset"),
+    length: integerTo(length, "length"),
+  });
   const attempts = new Attempts(calls.gateways, calls.timeoutMs);
   let isTold = false;
   for (;;) {
     const [gateway, metadata] = await attempts.begin();
     try {
       const call = gateway.stream(ObjectService.method.download, metadata, request);
-      for await (const { part } of messagesOf(call, gateway.address, attempts.patienceMs(SILENCE_MS))) {
-        attempts.succeeded({ isSlow: true });
+      for await (const { part } of messagesOf(call, gateway.address, () => attempts.transferMs(SILENCE_MS))) {
         if (part.case === "data") {
           request.offset += BigInt(part.value.length);
           if (length !== undefined) request.length -= BigInt(part.value.length);
           yield part.value;
-        } else if (!isTold) {
+        } else if (isTold) {
+          continue; // every retry starts with the entry, which is no progress
+        } else {
           isTold = true;
           request.address.revision = part.value.address.revision;
           yield entryOf(part.value);
         }
+        attempts.succeeded({ isSlow: true }); // after the yield: the caller's time does not count
       }
       return;
     } catch (error) {
@@ -138,7 +149,7 @@ export async function* contents(calls, key, { revision, offset = 0, length } = {
 
 /** Bytes alone, for a stream. `end`: the last byte, as in `fs.createReadStream`. */
 export async function* bytesOf(calls, key, { start = 0, end, revision }) {
-  const length = end === undefined ? undefined : end - start + 1;
+  const length = end === undefined ? undefined : BigInt(end) - BigInt(start) + 1n;
   const parts = contents(calls, key, { revision, offset: start, length });
   await parts.next(); // the entry
   yield* parts;

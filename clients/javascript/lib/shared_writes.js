@@ -1,5 +1,6 @@
 // Lets writes that are on their way at the same time share a call, each with an answer of its own.
 import { create } from "@bufbuild/protobuf";
+import { BinaryWriter, WireType } from "@bufbuild/protobuf/wire";
 import { StorageService, WriteResponseSchema } from "./generated/storage_service_pb.js";
 import { Silent, errorOfStatus } from "./errors.js";
 
@@ -19,11 +20,10 @@ export class SharedWrites {
     this.#gateway = gateway;
   }
 
-  /** As `Gateway.ask`. */
+  /** As `Gateway.ask`. `request`: the bytes of a WriteRequest. */
   write(request, metadata, timeoutMs) {
     return new Promise((resolve, reject) => {
-      const size = request.write.value?.length ?? 0;
-      this.#waiting.push({ request, size, metadata, timeoutMs, resolve, reject });
+      this.#waiting.push({ request, size: request.length, metadata, timeoutMs, resolve, reject });
       if (!this.#calls) this.#immediate ??= setImmediate(() => this.#send());
       else this.#timer ??= setTimeout(() => this.#send(), GATHER_MS);
     });
@@ -68,8 +68,11 @@ export class SharedWrites {
       const { revision } = await this.#gateway.ask(write, request, metadata, timeoutMs);
       return [{ case: "revision", value: revision }];
     }
-    const writes = group.map((one) => one.request);
-    const answer = await this.#gateway.ask(writeEach, create(writeEach.input, { writes }), metadata, timeoutMs);
+    const each = new BinaryWriter();
+    for (const waiting of group) {
+      each.tag(writeEach.input.field.writes.number, WireType.LengthDelimited).bytes(waiting.request);
+    }
+    const answer = await this.#gateway.ask(writeEach, each.finish(), metadata, timeoutMs);
     return answer.results.map((one) => one.result);
   }
 }

@@ -1,5 +1,6 @@
 // Tags of the gateway that is asked, between programs and the schema.
 import { timestampDate } from "@bufbuild/protobuf/wkt";
+import { INT64_MAX, UINT64_MAX, exact, formatJson, integerTo, parseJson } from "./limits.js";
 
 export const tagOf = ({ tag, unit = "", description = "", type = "", isWritable = false }) => ({
   name: tag,
@@ -18,8 +19,8 @@ export const readingOf = ({ tag, value, quality = "", time }) => ({
 });
 
 function valueOf({ case: kind, value }) {
-  if (kind === "json") return JSON.parse(value);
-  return typeof value === "bigint" && BigInt.asIntN(54, value) === value ? Number(value) : value;
+  if (kind === "json") return parseJson(value);
+  return typeof value === "bigint" ? exact(value) : value;
 }
 
 export function valueTo(value) {
@@ -29,6 +30,8 @@ export function valueTo(value) {
   if (value instanceof Uint8Array) return kind("data");
   if (Number.isSafeInteger(value)) return kind("integer", BigInt(value));
   if (typeof value === "number") return kind("number");
-  if (typeof value === "bigint") return kind(value >> 63n ? "unsignedInteger" : "integer");
-  return kind("json", JSON.stringify(value));
+  if (typeof value === "bigint") {
+    return kind(integerTo(value, "value", UINT64_MAX) > INT64_MAX ? "unsignedInteger" : "integer");
+  }
+  return kind("json", formatJson(value));
 }

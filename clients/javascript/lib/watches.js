@@ -1,11 +1,14 @@
 // Watches that go on at another gateway, and miss nothing.
 import { create } from "@bufbuild/protobuf";
-import { entryOf, revisionTo } from "./entries.js";
-import { Unknown } from "./errors.js";
-import { Attempts, messagesOf } from "./gateways.js";
+import { Attempts } from "./attempts.js";
+import { entryOf } from "./entries.js";
+import { Silent, Unknown } from "./errors.js";
+import { messagesOf } from "./gateways.js";
 import { StorageService, WatchRequestSchema } from "./generated/storage_service_pb.js";
+import { exact, integerTo } from "./limits.js";
 
-const SILENCE_MS = 6_000; // a gateway says something every 2 s
+const HEARTBEAT_MS = 2_000; // between two messages of an idle watch
+const SILENCE_MS = 6_000; // until another gateway is asked
 
 /**
  * `for await` each change; a loop that ends leaves it open, `close` ends it. After an `Unavailable` it can be asked
@@ -25,7 +28,7 @@ export class Watch {
     const watch = new Watch();
     const ranges = prefixes.map((prefix) => ({ range: { case: "prefix", value: prefix } }));
     watch.#calls = calls;
-    watch.#request = create(WatchRequestSchema, { ranges, fromRevision: revisionTo(fromRevision) });
+    watch.#request = create(WatchRequestSchema, { ranges, fromRevision: integerTo(fromRevision, "from_revision") });
     await watch.#hear();
     watch.revision = watch.#heard;
     return watch;
@@ -54,7 +57,7 @@ export class Watch {
       throw error;
     }
     if (next.done) return false;
-    this.#heard = Number(next.value.revision);
+    this.#heard = exact(next.value.revision);
     for (const { entry, isDeleted } of next.value.changes) {
       this.#waiting.push({
         key: entry.address.key,
@@ -72,26 +75,35 @@ export class Watch {
 
   async *#follow() {
     const attempts = new Attempts(this.#calls.gateways, this.#calls.timeoutMs);
+    // A gateway that has lost the store opens a watch and then fails it. Reopening is no progress then.
+    let openingCounts = true;
+    let isOpen;
+    const patience = () => {
+      const waitMs = attempts.patienceMs(SILENCE_MS);
+      return isOpen && waitMs < SILENCE_MS ? Math.min(SILENCE_MS, Math.max(waitMs, 1_000) + HEARTBEAT_MS) : waitMs;
+    };
     while (!this.#isClosed) {
       const [gateway, metadata] = await attempts.begin();
+      isOpen = false;
       try {
         this.#call = gateway.stream(StorageService.method.watch, metadata, this.#request);
         let parts = []; // of a revision with many changes: it is told whole
-        for await (const response of messagesOf(this.#call, gateway.address, attempts.patienceMs(SILENCE_MS))) {
-          attempts.succeeded();
+        for await (const response of messagesOf(this.#call, gateway.address, patience)) {
+          const isProgress = isOpen || openingCounts;
+          isOpen = true;
           if (response.isPart) {
             parts.push(...response.changes);
-            continue;
-          }
-          if (parts.length) {
+          } else {
             response.changes = parts.concat(response.changes);
             parts = [];
+            this.#request.fromRevision = response.revision + 1n;
+            yield response;
           }
-          this.#request.fromRevision = response.revision + 1n;
-          yield response;
+          if (isProgress) attempts.succeeded({ idleMs: HEARTBEAT_MS }); // the caller's time does not count
         }
         throw new Unknown(`${gateway.address} ended the watch`);
       } catch (error) {
+        openingCounts = error instanceof Silent;
         if (!this.#isClosed) await attempts.failed(error);
       }
     }

@@ -12,6 +12,11 @@ const where = allOf(label("line").is(3), not(label("result").beginsWith("pass"))
 for await (const one of client.query("a/", where, { sort: ["-@written_at"], minRevision: revision }))
   one.value?.toString();
 for await (const change of await client.watch("a/")) change.entry?.labels["line"];
+const listing = await client.listAll("a/", { keysOnly: true });
+await client.watch("a/", { fromRevision: listing.revision + 1 });
+(await client.queryAll("a/", where, { pageSize: 10 })).entries.map((found) => found.key);
+const lease = await client.lease(10, { onLost: (error) => console.log(error.field) });
+await client.write("here", "", { lease: lease.id, ifRevision: 0n });
 const held: boolean = await client.transact([{ key: "a", revision: 0 }], [{ key: "a", value: "1" }, "b"]);
 await client.upload("o", "file.png", { keepForMs: 1000 }).catch((error) => error instanceof Changed && error.field);
 client.createReadStream("o", { start: 5 }).pipe(process.stdout);

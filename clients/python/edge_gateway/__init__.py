@@ -1,7 +1,7 @@
 """The store of a site, its objects and the tags of its gateways."""
 
 from edge_gateway.client import AsyncClient
-from edge_gateway.entries import Change, Entry, Write
+from edge_gateway.entries import Change, Entry, Listing, Write
 from edge_gateway.errors import (
     Changed,
     Compacted,
@@ -32,6 +32,7 @@ __all__ = [
     "Filter",
     "Full",
     "Invalid",
+    "Listing",
     "NotFound",
     "Reading",
     "Tag",

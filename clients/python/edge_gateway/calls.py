@@ -3,15 +3,18 @@
 from __future__ import annotations
 
 import asyncio
+import time
 from typing import Any, Final
 
 import grpc
 
+from edge_gateway.attempts import Attempts
 from edge_gateway.errors import EdgeGatewayError, NotAuthenticated, Unknown, error_of
-from edge_gateway.gateways import Attempts, Gateways
+from edge_gateway.gateways import Gateways
 from edge_gateway.generated.entry_pb2 import WriteIdentity
 from edge_gateway.generated.gateway_service_pb2 import CommandRequest
 from edge_gateway.generated.storage_service_pb2 import OpenSessionRequest, WriteRequest
+from edge_gateway.limits import check_request
 
 ATTEMPT_S: Final = 5.0  # until another gateway is asked
 
@@ -27,22 +30,30 @@ class Calls:
         self._serial = 0
         self._unanswered: Final[dict[int, None]] = {}
 
-    async def read(self, name: str, request: Any) -> Any:
-        """The answer. Raises `EdgeGatewayError`."""
-        return await self._ask(name, request, Attempts(self.gateways, self.timeout_s), ATTEMPT_S)
+    async def read(self, name: str, request: Any, *, began_s: float | None = None) -> Any:
+        """Return the response. Raises `EdgeGatewayError`.
 
-    async def change(self, name: str, request: Any, *, work_s: float = 0.0) -> Any:
-        """As `read`; done once, however often it has to be repeated. `work_s`: a gateway needs it."""
+        `began_s`: the `time.monotonic()` from which the timeout counts, if not from now.
+        """
+        check_request(request)
+        return await self._ask(name, request, Attempts(self.gateways, self.timeout_s, began_s=began_s))
+
+    async def change(
+        self, name: str, request: Any, *, work_s: float = 0.0, began_s: float | None = None
+    ) -> Any:
+        """As `read`, but applied once however often it is retried. `work_s`: added to the timeout."""
+        check_request(request)
+        began_s = time.monotonic() if began_s is None else began_s
         while True:
-            session = self._session or await self._open()
+            session = self._session or await self._open(began_s)
             self._serial += 1
             serial = self._serial
             self._unanswered[serial] = None
             settled = next(iter(self._unanswered)) - 1
             request.identity.CopyFrom(WriteIdentity(session=session, serial=serial, settled=settled))
-            attempts = Attempts(self.gateways, self.timeout_s + work_s, is_change=True)
+            attempts = Attempts(self.gateways, self.timeout_s, is_change=True, work_s=work_s, began_s=began_s)
             try:
-                return await self._ask(name, request, attempts, ATTEMPT_S + work_s)
+                return await self._ask(name, request, attempts)
             except EdgeGatewayError as error:
                 if error.field != "identity.session":
                     raise
@@ -55,29 +66,33 @@ class Calls:
 
     async def command(self, request: CommandRequest, within_s: float) -> Any:
         """Sent once: nobody but the gateway that has got it knows whether it was carried out."""
+        check_request(request)
         attempts = Attempts(self.gateways, self.timeout_s, is_change=True)
         while True:
             gateway, metadata = await attempts.begin()
             try:
                 call = gateway.call("GatewayService/Command")
-                return await call(request, metadata=metadata, timeout=within_s + ATTEMPT_S)
+                return await call(
+                    request, metadata=metadata, timeout=within_s + min(ATTEMPT_S, attempts.left_s)
+                )
             except grpc.aio.AioRpcError as failed:
                 error = error_of(failed)
                 if not isinstance(error, NotAuthenticated):
                     raise error from None
                 await attempts.failed(error)
 
-    async def _open(self) -> str:
+    async def _open(self, began_s: float) -> str:
         async with self._opening:
             if not self._session:
-                self._session = (await self.read("StorageService/OpenSession", OpenSessionRequest())).session
+                opened = await self.read("StorageService/OpenSession", OpenSessionRequest(), began_s=began_s)
+                self._session = opened.session
             return self._session
 
-    async def _ask(self, name: str, request: Any, attempts: Attempts, attempt_s: float) -> Any:
+    async def _ask(self, name: str, request: Any, attempts: Attempts) -> Any:
         while True:
             gateway, metadata = await attempts.begin()
             try:
-                timeout = min(attempts.patience_s(attempt_s), attempts.left_s)
+                timeout = attempts.patience_s(ATTEMPT_S)
                 if isinstance(request, WriteRequest):
                     return await gateway.writes.write(request, metadata, timeout)
                 return await gateway.call(name)(request, metadata=metadata, timeout=timeout)

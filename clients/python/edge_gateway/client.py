@@ -10,16 +10,19 @@ from datetime import datetime, timedelta
 from pathlib import Path
 from typing import Any, Final, Self, TypeAlias
 
+from edge_gateway.attempts import Attempts
 from edge_gateway.calls import Calls
-from edge_gateway.entries import Entry, Label, Write, entry_of
+from edge_gateway.entries import Entry, Label, Listing, Write, entry_of
+from edge_gateway.errors import Invalid, Silent, Unavailable
 from edge_gateway.filters import Filter
-from edge_gateway.gateways import Attempts, Gateways
+from edge_gateway.gateways import Gateways
 from edge_gateway.generated import gateway_service_pb2, object_service_pb2, storage_service_pb2
-from edge_gateway.leases import AsyncLease
+from edge_gateway.leases import AsyncLease, OnLost
+from edge_gateway.limits import integer
 from edge_gateway.objects import AsyncObjectFile, Source, download, upload
-from edge_gateway.pages import freshness, list_of, pages, query_of
+from edge_gateway.pages import freshness, list_of, listing, pages, query_of
 from edge_gateway.tags import CommandResult, Reading, Tag, TagUpdate, Value, reading_of, tag_of, value_to
-from edge_gateway.transactions import Condition, operation_to
+from edge_gateway.transactions import Condition, operations_to
 from edge_gateway.watches import AsyncWatch, messages_of
 
 Entries: TypeAlias = list[Entry]  # in the class, `list` is a method
@@ -75,9 +78,20 @@ class AsyncClient:
         return entry_of((await self.calls.read("StorageService/Read", request)).entry)
 
     async def read_many(self, keys: Iterable[str], *, may_be_old: bool = False) -> MaybeEntries:
-        """In the order of the keys; None for one that is not there."""
-        request = storage_service_pb2.ReadManyRequest(keys=keys, freshness=freshness(may_be_old=may_be_old))
-        found = await self.calls.read("StorageService/ReadMany", request)
+        """In the order of the keys; None for one that is not there.
+
+        Entries that do not fit into one response are read in several, which can be of different revisions.
+        """
+        names = [*keys]
+        request = storage_service_pb2.ReadManyRequest(keys=names, freshness=freshness(may_be_old=may_be_old))
+        try:
+            found = await self.calls.read("StorageService/ReadMany", request)
+        except Invalid as error:
+            half = len(names) // 2
+            if not half or (error.field, error.expected) != ("keys", "fewer keys in one call"):
+                raise
+            first = await self.read_many(names[:half], may_be_old=may_be_old)
+            return first + await self.read_many(names[half:], may_be_old=may_be_old)
         return [entry_of(one) if one.address.HasField("revision") else None for one in found.entries]
 
     async def list(
@@ -107,6 +121,25 @@ class AsyncClient:
         async for page in pages(self.calls, question):
             for entry in page:
                 yield entry
+
+    async def list_all(
+        self, prefix: str = "", *, keys_only: bool = False, may_be_old: bool = False
+    ) -> Listing:
+        """Return all entries of `list` with their revision, to `watch` from `revision + 1`."""
+        return await listing(self.calls, list_of(prefix, keys_only=keys_only, may_be_old=may_be_old))
+
+    async def query_all(
+        self,
+        prefix: str = "",
+        where: Filter | None = None,
+        *,
+        sort: str | Sequence[str] = (),
+        min_revision: int | None = None,
+        page_size: int = 100,
+    ) -> Listing:
+        """Return all entries of `query` with their revision, to `watch` from `revision + 1`."""
+        question = query_of(prefix, where, sort=sort, min_revision=min_revision, page_size=page_size)
+        return await listing(self.calls, question)
 
     def watch(self, *prefixes: str, from_revision: int | None = None) -> AsyncWatch:
         """What changes under keys that begin so: `async with client.watch("recipes/") as changes`.
@@ -139,14 +172,15 @@ class AsyncClient:
 
     async def write_many(self, writes: Iterable[Write]) -> int:
         """All or none, at one revision, which it returns."""
-        request = storage_service_pb2.WriteManyRequest(writes=[write.message() for write in writes])
+        messages = [write.message(f"writes[{number}]") for number, write in enumerate(writes)]
+        request = storage_service_pb2.WriteManyRequest(writes=messages)
         return int((await self.calls.change("StorageService/WriteMany", request)).revision)
 
     async def delete(self, key: str, *, if_revision: int | None = None) -> bool:
         """Whether it was there. `if_revision`: as for `write`."""
         request = storage_service_pb2.DeleteRequest(key=key)
         if if_revision is not None:
-            request.if_revision = if_revision
+            request.if_revision = integer(if_revision, "if_revision")
         return bool((await self.calls.change("StorageService/Delete", request)).was_there)
 
     async def delete_many(self, keys: Iterable[str]) -> int:
@@ -163,14 +197,17 @@ class AsyncClient:
         """Whether all conditions held: then `then` was done, else `otherwise`. A text is a key to delete."""
         request = storage_service_pb2.TransactRequest(
             conditions=[condition.message() for condition in conditions],
-            then=map(operation_to, then),
-            otherwise=map(operation_to, otherwise),
+            then=operations_to(then, "then"),
+            otherwise=operations_to(otherwise, "otherwise"),
         )
         return bool((await self.calls.change("StorageService/Transact", request)).held)
 
-    def lease(self, seconds: float) -> AsyncLease:
-        """Keys written with it go when the program ends: `async with client.lease(10) as lease`."""
-        return AsyncLease(self.calls, seconds)
+    def lease(self, seconds: float, *, on_lost: OnLost | None = None) -> AsyncLease:
+        """Keys written with it go when the program ends: `async with client.lease(10) as lease`.
+
+        `on_lost` is called once, on the event loop, with the error that `lease.check()` raises from then on.
+        """
+        return AsyncLease(self.calls, seconds, on_lost)
 
     # Objects
 
@@ -240,7 +277,7 @@ class AsyncClient:
     async def subscribe_tags(self, *match: str) -> AsyncGenerator[TagUpdate, None]:
         """All values first, then what changes, once a second at most. Raises where the gateway ends it."""
         request = gateway_service_pb2.SubscribeTagsRequest(match=match)
-        async for message in self._stream("GatewayService/SubscribeTags", request, silence_s=None):
+        async for message in self._stream("GatewayService/SubscribeTags", request, may_idle=True):
             yield TagUpdate(tuple(map(reading_of, message.readings)), message.is_live)
 
     async def history(
@@ -264,11 +301,20 @@ class AsyncClient:
             for one in message.readings:
                 yield reading_of(one)
 
-    async def _stream(self, name: str, request: Any, *, silence_s: float | None = 30.0) -> AsyncIterator[Any]:
-        gateway, metadata = await Attempts(self._gateways, self.calls.timeout_s).begin()
-        async with aclosing(messages_of(gateway, name, request, metadata, silence_s=silence_s)) as messages:
-            async for message in messages:
-                yield message
+    async def _stream(self, name: str, request: Any, *, may_idle: bool = False) -> AsyncIterator[Any]:
+        """`may_idle`: the timeout applies to the first message only."""
+        attempts = Attempts(self._gateways, self.calls.timeout_s)
+        gateway, metadata = await attempts.begin()
+        wait_s: float | None = attempts.left_s
+        try:
+            async with aclosing(
+                messages_of(gateway, name, request, metadata, patience=lambda: wait_s)
+            ) as messages:
+                async for message in messages:
+                    yield message
+                    wait_s = None if may_idle else self.calls.timeout_s
+        except Silent as error:
+            raise Unavailable(str(error)) from None
 
     async def command(
         self, tag: str, value: Value, *, within: timedelta = timedelta(seconds=10)

@@ -8,6 +8,7 @@ from datetime import UTC, datetime
 from typing import Any, TypeAlias
 
 from edge_gateway.generated import entry_pb2, storage_service_pb2
+from edge_gateway.limits import check_value, integer
 
 Label: TypeAlias = str | int | float | bool | datetime
 """What a label says. A time without a zone is local."""
@@ -54,19 +55,22 @@ class Write:
     if_revision: int | None = None
     lease: int = 0
 
-    def message(self) -> storage_service_pb2.Write:
-        """As the schema has it."""
+    def message(self, place: str = "write") -> storage_service_pb2.Write:
+        """Convert it for the schema. `place` names it in errors."""
         value: Any = self.value.encode() if isinstance(self.value, str) else self.value
         if not isinstance(value, bytes | bytearray | memoryview):
             found = type(value).__name__
             raise TypeError(f"value of {self.key}: found {found}, expected bytes or a text")
-        message = storage_service_pb2.Write(key=self.key, value=bytes(value), labels=labels_to(self.labels))
+        value = bytes(value)
+        check_value(value, f"{place}.value")
+        labels = labels_to(self.labels, f"{place}.labels")
+        message = storage_service_pb2.Write(key=self.key, value=value, labels=labels)
         if self.content_type:
             message.content_type = self.content_type
         if self.if_revision is not None:
-            message.if_revision = self.if_revision
+            message.if_revision = integer(self.if_revision, f"{place}.if_revision")
         if self.lease:
-            message.lease = self.lease
+            message.lease = integer(self.lease, f"{place}.lease")
         return message
 
 
@@ -77,6 +81,17 @@ class Change:
     key: str
     revision: int
     entry: Entry | None
+
+
+@dataclass(frozen=True)
+class Listing:
+    """All entries of a list or a query. A watch from `revision + 1` misses no change to them.
+
+    Entries of later pages can be newer than `revision`. The watch reports their changes too.
+    """
+
+    entries: list[Entry]
+    revision: int
 
 
 def entry_of(message: entry_pb2.Entry) -> Entry:
@@ -96,19 +111,19 @@ def entry_of(message: entry_pb2.Entry) -> Entry:
     )
 
 
-def labels_to(labels: Mapping[str, Label]) -> dict[str, entry_pb2.LabelValue]:
+def labels_to(labels: Mapping[str, Label], place: str) -> dict[str, entry_pb2.LabelValue]:
     """For the schema."""
-    return {name: label_to(value) for name, value in labels.items()}
+    return {name: label_to(value, f"{place}[{name}]") for name, value in labels.items()}
 
 
-def label_to(value: Label) -> entry_pb2.LabelValue:
+def label_to(value: Label, place: str = "filter") -> entry_pb2.LabelValue:
     """For the schema."""
     if isinstance(value, bool):
         return entry_pb2.LabelValue(truth=value)
     if isinstance(value, str):
         return entry_pb2.LabelValue(text=value)
     if isinstance(value, int):
-        return entry_pb2.LabelValue(integer=value)
+        return entry_pb2.LabelValue(integer=integer(value, place))
     if isinstance(value, float):
         return entry_pb2.LabelValue(number=value)
     if isinstance(value, datetime):

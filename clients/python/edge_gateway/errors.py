@@ -61,11 +61,6 @@ class NotAuthenticated(Denied):
 class Silent(Unknown):
     """A gateway took the call and said nothing for a while: it stands still, or the line is slow."""
 
-    def __init__(self, text: str, *, for_s: float = 0.0) -> None:
-        """`for_s`: how long, where that does not count as time of the call."""
-        super().__init__(text)
-        self.for_s: Final = for_s
-
 
 _TYPES: Final = MappingProxyType(
     {

@@ -12,7 +12,7 @@ from typing import Any, Final
 
 import grpc
 
-from edge_gateway.errors import EdgeGatewayError, NotAuthenticated, Silent, Unavailable, Unknown, error_of
+from edge_gateway.errors import EdgeGatewayError, Unavailable, Unknown, error_of
 from edge_gateway.generated.application_service_pb2 import GetKeysRequest, GetTokenRequest
 from edge_gateway.methods import METHODS
 from edge_gateway.shared_writes import SharedWrites
@@ -20,7 +20,6 @@ from edge_gateway.shared_writes import SharedWrites
 PORT: Final = 7410  # of a gateway that nobody gave another one
 GATEWAYS_MAX: Final = 64  # that are remembered
 CONNECT_S: Final = 3.0  # until another gateway is tried
-SILENCES_MAX: Final = 3  # in a row, that a call gets more time for
 RENEW_AT: Final = 0.8  # of a token's life
 _OPTIONS: Final = (
     ("grpc.keepalive_time_ms", 10_000),  # a gateway that stands still is noticed
@@ -54,21 +53,21 @@ class Gateway:
                 self._channel = grpc.aio.secure_channel(self.address, self._credentials, _OPTIONS)
         return self._channel
 
-    async def connect(self) -> None:
+    async def connect(self, within_s: float) -> None:
         """Return once it answers. Raises `Unavailable`: then nothing was sent."""
         channel = self.channel
         state = channel.get_state(try_to_connect=True)
         if state is grpc.ChannelConnectivity.READY:
             return
         try:
-            async with asyncio.timeout(CONNECT_S):
+            async with asyncio.timeout(within_s):
                 while state is not grpc.ChannelConnectivity.READY:
                     if state is grpc.ChannelConnectivity.TRANSIENT_FAILURE:
                         raise Unavailable(f"{self.address} cannot be reached: {await self._trouble()}")
                     await channel.wait_for_state_change(state)
                     state = channel.get_state(try_to_connect=True)
         except TimeoutError:
-            raise Unavailable(f"{self.address} did not answer within {CONNECT_S:g} s") from None
+            raise Unavailable(f"{self.address} did not answer within {within_s:.1f} s") from None
 
     async def _trouble(self) -> str:
         """Why it cannot be reached, such as a wrong certificate: only a call that fails says so."""
@@ -101,14 +100,24 @@ class Tokens:
         self._metadata: tuple[tuple[str, str], ...] = ()
         self._renew_s = self._ends_s = 0.0
 
-    async def metadata(self, gateway: Gateway) -> tuple[tuple[str, str], ...]:
-        """For a call. Raises `EdgeGatewayError`."""
+    async def metadata(self, gateway: Gateway, within_s: float) -> tuple[tuple[str, str], ...]:
+        """Return the metadata for a call, after a login if one is due. Raises `EdgeGatewayError`."""
         if not self._request.id:
             return ()
-        if time.monotonic() >= self._renew_s:
-            async with self._renewing:
+        now_s = time.monotonic()
+        if now_s < self._renew_s or (now_s < self._ends_s and self._renewing.locked()):
+            return self._metadata
+        if now_s < self._ends_s:
+            within_s /= 2  # the call can do without this login
+        try:
+            async with asyncio.timeout(within_s), self._renewing:
                 if time.monotonic() >= self._renew_s:
                     await self._renew(gateway)
+        except TimeoutError:
+            if time.monotonic() >= self._ends_s:
+                raise Unavailable(
+                    f"{gateway.address} did not answer a login within {within_s:.1f} s"
+                ) from None
         return self._metadata
 
     async def _renew(self, gateway: Gateway) -> None:
@@ -146,6 +155,7 @@ class Gateways:
         places = [address_of(address) for address in addresses]
         self._gateways: Final = [Gateway(place, _credentials(place, roots)) for place in places]
         self._at = 0
+        self.is_closed = False
         self.tokens: Final = Tokens(application, secret)
 
     def __len__(self) -> int:
@@ -155,6 +165,14 @@ class Gateways:
     def current(self) -> Gateway:
         """Whom to ask."""
         return self._gateways[self._at]
+
+    def after_current(self, steps: int) -> Gateway:
+        """Return the gateway that would be asked after so many failures."""
+        return self._gateways[(self._at + steps) % len(self._gateways)]
+
+    def prefer(self, gateway: Gateway) -> None:
+        """Send the next requests to `gateway`, which has just answered."""
+        self._at = self._gateways.index(gateway)
 
     def leave(self, gateway: Gateway) -> None:
         """It failed: others are asked from now on."""
@@ -172,70 +190,8 @@ class Gateways:
 
     async def close(self) -> None:
         """All connections."""
+        self.is_closed = True
         await asyncio.gather(*[gateway.close() for gateway in self._gateways])
-
-
-class Attempts:
-    """One call, tried at one gateway after another until it is answered or its time is over."""
-
-    def __init__(self, gateways: Gateways, within_s: float, *, is_change: bool = False) -> None:
-        """`is_change`: whether it matters if it happened."""
-        self._gateways: Final = gateways
-        self._within_s: Final = within_s
-        self._is_change: Final = is_change
-        self._failures = 0
-        self._has_new_token = False
-        self.may_have_happened = False
-        self.succeeded()
-
-    def succeeded(self, *, is_slow: bool = False) -> None:
-        """Something of a stream came: the time begins anew. `is_slow`: silences may still be as long."""
-        self._end_s = time.monotonic() + self._within_s
-        self._failures, self._has_new_token = 0, False
-        if not is_slow:
-            self._silences = 0
-
-    def patience_s(self, first_s: float) -> float:
-        """How long to wait for a word: twice as long after each silence, as the line may be slow."""
-        return float(first_s * 2**self._silences)
-
-    @property
-    def left_s(self) -> float:
-        """For an attempt. The last one too gets time for its answer: else nobody knows if it happened."""
-        return max(min(1.0, self._within_s), self._end_s - time.monotonic())
-
-    async def begin(self) -> tuple[Gateway, tuple[tuple[str, str], ...]]:
-        """Whom to ask, with the metadata for it. Raises `EdgeGatewayError` at the end."""
-        while True:
-            self._gateway = self._gateways.current
-            try:
-                await self._gateway.connect()
-                self._metadata = await self._gateways.tokens.metadata(self._gateway)
-            except EdgeGatewayError as error:
-                await self.failed(error, was_sent=False)
-            else:
-                return self._gateway, self._metadata
-
-    async def failed(self, error: EdgeGatewayError, *, was_sent: bool = True) -> None:
-        """Return when it is time for the next attempt. Raises `EdgeGatewayError` where that is of no use."""
-        if isinstance(error, NotAuthenticated) and was_sent and not self._has_new_token:
-            self._has_new_token = True
-            self._gateways.tokens.forget(self._metadata)
-            return
-        if not isinstance(error, Unavailable | Unknown) or error.field == "identity.session":
-            raise error
-        if isinstance(error, Silent) and self._silences < SILENCES_MAX:
-            self._silences += 1
-            self._end_s += error.for_s
-        self.may_have_happened |= was_sent and isinstance(error, Unknown)
-        self._gateways.learn(error)
-        self._gateways.leave(self._gateway)
-        if time.monotonic() >= self._end_s:
-            kind = Unknown if self._is_change and self.may_have_happened else Unavailable
-            raise kind(f"no gateway answered within {self._within_s:g} s; the last one: {error}") from None
-        self._failures += 1
-        if self._failures % len(self._gateways) == 0:  # all of them, in a row
-            await asyncio.sleep(min(1.0, 0.05 * self._failures, self._end_s - time.monotonic()))
 
 
 def address_of(text: Any) -> str:

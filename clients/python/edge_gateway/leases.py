@@ -1,56 +1,184 @@
-"""Leases: keys that go when the program that wrote them ends."""
+"""Leases: keys that are deleted when the program that wrote them ends."""
 
 from __future__ import annotations
 
 import asyncio
-from typing import Final, Self
+import contextlib
+import sys
+import time
+from collections.abc import Callable
+from typing import Final, Self, TypeAlias
+
+import grpc
 
 from edge_gateway.calls import Calls
-from edge_gateway.errors import EdgeGatewayError, NotFound, Unavailable
+from edge_gateway.errors import (
+    Denied,
+    EdgeGatewayError,
+    Invalid,
+    NotAuthenticated,
+    NotFound,
+    Unavailable,
+    error_of,
+)
+from edge_gateway.gateways import Gateway
 from edge_gateway.generated import storage_service_pb2 as schema
+
+VALID_FOR: Final = 0.9  # of the lease's time, from when a renewal was sent: clocks run at different rates
+RENEW_AFTER: Final = 0.25  # of the lease's time
+RETRY_MIN_S: Final = 0.1
+RETRY_MAX_S: Final = 2.0
+ATTEMPT_MAX_S: Final = 10.0
+TICK_S: Final = 1.0  # the event loop's timers stop during a suspend, so the clock is read this often
+REVOKE_LOST_S: Final = 1.0
+
+OnLost: TypeAlias = Callable[[NotFound], object]
+
+
+def now_s() -> float:
+    """Return a monotonic time that includes the time during which the machine was suspended."""
+    if sys.platform == "linux":
+        return time.clock_gettime(time.CLOCK_BOOTTIME)
+    if sys.platform == "darwin":
+        return time.clock_gettime(time.CLOCK_MONOTONIC)
+    return time.monotonic()
 
 
 class AsyncLease:
-    """`async with` it. It is renewed until the block ends; then its keys are deleted."""
+    """`async with` it. It is renewed until the block ends; then its keys are deleted.
 
-    def __init__(self, calls: Calls, seconds: float) -> None:
+    A loss is final once `check` or `on_lost` has reported it. Until then renewals continue past the deadline,
+    because a successful one proves that the lease never expired.
+    """
+
+    def __init__(self, calls: Calls, seconds: float, on_lost: OnLost | None = None) -> None:
         self.id = 0
         """For `write(…, lease=lease.id)`."""
         self._calls: Final = calls
         self._seconds: Final = seconds
+        self._on_lost: Final = on_lost
         self._renewing: asyncio.Task[None] | None = None
-        self._ended = ""
+        self._lost = "has not been granted"
+        self._sent_s = 0.0  # when the newest successful request was sent
+        self._due_s = 0.0  # when the next attempt starts
+        self._tries = 0  # since the last success
+        self._last_error = "no response"
 
     async def __aenter__(self) -> Self:
-        request = schema.GrantLeaseRequest()
-        request.ttl.FromMilliseconds(round(self._seconds * 1000))
-        self.id = (await self._calls.change("StorageService/GrantLease", request)).lease
-        self._renewing = asyncio.create_task(self._renew())
+        began_s = time.monotonic()
+        while not await self._grant(began_s):
+            pass
+        self._lost, self._tries = "", 0
+        self._due_s = self._sent_s + RENEW_AFTER * self._seconds
+        self._renewing = asyncio.create_task(self._keep())
         return self
 
     async def __aexit__(self, *_: object) -> None:
-        if self._renewing is not None:
-            self._renewing.cancel()
-        if not self._ended:
-            await self._calls.read(
-                "StorageService/RevokeLeases", schema.RevokeLeasesRequest(leases=[self.id])
-            )
+        if self._renewing is None:
+            return
+        self._renewing.cancel()
+        self._renewing = None
+        was_lost = self._is_lost()
+        self._lost = self._lost or "was ended by this program"
+        if self._calls.gateways.is_closed:
+            return
+        name, request = "StorageService/RevokeLeases", schema.RevokeLeasesRequest(leases=[self.id])
+        if not was_lost:
+            await self._calls.read(name, request)
+            return
+        with contextlib.suppress(Unavailable, Denied, TimeoutError):  # then it expires by itself
+            async with asyncio.timeout(REVOKE_LOST_S):
+                await self._calls.read(name, request)
 
     def check(self) -> None:
-        """Raises `NotFound` where it has ended, as after a long time without any gateway."""
-        if self._ended:
-            raise NotFound(self._ended, field="lease", found=str(self.id))
+        """Raise `NotFound` if the lease has ended or may have expired. It does not ask a gateway."""
+        if self._is_lost():
+            raise self._error()
 
-    async def _renew(self) -> None:
-        request = schema.RenewLeasesRequest(leases=[self.id])
-        while not self._ended:
-            await asyncio.sleep(self._seconds / 3)
-            try:
-                answer = await self._calls.read("StorageService/RenewLeases", request)
-            except Unavailable:
-                continue  # the next time
-            except EdgeGatewayError as error:
-                self._ended = f"lease {self.id} cannot be renewed: {error}"
-            else:
-                if answer.ended:
-                    self._ended = f"lease {self.id} has ended: no gateway was reached in time"
+    async def _grant(self, began_s: float) -> bool:
+        """Return False if the lease expired before its grant arrived."""
+        request = schema.GrantLeaseRequest()
+        request.ttl.FromMilliseconds(round(self._seconds * 1000))
+        self._sent_s = now_s()
+        self.id = (await self._calls.change("StorageService/GrantLease", request, began_s=began_s)).lease
+        if now_s() - self._sent_s <= RENEW_AFTER * self._seconds:
+            return True
+        self._sent_s = now_s()
+        renewal = schema.RenewLeasesRequest(leases=[self.id])
+        return not (await self._calls.read("StorageService/RenewLeases", renewal, began_s=began_s)).ended
+
+    @property
+    def _deadline_s(self) -> float:
+        return self._sent_s + VALID_FOR * self._seconds
+
+    def _is_lost(self) -> bool:
+        """Decide whether the lease is lost. A positive answer is final."""
+        if not self._lost and self._calls.gateways.is_closed:
+            self._lost = "is no longer renewed: the client is closed"
+        if not self._lost and now_s() >= self._deadline_s:
+            self._lost = f"may have expired: it was not renewed in time ({self._last_error})"
+        return bool(self._lost)
+
+    def _error(self) -> NotFound:
+        return NotFound(f"lease {self.id} {self._lost}", field="lease", found=str(self.id))
+
+    async def _keep(self) -> None:
+        """Start renewals when they are due. Earlier ones keep running, because the line may be slow."""
+        gateways, attempts = self._calls.gateways, set[asyncio.Task[None]]()
+        try:
+            while not (self._lost or gateways.is_closed or (self._on_lost and self._is_lost())):
+                now = now_s()
+                left_s = self._deadline_s - now
+                if now >= self._due_s:
+                    attempts.add(asyncio.create_task(self._renew(gateways.after_current(self._tries))))
+                    self._tries += 1
+                    retry_s = (left_s if left_s > 0 else self._seconds) / 4
+                    self._due_s = now + min(max(retry_s, RETRY_MIN_S), RETRY_MAX_S)
+                wait_s = min(self._due_s - now, TICK_S, left_s if left_s > 0 else TICK_S)
+                if attempts:
+                    _, attempts = await asyncio.wait(
+                        attempts, timeout=wait_s, return_when=asyncio.FIRST_COMPLETED
+                    )
+                else:
+                    await asyncio.sleep(wait_s)
+        finally:
+            for attempt in attempts:
+                attempt.cancel()
+        if self._on_lost is not None and self._is_lost():
+            asyncio.get_running_loop().call_soon(self._on_lost, self._error())
+
+    async def _renew(self, gateway: Gateway) -> None:
+        gateways, began_s = self._calls.gateways, now_s()
+        try:
+            sent_s, has_ended = await self._send_renewal(gateway)
+        except (Denied, Invalid) as error:
+            self._lost = self._lost or f"cannot be renewed: {error}"
+        except EdgeGatewayError as error:
+            gateways.learn(error)
+            if began_s > self._sent_s:
+                self._last_error = str(error)
+                pause_s = 0.0 if self._tries % len(gateways) else RETRY_MIN_S
+                self._due_s = min(self._due_s, now_s() + pause_s)
+        else:
+            if has_ended:
+                self._lost = self._lost or "has ended: it expired or was revoked"
+            elif sent_s > self._sent_s:
+                self._sent_s, self._tries, self._last_error = sent_s, 0, "no response"
+                self._due_s = sent_s + RENEW_AFTER * self._seconds
+                gateways.prefer(gateway)
+
+    async def _send_renewal(self, gateway: Gateway) -> tuple[float, bool]:
+        """Return when the request was sent, and whether the lease has ended."""
+        tokens, limit_s = self._calls.gateways.tokens, min(self._seconds, ATTEMPT_MAX_S)
+        await gateway.connect(limit_s)
+        metadata = await tokens.metadata(gateway, limit_s)
+        request, sent_s = schema.RenewLeasesRequest(leases=[self.id]), now_s()
+        try:
+            call = gateway.call("StorageService/RenewLeases")
+            return sent_s, bool((await call(request, metadata=metadata, timeout=limit_s)).ended)
+        except grpc.aio.AioRpcError as failed:
+            error = error_of(failed)
+            if isinstance(error, NotAuthenticated):  # the next attempt logs in again
+                tokens.forget(metadata)
+                raise Unavailable(str(error)) from None
+            raise error from None

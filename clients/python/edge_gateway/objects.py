@@ -14,11 +14,12 @@ from typing import Any, BinaryIO, Final, Self, TypeAlias
 
 import grpc
 
+from edge_gateway.attempts import Attempts
 from edge_gateway.calls import Calls
 from edge_gateway.entries import Entry, Label, entry_of, labels_to
 from edge_gateway.errors import EdgeGatewayError, Silent, Unknown, error_of
-from edge_gateway.gateways import Attempts
 from edge_gateway.generated import object_service_pb2 as schema
+from edge_gateway.limits import integer
 from edge_gateway.watches import END, messages_of
 
 CHUNK_BYTES: Final = 1 << 20
@@ -41,11 +42,11 @@ async def upload(
     lock_for: timedelta | None,
 ) -> Entry:
     """As `AsyncClient.upload`."""
-    request = schema.CommitRequest(key=key, labels=labels_to(labels))
+    request = schema.CommitRequest(key=key, labels=labels_to(labels, "labels"))
     if content_type:
         request.content_type = content_type
     if if_revision is not None:
-        request.if_revision = if_revision
+        request.if_revision = integer(if_revision, "if_revision")
     for field, time in (("keep_for", keep_for), ("lock_for", lock_for)):
         if time is not None:
             getattr(request, field).FromTimedelta(time)
@@ -85,7 +86,7 @@ class _ChunkSender:
                 await self._attempts.failed(error)
 
     async def _exchange(self, data: bytes) -> schema.ChunkReceipt:
-        silence_s = self._attempts.patience_s(SILENCE_S)
+        silence_s = self._attempts.transfer_s(SILENCE_S)
         try:
             async with asyncio.timeout(silence_s):
                 await self._stream.write(schema.PutChunksRequest(data=data))
@@ -96,7 +97,7 @@ class _ChunkSender:
                 receipt: schema.ChunkReceipt = answer.receipt
                 return receipt
         except TimeoutError:
-            raise Silent(f"a chunk was not confirmed within {silence_s:g} s", for_s=silence_s) from None
+            raise Silent(f"a chunk was not confirmed within {silence_s:.1f} s") from None
         except grpc.aio.AioRpcError as failed:
             raise error_of(failed) from None
         except asyncio.InvalidStateError:  # it has ended already
@@ -152,27 +153,34 @@ async def contents(
     request = schema.DownloadRequest(offset=offset)
     request.address.key = key
     if revision is not None:
-        request.address.revision = revision
+        request.address.revision = integer(revision, "address.revision")
     if length is not None:
         request.length = length
     attempts, is_told = Attempts(calls.gateways, calls.timeout_s), False
     while True:
         gateway, metadata = await attempts.begin()
         try:
-            silence_s = attempts.patience_s(SILENCE_S)
-            stream = messages_of(gateway, "ObjectService/Download", request, metadata, silence_s=silence_s)
+            stream = messages_of(
+                gateway,
+                "ObjectService/Download",
+                request,
+                metadata,
+                patience=lambda: attempts.transfer_s(SILENCE_S),
+            )
             async with aclosing(stream) as parts:
                 async for part in parts:
-                    attempts.succeeded(is_slow=True)
                     if part.HasField("data"):
                         request.offset += len(part.data)
                         if length is not None:
                             request.length -= len(part.data)
                         yield part.data
-                    elif not is_told:
+                    elif is_told:
+                        continue  # every retry starts with the entry, which is no progress
+                    else:
                         is_told = True
                         request.address.revision = part.entry.address.revision
                         yield entry_of(part.entry)
+                    attempts.succeeded(is_slow=True)  # after the yield: the caller's time does not count
             return
         except EdgeGatewayError as error:
             await attempts.failed(error)

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Sequence
-from typing import TypeAlias
+from typing import Any, TypeAlias
 
 from edge_gateway.calls import Calls
-from edge_gateway.entries import Entry, entry_of
+from edge_gateway.entries import Entry, Listing, entry_of
 from edge_gateway.filters import Filter
 from edge_gateway.generated import storage_service_pb2 as schema
 
@@ -47,11 +47,26 @@ def query_of(
 
 
 async def pages(calls: Calls, question: Question) -> AsyncGenerator[list[Entry], None]:
-    """One after the other."""
+    """Yield the entries of each page."""
+    async for page in _responses(calls, question):
+        yield [entry_of(entry) for entry in page.entries]
+
+
+async def listing(calls: Calls, question: Question) -> Listing:
+    """Read all pages. A later page can come from a gateway that lags, so the lowest revision counts."""
+    entries: list[Entry] = []
+    revisions = []
+    async for page in _responses(calls, question):
+        entries += map(entry_of, page.entries)
+        revisions.append(page.revision)
+    return Listing(entries, min(revisions))
+
+
+async def _responses(calls: Calls, question: Question) -> AsyncGenerator[Any, None]:
     name, request = question
     while True:
         page = await calls.read(name, request)
-        yield [entry_of(entry) for entry in page.entries]
+        yield page
         if not page.next_page_token:
             return
         request.page_token = page.next_page_token

@@ -11,9 +11,10 @@ from datetime import datetime, timedelta
 from typing import Any, BinaryIO, Final, Self, TypeVar, cast
 
 from edge_gateway.client import AsyncClient, Entries, MaybeEntries, Readings
-from edge_gateway.entries import Change, Entry, Label, Write
+from edge_gateway.entries import Change, Entry, Label, Listing, Write
+from edge_gateway.errors import NotFound
 from edge_gateway.filters import Filter
-from edge_gateway.leases import AsyncLease
+from edge_gateway.leases import AsyncLease, OnLost
 from edge_gateway.objects import CHUNK_BYTES, AsyncObjectFile, Source
 from edge_gateway.pages import Question, list_of, pages, query_of
 from edge_gateway.tags import CommandResult, Reading, Tag, TagUpdate, Value
@@ -195,6 +196,24 @@ class Client:
         """As `AsyncClient.query`."""
         return self._pages(query_of(prefix, where, sort=sort, min_revision=min_revision, page_size=page_size))
 
+    def list_all(self, prefix: str = "", *, keys_only: bool = False, may_be_old: bool = False) -> Listing:
+        """As `AsyncClient.list_all`."""
+        return _background.run(self._client.list_all(prefix, keys_only=keys_only, may_be_old=may_be_old))
+
+    def query_all(
+        self,
+        prefix: str = "",
+        where: Filter | None = None,
+        *,
+        sort: str | Sequence[str] = (),
+        min_revision: int | None = None,
+        page_size: int = 100,
+    ) -> Listing:
+        """As `AsyncClient.query_all`."""
+        return _background.run(
+            self._client.query_all(prefix, where, sort=sort, min_revision=min_revision, page_size=page_size)
+        )
+
     def watch(self, *prefixes: str, from_revision: int | None = None) -> Watch:
         """As `AsyncClient.watch`."""
         return Watch(self._client.watch(*prefixes, from_revision=from_revision))
@@ -237,9 +256,13 @@ class Client:
         """As `AsyncClient.transact`."""
         return _background.run(self._client.transact(conditions, then, otherwise))
 
-    def lease(self, seconds: float) -> Lease:
-        """As `AsyncClient.lease`."""
-        return Lease(self._client.lease(seconds))
+    def lease(self, seconds: float, *, on_lost: OnLost | None = None) -> Lease:
+        """As `AsyncClient.lease`. `on_lost` runs on a thread of its own, so it may use the client."""
+
+        def notify(error: NotFound) -> None:
+            threading.Thread(target=on_lost, args=(error,), name="edge_gateway lease", daemon=True).start()
+
+        return Lease(self._client.lease(seconds, on_lost=None if on_lost is None else notify))
 
     def upload(
         self,

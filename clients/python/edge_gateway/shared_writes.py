@@ -46,7 +46,7 @@ class SharedWrites:
         """Raises `EdgeGatewayError`."""
         loop = asyncio.get_running_loop()
         answer: asyncio.Future[WriteResponse] = loop.create_future()
-        self._waiting.append(_Waiting(request, len(request.write.value), metadata, timeout_s, answer))
+        self._waiting.append(_Waiting(request, request.ByteSize(), metadata, timeout_s, answer))
         if self._timer is None:
             if not self._calls:  # with all that are written in this turn of the loop
                 self._timer = loop.call_soon(self._send)

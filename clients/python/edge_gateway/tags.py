@@ -8,9 +8,10 @@ from datetime import UTC, datetime
 from typing import Any, TypeAlias
 
 from edge_gateway.generated import gateway_service_pb2 as schema
+from edge_gateway.limits import INT64, integer
 
 Value: TypeAlias = "bool | int | float | str | bytes | list[Value] | dict[str, Value] | None"
-_SIGNED_MAX = (1 << 63) - 1
+_INTEGERS = range(INT64.start, 1 << 64)  # signed and unsigned
 
 
 @dataclass(frozen=True)
@@ -79,7 +80,7 @@ def value_to(value: Value) -> schema.ProcessValue:
     if isinstance(value, bool):
         return schema.ProcessValue(truth=value)
     if isinstance(value, int):
-        if value > _SIGNED_MAX:
+        if integer(value, "value", _INTEGERS) >= INT64.stop:
             return schema.ProcessValue(unsigned_integer=value)
         return schema.ProcessValue(integer=value)
     if isinstance(value, float):

@@ -4,28 +4,34 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from collections.abc import AsyncGenerator, Sequence
+from collections.abc import AsyncGenerator, Callable, Sequence
 from contextlib import aclosing
 from typing import Any, Final, Self
 
 import grpc
 
+from edge_gateway.attempts import Attempts
 from edge_gateway.entries import Change, entry_of
 from edge_gateway.errors import EdgeGatewayError, Silent, Unknown, error_of
-from edge_gateway.gateways import Attempts, Gateway, Gateways
+from edge_gateway.gateways import Gateway, Gateways
 from edge_gateway.generated import storage_service_pb2 as schema
 
 END: Final[Any] = grpc.aio.EOF  # type: ignore[attr-defined]  # the stubs do not know it
-SILENCE_S: Final = 6.0  # a gateway says something every 2 s
+HEARTBEAT_S: Final = 2.0  # between two messages of an idle watch
+SILENCE_S: Final = 6.0  # until another gateway is asked
 
 
 async def messages_of(
-    gateway: Gateway, name: str, request: Any, metadata: Any, *, silence_s: float | None
+    gateway: Gateway, name: str, request: Any, metadata: Any, *, patience: Callable[[], float | None]
 ) -> AsyncGenerator[Any, None]:
-    """One stream, until it ends. Raises `EdgeGatewayError`, also where nothing comes for a while."""
+    """One stream, until it ends. Raises `EdgeGatewayError`.
+
+    `patience` returns the seconds to wait for the next message, or None for no limit.
+    """
     call = gateway.call(name)(request, metadata=metadata)
     try:
         while True:
+            silence_s = patience()
             async with asyncio.timeout(silence_s):
                 message = await call.read()
             if message is END:
@@ -34,7 +40,7 @@ async def messages_of(
                 return
             yield message
     except TimeoutError:
-        raise Silent(f"{gateway.address} said nothing for {silence_s} s", for_s=silence_s or 0.0) from None
+        raise Silent(f"{gateway.address} said nothing for {silence_s:.1f} s") from None
     except grpc.aio.AioRpcError as failed:
         raise error_of(failed) from None
     finally:
@@ -100,26 +106,38 @@ class AsyncWatch:
 
     async def _follow(self) -> AsyncGenerator[schema.WatchResponse, None]:
         attempts = Attempts(self._gateways, self._within_s)
+        # A gateway that has lost the store opens a watch and then fails it. Reopening is no progress then.
+        opening_counts, is_open = True, False
+
+        def patience() -> float:
+            wait_s = attempts.patience_s(SILENCE_S)
+            return (
+                min(SILENCE_S, max(wait_s, 1.0) + HEARTBEAT_S) if is_open and wait_s < SILENCE_S else wait_s
+            )
+
         while True:
             gateway, metadata = await attempts.begin()
+            is_open = False
             try:
-                silence_s = attempts.patience_s(SILENCE_S)
                 stream = messages_of(
-                    gateway, "StorageService/Watch", self._request, metadata, silence_s=silence_s
+                    gateway, "StorageService/Watch", self._request, metadata, patience=patience
                 )
                 async with aclosing(stream) as responses:
                     parts: list[schema.Change] = []  # of a revision with many changes: it is told whole
                     async for response in responses:
-                        attempts.succeeded()
+                        is_progress, is_open = is_open or opening_counts, True
                         if response.is_part:
                             parts += response.changes
-                            continue
-                        if parts:
-                            parts += response.changes
-                            response = schema.WatchResponse(revision=response.revision, changes=parts)
-                            parts = []
-                        self._request.from_revision = response.revision + 1
-                        yield response
+                        else:
+                            if parts:
+                                parts += response.changes
+                                response = schema.WatchResponse(revision=response.revision, changes=parts)
+                                parts = []
+                            self._request.from_revision = response.revision + 1
+                            yield response
+                        if is_progress:  # after the yield: the caller's time does not count
+                            attempts.succeeded(idle_s=HEARTBEAT_S)
                 raise Unknown(f"{gateway.address} ended the watch")
             except EdgeGatewayError as error:
+                opening_counts = isinstance(error, Silent)
                 await attempts.failed(error)

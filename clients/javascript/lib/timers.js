@@ -1,0 +1,26 @@
+// Clocks and time limits.
+import { uptime } from "node:os";
+
+const DELAY_MAX_MS = 2 ** 31 - 1; // Node.js would run a longer timer at once
+const UPTIME_STEP_MS = 10;
+const uptimeAheadMs = () => (process.platform === "linux" ? uptime() * 1000 - performance.now() : 0);
+let firstAheadMs;
+let suspendedMs = 0;
+
+/** A monotonic time that includes suspends of the machine, which `performance.now` omits on Linux. */
+export function nowMs() {
+  const aheadMs = uptimeAheadMs();
+  firstAheadMs ??= aheadMs;
+  suspendedMs = Math.max(suspendedMs, aheadMs - firstAheadMs - UPTIME_STEP_MS);
+  return performance.now() + suspendedMs;
+}
+
+/** As `setTimeout`, for any delay. */
+export const after = (delayMs, callback) => setTimeout(callback, Math.min(delayMs, DELAY_MAX_MS));
+
+/** Resolves to whether `promise` was fulfilled within the time. Throws if it was rejected. */
+export function settles(promise, withinMs) {
+  let timer;
+  const late = new Promise((resolve) => (timer = after(withinMs, () => resolve(false))));
+  return Promise.race([promise.then(() => true), late]).finally(() => clearTimeout(timer));
+}

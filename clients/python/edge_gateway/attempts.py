@@ -1,0 +1,108 @@
+"""Retries and the timeout of one call."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from typing import Final
+
+from edge_gateway.errors import EdgeGatewayError, NotAuthenticated, Silent, Unavailable, Unknown
+from edge_gateway.gateways import CONNECT_S, Gateway, Gateways
+from edge_gateway.shared_writes import Metadata
+
+SILENCES_MAX: Final = 3  # times that the wait for a response is doubled
+GRACE_S: Final = 1.0  # for the response to the last attempt, without which a write's outcome is unknown
+
+
+class Attempts:
+    """Tries one gateway after another until a call is answered or times out."""
+
+    def __init__(
+        self,
+        gateways: Gateways,
+        within_s: float,
+        *,
+        is_change: bool = False,
+        work_s: float = 0.0,
+        began_s: float | None = None,
+    ) -> None:
+        """`is_change`: whether the caller must know that the request may have been applied.
+
+        `work_s`: time that a healthy gateway needs in addition to the timeout. `began_s`: when the timeout
+        started, if this request is one of several in a call.
+        """
+        self._gateways: Final = gateways
+        self._within_s: Final = within_s
+        self._is_change: Final = is_change
+        self._work_s: Final = work_s
+        self._grace_s: Final = min(GRACE_S, within_s)
+        self.may_have_happened = False
+        self.succeeded()
+        if began_s is not None:
+            self._end_s = began_s + within_s + work_s
+
+    def succeeded(self, *, is_slow: bool = False, idle_s: float = 0.0) -> None:
+        """Restart the timeout, because a stream made progress.
+
+        `is_slow`: keep the longer waits. `idle_s`: how long a healthy stream may be quiet from now on.
+        """
+        self._end_s = time.monotonic() + self._within_s + self._work_s + idle_s
+        self._failures, self._has_new_token = 0, False
+        if not is_slow:
+            self._silences = 0
+
+    @property
+    def left_s(self) -> float:
+        """The longest that an attempt may still take."""
+        left_s = self._end_s - time.monotonic()
+        return left_s if left_s > self._grace_s else max(0.0, self._grace_s + min(0.0, left_s))
+
+    def patience_s(self, first_s: float) -> float:
+        """How long to wait for a response. It doubles after each silence, because the line may be slow."""
+        return self._limited(first_s * 2**self._silences, self._work_s)
+
+    def transfer_s(self, first_s: float) -> float:
+        """How long to wait for a chunk. With a single gateway, starting again would only lose time."""
+        return self.patience_s(first_s) if len(self._gateways) > 1 else self.left_s
+
+    def _limited(self, wait_s: float, work_s: float = 0.0) -> float:
+        if len(self._gateways) > 1:  # leave time for another gateway
+            wait_s = min(wait_s, self._within_s / 2)
+        return min(wait_s + work_s, self.left_s)
+
+    async def begin(self) -> tuple[Gateway, Metadata]:
+        """Connect and log in. Raises `EdgeGatewayError` on a timeout or a refusal."""
+        while True:
+            self._gateway = gateway = self._gateways.current
+            try:
+                await gateway.connect(self._limited(CONNECT_S))
+                self._metadata = await self._gateways.tokens.metadata(gateway, self._limited(CONNECT_S))
+            except EdgeGatewayError as error:
+                await self.failed(error, was_sent=False)
+                continue
+            if not self.left_s:
+                raise self._timed_out(f"{gateway.address} was ready too late")
+            return gateway, self._metadata
+
+    async def failed(self, error: EdgeGatewayError, *, was_sent: bool = True) -> None:
+        """Return when the next attempt is due. Raises `EdgeGatewayError` if there will be none."""
+        if isinstance(error, NotAuthenticated) and was_sent and not self._has_new_token:
+            self._has_new_token = True
+            self._gateways.tokens.forget(self._metadata)
+            return
+        if not isinstance(error, Unavailable | Unknown) or error.field == "identity.session":
+            raise error
+        if isinstance(error, Silent) and self._silences < SILENCES_MAX:
+            self._silences += 1
+        self.may_have_happened |= was_sent and isinstance(error, Unknown)
+        self._gateways.learn(error)
+        self._gateways.leave(self._gateway)
+        if time.monotonic() >= self._end_s:
+            raise self._timed_out(str(error)) from None
+        self._failures += 1
+        if self._failures % len(self._gateways) == 0:  # all of them, in a row
+            await asyncio.sleep(min(1.0, 0.05 * self._failures, self._end_s - time.monotonic()))
+
+    def _timed_out(self, reason: str) -> EdgeGatewayError:
+        kind = Unknown if self._is_change and self.may_have_happened else Unavailable
+        return kind(f"no gateway answered within {self._within_s:g} s; the last one: {reason}")

@@ -1,0 +1,90 @@
+"""Runs clients/conformance/faults.json: causes the faults that a runner requests, and checks its times."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+import threading
+import time
+from collections.abc import Callable, Sequence
+from pathlib import Path
+from typing import Any, Final
+
+from tests.clients.programs import environment
+from tests.clients.test_conformance import CONFORMANCE, credentials
+from tests.matrix.line import Line
+from tests.matrix.rows import Fault
+from tests.patience import patience, slowness
+from tests.storage.storage_process import Storage
+from tests.system.waiting import Background
+
+FAULTS: Final = CONFORMANCE / "faults.json"
+
+
+def run_cases(
+    command: Sequence[str | Path], cases: Path, carry_out: Callable[[dict[str, Any]], None]
+) -> None:
+    """Run a list with a runner, and assert that every case passes."""
+    found: list[dict[str, Any]] = []
+    late: list[str] = []
+    words = [*map(str, command)]
+    with subprocess.Popen(
+        words, stdin=subprocess.PIPE, stdout=subprocess.PIPE, env=environment(), text=True
+    ) as process:
+        assert process.stdin is not None
+        assert process.stdout is not None
+        watchdog = threading.Timer(patience(120), process.kill)
+        watchdog.start()
+        try:
+            since_s = time.monotonic()
+            for line in process.stdout:
+                message = json.loads(line)
+                if "request" not in message:
+                    found.append({**message, "fault": message["fault"] or ", ".join(late)})
+                    late.clear()
+                    continue
+                elapsed_s, limit_s = time.monotonic() - since_s, message["request"].get("elapsed_max_s")
+                if limit_s is not None and elapsed_s > limit_s and elapsed_s > limit_s * slowness():
+                    late.append(f"took {elapsed_s:.1f} s, expected at most {limit_s} s")
+                carry_out(message["request"])
+                since_s = time.monotonic()
+                print(file=process.stdin, flush=True)
+        finally:
+            watchdog.cancel()
+            process.kill()
+    assert [result for result in found if result["fault"]] == []
+    assert [result["case"] for result in found] == [
+        case["name"] for case in json.loads(cases.read_text())["cases"]
+    ]
+
+
+def run_faults(storage: Storage, runner: Sequence[str | Path]) -> None:
+    """Run the list through three proxies in front of one gateway."""
+    background = Background()
+    lines = [Line(int(storage.address.rpartition(":")[2])) for _ in range(3)]
+
+    def chunks() -> set[Path]:
+        return {
+            path for path in storage.gateway.state.rglob("*") if "objects" in path.parts and path.is_file()
+        }
+
+    def carry_out(request: dict[str, Any]) -> None:
+        for number, line in enumerate(lines if "freeze" in request else ()):
+            if number in request["freeze"]:
+                background.call(line.block(Fault.HANG))
+            elif line.fault is not None:
+                background.call(line.repair())
+        if request.get("lose_chunks"):
+            for path in chunks() - earlier:
+                path.unlink()
+
+    earlier = chunks()
+    try:
+        for line in lines:
+            background.call(line.repair())
+        addresses = [f"127.0.0.1:{line.port}" for line in lines]
+        run_cases([*runner, *credentials(storage), "--list", FAULTS, *addresses], FAULTS, carry_out)
+    finally:
+        for line in lines:
+            background.call(line.close())
+        background.close()
