@@ -67,26 +67,42 @@ class AskingEngine:
 
     async def change(self, operation: Operation, identity: WriteIdentity | None = None) -> Outcome:
         """As `Engine.change`. Also raises `WriteDenied` and `WriteInvalid`."""
+        if isinstance(operation, Put | Delete | Transaction):
+            return await self._write(operation, identity)
+        return await self._engine.change(operation, identity)
+
+    async def _write(self, operation: Put | Delete | Transaction, identity: WriteIdentity | None) -> Outcome:
+        name = b"" if identity is None else b"%d/%d" % (identity.session, identity.serial)
+        if name and self._was_asked(name):
+            return await self._ask(name, operation, is_repeated=True)
         admitted = None
         if self._writes is not None:
             admitted = self._writes.admit(operation, self._clock.wall_ns() // 1_000_000)
-        if self._copies is not None and isinstance(operation, Put | Delete | Transaction):
+        if self._copies is not None:
             await self._copies.need_each(keys_in(operation))
-        if self._guards is not None and isinstance(operation, Put | Delete | Transaction):
-            await wait_for_guards(self._guards, self._copy, _changes_of(operation))
-        if not (isinstance(operation, Transaction) and self._waits(_changes_of(operation), self._copy.get)):
+        changes = _changes_of(operation)
+        if self._guards is not None:
+            await wait_for_guards(self._guards, self._copy, changes)
+        if not (isinstance(operation, Transaction) and self._waits(changes, self._copy.get)):
             try:
-                if admitted is None:
-                    return await self._engine.change(operation, identity)
-                return admitted.outcome(await self._engine.change(admitted.operation, identity))
+                outcome = await self._engine.change(admitted.operation if admitted else operation, identity)
             except GatewayError as error:
                 if kind_of(error) is RefusalKind.DENIED:
                     raise WriteDenied(str(error)) from None
-                if not (isinstance(operation, Put | Delete | Transaction) and is_for_agent(str(error))):
+                if not is_for_agent(str(error)):
                     raise
-        if identity is None:
-            return await self._ask(self._new_name().encode(), operation, is_repeated=False)
-        return await self._ask(b"%d/%d" % (identity.session, identity.serial), operation, is_repeated=True)
+            else:
+                if outcome.is_done or not name or not await self._is_retry(name):
+                    return admitted.outcome(outcome) if admitted else outcome
+        return await self._ask(name or self._new_name().encode(), operation, is_repeated=bool(name))
+
+    def _was_asked(self, name: bytes) -> bool:
+        return self._copy.get(WRITTEN + name) is not None or self._copy.get(WRITES + name) is not None
+
+    async def _is_retry(self, name: bytes) -> bool:
+        """Return whether the agent has made this write, whose own effect may fail its conditions."""
+        await self._copy.catch_up()
+        return self._was_asked(name)
 
     async def _ask(self, name: bytes, operation: Put | Delete | Transaction, *, is_repeated: bool) -> Outcome:
         """`is_repeated`: it may be asked again, by the same name."""
