@@ -35,7 +35,8 @@ def show(state: Path | None) -> Iterator[str]:
     for site in found.others:
         for lag in site.lags:
             since = duration_text(int(lag.oldest_s) * NS_PER_S)
-            yield f"{site.name} lacks {lag.keys} changed keys of {lag.match}, the oldest for {since}"
+            paused = ": paused by a policy" if lag.is_paused else ""
+            yield f"{site.name} lacks {lag.keys} changed keys of {lag.match}, the oldest for {since}{paused}"
     for trouble in found.troubles:
         yield f"! {trouble}"
 

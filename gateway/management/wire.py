@@ -264,6 +264,7 @@ class SiteLag(msgspec.Struct, frozen=True, kw_only=True):
     keys: int
     bytes: int
     oldest_s: float
+    is_paused: bool = False  # a policy holds these changes back
 
 
 class SiteState(msgspec.Struct, frozen=True, kw_only=True):
@@ -277,6 +278,7 @@ class SiteState(msgspec.Struct, frozen=True, kw_only=True):
     since_s: float = 0.0  # for so long it is as it is
     trouble: str = ""  # why it is not reached
     lags: tuple[SiteLag, ...] = ()
+    delivered_bytes: int = 0  # of keys and content, since this member became the agent
 
 
 class SitesState(msgspec.Struct, frozen=True, kw_only=True):

@@ -339,7 +339,8 @@ def _of_applications(states: Sequence[ApplicationState]) -> Iterable[Family]:
         ("kept_bytes", "gauge", "In values and objects that it wrote", lambda one: one.stored_bytes),
     )
     for name, kind, what, value in families:
-        samples = tuple([Sample(value(one), (("application", one.id),)) for one in states])
+        known = [state for state in states if state.is_counted or name != "kept_bytes"]
+        samples = tuple([Sample(value(state), (("application", state.id),)) for state in known])
         yield Family(name=f"gateway_storage_{name}", help=f"{what}.", kind=kind, samples=samples)
 
 

@@ -33,10 +33,10 @@ def site_away(site: SiteState) -> str:
 
 
 class SiteProgress:
-    """Counts the reports in which another site's backlog has become smaller or younger."""
+    """Counts the reports in which data has reached another site, or its backlog is smaller or younger."""
 
     def __init__(self) -> None:
-        self._backlogs: dict[str, tuple[int, float]] = {}
+        self._backlogs: dict[str, tuple[int, float, int]] = {}
         self.steps: Final = Counter[str]()
 
     def update(self, sites: SitesState) -> None:
@@ -44,10 +44,10 @@ class SiteProgress:
         for site in sites.others:
             keys = sum(lag.keys for lag in site.lags)
             oldest_s = max((lag.oldest_s for lag in site.lags), default=0.0)
-            previous_keys, previous_s = self._backlogs.get(site.name, (0, 0.0))
-            if keys < previous_keys or oldest_s < previous_s:
+            previous_keys, previous_s, delivered = self._backlogs.get(site.name, (0, 0.0, 0))
+            if keys < previous_keys or oldest_s < previous_s or site.delivered_bytes != delivered:
                 self.steps[site.name] += 1
-            self._backlogs[site.name] = keys, oldest_s
+            self._backlogs[site.name] = keys, oldest_s, site.delivered_bytes
 
 
 def storage_components(
@@ -119,7 +119,7 @@ def _sites(sites: SitesState, progress: SiteProgress) -> Iterator[Component]:
             state=state,
             reason="" if site.is_reached else site.trouble,
             message="" if site.is_reached else site_away(site),
-            pending=sum(lag.keys for lag in site.lags),
+            pending=sum(lag.keys for lag in site.lags if not lag.is_paused),
             unit="keys",
             progress=progress.steps[site.name],
             stall_ns=SITE_STALL_NS,

@@ -30,6 +30,7 @@ from gateway.storage.copy import StoreCopy
 from gateway.storage.drain import CALLS_S, MOVE_S, Drain, DrainingJudge
 from gateway.storage.drain import others as programs_elsewhere
 from gateway.storage.engines.choice import open_engine
+from gateway.storage.engines.monitor import monitor_writes
 from gateway.storage.health import HealthService
 from gateway.storage.http.server import HttpServer
 from gateway.storage.objects.members import MemberRecord
@@ -133,6 +134,8 @@ class StorageProcess:
                 self._gateway.answer = partial(self._answer, copy, self._gateway.answer)
                 names = tuple({one.descriptor.full_name: None for one in (*offer.judged, *offer.open)})
                 health = HealthService(engine, copy, names, self._drain)
+                if settings.etcd is not None or settings.nats is not None:
+                    supervisor.spawn("probe of the store", partial(monitor_writes, health))
                 server = RpcServer(
                     offer.judged,
                     judge=DrainingJudge(offer.judge, self._drain),

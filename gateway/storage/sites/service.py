@@ -31,8 +31,7 @@ from gateway.storage.objects.object_storage import ObjectStorage
 from gateway.storage.refusals import refuse
 from gateway.storage.sites.agent import Agent
 from gateway.storage.sites.agent_store import AgentStore
-from gateway.storage.sites.agreement.asking_engine import AskingEngine
-from gateway.storage.sites.agreement.rules import AgreementRules
+from gateway.storage.sites.agreement.asking_engine import programs_engine
 from gateway.storage.sites.changes.changes import Changes
 from gateway.storage.sites.gateway_analyst import ask_analyst
 from gateway.storage.sites.lines import Lines, Way
@@ -77,12 +76,11 @@ class SitesService:
         self._trouble = ""  # why other sites are not served at all
         self._lines: Lines | None = None  # while this member speaks for the site
         self._parts: Sequence[Part] = ()
-        agreed = AgreementRules(self._section.rules, settings.own)
-        guards = RuleGuards(self._section.rules, settings.own)
-        self.programs: Final = AskingEngine(
-            engine, copy, waits=agreed.waits_by_label(), copies=copies, guards=guards
+        self.programs: Final = programs_engine(
+            engine, copy, self._section.rules, settings.own, clock=clock, copies=copies
         )
-        objects.service.guards = guards
+        objects.service.guards = RuleGuards(self._section.rules, settings.own)
+        objects.write_through(self.programs)
         self.use: Final = UseCounter(
             [rule.match for rule in self._section.rules],
             engine,
@@ -91,6 +89,7 @@ class SitesService:
             on_demand=[rule.match for rule in self._section.rules if rule.may_pause],
         )
         copies.used = self.use.need
+        objects.service.reading = self.use.read
         self._agent: Final = Agent(engine, copy, member=member, clock=clock, speak=self._speak)
 
     async def run(self) -> None:
