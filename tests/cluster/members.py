@@ -6,6 +6,7 @@ import signal
 import ssl
 import time
 from collections.abc import Callable, Mapping
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
@@ -56,7 +57,7 @@ class Members:
             number: MemberAddress((hosts or {}).get(number, LOOPBACK), free_port()) for number in self.numbers
         }
         self.gateways: Final[dict[int, Gateway]] = {}
-        self._before: Final = before
+        self.before = before
         self._ways: Final = ways
         self._section: Final = section
         self._site: Final = site if callable(site) else lambda _: site or {}
@@ -115,10 +116,13 @@ class Members:
                 return done.stdout + done.stderr
             time.sleep(0.1)
 
-    def begin(self) -> None:
-        """`init`, and start all. The command begins one, what it calls the others: that is quicker."""
+    def begin(self, init: Callable[..., str] | None = None) -> None:
+        """`init`, and start all. The command begins one, what it calls the others: that is quicker.
+
+        `init`: runs `gateway cluster WORDS` for the first member, instead of this version's command.
+        """
         first, *others = self.numbers
-        said = self.cluster(first, "init", str(self.gateways[first].config_dir))
+        said = (init or partial(self.cluster, first))("init", str(self.gateways[first].config_dir))
         assert "begins with" in said, said
         for number in others:
             gateway = self.gateways[number]
@@ -141,7 +145,7 @@ class Members:
 
     def launch(self, number: int) -> None:
         """Start one and do not wait."""
-        self.gateways[number].launch(*self._before(number))
+        self.gateways[number].launch(*self.before(number))
 
     def leader(self, *, within_s: float = 30.0) -> int:
         """Who leads, as a majority says, and the leader itself: others may not know yet that it is gone."""

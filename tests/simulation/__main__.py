@@ -13,13 +13,16 @@ from pathlib import Path
 from tests.simulation import mutant_campaign
 from tests.simulation.campaign import ALGORITHMS, try_seed
 from tests.storage.sites.campaign import TRIALS, prepare, try_sites
+from tests.storage.sites.combinations import combinations
 
 
 def main() -> int:
     """1: something was violated."""
     parser = argparse.ArgumentParser(prog="script/simulate", description=__doc__)
-    task = parser.add_mutually_exclusive_group(required=True)
-    task.add_argument("--seeds", type=int, metavar="N", help="how many")
+    task = parser.add_mutually_exclusive_group()
+    task.add_argument(
+        "--seeds", type=int, metavar="N", help="how many; with --sites combinations, by default one for each"
+    )
     task.add_argument(
         "--mutants", type=float, metavar="MINUTES", help="change the code, and list what no test notices"
     )
@@ -46,6 +49,10 @@ def main() -> int:
             results=given.results,
             is_again=given.again,
         )
+    if given.seeds is None:
+        if given.sites != "combinations":
+            parser.error("one of the arguments --seeds --mutants is required")
+        given.seeds = len(combinations())
     seeds = range(given.start, given.start + given.seeds)
     if given.sites:
         return _simulate_sites(given.sites, seeds, jobs=given.jobs, minutes=given.minutes or math.inf)

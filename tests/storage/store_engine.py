@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncGenerator
+from collections.abc import AsyncGenerator, Callable, Sequence
 from contextlib import suppress
 
 from gateway.cluster.client import Found
 from gateway.cluster.queries import FOUND_MAX, look_back, look_up
 from gateway.cluster.store import Store
-from gateway.cluster.wire.changes import Follow
+from gateway.cluster.wire.changes import Change, Follow
 from gateway.cluster.wire.commands import Open, Operation, Outcome, Request, problem_of
 from gateway.cluster.wire.frames import Look, Reply
 from gateway.cluster.wire.watch import Course, Update
@@ -28,6 +28,7 @@ class StoreEngine:
         self.trouble = ""
         self.is_silent = False  # as one whose machine stands still
         self.confirmations = 0
+        self.on_changes: Callable[[Sequence[Change]], None] | None = None  # called for each write
         self._changed = asyncio.Event()
 
     def _check(self) -> None:
@@ -52,7 +53,10 @@ class StoreEngine:
         request = Request(0, operation)
         if identity is not None:
             request = Request(0, operation, identity.session, identity.serial, identity.settled)
+        revision = self.store.revision
         outcome = self.store.apply(self.store.applied + 1, request)
+        if self.on_changes is not None:
+            self.on_changes(self.store.changes_after(revision) or ())
         self._changed.set()
         self._changed = asyncio.Event()
         if outcome.error:

@@ -7,6 +7,7 @@ import logging
 from collections.abc import Callable, Mapping
 from typing import Final
 
+from tests.storage.sites import combination_trial
 from tests.storage.sites.agreement import both_or_neither, leading, test_waiting
 from tests.storage.sites.changes_trial import try_seed
 
@@ -29,7 +30,11 @@ def _agreement(seed: int) -> str | None:
     return None
 
 
-TRIALS: Final[Mapping[str, Callable[[int], str | None]]] = {"changes": _changes, "agreement": _agreement}
+TRIALS: Final[Mapping[str, Callable[[int], str | None]]] = {
+    "changes": _changes,
+    "agreement": _agreement,
+    "combinations": combination_trial.try_seed,
+}
 
 
 def prepare() -> None:

@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 import json
 import random
-from functools import cache
+from functools import cache, partial
 
 from gateway.cluster.given_up import NEEDLESS, WANTED
 from gateway.cluster.guards import guard_of_prefix
@@ -19,6 +19,7 @@ from gateway.core.errors import GatewayError
 from gateway.storage.sites.changes.changes import Changes
 from gateway.storage.sites.ports import Sending
 from tests.storage.sites.plant import Plant
+from tests.storage.sites.recording import Recorder, now_s
 from tests.storage.store_engine import StoreEngine
 from tests.virtual_time import run
 
@@ -108,6 +109,7 @@ class Trial:
         async with Plant(self.seed, make_parts) as plant:
             self.plant = plant
             plant.choose_disks()
+            self.recorder = Recorder(plant, rules())
             for _ in range(self.steps):
                 await asyncio.sleep(self.chance.choice((0, 0.01, 0.3, 3, 20)))
                 if self.chance.random() < 0.65:
@@ -120,6 +122,7 @@ class Trial:
             self.check_nothing_lost()
             await self.decide()
             await self.settle("after all was decided", is_equal=True)
+            await self.recorder.check()
 
     # What people do
 
@@ -141,7 +144,7 @@ class Trial:
         operation = Delete(key) if new is None else Put(key, new)
         check = Check(key, revision=0 if item is None else item.changed)
         try:
-            outcome = await StoreEngine.change(site.engine, Transaction((check,), (operation,)))
+            outcome = await self.change(site, Transaction((check,), (operation,)))
         except GatewayError:
             if prefix == SPARE and is_given_up(site):  # just now
                 return
@@ -152,6 +155,10 @@ class Trial:
             if prefix == b"sum/":
                 step = json.loads(new) - json.loads(before or b"0")
                 self.totals[key] = self.totals.get(key, 0) + step
+
+    async def change(self, site, transaction):
+        """Write at once and without a lost answer, and record it."""
+        return await self.recorder.write(site.own, partial(StoreEngine.change, site.engine), transaction)
 
     async def wish(self, site, what):
         """As programs do that need the copy, and the policy that finds it needless."""
@@ -178,7 +185,7 @@ class Trial:
         keys = (b"pair/a" + name, b"pair/b" + name)
         is_removal = self.chance.random() < 0.2
         operations = [Delete(key) if is_removal else Put(key, value) for key in keys]
-        await StoreEngine.change(site.engine, Transaction((), tuple(operations)))
+        await self.change(site, Transaction((), tuple(operations)))
         self.note(site.own, "writes", keys, None if is_removal else value)
 
     # What fails
@@ -237,16 +244,18 @@ class Trial:
             self.backups[site.own] = (
                 site.engine.store.encode(),
                 {key: set(values) for key, values in self.replaced.items()},
+                now_s(),
             )
         elif site.own in self.backups:
             await site.crash()
-            data, known = self.backups[site.own]
+            data, known, since_s = self.backups[site.own]
             self.loose |= {
                 key for key, values in self.replaced.items() if set(values) != known.get(key, set())
             }
             if site.own == "north":  # it may have had the only copy
                 self.loose |= {key for key in self.replaced if key.startswith(SPARE)}
             site.engine.store = Store.decode(data)
+            self.recorder.note_loss(site.own, since_s=since_s)
             self.audited.pop(site.own, None)
             await site.start()
 

@@ -15,7 +15,7 @@ from __future__ import annotations
 
 import asyncio
 import random
-from collections.abc import AsyncGenerator, Callable, Collection, Sequence
+from collections.abc import AsyncGenerator, Callable, Collection, Coroutine, Sequence
 from contextlib import aclosing, suppress
 from typing import Any, Self
 
@@ -28,6 +28,7 @@ from gateway.storage.copy import StoreCopy
 from gateway.storage.engine import NoAnswer, WriteIdentity
 from gateway.storage.sites.agent_store import AgentStore
 from gateway.storage.sites.ports import AGENT, Figures, Part, SiteRefused, SiteRequest, SiteSilent, Urgency
+from tests.storage.sites.contents import Contents
 from tests.storage.store_engine import StoreEngine
 
 WALL_NS = 1_800_000_000 * 10**9  # when virtual time begins, by all right clocks
@@ -113,6 +114,7 @@ class PlantSite:
         self.plant = plant
         self.own = name
         self.engine = ForgetfulEngine(plant.chance)
+        self.contents = Contents()
         self.clock = SiteClock()
         self.copy = StoreCopy(self.engine)
         self.store: AgentStore | None = None
@@ -159,6 +161,11 @@ class PlantSite:
         except Exception as error:
             self.failures.append(error)
             raise
+
+    def spawn(self, work: Coroutine[Any, Any, Any]) -> asyncio.Task[Any]:
+        """Run a call of a program in the agent's process: a crash cancels it."""
+        self._tasks.append(asyncio.create_task(work))
+        return self._tasks[-1]
 
     async def crash(self) -> None:
         """The agent ends at once; the store stays."""

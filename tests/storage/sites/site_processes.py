@@ -3,10 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+import subprocess
+import sys
 from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 from pathlib import Path
 from typing import Any, Final, Self
 
+from gateway.config.sites import SiteRule
 from gateway.demo.ports import free_port
 from gateway.storage.sites.lines import site_name
 from tests.certificates import Authority
@@ -19,12 +23,20 @@ class RealSite:
     """One of them. `cluster(…)` is `gateway cluster …` at its first member."""
 
     def __init__(self, members: Members, before: tuple[str, ...] = ()) -> None:
-        self._before: Final = before
+        self._before = before
+        # Wraps `put` and `delete`: called with the command's words and a function that runs it.
+        self.on_write: Callable[[Sequence[str], Callable[[], str]], str] = lambda _words, run: run()
         self.members: Final = members
         self.storages: Final = {number: Storage(members.gateways[number]) for number in members.numbers}
 
     def cluster(self, *words: str, number: int = 1) -> str:
-        return self.members.cluster(number, *words)
+        run = partial(self.members.cluster, number, *words)
+        return self.on_write(words, run) if words[0] in {"put", "delete"} else run()
+
+    @property
+    def is_up(self) -> bool:
+        """Whether all its gateways run."""
+        return all(gateway.process is not None for gateway in self.members.gateways.values())
 
     def put(self, key: bytes, value: bytes) -> None:
         """Any key, also one of the gateway's own."""
@@ -36,9 +48,31 @@ class RealSite:
         asyncio.run(put())
 
     def start(self) -> None:
-        self.members.begin()
+        self.members.begin(self._run_command if self._before else None)
         for storage in self.storages.values():
             storage.start(*self._before)
+
+    def _run_command(self, *words: str) -> str:
+        state = str(self.members.gateways[1].state)
+        command = [sys.executable, "-m", "gateway.cli.main", "cluster", *words, "--state", state]
+        done = subprocess.run([*self._before, *command], capture_output=True, text=True, check=False)
+        return done.stdout + done.stderr
+
+    def shut_down(self) -> None:
+        """Stop all processes in good order."""
+        for number, storage in self.storages.items():
+            assert storage.stop() == 0, storage.log
+            assert self.members.gateways[number].stop()[0] == 0
+
+    def restart(self, *, before: tuple[str, ...]) -> None:
+        """Start again on the same state, with other words in front of all commands."""
+        self._before = before
+        self.members.before = lambda _number: before
+        for gateway in self.members.gateways.values():
+            gateway.start(*before)
+        self.members.leader()
+        for storage in self.storages.values():
+            storage.start(*before)
 
     def stop(self) -> None:
         for storage in self.storages.values():
@@ -68,6 +102,7 @@ class RealSites:
         `sections`: others, of all gateways.
         """
         counts = dict.fromkeys(names, count) if isinstance(count, int) else count
+        self.rules: Final = [SiteRule.model_validate(rule) for rule in rules]
         folder.mkdir(parents=True, exist_ok=True)
         authority = Authority(folder, "sites")
         self.ports: Final = {

@@ -2,18 +2,16 @@
 
 from __future__ import annotations
 
-import subprocess
 from pathlib import Path
 
 import pytest
 
+from tests.release import unpack_release
 from tests.system.hospital.histories import STEPS, Generator
 from tests.system.hospital.server import MemoryServer
 from tests.system.hospital.trial import hospital
 from tests.system.process import Gateway
-from tests.system.waiting import ROOT
 
-RELEASE = "75a9017"
 HISTORIES = 12
 # Fails if Python finds the installed gateway first.
 PROGRAM = """
@@ -21,16 +19,6 @@ import os, gateway.cli.main as cli
 assert cli.__file__.startswith(os.environ["PYTHONPATH"])
 cli.main()
 """
-
-
-def unpack_release(folder: Path) -> Path:
-    command = ["git", "archive", RELEASE, "gateway", "drivers", "translation_maps"]
-    archive = subprocess.run(command, cwd=ROOT, capture_output=True, check=False)
-    if archive.returncode:
-        pytest.skip(f"this checkout lacks commit {RELEASE}")
-    folder.mkdir()
-    subprocess.run(["tar", "-x", "-C", folder], input=archive.stdout, check=True)
-    return folder
 
 
 @pytest.mark.long

@@ -1,0 +1,34 @@
+"""The source of the last release, for tests that need state which it really wrote."""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+from pathlib import Path
+from typing import Final
+
+import pytest
+
+from tests.system.waiting import ROOT
+
+RELEASE: Final = "75a9017"
+
+
+def unpack_release(folder: Path) -> Path:
+    """Unpack the release into a new folder, and return it. Skip the test if the checkout lacks the commit."""
+    command = ["git", "archive", RELEASE, "gateway", "drivers", "translation_maps"]
+    archive = subprocess.run(command, cwd=ROOT, capture_output=True, check=False)
+    if archive.returncode:
+        pytest.skip(f"this checkout lacks commit {RELEASE}")
+    folder.mkdir()
+    subprocess.run(["tar", "-x", "-C", folder], input=archive.stdout, check=True)
+    return folder
+
+
+def release_prefix(folder: Path) -> tuple[str, ...]:
+    """Return the words that make a Python command run the release unpacked in `folder`."""
+    words = ("env", "--chdir", str(folder), f"PYTHONPATH={folder}")
+    command = [*words, sys.executable, "-c", "import gateway; print(gateway.__file__)"]
+    found = subprocess.run(command, capture_output=True, text=True, check=True).stdout
+    assert found.startswith(str(folder)), f"Python finds {found} first"
+    return words

@@ -1,0 +1,305 @@
+"""The six invariants of several sites, checked on the history of a simulated or real run.
+
+A `History` has only what can be seen from outside: what programs wrote and were answered, how the keys of
+each store changed, and what each site holds at the end. Each exemption quotes docs/sites.md.
+"""
+
+from __future__ import annotations
+
+import enum
+import math
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Final, NamedTuple
+
+from gateway.config.sites import SiteRule
+
+
+class Result(enum.Enum):
+    """The answer to a write."""
+
+    CONFIRMED = "confirmed"
+    REFUSED = "refused"  # nothing was written
+    UNKNOWN = "unknown"
+
+
+class Stored(NamedTuple):
+    """What a site holds under a key."""
+
+    value: bytes
+    is_readable: bool = True  # false for a file or object whose content is missing or wrong
+    is_private: bool = False  # it has a label under `never`
+
+
+@dataclass(eq=False)
+class Write:
+    """A write of one key by a program; a deletion if `value` is None."""
+
+    site: str
+    key: bytes
+    value: bytes | None
+    rule: SiteRule | None  # at its site, when it began
+    began_s: float
+    ended_s: float = math.inf
+    result: Result = Result.UNKNOWN
+    label: str = ""  # the value of the label that `send_by` names
+    parent: Write | None = None  # the write that its site showed when it began
+    elsewhere: Mapping[str, Stored | None] | None = None  # the other sites, when it was confirmed
+
+    def __repr__(self) -> str:
+        action = "deletion" if self.value is None else f"write {self.value[:70]!r}"
+        return f"{action} of {self.key!r} at {self.site} ({self.began_s:.2f} s, {self.result.value})"
+
+    @property
+    def ancestors(self) -> list[Write]:
+        """The writes that this one knowingly replaced."""
+        return [] if self.parent is None else [self.parent, *self.parent.ancestors]
+
+    @property
+    def is_private(self) -> bool:
+        """Whether its label keeps it at its site."""
+        return bool(self.rule and self.rule.send_by and self.label in self.rule.send_by.never)
+
+    @property
+    def must_be_elsewhere(self) -> bool:
+        """Whether a confirmation means that another site has it."""
+        rule = self.rule
+        if rule is None or rule.alone == "continue" or rule.all_or_none or self.is_private:
+            return False
+        if rule.send_by and self.label in (*rule.send_by.wait, *rule.send_by.later):
+            return self.label in rule.send_by.wait
+        return rule.send == "wait"
+
+
+class Transition(NamedTuple):
+    """A change of a key in the store of a site. None: the key is absent."""
+
+    site: str
+    key: bytes
+    before: bytes | None
+    after: bytes | None
+    at_s: float
+
+
+class Loss(NamedTuple):
+    """A site lost what it stored in this period: it was restored, or replaced by an empty one."""
+
+    site: str
+    since_s: float
+    at_s: float
+
+
+class Secret(NamedTuple):
+    """Bytes that occur only in data that must stay at these sites."""
+
+    marker: bytes
+    sites: frozenset[str]
+
+
+class Probe(NamedTuple):
+    """A key that was written on healthy lines while `stuck` could not be applied."""
+
+    key: bytes
+    stuck: bytes
+    missing_at: tuple[str, ...]  # sites that lacked it after `waited_s`
+    waited_s: float
+
+
+@dataclass
+class History:
+    """Everything that the invariants need to know of a run."""
+
+    rules: Sequence[SiteRule]  # at the end
+    writes: list[Write] = field(default_factory=list)
+    transitions: list[Transition] = field(default_factory=list)
+    losses: list[Loss] = field(default_factory=list)
+    secrets: set[Secret] = field(default_factory=set)
+    probes: list[Probe] = field(default_factory=list)
+    disks: dict[str, list[bytes]] = field(default_factory=dict)  # all that each site ever stored
+    final: dict[str, dict[bytes, Stored]] = field(default_factory=dict)  # once the lines are back
+    set_aside: set[bytes] = field(default_factory=set)  # keys that `gateway cluster leads` lists
+    conflicts: set[bytes] = field(default_factory=set)  # keys that `gateway cluster conflicts` lists
+
+    def writes_of(self, key: bytes) -> list[Write]:
+        """Return the writes of a key that may have happened."""
+        return [write for write in self.writes if write.key == key and write.result is not Result.REFUSED]
+
+    def write_with(self, key: bytes, value: bytes) -> Write | None:
+        """Return the write that stored this value; None for a merged or ambiguous one."""
+        found = [write for write in self.writes if write.key == key and write.value == value]
+        return found[0] if len(found) == 1 else None
+
+    def is_lost(self, site: str, at_s: float) -> bool:
+        """Return whether a site later lost what it stored at that time."""
+        return any(loss.site == site and loss.since_s <= at_s <= loss.at_s for loss in self.losses)
+
+
+class Violation(AssertionError):
+    """An invariant does not hold. The message begins with its name."""
+
+
+def rule_of(rules: Sequence[SiteRule], key: bytes) -> SiteRule | None:
+    """Return the first rule that matches, without using the product's own lookup."""
+    for rule in rules:
+        match = rule.match.encode()
+        if key.startswith(match[:-1]) if match.endswith(b"*") else key == match:
+            return rule
+    return None
+
+
+def only_deletions_delete(history: History) -> Iterator[str]:
+    """Only an explicit deletion deletes a key, and no site's older state takes a write back."""
+    for change in history.transitions:
+        if change.before is not None and change.after is None and not _may_remove(history, change):
+            yield f"{change.site} removed {change.key!r} at {change.at_s:.2f} s, which nobody had deleted"
+    for write in history.writes:
+        if write.result is not Result.CONFIRMED or write.is_private or _may_be_set_aside(history, write):
+            continue
+        if write.parent is None or not _has_survived(history, write):
+            continue
+        for site, keys in history.final.items():
+            stored, rule = keys.get(write.key), rule_of(history.rules, write.key)
+            if stored is None or stored.is_private or rule is None or site not in rule.at:
+                continue
+            if history.write_with(write.key, stored.value) in write.ancestors:
+                yield f"{site} ends with {stored.value[:70]!r}, which the {write} replaced"
+
+
+def _may_remove(history: History, change: Transition) -> bool:
+    assert change.before is not None
+    removed = history.write_with(change.key, change.before)
+    outdated = [] if removed is None else removed.ancestors
+    for write in history.writes_of(change.key):
+        if write.value is None and write.began_s <= change.at_s and write not in outdated:
+            return True
+    rule = rule_of(history.rules, change.key)
+    if rule is not None and rule.is_spare_at(change.site):
+        return True  # "remove their copy once no program there has used it for eight days"
+    if removed is None:
+        return False
+    if removed.rule and removed.rule.all_or_none == "undo" and removed.result is not Result.CONFIRMED:
+        return True  # "is undone in reverse order if a later site refuses it or does not answer"
+    return _may_be_set_aside(history, removed)
+
+
+def _may_be_set_aside(history: History, write: Write) -> bool:
+    """The manual: "`gateway cluster leads` lists the writes that only the old leader had".
+
+    It also says of automatic take-overs: "With `send: wait` no confirmed write is lost with a site".
+    """
+    is_promised = write.result is Result.CONFIRMED and write.must_be_elsewhere
+    is_automatic = write.rule is not None and write.rule.take_over == "automatic"
+    return write.key in history.set_aside and not (is_promised and is_automatic)
+
+
+def _has_survived(history: History, write: Write) -> bool:
+    """Return whether the write reached a disk that was neither lost nor a copy that may be given up."""
+    rule = write.rule
+    replaced = {ancestor.value for ancestor in write.ancestors}
+    return any(
+        (change.key, change.after) == (write.key, write.value)
+        and (write.value is not None or (change.before in replaced and _is_only_deletion(history, write)))
+        and change.at_s >= write.began_s
+        and not history.is_lost(change.site, change.at_s)
+        and not (rule is not None and rule.is_spare_at(change.site))
+        for change in history.transitions
+    )
+
+
+def _is_only_deletion(history: History, write: Write) -> bool:
+    return all(other is write or other.value is not None for other in history.writes_of(write.key))
+
+
+def confirmed_writes_are_elsewhere(history: History) -> Iterator[str]:
+    """A write confirmed under `send: wait` is readable, with its content, at another site."""
+    for write in history.writes:
+        if write.result is not Result.CONFIRMED or not write.must_be_elsewhere or write.elsewhere is None:
+            continue
+        held = list(write.elsewhere.values())
+        if any(_shows(stored, write) for stored in held):
+            continue
+        if any(write.began_s <= loss.at_s <= write.ended_s for loss in history.losses):
+            continue  # the site that stored it may be the one that was lost meanwhile
+        known = {write, *write.ancestors}
+        rivals = [other for other in history.writes_of(write.key) if other not in known]
+        is_contested = any(rival.began_s <= write.ended_s for rival in rivals)
+        if is_contested and any(stored is None or stored.is_readable for stored in held):
+            continue  # "`both_changed` decides which value wins"
+        yield f"the {write} was confirmed while the other sites had {write.elsewhere}"
+
+
+def _shows(stored: Stored | None, write: Write) -> bool:
+    return write.value is None if stored is None else stored.value == write.value and stored.is_readable
+
+
+def sites_converge(history: History) -> Iterator[str]:
+    """Once the lines are back, all sites of a rule hold the same keys and content."""
+    for key in sorted({key for keys in history.final.values() for key in keys}):
+        rule = rule_of(history.rules, key)
+        if rule is None:
+            continue
+        held = {site: history.final[site].get(key) for site in rule.at if site in history.final}
+        for site, stored in held.items():
+            if stored is not None and not stored.is_readable:
+                yield f"{site} has {key!r} without its content"
+        if rule.keep_ns and key in history.conflicts:
+            continue  # "a written key cannot be deleted or replaced, on any member or by any means"
+        # "If a key that other sites already have gets a label value listed under `never`, those sites keep
+        # the old value."
+        shared = {site: stored for site, stored in held.items() if stored is None or not stored.is_private}
+        values = {site: stored and stored.value for site, stored in shared.items()}
+        if len(set(values.values())) > 1:
+            yield f"{key!r} differs: {values}"
+
+
+def private_data_stays(history: History) -> Iterator[str]:
+    """Data that must stay at a site never appears on another site's disk."""
+    for site, pieces in history.disks.items():
+        disk = b"\xff".join(pieces)
+        for secret in sorted(history.secrets, key=lambda secret: secret.marker):
+            if site not in secret.sites and (at := disk.find(secret.marker)) >= 0:
+                context = disk[max(0, at - 80) : at + 40]
+                yield f"{site} stored {secret.marker!r} of {', '.join(sorted(secret.sites))}: {context!r}"
+
+
+def keep_holds_from_the_write(history: History) -> Iterator[str]:
+    """A key written under `keep` is neither replaced nor deleted, from the write itself."""
+    for change in history.transitions:
+        rule = rule_of(history.rules, change.key)
+        if change.before is None or change.after == change.before or rule is None or not rule.keep_ns:
+            continue
+        write = history.write_with(change.key, change.before)
+        if write is None or write.rule is None or not write.rule.keep_ns:
+            continue  # written before the rule had `keep`
+        if change.at_s < write.began_s + rule.keep_ns / 1e9:
+            yield f"{change.site} changed the {write} to {change.after!r} at {change.at_s:.2f} s"
+
+
+def stuck_keys_delay_no_other(history: History) -> Iterator[str]:
+    """One key that cannot be applied delays no other key."""
+    for probe in history.probes:
+        if probe.missing_at:
+            sites = ", ".join(probe.missing_at)
+            yield f"{probe.key!r} is not at {sites} after {probe.waited_s:g} s, behind {probe.stuck!r}"
+
+
+INVARIANTS: Final[Sequence[Callable[[History], Iterator[str]]]] = (
+    only_deletions_delete,
+    confirmed_writes_are_elsewhere,
+    sites_converge,
+    private_data_stays,
+    keep_holds_from_the_write,
+    stuck_keys_delay_no_other,
+)
+
+
+def violations(history: History) -> dict[str, str]:
+    """Return the first violation of each invariant that does not hold, by its name."""
+    found = {invariant.__name__: next(invariant(history), "") for invariant in INVARIANTS}
+    return {name: text for name, text in found.items() if text}
+
+
+def check(history: History) -> None:
+    """Raise `Violation` unless all invariants hold."""
+    if found := violations(history):
+        raise Violation("; ".join(f"{name}: {text}" for name, text in found.items()))
