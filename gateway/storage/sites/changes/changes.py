@@ -17,12 +17,14 @@ from gateway.storage.sites.changes.comparison import Compare
 from gateway.storage.sites.changes.conflicts import Conflicts, PreferYours
 from gateway.storage.sites.changes.copies import LocalCopies
 from gateway.storage.sites.changes.copy_source import CopySource, Fetch, Holds
+from gateway.storage.sites.changes.files import FileStore, KeepFilePiece
 from gateway.storage.sites.changes.keeper import RecordKeeper
-from gateway.storage.sites.changes.messages import Changed, Greet
+from gateway.storage.sites.changes.messages import Changed, CountMissing, Greet
 from gateway.storage.sites.changes.receiver import Receiver
-from gateway.storage.sites.changes.records import digest_of
 from gateway.storage.sites.changes.rules import KeyRules, Rule
 from gateway.storage.sites.changes.sender import SiteSender
+from gateway.storage.sites.changes.stream import ChangeStream
+from gateway.storage.sites.changes.stuck import warnings_of
 from gateway.storage.sites.changes.table import Entry, stream_of
 from gateway.storage.sites.changes.upkeep import REMOVALS_KEPT, Upkeep, told
 from gateway.storage.sites.ports import AgentAnswer, Backlog, Handler, SendPolicy, SiteLines, SiteRequest
@@ -43,11 +45,12 @@ class Changes:
         *,
         clock: Clock,
         chunks: ChunkStore | None = None,
+        files: FileStore | None = None,
         send_policy: SendPolicy | None = None,
         run: str = "",
         removals_kept: int = REMOVALS_KEPT,
     ) -> None:
-        """`chunks`: of objects. `run`: a name that no agent of this site ever had.
+        """`chunks`: of objects. `files`: their content. `run`: a name that no agent of this site ever had.
 
         `removals_kept`: how many are remembered although all sites know them.
         """
@@ -65,9 +68,12 @@ class Changes:
             is_known=self._is_known,
         )
         self._receiver: Final = Receiver(store, lines, self._keeper, self._rules, clock=clock, met=self._meet)
-        self._conflicts: Final = Conflicts(self._keeper, lines, bring=self._bring)
-        self._chunks: Final = None if chunks is None else ChunkExchange(chunks, lines)
         self._senders: Final[dict[str, SiteSender]] = {}
+        self._chunks: Final = None if chunks is None else ChunkExchange(chunks, lines, files)
+        self.stream: Final = ChangeStream(
+            lines, self._keeper, self._receiver, self._rules, self._senders, chunks=self._chunks
+        )
+        self._conflicts: Final = Conflicts(self._keeper, lines, bring=self.stream.send_now)
         self._upkeep: Final = Upkeep(
             store, self._keeper, self._rules, self._senders, clock=clock, removals_kept=removals_kept
         )
@@ -81,12 +87,17 @@ class Changes:
         """As `Part.handlers`."""
         content: dict[type[SiteRequest], Handler] = {}
         if self._chunks is not None:
-            content = {Lacks: self._chunks.hear_lacks, Keep: self._chunks.hear_keep}
+            content = {
+                Lacks: self._chunks.hear_lacks,
+                Keep: self._chunks.hear_keep,
+                KeepFilePiece: self._chunks.files.hear,
+            }
         return {
             **content,
             Greet: self._receiver.greet,
             Changed: self._receiver.take,
             Compare: self._receiver.compare,
+            CountMissing: self.stream.hear_count,
             PreferYours: self._conflicts.hear,
             Holds: self._source.holds,
             Fetch: self._source.fetch,
@@ -108,10 +119,12 @@ class Changes:
         ]
         found += [
             f"which change is the newest cannot be told beside {site}: {why}"
-            for site, why in self._receiver.timeless.items()
+            for site, why in self._receiver.merger.timeless.items()
         ]
+        found += [text for sender in self._senders.values() for text in sender.peer.paused.values()]
+        found += warnings_of(self.stream.stuck())
         found += [*self._receiver.oddities(), *self._copies.troubles.values()]
-        if count := len(self._conflicts):
+        if count := len({*self._keeper.table.conflicts, *self._keeper.table.lost_fields}):
             keys = "a key that" if count == 1 else f"{count} keys that"
             found.append(f"{keys} several sites changed: see `gateway cluster conflicts`")
         return found
@@ -123,25 +136,11 @@ class Changes:
 
     def is_elsewhere(self, key: bytes) -> bool:
         """Whether another site has what the key holds here now."""
-        entry, (content, _) = self._keeper.table.get(key), self._keeper.content(key)
-        return (
-            entry is not None
-            and entry.record.digest == digest_of(content)
-            and any(
-                sender.is_compared and sender.rule_for(key) is not None and not sender.lacks(key, entry)
-                for sender in self._senders.values()
-            )
-        )
-
-    # What other sites have
+        return self.stream.is_elsewhere(key)
 
     def backlogs(self) -> Sequence[Backlog]:
         """What each other site lacks, by rule."""
-        return [one for sender in self._senders.values() for one in sender.pace.backlogs()]
-
-    async def _bring(self, site: str, key: bytes) -> None:
-        if site in self._senders:
-            await self._senders[site].bring(key)
+        return self.stream.backlogs()
 
     def _meet(self, site: str) -> None:
         if site in self._senders:

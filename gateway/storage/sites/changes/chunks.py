@@ -1,8 +1,8 @@
-"""The content of objects: chunks that another site lacks go there before it hears of the object."""
+"""The content of objects and files. What another site lacks of it goes there before the key does."""
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from typing import ClassVar, Final, Protocol
 
 import msgspec
@@ -10,8 +10,9 @@ import msgspec
 from gateway.core.errors import GatewayError
 from gateway.storage.entries import Details
 from gateway.storage.objects.chunk_files import DIGEST_BYTES, digest_of
+from gateway.storage.sites.changes.files import FileStore, FileTransfer, file_of
 from gateway.storage.sites.changes.records import Content
-from gateway.storage.sites.ports import SiteLines, SiteRequest, Urgency
+from gateway.storage.sites.ports import SiteLines, SiteRefused, SiteRequest, Urgency
 
 DIGESTS_MAX: Final = 4096  # in one question
 WITHIN_S: Final = 120.0  # for a chunk
@@ -61,21 +62,60 @@ class Keep(SiteRequest, frozen=True, array_like=True):
 class ChunkExchange:
     """Between this site and others."""
 
-    def __init__(self, chunks: ChunkStore, lines: SiteLines) -> None:
+    def __init__(self, chunks: ChunkStore, lines: SiteLines, files: FileStore | None = None) -> None:
         self._chunks: Final = chunks
         self._lines: Final = lines
+        self.files: Final = FileTransfer(files, lines)
 
-    async def bring(self, site: str, contents: Collection[Content], urgency: Urgency) -> None:
-        """Have the site have all chunks of these. Raises `GatewayError`; what has arrived stays there."""
-        digests = list(dict.fromkeys(digest for one in contents for digest in chunks_of(one)))
+    async def bring(
+        self,
+        site: str,
+        contents: Collection[Content],
+        urgency: Urgency,
+        *,
+        count: Callable[[int], None] = lambda _size: None,
+        has_files: bool = True,
+    ) -> None:
+        """Transfer what a site lacks of these. Raises `GatewayError`; what has arrived stays there.
+
+        `count` gets the size of each piece that is sent. `has_files`: whether its release receives files.
+        """
+        for digest in await self._lacking(site, contents, urgency):
+            data = await self._chunks.read(digest)
+            if data is None:
+                raise LostChunk(f"no member that answers has the chunk {digest.hex()}")
+            await self._lines.ask(site, Keep(data), urgency=urgency, within_s=WITHIN_S)
+            count(len(data))
+        for file in filter(None, map(file_of, contents)):
+            if not has_files:
+                raise GatewayError(
+                    f"{site} runs an older release, which does not receive files; upgrade {site}"
+                )
+            await self.files.bring(site, file, urgency, count)
+
+    async def _lacking(self, site: str, contents: Collection[Content], urgency: Urgency) -> list[bytes]:
+        digests = list(dict.fromkeys(digest for content in contents for digest in chunks_of(content)))
+        found: list[bytes] = []
         for at in range(0, len(digests), DIGESTS_MAX):
             asked = b"".join(digests[at : at + DIGESTS_MAX])
             lacking = await self._lines.ask(site, Lacks(asked), urgency=urgency, within_s=WITHIN_S)
-            for digest in _split(lacking.digests):
-                data = await self._chunks.read(digest)
-                if data is None:
-                    raise LostChunk(f"no member that answers has the chunk {digest.hex()}")
-                await self._lines.ask(site, Keep(data), urgency=urgency, within_s=WITHIN_S)
+            found += _split(lacking.digests)
+        return found
+
+    async def without_content(
+        self, site: str, contents: Mapping[bytes, Content], *, has_files: bool = True
+    ) -> list[bytes]:
+        """The keys of which a site lacks chunks or a file, or cannot tell. Raises `SiteSilent`."""
+        objects = {key: content for key, content in contents.items() if _of_object(content)}
+        try:
+            lacking = set(await self._lacking(site, objects.values(), Urgency.NORMAL))
+            found = [key for key, content in objects.items() if not lacking.isdisjoint(chunks_of(content))]
+        except SiteRefused:
+            found = list(objects)
+        for key, content in contents.items() if has_files else ():
+            if (file := file_of(content)) is not None and not await self.files.is_at(site, file):
+                found.append(key)
+        return found
 
     async def hear_lacks(self, _site: str, lacks: Lacks) -> Lacking:
         """Answers `Lacks`."""
@@ -98,6 +138,11 @@ def chunks_of(content: Content) -> Iterator[bytes]:
     details = _of_object(content)
     if details is not None and details.manifest is not None:
         yield from _split(details.manifest.chunks)
+
+
+def has_content(content: Content) -> bool:
+    """Whether a key may stand for an object or a file. It parses nothing."""
+    return content.value is not None and content.value.startswith((b"object of ", b"file of "))
 
 
 def locked_until_ms(content: Content) -> int:

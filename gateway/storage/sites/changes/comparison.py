@@ -16,7 +16,7 @@ import msgspec
 
 from gateway.core.errors import GatewayError
 from gateway.storage.sites.changes.records import Version
-from gateway.storage.sites.ports import SiteRequest
+from gateway.storage.sites.ports import SiteLines, SiteRequest
 
 HASH_BYTES: Final = 7
 END: Final = 1 << 8 * HASH_BYTES
@@ -24,6 +24,7 @@ PARTS: Final = 16  # of a range
 LEVELS_MAX: Final = 2 * HASH_BYTES
 LISTED_MAX: Final = 24  # versions in a range: more are asked for in parts
 RANGES_MAX: Final = 2048  # in one question
+WITHIN_S: Final = 30.0
 _STEP: Final = 2000  # versions hashed before others have their turn
 _encode: Final = msgspec.msgpack.Encoder(order="sorted").encode
 
@@ -117,6 +118,23 @@ class Sums:
                     if theirs.get(key_hash) != version_hash:
                         differing[key] = key_hash in theirs
         return again, differing
+
+
+async def differences(
+    lines: SiteLines, site: str, versions: Iterable[tuple[bytes, Version]]
+) -> dict[bytes, bool]:
+    """The keys whose versions a site lacks, and whether it has another version of each."""
+    sums, differing = Sums(), dict[bytes, bool]()
+    await sums.add(versions)
+    asked, is_first = sums.begin(), True
+    while asked:
+        some, asked = asked[:RANGES_MAX], asked[RANGES_MAX:]
+        found = await lines.ask(site, Compare(tuple(some), is_first), within_s=WITHIN_S)
+        is_first = False
+        again, more = sums.judge(some, found)
+        asked += again
+        differing |= more
+    return differing
 
 
 def _hash(data: bytes) -> int:

@@ -11,7 +11,7 @@ from typing import Final
 
 import msgspec
 
-from gateway.storage.sites.changes.records import RUNS_MAX, Identity, Record, Version
+from gateway.storage.sites.changes.records import RUNS_MAX, Identity, Record
 from gateway.sync.replica import Replica, State
 
 encode: Final = msgspec.msgpack.Encoder().encode
@@ -52,6 +52,5 @@ def renamed(record: Record, old: str, new: str, *, since: int, place: int) -> Re
     replica = Replica(State(site=old, seen=version.seen, paths=version.paths))
     state = replica.as_another_site(new, since=since).state()
     shown = new if version.shown == old else version.shown
-    return msgspec.structs.replace(
-        record, place=place, source="", version=Version(state.seen, state.paths, shown)
-    )
+    version = msgspec.structs.replace(version, seen=state.seen, paths=state.paths, shown=shown)
+    return msgspec.structs.replace(record, place=place, source="", version=version)

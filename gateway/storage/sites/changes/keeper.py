@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import aclosing
 from typing import Final
 
@@ -16,14 +16,14 @@ import msgspec
 
 from gateway.cluster.given_up import COPIES
 from gateway.cluster.wire.changes import end_of
-from gateway.cluster.wire.commands import OPERATIONS_MAX, VALUE_BYTES_MAX, Check, Delete, Put
+from gateway.cluster.wire.commands import VALUE_BYTES_MAX, Delete, Put, Transaction, problem_of
 from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError
 from gateway.storage.engine import Compacted, NoAnswer
-from gateway.storage.entries import DETAILS, LOCKS
+from gateway.storage.entries import DETAILS
 from gateway.storage.sites.agent_store import AgentStore, NotAgent
-from gateway.storage.sites.changes import identity, versions
-from gateway.storage.sites.changes.chunks import locked_until_ms
+from gateway.storage.sites.changes import deletions, identity, versions
+from gateway.storage.sites.changes.arbiter import Arbiter, LocalChange
 from gateway.storage.sites.changes.records import (
     HEARD,
     IDENTITY,
@@ -37,16 +37,17 @@ from gateway.storage.sites.changes.records import (
     digest_of,
     site_of,
 )
-from gateway.storage.sites.changes.rules import KeyRule, KeyRules
+from gateway.storage.sites.changes.rules import PLAIN, KeyRule, KeyRules
+from gateway.storage.sites.changes.stuck import StuckKeys
 from gateway.storage.sites.changes.table import ChangeTable, Entry
+from gateway.storage.sites.changes.transactions import OPERATIONS_AT_ONCE, Pending, bytes_of, packed
 from gateway.storage.sites.changes.versions import Side
+
+__all__ = ["FIRST", "Pending", "RecordKeeper", "packed"]
 
 _log = logging.getLogger("gateway.sites")
 
 FIRST: Final = b"\x01"  # of the keys that people write
-AT_ONCE: Final = (OPERATIONS_MAX - 2) // 4  # keys in one transaction, each with details, a record and a lock
-BYTES_AT_ONCE: Final = VALUE_BYTES_MAX - (64 << 10)
-RECORDS_AT_ONCE: Final = OPERATIONS_MAX - 2
 GATHER_S: Final = 0.05  # that changes wait for others: they are written down together
 AGAIN_S: Final = 0.5
 SETS_MAX: Final = 8  # changes of several keys that one key remembers
@@ -54,21 +55,6 @@ SETS_MAX: Final = 8  # changes of several keys that one key remembers
 _encode: Final = msgspec.msgpack.Encoder().encode
 _heard: Final = msgspec.msgpack.Decoder(Heard).decode
 _record: Final = msgspec.msgpack.Decoder(Record).decode
-
-
-class Pending(msgspec.Struct, frozen=True):
-    """What a key is to be."""
-
-    key: bytes
-    record: Record
-    content: Content
-    before: int  # revision of the key that it replaces
-    is_new: bool  # the key changes too, not only its record
-
-    @property
-    def size(self) -> int:
-        """Bytes of values, about."""
-        return 200 + len(self.key) + (self.content.size if self.is_new else 0)
 
 
 class RecordKeeper:
@@ -85,7 +71,10 @@ class RecordKeeper:
         is_known: Callable[[Entry], bool],
     ) -> None:
         """`own`: this site. `run`: a name that none of its agents had before. `is_known`: by all others."""
-        self._store: Final = store
+        self.store: Final = store
+        self.arbiters: Final = {PLAIN: Arbiter()}  # by kind of rule
+        self.unrecorded: Final = StuckKeys("", clock=clock)  # local changes that the store does not take
+        self._held: Final[set[bytes]] = set()  # local changes that an arbiter holds back
         self._rules: Final = rules
         self._clock: Final = clock
         self._is_known: Final = is_known
@@ -114,7 +103,7 @@ class RecordKeeper:
 
     def content(self, key: bytes) -> tuple[Content, int]:
         """Of a key, and its revision."""
-        copy = self._store.copy
+        copy = self.store.copy
         item = copy.get(key)
         if item is None:
             return Content(), 0
@@ -124,7 +113,7 @@ class RecordKeeper:
 
     def record(self, key: bytes) -> Record | None:
         """Of a key, as the store has it."""
-        item = self._store.copy.get(RECORDS + key)
+        item = self.store.copy.get(RECORDS + key)
         return None if item is None else _record(item.value)
 
     def side(self, key: bytes, rule: KeyRule) -> tuple[Side, Record | None, int]:
@@ -133,18 +122,30 @@ class RecordKeeper:
         version = Version() if record is None else record.version
         if digest_of(content) == (b"" if record is None else record.digest):
             return Side(version, content), record, revision
-        # What was there before cannot be told any more: only its digest counts.
-        before = Side(version, Content())
-        now_ms = self.next_place()
-        version = versions.write(before, content, rule.both_changed, origin=self.origin, now_ms=now_ms)
-        return Side(version, content), None, revision
+        is_expiry = content.value is None and record is not None and self._has_expired(key, rule, record)
+        change = LocalChange(
+            key=key,
+            rule=rule,
+            before=version,
+            content=content,
+            revision=revision,
+            origin=self.origin,
+            now_ms=self.next_place(),
+            is_expiry=is_expiry,
+        )
+        return Side(self.arbiters[rule.kind].stamp(change), content), None, revision
+
+    def _has_expired(self, key: bytes, rule: KeyRule, record: Record) -> bool:
+        entry = self.table.get(key)
+        now_ms = self._clock.wall_ns() // 1_000_000
+        return deletions.is_expiry(rule, record, None if entry is None else entry.content, now_ms)
 
     # What changes here
 
     async def load(self) -> None:
         """All records, and what changed while nobody wrote any. Raises as `AgentStore.change`."""
         async with self.lock:
-            copy = self._store.copy
+            copy = self.store.copy
             await copy.catch_up()
             known = copy.get(IDENTITY)
             if known is not None:
@@ -158,15 +159,16 @@ class RecordKeeper:
                 name[len(RECORDS) :]: _record(item.value)
                 for name, item in copy.range(RECORDS, end_of(RECORDS))
             }
+            await self._forget_unshared(records)
             by_place = sorted(records.items(), key=lambda one: one[1].place)
             for key, record in by_place if not len(self.table) else ():
                 self.table.place = max(self.table.place, record.place)
                 content, _ = self.content(key)
                 if self._rules.shared(key) and digest_of(content) == record.digest:
-                    self.table.put(key, Entry(record, content))
+                    self.table.put(key, Entry(await self._scrubbed(key, record, content), content))
             if self.run not in self.identity.runs:  # before it writes anything down
                 new = identity.begun(self.identity, self.run, self.table.place)
-                await self._store.change([Put(IDENTITY, identity.encode(new))])
+                await self.store.change([Put(IDENTITY, identity.encode(new))])
                 self.identity = new
             groups: dict[int, list[bytes]] = {}
             for key, item in copy.range(FIRST):
@@ -177,6 +179,37 @@ class RecordKeeper:
                 for number in record.sets or (record.place,):
                     before.setdefault(number, []).append(key)
             await self._write_down([*before.values(), *[groups[revision] for revision in sorted(groups)]])
+
+    async def _forget_unshared(self, records: dict[bytes, Record]) -> None:
+        """Drop the records of keys that vanished while no rule shared them: other sites keep theirs."""
+        copy = self.store.copy
+        if (operation := deletions.noting_rules(copy, self._rules)) is None:
+            return
+        gone = deletions.gone_unshared(copy, self._rules, records)
+        if gone:
+            await self.store.change(self._forgetting_streams())
+        for at in range(0, len(gone), OPERATIONS_AT_ONCE):
+            await self.store.change([Delete(RECORDS + key) for key in gone[at : at + OPERATIONS_AT_ONCE]])
+        for key in gone:
+            self.table.place = max(self.table.place, records.pop(key).place)
+        await self.store.change([operation])
+
+    async def _scrubbed(self, key: bytes, record: Record, content: Content) -> Record:
+        """A record without the fields of a value that stays here: a later version would carry them away."""
+        rule = self._rules.shared(key)
+        if rule is None or versions.WHOLE not in record.version.paths or not rule.stays(content):
+            return record
+        whole = versions.in_form_of(versions.ASK, Side(record.version, content)).version
+        record = msgspec.structs.replace(record, version=whole)
+        await self.store.change([Put(RECORDS + key, _encode(record))])
+        return record
+
+    def _forgetting_streams(self) -> list[Put]:
+        """Operations after which all other sites compare themselves with this one."""
+        return [
+            Put(name, _encode(msgspec.structs.replace(_heard(item.value), streams={})))
+            for name, item in self.store.copy.range(HEARD, end_of(HEARD))
+        ]
 
     async def take_new_name(self, since: int) -> None:
         """The store is from a backup: others know changes after the place `since` that it has lost.
@@ -192,20 +225,16 @@ class RecordKeeper:
                 place = self.next_place()
                 record = identity.renamed(entry.record, old.origin, new, since=since, place=place)
                 if record is not None:
-                    await self._store.change([Put(RECORDS + key, _encode(record))])
+                    await self.store.change([Put(RECORDS + key, _encode(record))])
                     self.table.put(key, msgspec.structs.replace(entry, record=record))
             place = self.take_place()
             named = Identity(new, place, {**old.runs, run: place})
-            anew = [
-                Put(name, _encode(msgspec.structs.replace(_heard(item.value), streams={})))
-                for name, item in self._store.copy.range(HEARD, end_of(HEARD))
-            ]
-            await self._store.change([Put(IDENTITY, identity.encode(named)), *anew])
+            await self.store.change([Put(IDENTITY, identity.encode(named)), *self._forgetting_streams()])
             self.identity, self.run = named, run
 
     async def follow(self) -> None:
         """Write down what changes, until cancelled. Raises `NotAgent`."""
-        copy = self._store.copy
+        copy = self.store.copy
         while True:
             try:
                 changes = copy.subscribe(FIRST, from_revision=self.upto + 1)
@@ -214,7 +243,7 @@ class RecordKeeper:
                         if update.revision > self.upto and update.changes:
                             await asyncio.sleep(GATHER_S)
                             await self.catch_up()
-                        elif self._unsure:
+                        elif self._unsure or self._held or self.unrecorded:
                             await self.catch_up()
             except Compacted:
                 await self._load_again()
@@ -235,7 +264,7 @@ class RecordKeeper:
     async def catch_up(self) -> None:
         """Write down all that the copy has. Raises as `AgentStore.change`, and `Compacted`."""
         async with self.lock:
-            copy, groups = self._store.copy, list[list[bytes]]()
+            copy, groups = self.store.copy, list[list[bytes]]()
             if self.upto + 1 < copy.oldest:
                 raise Compacted(self.upto + 1, copy.oldest)
             upto = copy.revision
@@ -249,7 +278,8 @@ class RecordKeeper:
                     groups.append(keys)
             unsure, self._unsure = self._unsure, set()
             self._unsure |= unsure
-            await self._write_down([*([key] for key in sorted(unsure)), *groups])
+            again = [key for key in self.unrecorded if self.unrecorded.is_due(key)]
+            await self._write_down([*([key] for key in sorted({*unsure, *again})), list(self._held), *groups])
             self._unsure -= unsure
             self.upto = upto
 
@@ -268,34 +298,59 @@ class RecordKeeper:
                 sets = (*one.record.sets, number)[-SETS_MAX:]
                 record = msgspec.structs.replace(one.record, sets=sets, urgency=urgency)
                 pending[one.key] = msgspec.structs.replace(one, record=record)
-        written = [one for one in pending.values() if one is not None]
-        for part in _parts(written, RECORDS_AT_ONCE):
+        written = []
+        try:
+            for part in packed([change] for change in pending.values() if change is not None):
+                written += await self._record(part)
+        except BaseException:
+            self.look_again(change.key for change in written)
+            raise
+        self.enter(written)
+
+    async def _record(self, part: Sequence[Pending]) -> Sequence[Pending]:
+        """Store records. Returns those that the store took; the others are retried later."""
+        try:
             await self.commit(part)
-        for one in written:
-            self.table.put(one.key, Entry(one.record, one.content))
+        except (NoAnswer, NotAgent):
+            raise
+        except GatewayError as error:
+            if len(part) == 1:
+                self.unrecorded.add(part[0].key, f"the store refuses its record: {error}")
+                return ()
+            half = len(part) // 2
+            return [*await self._record(part[:half]), *await self._record(part[half:])]
+        return part
 
     def _changed(self, key: bytes) -> Pending | None:
-        """What is to be written down of a key; None where it is as its record says."""
+        """The record that a key needs; None if it has it, or gets none for now."""
         rule = self._rules.shared(key)
-        if rule is None:
+        if rule is not None and self.arbiters[rule.kind].hold(key):
+            self._held.add(key)
             return None
+        self._held.discard(key)
+        pending = None if rule is None or rule.stays(self.content(key)[0]) else self._stamped(key, rule)
+        if pending is None:
+            self.unrecorded.discard(key)
+        return pending
+
+    def _stamped(self, key: bytes, rule: KeyRule) -> Pending | None:
         before = self.record(key)
-        if rule.stays(self.content(key)[0]):
-            return None
         side, record, revision = self.side(key, rule)
         entry = self.table.get(key)
         if record is not None:
             if entry is not None and entry.record == record:
                 return None
-            # It was written, but nobody knew: streams may have gone on behind its place.
+            # It was written, but the answer was lost: streams may have gone on past its place.
             record = msgspec.structs.replace(record, place=self.take_place())
             return Pending(key, record, side.content, revision, is_new=False)
         if before is None and side.content.value is None:
             return None
-        place = self.take_place()
+        place, item = self.take_place(), self.store.copy.get(key)
         sets = () if before is None or entry is None or self._is_known(entry) else before.sets
-        names = [one.site for one in side.version.changes]
-        beside = {} if before is None else {name: one for name, one in before.beside.items() if name in names}
+        names = [change.site for change in side.version.changes]
+        beside = (
+            {} if before is None else {name: text for name, text in before.beside.items() if name in names}
+        )
         record = Record(
             place,
             side.version,
@@ -303,69 +358,52 @@ class RecordKeeper:
             urgency=rule.urgency,
             sets=sets,
             beside=beside,
+            is_leased=item is not None and bool(item.lease),
         )
         return Pending(key, record, side.content, revision, is_new=False)
 
     # Writing
 
     async def commit(self, pending: Sequence[Pending], also: Sequence[Put | Delete] = ()) -> bool:
-        """All of it at one revision; False where a key changed meanwhile.
+        """Store all of it at one revision; False if a key changed meanwhile.
 
-        Raises as `AgentStore.change`. Hold the `lock`.
+        A value that fills a transaction by itself is followed by its record. If that never comes, the value
+        counts as a local change with equal content. Raises as `AgentStore.change`. Hold the `lock`.
         """
-        operations: list[Put | Delete] = [*also]
-        checks: list[Check] = []
-        for one in pending:
-            operations.append(Put(RECORDS + one.key, _encode(one.record)))
-            if not one.is_new:
-                continue
-            checks.append(Check(one.key, revision=one.before))
-            if one.content.value is None:
-                operations += [Delete(one.key), Delete(DETAILS + one.key)]
-            else:
-                operations.append(Put(one.key, one.content.value))
-                details = DETAILS + one.key
-                operations.append(
-                    Put(details, one.content.details) if one.content.details else Delete(details)
-                )
-                if until_ms := locked_until_ms(one.content):  # nobody replaces it here either
-                    operations.append(Put(LOCKS + one.key, b"%d" % until_ms))
+        keys = [operation for change in pending for operation in change.key_operations()]
+        records = [*[change.record_operation() for change in pending], *also]
+        checks = [check for change in pending for check in change.all_checks()]
         try:
-            outcome = await self._store.change(operations, checks=checks)
+            if len(pending) > 1 or not keys or bytes_of([*keys, *records]) <= VALUE_BYTES_MAX:
+                return await self.store.change([*records, *keys], checks=checks) is not None
+            steps = [keys, records]
+            if bytes_of(keys) > VALUE_BYTES_MAX:  # what an arbiter sets aside must be there first
+                first = len(pending[0].also)
+                steps[:1] = [*[[operation] for operation in keys[:first]], keys[first:]]
+            for step in steps:
+                if problem := problem_of(Transaction((), tuple(step))):
+                    raise GatewayError(problem)
+            for step in steps:
+                if await self.store.change(step, checks=() if step is records else checks) is None:
+                    return False
+            return True
         except NoAnswer:
-            self._unsure |= {one.key for one in pending}
+            self.look_again(change.key for change in pending)
             raise
-        return outcome is not None
 
+    def look_again(self, keys: Iterable[bytes]) -> None:
+        """Check the records of these keys later: the answer to a write of them was lost."""
+        self._unsure.update(keys)
 
-def _parts(pending: Sequence[Pending], count: int) -> Iterator[Sequence[Pending]]:
-    """As many as fit one transaction."""
-    part: list[Pending] = []
-    size = 0
-    for one in pending:
-        bytes_here = len(_encode(one.record)) + (one.content.size if one.is_new else 0)
-        if part and (len(part) == count or size + bytes_here > BYTES_AT_ONCE):
-            yield part
-            part, size = [], 0
-        part.append(one)
-        size += bytes_here
-    if part:
-        yield part
+    def is_recordable(self, pending: Pending) -> bool:
+        """Whether a record is within the limits of the store."""
+        return not problem_of(pending.record_operation())
 
-
-def packed(units: Iterable[Sequence[Pending]]) -> Iterator[list[Pending]]:
-    """Whole units, as many as fit one transaction each. One that does not fit at all is cut."""
-    part: list[Pending] = []
-    size = 0
-    for unit in units:
-        bytes_here = sum(one.size for one in unit)
-        if part and (len(part) + len(unit) > AT_ONCE or size + bytes_here > BYTES_AT_ONCE):
-            yield part
-            part, size = [], 0
-        if len(unit) > AT_ONCE or bytes_here > BYTES_AT_ONCE:
-            yield from map(list, _parts(unit, AT_ONCE))
-            continue
-        part += unit
-        size += bytes_here
-    if part:
-        yield part
+    def enter(self, pending: Iterable[Pending]) -> None:
+        """Put what was committed into the table."""
+        for change in pending:
+            self.unrecorded.discard(change.key)
+            if change.record.version.paths:
+                self.table.put(change.key, Entry(change.record, change.content))
+            else:
+                self.table.forget(change.key)

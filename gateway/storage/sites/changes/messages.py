@@ -12,9 +12,13 @@ import msgspec
 from gateway.core.decoding import DECODE_ERRORS
 from gateway.core.errors import GatewayError
 from gateway.storage.sites.changes.records import Content, Version
+from gateway.storage.sites.changes.rules import RuleSummary
+from gateway.storage.sites.changes.table import Entry
 from gateway.storage.sites.ports import REQUEST_BYTES_MAX, SiteRequest
 
 BATCH_BYTES: Final = 1 << 20  # of keys and values in one message: the last set may go above
+UNIT_BYTES: Final = 2 << 20  # of keys that are sent as one unit
+KEY_BYTES: Final = 60  # that a message has for each key beside its name and value, about
 UNPACKED_BYTES_MAX: Final = 2 * REQUEST_BYTES_MAX
 
 
@@ -40,6 +44,8 @@ class Greeting(msgspec.Struct, frozen=True, array_like=True):
     runs: dict[str, int]  # the last place heard of each agent of the site that asks
     rules: bytes = b""  # digest of the rules of who answers
     given_up: tuple[bytes, ...] = ()  # prefixes of those whose keys it does not want
+    level: int = 0  # of the protocol: see `LEVEL`
+    shared: tuple[RuleSummary, ...] = ()  # all its rules, in order
 
 
 class Greet(SiteRequest, frozen=True, array_like=True):
@@ -49,6 +55,7 @@ class Greet(SiteRequest, frozen=True, array_like=True):
     origin: str
     run: str
     rules: bytes  # digest of its rules
+    level: int = 0
 
 
 class Taken(enum.Enum):
@@ -58,6 +65,7 @@ class Taken(enum.Enum):
     ELSEWHERE = "elsewhere"  # the stream stands at another place: nothing was done
     WANTED = "wanted"  # some that were offered are new here: nothing was done
     STRANGER = "stranger"  # somebody must greet first
+    PARTLY = "partly"  # all but the `rejected` keys are applied; the stream stands where it was
 
 
 class Received(msgspec.Struct, frozen=True, array_like=True, omit_defaults=True):
@@ -66,6 +74,8 @@ class Received(msgspec.Struct, frozen=True, array_like=True, omit_defaults=True)
     taken: Taken
     place: int | None = None
     wanted: tuple[bytes, ...] = ()  # keys
+    rejected: dict[bytes, str] = {}  # keys that cannot be applied now, and why
+    superseded: tuple[bytes, ...] = ()  # keys that were merged, and hold other content there
 
 
 class Changed(SiteRequest, frozen=True, array_like=True):
@@ -81,9 +91,45 @@ class Changed(SiteRequest, frozen=True, array_like=True):
     units: bytes = b""
     is_compressed: bool = False
     rules: bytes = b""  # of the site that gets it, as its greeting had them
+    level: int = 0  # a sender of level 0 does not know `Taken.PARTLY`
+
+
+class Missing(msgspec.Struct, frozen=True, array_like=True):
+    """`count` is None until the site has compared itself with the agent that asks."""
+
+    count: int | None
+
+
+class CountMissing(SiteRequest, frozen=True, array_like=True):
+    """How many keys of a rule the asking site has yet to receive."""
+
+    answer: ClassVar = Missing
+    match: str
+    origin: str
+    run: str
 
 
 _units: Final = msgspec.msgpack.Decoder(tuple[Unit, ...]).decode
+
+
+def line_bytes(key: bytes, entry: Entry) -> int:
+    """About how many bytes a key adds to a message. The version of a value in parts repeats the value."""
+    version = entry.record.version
+    parts = len(msgspec.msgpack.encode(version)) if len(version.paths) > 1 else 0
+    return KEY_BYTES + len(key) + entry.content.size + parts
+
+
+def cut(unit: dict[bytes, Entry]) -> dict[bytes, Entry]:
+    """The first keys of a unit that fit one message. No store could apply more at one revision either."""
+    if len(unit) == 1:
+        return unit
+    fitting, size = {}, 0
+    for key, entry in unit.items():
+        size += line_bytes(key, entry)
+        if fitting and size > UNIT_BYTES:
+            break
+        fitting[key] = entry
+    return fitting
 
 
 def encode_units(units: Sequence[Unit], *, is_compressed: bool) -> bytes:

@@ -13,6 +13,8 @@ from gateway.sync.replica import Change, Changes
 RECORDS: Final = SITES + b"r/"  # and the key that a record is about
 HEARD: Final = SITES + b"heard/"  # and the site: what has come from it
 TOLD: Final = SITES + b"told/"  # and the site: what it has confirmed
+GAPS: Final = SITES + b"gaps/"  # and the site: its streams have gone on past stuck keys
+SHARED: Final = SITES + b"shared"  # which rules shared their keys when an agent last began
 IDENTITY: Final = SITES + b"identity"
 DIGEST_BYTES: Final = 8
 RUNS_MAX: Final = 64  # remembered of a site
@@ -40,6 +42,13 @@ class Version(msgspec.Struct, frozen=True, array_like=True, omit_defaults=True):
     seen: dict[str, int] = {}
     paths: dict[str, Changes] = {}
     shown: str = ""
+    epoch: int = 0  # of the lead under which it was written
+    is_expiry: bool = False  # a deletion by a lease or a lifetime: it loses to every change it has not seen
+
+    @property
+    def is_baseline(self) -> bool:
+        """Whether it stands for content of unknown origin, older than every other version."""
+        return bool(self.paths) and not self.seen
 
     @property
     def changes(self) -> Changes:
@@ -74,6 +83,8 @@ class Record(msgspec.Struct, frozen=True, array_like=True, omit_defaults=True):
     source: str = ""  # who told it, if all of it is from there
     sets: tuple[int, ...] = ()  # numbers of changes of several keys at once, of which this was one
     beside: dict[str, bytes] = {}  # how the values begin that other sites keep in its place
+    is_agreed: bool = False  # all sites wrote it themselves: it is only offered to them
+    is_leased: bool = False  # the key had a lease at this site
 
     @property
     def is_removed(self) -> bool:

@@ -6,6 +6,8 @@ import hashlib
 from collections.abc import Sequence
 from typing import Final, Protocol
 
+import msgspec
+
 from gateway.cluster.replication.intelligent import NEVER, WAIT, SendBy
 from gateway.cluster.replication.rules import RuleFinder
 from gateway.cluster.replication.semantic import KeySet
@@ -14,6 +16,18 @@ from gateway.storage.sites.ports import Urgency
 from gateway.storage.sites.send_choice import send_of
 
 URGENCIES: Final = {"urgent": Urgency.URGENT, "normal": Urgency.NORMAL, "bulk": Urgency.BULK}
+LEVEL: Final = 1  # of the protocol. 0 streams only plain rules, and neither rejects keys nor transfers files
+PLAIN: Final = "plain"
+LEAD: Final = "lead"
+ALL_OR_NONE: Final = "all_or_none"
+
+
+class RuleSummary(msgspec.Struct, frozen=True, array_like=True):
+    """A rule as other sites learn it. `kind` is empty if the site does not share these keys."""
+
+    match: str
+    at: tuple[str, ...]
+    kind: str
 
 
 class Rule(Protocol):
@@ -39,6 +53,10 @@ class Rule(Protocol):
     def lead(self) -> str: ...
     @property
     def always_at(self) -> Sequence[str]: ...
+    @property
+    def keep_ns(self) -> int: ...
+    @property
+    def delete_after_ns(self) -> int: ...
 
 
 class KeyRule:
@@ -51,11 +69,12 @@ class KeyRule:
         self.always_at: Final = tuple(rule.always_at or rule.at)
         self.urgency: Final = URGENCIES[rule.priority]
         self.both_changed: Final = rule.both_changed
-        # Those who agree on it write what goes to all sites or none, and what one site leads.
-        is_agreed = rule.all_or_none or bool(rule.lead)
+        self.kind: Final = ALL_OR_NONE if rule.all_or_none else LEAD if rule.lead else PLAIN
+        self.keep_ms: Final = rule.keep_ns // 1_000_000
+        self.delete_after_ms: Final = rule.delete_after_ns // 1_000_000
         by = rule.send_by
         is_shared = rule.send != NEVER or (by is not None and bool(by.wait or by.later))
-        self.is_sent: Final = is_shared and len(self.at) > 1 and not is_agreed
+        self.is_sent: Final = is_shared and len(self.at) > 1
         self.labels: Final = () if by is None else (by.label, *map(tuple, (by.wait, by.later, by.never)))
         self._rule: Final = rule
         self._together: Final = KeySet(rule.together) if rule.together else None
@@ -82,15 +101,32 @@ class KeyRules:
         self.own: Final = own
         self.all: Final = tuple(map(KeyRule, rules))
         self._finder: Final = RuleFinder([rule.match for rule in rules])
-        told = [(one.match, sorted(one.at), one.both_changed, one.is_sent, *one.labels) for one in self.all]
-        self._told: Final = repr(told).encode()
+        self._kinds: Final = {PLAIN}
         self.use(Copies())
+
+    def enable(self, kind: str) -> None:
+        """Share the keys of another kind of rule."""
+        self._kinds.add(kind)
+        self.use(self._copies)
+
+    def summaries(self) -> tuple[RuleSummary, ...]:
+        """For the greeting."""
+        return tuple(
+            RuleSummary(rule.match, tuple(sorted(rule.at)), rule.kind if self.is_shared(rule) else "")
+            for rule in self.all
+        )
+
+    def named(self, match: str) -> KeyRule | None:
+        """The first rule with this `match`."""
+        return next((rule for rule in self.all if rule.match == match), None)
 
     def use(self, copies: Copies) -> None:
         """Keys that are given up are shared with nobody. With each change all sites are compared anew."""
+        self._copies = copies
         self.given_up = frozenset(copies.given_up)
-        since = b"%d" % copies.place if copies.place else b""
-        self.digest = hashlib.blake2b(self._told + since, digest_size=8).digest()
+        merging = [(rule.both_changed, *rule.labels) for rule in self.all]
+        described = msgspec.msgpack.encode((LEVEL, self.summaries(), merging, copies.place))
+        self.digest = hashlib.blake2b(described, digest_size=8).digest()
 
     def of(self, key: bytes) -> KeyRule | None:
         """Of a key; None where it has none, and stays at its site."""
@@ -106,7 +142,7 @@ class KeyRules:
 
     def is_shared(self, rule: KeyRule) -> bool:
         """Whether the configuration has its keys go from here to others, and come from them."""
-        return rule.is_sent and self.own in rule.at
+        return rule.is_sent and self.own in rule.at and rule.kind in self._kinds
 
     def may_give_up(self, rule: KeyRule) -> bool:
         """Whether this site needs no copy of its keys."""

@@ -5,10 +5,12 @@ from __future__ import annotations
 import asyncio
 from bisect import bisect_right
 from collections.abc import Callable, Iterable, Iterator
+from contextlib import suppress
 from typing import Final, TypeAlias
 
 import msgspec
 
+from gateway.storage.sites.changes.fields import LostField, lost_fields
 from gateway.storage.sites.changes.records import Content, Record
 from gateway.storage.sites.changes.rules import KeyRules
 from gateway.storage.sites.ports import Urgency
@@ -44,6 +46,8 @@ class ChangeTable:
         self.place = 0  # of the last change
         self.removed: Final[dict[bytes, None]] = {}  # keys that are not there any more, for good
         self.conflicts: Final[dict[bytes, None]] = {}  # keys that wait for a decision
+        self.lost_fields: Final[dict[bytes, list[LostField]]] = {}
+        self._progress: asyncio.Event | None = None
 
     def __len__(self) -> int:
         return len(self._entries)
@@ -70,6 +74,8 @@ class ChangeTable:
             self.conflicts[key] = None
         else:
             self.conflicts.pop(key, None)
+        if len(entry.record.version.paths) > 1 or self.lost_fields:
+            self._note_fields(key, entry)
         for one in self._sets_of(key, entry):
             self._sets.setdefault(one, {})[key] = None
         if before is None or before.record.place != entry.record.place:
@@ -82,8 +88,15 @@ class ChangeTable:
         self.place = max(self.place, entry.record.place)
         self.tell()
 
+    def _note_fields(self, key: bytes, entry: Entry) -> None:
+        self.lost_fields.pop(key, None)
+        rule = self._rules.shared(key)
+        if rule is not None and (lost := list(lost_fields(key, entry.record.version, rule.both_changed))):
+            self.lost_fields[key] = lost
+
     def forget(self, key: bytes) -> None:
         """Its record is gone."""
+        self.lost_fields.pop(key, None)
         self.conflicts.pop(key, None)
         self.removed.pop(key, None)
         entry = self._entries.pop(key, None)
@@ -132,11 +145,25 @@ class ChangeTable:
         """Wake all who wait for changes."""
         self._changed.set()
         self._changed = asyncio.Event()
+        self.note_progress()
+
+    def note_progress(self) -> None:
+        """Wake `wait_for_progress`."""
+        if self._progress is not None:
+            self._progress.set()
+            self._progress = None
 
     async def wait(self, for_s: float) -> None:
-        """Until something changes, or so long."""
-        try:
-            async with asyncio.timeout(for_s):
-                await self._changed.wait()
-        except TimeoutError:
-            pass
+        """Until a record changes, at most for `for_s`."""
+        await _wait(self._changed, for_s)
+
+    async def wait_for_progress(self, for_s: float) -> None:
+        """As `wait`, but also until another site acknowledges something."""
+        self._progress = self._progress or asyncio.Event()
+        await _wait(self._progress, for_s)
+
+
+async def _wait(event: asyncio.Event, for_s: float) -> None:
+    with suppress(TimeoutError):
+        async with asyncio.timeout(for_s):
+            await event.wait()

@@ -13,11 +13,12 @@ from gateway.cluster.wire.commands import Delete, Put
 from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError
 from gateway.storage.sites.agent_store import AgentStore, NotAgent
-from gateway.storage.sites.changes.keeper import RECORDS_AT_ONCE, RecordKeeper
+from gateway.storage.sites.changes.keeper import RecordKeeper
 from gateway.storage.sites.changes.records import RECORDS, TOLD
 from gateway.storage.sites.changes.rules import KeyRules
 from gateway.storage.sites.changes.sender import SiteSender
 from gateway.storage.sites.changes.table import STREAMS, Entry, stream_of
+from gateway.storage.sites.changes.transactions import OPERATIONS_AT_ONCE
 
 _log = logging.getLogger("gateway.sites")
 
@@ -67,6 +68,7 @@ class Upkeep:
 
     async def _note_places(self) -> None:
         for site, sender in self._senders.items():
+            await sender.tidy()
             places = {stream: sender.place(stream) for stream in STREAMS}
             if places != told(self._store, site):
                 await self._store.change([Put(TOLD + site.encode(), msgspec.msgpack.encode(places))])
@@ -84,7 +86,7 @@ class Upkeep:
                 key
                 for key, entry in removed[:count]
                 if entry.record.place < oldest_ms and self._is_known(key, entry)
-            ][:RECORDS_AT_ONCE]
+            ][:OPERATIONS_AT_ONCE]
             if keys:
                 await self._store.change([Delete(RECORDS + key) for key in keys])
             for key in keys:
@@ -95,7 +97,10 @@ class Upkeep:
         rule = self._rules.shared(key)
         stream, place = stream_of(entry.record), entry.record.place
         return rule is not None and all(
-            sender.is_compared and sender.place(stream) >= place
+            sender.is_compared
+            and sender.place(stream) >= place
+            and key not in sender.stuck
+            and rule.match not in sender.peer.paused
             for site, sender in self._senders.items()
             if site in rule.at
         )

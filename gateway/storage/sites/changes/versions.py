@@ -12,6 +12,7 @@ from typing import Any, Final, cast
 import msgspec
 
 from gateway.core.decoding import DECODE_ERRORS
+from gateway.core.errors import GatewayError
 from gateway.storage.sites.changes.records import Content, Version, digest_of, site_of
 from gateway.sync import both_changed
 from gateway.sync.both_changed import IN_PARTS, BothChanged
@@ -31,9 +32,29 @@ class Side(msgspec.Struct, frozen=True):
 
 def write(side: Side, content: Content, rule: str, *, origin: str, now_ms: int) -> Version:
     """The version of what was written at a site where the key was as `side` says."""
+    if side.version.is_baseline:
+        side = Side(Version(), Content())
     if rule in IN_PARTS:
         return _write_parts(in_form_of(rule, side).version, content, rule, origin, now_ms)
     return _write_whole(in_form_of(rule, side).version, content, origin, now_ms, decides=False)
+
+
+def baseline(content: Content) -> Version:
+    """The version of content whose author is unknown. Every other version replaces it."""
+    return Version({}, {"": (Change("", 0, digest_of(content), is_removed=content.value is None),)})
+
+
+def covers(version: Version, other: Version) -> bool:
+    """Whether a version has seen every change that the other one has seen."""
+    return all(number <= version.seen.get(origin, 0) for origin, number in other.seen.items())
+
+
+def overrule(winner: Side, loser: Side) -> Side:
+    """The winner, with a version that has seen the loser too."""
+    seen = dict(winner.version.seen)
+    for origin, number in loser.version.seen.items():
+        seen[origin] = max(number, seen.get(origin, 0))
+    return Side(msgspec.structs.replace(winner.version, seen=seen), winner.content)
 
 
 def decide(version: Version, content: Content, *, origin: str, now_ms: int) -> Version:
@@ -57,6 +78,28 @@ def merge(mine: Side, theirs: Side, rule: str, *, has_time: bool) -> Side:
 
     `has_time`: whether the clocks of the sites can say which change is the newest.
     """
+    if mine.version.is_baseline or theirs.version.is_baseline:
+        return max(mine, theirs, key=_rank_beside_baseline)
+    for expired, other in ((mine, theirs), (theirs, mine)):
+        is_unseen = expired.version.is_expiry and not covers(expired.version, other.version)
+        if is_unseen and other.content.value is not None:
+            return overrule(other, expired)
+    merged = _merge(mine, theirs, rule, has_time=has_time)
+    if not (mine.version.epoch or theirs.version.epoch or mine.version.is_expiry or theirs.version.is_expiry):
+        return merged
+    kept = [side.version for side in (mine, theirs) if side.version.paths and side.content == merged.content]
+    epoch = max([version.epoch for version in kept or (mine.version, theirs.version)])
+    is_expiry = not merged.version.is_open and any(
+        version.is_expiry and version.last == merged.version.last for version in kept
+    )
+    return Side(msgspec.structs.replace(merged.version, epoch=epoch, is_expiry=is_expiry), merged.content)
+
+
+def _rank_beside_baseline(side: Side) -> tuple[bool, bool, bytes]:
+    return bool(side.version.seen), bool(side.version.paths), digest_of(side.content)
+
+
+def _merge(mine: Side, theirs: Side, rule: str, *, has_time: bool) -> Side:
     mine, theirs = in_form_of(rule, mine), in_form_of(rule, theirs)
     if mine.version.is_same(theirs.version):
         return mine
@@ -77,13 +120,13 @@ def merge(mine: Side, theirs: Side, rule: str, *, has_time: bool) -> Side:
             if shown is not None:
                 version = Version(merged.seen, {"": possible}, shown.site if len(possible) > 1 else "")
                 return Side(version, side.content)
-    raise AssertionError("a change is newer than all that replaced it")
+    raise GatewayError("found a version whose content neither site has")
 
 
 def in_form_of(rule: str, side: Side) -> Side:
     """As a rule keeps it: in one piece, or in parts. Before, the key may have had another one."""
     version = side.version
-    if not version.paths or (WHOLE in version.paths) is (rule in IN_PARTS):
+    if not version.seen or (WHOLE in version.paths) is (rule in IN_PARTS):
         return side
     last = version.last
     if rule in IN_PARTS:
@@ -131,6 +174,17 @@ def _join(mine: Side, theirs: Side, merged: State, rule: str) -> Side:
     newest = mine if last in mine.version.paths[WHOLE] else theirs
     value = found.value if isinstance(found.value, bytes) else _worded(found.value)
     return Side(version, Content(value, newest.content.details))
+
+
+def sealed(replica: Replica, details: bytes, rule: str, now_ms: int) -> Side:
+    """The content and version of a key whose parts were edited in a replica."""
+    found = both_changed.read(replica, "", cast("BothChanged", rule))
+    content = Content()
+    if found is not None:
+        content = Content(found.value if isinstance(found.value, bytes) else _worded(found.value), details)
+    replica.write({WHOLE: digest_of(content)}, now_ms)
+    state = replica.state()
+    return Side(Version(state.seen, state.paths), content)
 
 
 def _parsed(value: bytes | None) -> Any:

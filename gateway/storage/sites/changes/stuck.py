@@ -1,0 +1,123 @@
+"""Keys that cannot be recorded, sent or applied now. They wait here, so that all others go on."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Iterable, Iterator
+from typing import Final
+
+import msgspec
+
+from gateway.core.clock import Clock
+
+_log = logging.getLogger("gateway.sites")
+
+RETRY_S: Final = 1.0  # the first pause; each further one is twice as long
+RETRY_S_MAX: Final = 60.0  # plus as much again for each `RETRY_BYTES` that a retry sends
+RETRY_BYTES: Final = 64 << 10
+REPORT_S: Final = 3.0  # shorter waits are normal, for example behind an open promise
+NAMED_MAX: Final = 3  # keys that get a warning of their own
+
+
+class StuckKey(msgspec.Struct, frozen=True):
+    """A key whose change does not reach `site`, or with `is_incoming` cannot be taken from it."""
+
+    key: bytes
+    site: str  # empty: the change cannot be recorded at this site
+    reason: str
+    since_ms: int
+    is_incoming: bool = False
+
+    @property
+    def text(self) -> str:
+        """For a warning."""
+        name = self.key.decode(errors="backslashreplace")
+        if self.is_incoming:
+            return f"{name} from {self.site} cannot be applied here: {self.reason}"
+        return f"{name} does not reach {self.site or 'other sites'}: {self.reason}"
+
+
+class _Waiting(msgspec.Struct):
+    shown: StuckKey
+    since_s: float
+    place: int = 0  # of the record that failed
+    pause_s: float = 0.0
+    retry_s: float = 0.0
+    is_logged: bool = False
+
+
+class StuckKeys:
+    """The stuck keys of one direction of one line, each with the time of its next retry."""
+
+    def __init__(self, site: str, *, clock: Clock, is_incoming: bool = False) -> None:
+        self._site: Final = site
+        self._clock: Final = clock
+        self._is_incoming: Final = is_incoming
+        self._keys: Final[dict[bytes, _Waiting]] = {}
+
+    def __len__(self) -> int:
+        return len(self._keys)
+
+    def __contains__(self, key: bytes) -> bool:
+        return key in self._keys
+
+    def __iter__(self) -> Iterator[bytes]:
+        return iter(self._keys)
+
+    def add(self, key: bytes, reason: str, *, place: int = 0, size: int = 0) -> None:
+        """Note a failed attempt. `size`: bytes that a retry costs."""
+        now_s, now_ms = asyncio.get_running_loop().time(), self._clock.wall_ns() // 1_000_000
+        new = _Waiting(StuckKey(key, self._site, reason, now_ms, self._is_incoming), now_s)
+        waiting = self._keys.setdefault(key, new)
+        waiting.shown = msgspec.structs.replace(waiting.shown, reason=reason)
+        waiting.pause_s = min(max(RETRY_S, 2 * waiting.pause_s), RETRY_S_MAX * (1 + size // RETRY_BYTES))
+        waiting.place, waiting.retry_s = place, now_s + waiting.pause_s
+        if not waiting.is_logged and now_s - waiting.since_s >= REPORT_S:
+            waiting.is_logged = True
+            if len(self._keys) <= NAMED_MAX:
+                _log.warning("a shared key is stuck", extra={"reason": waiting.shown.text})
+
+    def add_beside(self, key: bytes, stuck: bytes, *, place: int) -> None:
+        """Note a key that must arrive together with a stuck one, and is retried with it."""
+        self.add(key, together_with(stuck), place=place)
+        self._keys[key].retry_s = self._keys[stuck].retry_s
+
+    def is_of(self, key: bytes, place: int) -> bool:
+        """Whether the record at this place is stuck."""
+        return key in self._keys and self._keys[key].place == place
+
+    def discard(self, key: bytes) -> None:
+        """The key is no longer stuck."""
+        self._keys.pop(key, None)
+
+    def hurry(self, keys: Iterable[bytes]) -> None:
+        """Retry these at once."""
+        for key in keys:
+            if waiting := self._keys.get(key):
+                waiting.pause_s = waiting.retry_s = 0.0
+
+    def is_due(self, key: bytes, place: int = 0) -> bool:
+        """Whether to try a key now: it is not stuck, has another record, or its pause is over."""
+        waiting = self._keys.get(key)
+        return (
+            waiting is None or waiting.place != place or waiting.retry_s <= asyncio.get_running_loop().time()
+        )
+
+    def listed(self) -> list[StuckKey]:
+        """Those that have waited long enough to be reported."""
+        now_s = asyncio.get_running_loop().time()
+        return [waiting.shown for waiting in self._keys.values() if now_s - waiting.since_s >= REPORT_S]
+
+
+def together_with(stuck: bytes) -> str:
+    """The reason why a key waits for a stuck one."""
+    return f"it must arrive together with {stuck.decode(errors='backslashreplace')}"
+
+
+def warnings_of(stuck: list[StuckKey]) -> list[str]:
+    """A warning for each of the first keys, and one for all others."""
+    found = [key.text for key in stuck[:NAMED_MAX]]
+    if len(stuck) > NAMED_MAX:
+        found.append(f"{len(stuck)} shared keys are stuck: see `gateway cluster conflicts`")
+    return found
