@@ -5,13 +5,17 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Callable, Sequence
 
+from gateway.cluster.wire.files import FileReference
+from gateway.storage.engine import NoAnswer
+
 
 class Contents:
-    """A `ChunkStore`, and the files of `gateway cluster put --file`."""
+    """A `ChunkStore`, and a `FileStore` for the files of `gateway cluster put --file`."""
 
     def __init__(self) -> None:
         self.chunks: dict[bytes, bytes] = {}  # by SHA-256
         self.files: dict[str, bytes] = {}  # by SHA-256 in hex
+        self._partial_files: dict[str, bytes] = {}
         self.on_write: Callable[[bytes], None] = lambda _data: None
 
     async def claim(self, digests: Sequence[bytes]) -> set[bytes]:
@@ -33,3 +37,23 @@ class Contents:
         digest = hashlib.sha256(content).hexdigest()
         self.files[digest] = content
         return digest
+
+    async def read_file(self, reference: FileReference, offset: int, count: int, /) -> bytes:
+        """Return a piece of a file."""
+        if reference.digest not in self.files:
+            raise NoAnswer(f"no member has the file {reference.digest}", may_have_happened=False)
+        return self.files[reference.digest][offset : offset + count]
+
+    async def keep_file(self, reference: FileReference, offset: int, data: bytes, /) -> int | None:
+        """Append a piece if it fits. Return the next offset, or None once the file is complete."""
+        if reference.digest in self.files:
+            return None
+        begun = self._partial_files.pop(reference.digest, b"")
+        if offset == len(begun):
+            self.on_write(data)
+            begun += data
+        if len(begun) < reference.size:
+            self._partial_files[reference.digest] = begun
+            return len(begun)
+        self.add_file(begun)
+        return None

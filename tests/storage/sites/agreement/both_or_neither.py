@@ -25,12 +25,14 @@ from tests.storage.sites.agreement.agents import parts_with
 from tests.storage.sites.agreement.histories import record
 from tests.storage.sites.agreement.troubles import recover, trouble
 from tests.storage.sites.plant import Plant, PlantSite
+from tests.storage.sites.recording import Recorder
 from tests.virtual_time import run
 
 RULES = [
     SiteRule(match="two/*", at=["north", "south"], all_or_none=True),
     SiteRule(match="three/*", at=["north", "south", "west"], all_or_none=True),
 ]
+STEPWISE_RULES = [rule.model_copy(update={"all_or_none": "undo"}) for rule in RULES]
 KEYS = (b"two/1", b"two/2", b"three/1")
 LASTS_S = 90.0
 SETTLES_S = 120.0
@@ -43,8 +45,7 @@ def parts(site: PlantSite) -> Sequence[Part]:
 
 def simulate_steps(seed: int) -> int:
     """The same where writes are undone: all sites hold the same in the end, whatever they held before."""
-    rules = [rule.model_copy(update={"all_or_none": "undo"}) for rule in RULES]
-    return run(_simulate(seed, lambda site: parts_with(rules, site), is_stepwise=True))
+    return run(_simulate(seed, lambda site: parts_with(STEPWISE_RULES, site), is_stepwise=True))
 
 
 def simulate(seed: int, make_parts: Callable[[PlantSite], Sequence[Part]] = parts) -> int:
@@ -60,6 +61,7 @@ async def _simulate(
     refused: list[tuple[bytes, bytes]] = []
     async with Plant(seed, make_parts) as plant:
         plant.choose_disks()
+        recorder = Recorder(plant, STEPWISE_RULES if is_stepwise else RULES)
         histories = {name: record(site) for name, site in plant.sites.items()}
         async with asyncio.TaskGroup() as tasks:
             members = []  # others than the agents: they live on
@@ -69,7 +71,7 @@ async def _simulate(
                 for number in range(2):
                     name = f"{site.own}{number}"
                     tasks.create_task(
-                        _write(site, copy, name, random.Random(f"{name} {seed}"), done, refused)
+                        _write(site, copy, name, random.Random(f"{name} {seed}"), recorder, done, refused)
                     )
             await trouble(plant, chance, until_s=asyncio.get_running_loop().time() + LASTS_S)
             await recover(plant, after_s=SETTLES_S)
@@ -79,6 +81,7 @@ async def _simulate(
             _judge_steps(plant, histories, done)
         else:
             _judge(plant, histories, done, refused)
+        await recorder.check()
     return len(done)
 
 
@@ -87,6 +90,7 @@ async def _write(
     copy: StoreCopy,
     name: str,
     chance: random.Random,
+    recorder: Recorder,
     done: list[tuple[bytes, bytes]],
     refused: list[tuple[bytes, bytes]],
 ) -> None:
@@ -107,7 +111,9 @@ async def _write(
         if not wanted:
             continue
         try:
-            outcome = await engine.change(Transaction((), tuple([Put(*one) for one in wanted])))
+            outcome = await recorder.write(
+                site.own, engine.change, Transaction((), tuple([Put(*pair) for pair in wanted]))
+            )
         except NoAnswer as error:
             if not error.may_have_happened:
                 refused += wanted

@@ -16,7 +16,9 @@ from gateway.storage.sites.agreement.asking_engine import AskingEngine
 from gateway.storage.sites.agreement.waiting import WaitingWrites
 from tests.storage.sites.agreement.agents import parts_with
 from tests.storage.sites.agreement.troubles import trouble
+from tests.storage.sites.invariants import check
 from tests.storage.sites.plant import Plant, held
+from tests.storage.sites.recording import Recorder
 from tests.virtual_time import run
 
 RULES = [
@@ -38,8 +40,8 @@ def test_a_write_waits_until_another_site_has_it() -> None:
             outcome = await engine.change(Put(b"alarms/1", b"a"))
             assert south.engine.store.get(b"alarms/1").value == b"a"
             assert held(west) == {}
-            check = Check(b"alarms/1", revision=outcome.revision)
-            assert (await engine.change(Transaction((check,), (Put(b"alarms/1", b"b"),)))).is_done
+            condition = Check(b"alarms/1", revision=outcome.revision)
+            assert (await engine.change(Transaction((condition,), (Put(b"alarms/1", b"b"),)))).is_done
             plant.cut("north", "south")
             with pytest.raises(GatewayError, match="nothing was written: no other site answers"):
                 await engine.change(Put(b"alarms/1", b"c"))
@@ -66,6 +68,7 @@ def simulate(seed) -> int:
         chance, acknowledged, now_s = random.Random(f"waiting {seed}"), 0, asyncio.get_running_loop().time
         async with Plant(seed, parts, names=("north", "south")) as plant:
             plant.choose_disks()
+            recorder = Recorder(plant, RULES)
             north, south = plant.sites.values()
             copy = StoreCopy(north.engine)
             running = asyncio.create_task(copy.run())
@@ -77,7 +80,7 @@ def simulate(seed) -> int:
                     number += 1
                     await asyncio.sleep(chance.random())
                     try:
-                        await engine.change(Put(b"alarms/1", b"%d" % number))
+                        await recorder.write("north", engine.change, Put(b"alarms/1", b"%d" % number))
                         acknowledged = number
                     except GatewayError:
                         await asyncio.sleep(chance.random() * 5)
@@ -94,6 +97,7 @@ def simulate(seed) -> int:
             found = 0 if item is None else int(item.value)
             assert found >= acknowledged, f"seed {seed}: {acknowledged} was acknowledged, south has {found}"
             assert not [*north.failures, *south.failures]
+            check(recorder.history)  # north stays lost, so there is no final state to compare
         return acknowledged
 
     return run(main())
