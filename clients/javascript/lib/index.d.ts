@@ -155,8 +155,8 @@ export class Client {
   /** Throws `NotFound`. */
   read(key: string, options?: ReadOptions): Promise<Entry>;
   /**
-   * In the order of the keys; undefined for one that is not there. Entries that do not fit into one response are read in
-   * several, which can be of different revisions.
+   * In the order of the keys; undefined for one that is not there. Entries that do not fit into one response are read
+   * in several, which can be of different revisions.
    */
   readMany(keys: Iterable<string>, options?: ReadOptions): Promise<(Entry | undefined)[]>;
   /** All keys that begin so, in order. */
@@ -195,8 +195,8 @@ export class Client {
     otherwise?: readonly (Write | string)[],
   ): Promise<boolean>;
   /**
-   * Keys written with it go when the program ends. `onLost` is called once, with the error that `check` throws from then
-   * on.
+   * Keys written with it go when the program ends. `onLost` is called once, with the error that `check` throws from
+   * then on.
    */
   lease(seconds: number, options?: { onLost?: (error: NotFound) => void }): Promise<Lease>;
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import sys
 import time
 from collections.abc import Callable
 from typing import Final, Self, TypeAlias
@@ -31,17 +30,15 @@ RETRY_MAX_S: Final = 2.0
 ATTEMPT_MAX_S: Final = 10.0
 TICK_S: Final = 1.0  # the event loop's timers stop during a suspend, so the clock is read this often
 REVOKE_LOST_S: Final = 1.0
+# The first that exists includes suspends: on Linux, then on macOS. On Windows, `time.monotonic` does.
+_CLOCK: Final[int | None] = getattr(time, "CLOCK_BOOTTIME", getattr(time, "CLOCK_MONOTONIC", None))
 
 OnLost: TypeAlias = Callable[[NotFound], object]
 
 
 def now_s() -> float:
     """Return a monotonic time that includes the time during which the machine was suspended."""
-    if sys.platform == "linux":
-        return time.clock_gettime(time.CLOCK_BOOTTIME)
-    if sys.platform == "darwin":
-        return time.clock_gettime(time.CLOCK_MONOTONIC)
-    return time.monotonic()
+    return time.monotonic() if _CLOCK is None else time.clock_gettime(_CLOCK)
 
 
 class AsyncLease:
