@@ -20,7 +20,14 @@ from gateway.cluster.queries import FOUND_MAX
 from gateway.cluster.watch import Watch
 from gateway.cluster.wire.changes import end_of
 from gateway.cluster.wire.commands import Close, Delete, Open, Operation, Outcome, Put
-from gateway.cluster.wire.files import PIECE_BYTES_MAX, FileReference, GetFromOthers, ReadPiece
+from gateway.cluster.wire.files import (
+    PIECE_BYTES_MAX,
+    FileReference,
+    GetFromOthers,
+    KeepPiece,
+    ReadPiece,
+    SpreadFile,
+)
 from gateway.cluster.wire.frames import Ask, Held, Look, Reply
 from gateway.cluster.wire.watch import Compacted, Course, Update
 from gateway.consensus.strategy import NOBODY, NodeId
@@ -155,6 +162,21 @@ class ClusterClient:
                 raise NoAnswer(f"no member that is reached has the content {reference.digest} of this file")
             await self._persist(lambda id_: Ask(id_, GetFromOthers(reference.digest, reference.size)))
             await asyncio.sleep(_FETCH_S)
+
+    async def keep_file(self, reference: FileReference, offset: int, data: bytes) -> int | None:
+        """Append a piece to a content at one member, if it begins where that content ends.
+
+        Returns the next offset, or None once a majority has the whole content. Raises `GatewayError`.
+        """
+        piece = KeepPiece(reference.digest, reference.size, offset, data)
+        outcome = _done(await self._persist(lambda id_: Ask(id_, piece)))
+        if not outcome.is_done:
+            return outcome.revision
+        spread, pause_s = SpreadFile(reference.digest, reference.size), _PAUSE_S / 10
+        while not _done(await self._persist(lambda id_: Ask(id_, spread))).is_done:
+            await asyncio.sleep(pause_s)
+            pause_s = min(2 * pause_s, _FETCH_S)
+        return None
 
     async def watch(
         self,

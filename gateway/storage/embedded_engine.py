@@ -112,6 +112,10 @@ class EmbeddedEngine:
         """As `ClusterClient.read_file`."""
         return await self._client.read_file(reference, offset, count)
 
+    async def keep_file(self, reference: FileReference, offset: int, data: bytes) -> int | None:
+        """As `ClusterClient.keep_file`."""
+        return await self._client.keep_file(reference, offset, data)
+
     async def close(self) -> None:
         """Its connections."""
         await self._client.close()

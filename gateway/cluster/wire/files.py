@@ -86,4 +86,14 @@ class ReadPiece(msgspec.Struct, frozen=True, array_like=True, tag=70):
     count: int
 
 
-FileAsk: TypeAlias = KeepPiece | GetFromOthers | ReadPiece
+class SpreadFile(msgspec.Struct, frozen=True, array_like=True, tag=71):
+    """From the storage process to its own member: copy a complete content to a majority of the members.
+
+    Answered at once; the outcome is done once a majority has it. Repeat the request until then.
+    """
+
+    digest: str
+    size: int
+
+
+FileAsk: TypeAlias = KeepPiece | GetFromOthers | ReadPiece | SpreadFile

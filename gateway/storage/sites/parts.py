@@ -13,6 +13,7 @@ from gateway.storage.sites.advisor import Analyst
 from gateway.storage.sites.agent_store import AgentStore
 from gateway.storage.sites.agreement.agreement import Agreement
 from gateway.storage.sites.changes.changes import Changes
+from gateway.storage.sites.changes.files import FileStore
 from gateway.storage.sites.policies import Policies
 from gateway.storage.sites.ports import Part, SiteLines
 from gateway.storage.sites.retention import Retention
@@ -27,13 +28,22 @@ class AgentPorts(msgspec.Struct, frozen=True):
     clock: Clock
     objects: ObjectStorage
     analyst: Analyst | None = None
+    files: FileStore | None = None  # None where the store cannot hold files
 
 
 def parts_of(ports: AgentPorts) -> Sequence[Part]:
     """All there are, in the order in which they start."""
     store, lines, rules, clock = ports.store, ports.lines, ports.section.rules, ports.clock
     policies = Policies(store, lines, ports.section, clock=clock, analyst=ports.analyst)
-    changes = Changes(store, lines, rules, clock=clock, chunks=ports.objects.replicas, send_policy=policies)
+    changes = Changes(
+        store,
+        lines,
+        rules,
+        clock=clock,
+        chunks=ports.objects.replicas,
+        files=ports.files,
+        send_policy=policies,
+    )
     agreement = Agreement(
         store,
         lines,

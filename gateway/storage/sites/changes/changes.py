@@ -73,7 +73,9 @@ class Changes:
         self.stream: Final = ChangeStream(
             lines, self._keeper, self._receiver, self._rules, self._senders, chunks=self._chunks
         )
-        self._conflicts: Final = Conflicts(self._keeper, lines, bring=self.stream.send_now)
+        self._conflicts: Final = Conflicts(
+            self._keeper, lines, bring=self.stream.send_now, stream=self.stream
+        )
         self._upkeep: Final = Upkeep(
             store, self._keeper, self._rules, self._senders, clock=clock, removals_kept=removals_kept
         )
