@@ -28,6 +28,7 @@ from gateway.storage.entries import (
     LabelValue,
     Time,
     Version,
+    quota_bytes,
     split_version_key,
     version_key,
 )
@@ -36,7 +37,7 @@ DIGEST_BYTES: Final = 32
 TEXT, NUMBER, TRUTH, TIME, NO_NUMBER = range(1, 6)
 """Kinds of label values: those of one kind are compared, and sorted in this order."""
 _INTEGER_MAX: Final = (1 << 63) - 1
-_FORMAT: Final = 1  # of the tables: another one is made anew
+_FORMAT: Final = 2  # of the tables: another one is made anew
 _TABLES: Final = """
 CREATE TABLE IF NOT EXISTS state (revision INTEGER NOT NULL);
 CREATE TABLE IF NOT EXISTS entries (
@@ -52,10 +53,11 @@ CREATE TABLE IF NOT EXISTS entries (
     content_type BLOB,
     written_ns INTEGER,
     application TEXT NOT NULL,
-    delete_at_ms INTEGER
+    delete_at_ms INTEGER,
+    quota_bytes INTEGER NOT NULL
 );
 CREATE UNIQUE INDEX IF NOT EXISTS entries_by_key ON entries (is_old, key, revision);
-CREATE INDEX IF NOT EXISTS entries_by_application ON entries (application, is_old, size);
+CREATE INDEX IF NOT EXISTS entries_by_application ON entries (application, is_old, quota_bytes);
 CREATE INDEX IF NOT EXISTS entries_by_end ON entries (delete_at_ms) WHERE delete_at_ms IS NOT NULL;
 CREATE TABLE IF NOT EXISTS labels (
     entry INTEGER NOT NULL, name TEXT NOT NULL, kind INTEGER NOT NULL, value NOT NULL,
@@ -68,7 +70,7 @@ CREATE TABLE IF NOT EXISTS chunks (
 ) WITHOUT ROWID;
 """
 _ALL: Final = "SELECT id, is_old, key, revision, created, lease, value, details FROM entries"
-_INSERT: Final = "INSERT INTO entries VALUES (NULL, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)"
+_INSERT: Final = "INSERT INTO entries VALUES (NULL, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)"
 _DETAILS: Final = msgspec.msgpack.Decoder(Details)
 _VERSION: Final = msgspec.msgpack.Decoder(Version)
 _ENCODER: Final = msgspec.msgpack.Encoder()
@@ -208,7 +210,7 @@ class EntryIndex:
         """Keys that each application has written, and bytes with those of older versions."""
         with storage_faults(self.path):
             found = self._database.execute(
-                "SELECT application, sum(1 - is_old), sum(size) FROM entries GROUP BY application"
+                "SELECT application, sum(1 - is_old), sum(quota_bytes) FROM entries GROUP BY application"
             )
             return {application: (count, size) for application, count, size in found}
 
@@ -248,7 +250,8 @@ class EntryIndex:
         number = database.execute(
             _INSERT,
             (*row, size, content_type.encode() or None, written_ns or None,
-             details.application, min(details.delete_at_ms, _INTEGER_MAX) or None),
+             details.application, min(details.delete_at_ms, _INTEGER_MAX) or None,
+             quota_bytes(row.key, size, details.labels)),
         ).lastrowid  # fmt: skip
         if details.labels and not row.is_old:
             labels = ((number, name, *column_of(value)) for name, value in details.labels.items())

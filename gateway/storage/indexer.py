@@ -32,6 +32,7 @@ PAUSE_S: Final = (
 )
 AGAIN_S: Final = 1.0  # after a fault of the disk
 FULL_S: Final = 30.0  # until a full disk is tried again
+LAG_S: Final = 10.0  # behind the store, until health shows a warning
 
 
 class Indexer:
@@ -49,7 +50,20 @@ class Indexer:
         self.revision = -1
         self._fault = ""  # that a question met
         self.trouble = ""  # why it stands still
-        self.warning = ""  # which entries it leaves out
+        self._left_out = ""  # which entries it leaves out
+        self._goal = (-1, 0.0)  # a revision of the copy, and the loop time at which it was seen
+
+    @property
+    def warning(self) -> str:
+        """Why queries may lack entries, or "". Read it regularly: it also samples the lag."""
+        now_s = asyncio.get_running_loop().time()
+        goal, since_s = self._goal
+        if self.revision >= min(goal, self._copy.revision) or not self._copy.is_loaded:
+            self._goal = self._copy.revision if self._copy.is_loaded else -1, now_s
+        elif now_s - since_s > LAG_S:
+            state = "has been under construction" if self.revision < 0 else "has lagged behind the store"
+            return f"the index of labels {state} for more than {LAG_S:g} s: queries lack newer writes or wait"
+        return self._left_out
 
     async def run(self) -> None:
         """Until cancelled."""
@@ -81,9 +95,9 @@ class Indexer:
             name = (split_version_key(key)[0] if key.startswith(VERSIONS) else key).decode(errors="replace")
             count = len(self._index.set_aside)
             warning = f"the index of labels leaves out {count} of the entries, first {name!r}: {reason}"
-        if warning and not self.warning:
+        if warning and not self._left_out:
             _log.error("queries do not find some entries: replace or delete them", extra={"reason": warning})
-        self.warning = warning
+        self._left_out = warning
 
     async def _begin(self) -> None:
         await self._copy.reach(0)
