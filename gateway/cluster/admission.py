@@ -7,7 +7,7 @@ its first word what it saw of it last.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from collections.abc import Set as AbstractSet
 from contextlib import suppress
 from typing import Final
@@ -15,10 +15,13 @@ from typing import Final
 import msgspec
 
 from gateway.cluster.memory_check import MemoryLost
+from gateway.cluster.wire.origins import is_foreign_refusal
 from gateway.consensus.strategy import NodeId
 
 NEW_S: Final = 10.0  # that a member waits for others before it takes part for the first time
 BACK_S: Final = 1.0  # … and after a start: it knows itself what it promised, as far as can be seen here
+OBJECTION_S: Final = 5.0  # longer, for the greeting of a member that has refused this one as forgetful
+FORGOTTEN: Final = "has forgotten what it promised"  # in such a refusal
 
 
 class Advice(msgspec.Struct, frozen=True):
@@ -26,6 +29,7 @@ class Advice(msgspec.Struct, frozen=True):
 
     forgotten: str = ""  # what it promised
     removed: str = ""  # from the cluster
+    replaced: str = ""  # the others have formed a new cluster from a snapshot
 
 
 class Admission:
@@ -38,11 +42,15 @@ class Admission:
         self._is_doubting: Final = is_doubting
         self._reminders: Final[dict[NodeId, str]] = {}  # what others say that we have forgotten
         self._news: Final = asyncio.Event()
+        self._foreign: AbstractSet[NodeId] = frozenset()  # members of another cluster
+        self._objecting: AbstractSet[NodeId] = frozenset()  # members that refuse this one as forgetful
         self._is_in = self._is_over = False
         self.awaited: tuple[NodeId, ...] = ()  # whom `wait` waits for
 
-    def notice(self) -> None:
-        """Somebody was reached."""
+    def notice(self, refusals: Mapping[NodeId, str]) -> None:
+        """Take note that a member has answered. `refusals` are those of all members that refuse this one."""
+        self._foreign = {node for node, refusal in refusals.items() if is_foreign_refusal(refusal)}
+        self._objecting = {node for node, refusal in refusals.items() if FORGOTTEN in refusal}
         self._news.set()
 
     def end(self) -> None:
@@ -83,7 +91,10 @@ class Admission:
         """
         with suppress(TimeoutError):
             async with asyncio.timeout(patience_s):
-                await self._hear(connected, missing_max=0)
+                await self._hear(lambda: connected() | self._foreign, missing_max=0)
+        with suppress(TimeoutError):
+            async with asyncio.timeout(OBJECTION_S):
+                await self._hear(lambda: self._voters() - self._objecting, missing_max=self._lies_max())
         if needs_all:
             await self._hear(connected, missing_max=self._lies_max())
         self.awaited = ()

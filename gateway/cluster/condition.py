@@ -121,6 +121,10 @@ class Standing:
             removed_at = 0 if node in everybody else told.committed
             self._peers.tell(node, Condition(told.applied, trouble, removed_at))
 
+    def announce(self) -> None:
+        """Send the condition with the next `look`: the others remember a run from its first message."""
+        self._tell_ns = 0
+
     def hear(self, sender: NodeId, condition: Condition, now_ns: int) -> bool:
         """A word of another member. True where that makes it certain that we were taken out."""
         self.conditions.hear(sender, condition, now_ns)

@@ -13,6 +13,7 @@ import msgspec
 from gateway.aio.listener import Connection, EvictionPolicy, Limits, Listener, Medium, Peer
 from gateway.aio.pump import Pump
 from gateway.aio.tls import TlsFiles, client_context, server_context
+from gateway.cluster.admission import FORGOTTEN
 from gateway.cluster.memory_check import MemoryCheck
 from gateway.cluster.wire.frames import Ask, Condition, Greeting, Hello, Reply
 from gateway.cluster.wire.sessions import Asked, Event, Received, Receiver, SnapshotReceived
@@ -149,10 +150,16 @@ class IncomingConnections:
             return "" if identity.server is None or is_member else _not_for(name, names)
         if hello.to != identity.node:
             return f"found a call for member {hello.to}, this is member {identity.node}"
+        unproven = "" if identity.server is None else _not_for(name_of(hello.cluster, hello.sender), names)
+        if not unproven and (reason := self.memory.judge_origin(hello)):
+            return reason  # also to an old member that the restored cluster's configuration omits
         if hello.sender == identity.node or hello.sender not in self.known:
             return f"member {hello.sender} is not known here"
-        if identity.server is not None and (reason := _not_for(name_of(hello.cluster, hello.sender), names)):
-            return reason
+        if unproven:
+            return unproven
+        if self.memory.is_premature(hello):
+            return f"member {identity.node} is joining, and member {hello.sender} takes no part now"
+        self.memory.learn_origin(hello, self.known - {identity.node})
         return self._judge_memory(hello)
 
     def _judge_memory(self, hello: Hello) -> str:
@@ -174,7 +181,7 @@ class IncomingConnections:
                 " number",
                 extra={"member": sender, "reason": reason},
             )
-        return f"member {sender} has forgotten what it promised: {reason}"
+        return f"member {sender} {FORGOTTEN}: {reason}"
 
 
 class _IncomingConnection:
@@ -209,6 +216,7 @@ class _IncomingConnection:
                 if self._hello is None or not self._incoming.memory.hear(self._hello, event.records):
                     raise RemoteProtocolError(f"member {event.sender} was started again, or runs twice")
                 if event.condition is not None:
+                    self._incoming.forgetful.pop(event.sender, None)  # only a copy of it was refused
                     household.hear(event.sender, event.condition)
                 household.receive(event.sender, event.messages)
             elif isinstance(event, Asked):

@@ -5,12 +5,15 @@ See `gateway.cluster.wire.runs`.
 
 from __future__ import annotations
 
+import secrets
+from collections.abc import Collection
 from pathlib import Path
 from typing import Final
 
 import msgspec
 
 from gateway.cluster.wire.frames import Hello
+from gateway.cluster.wire.origins import foreign_refusal, is_foreign
 from gateway.cluster.wire.runs import RUNS_MAX, Run, Seen, what_is_forgotten
 from gateway.consensus.strategy import NodeId
 from gateway.core.errors import StorageError
@@ -34,6 +37,8 @@ class Remembered(msgspec.Struct, frozen=True):
     seen: dict[NodeId, Seen] = {}  # of the others
     place: str = ""  # what tells this directory from its copies
     was_voter: bool = False  # whether this member ever had a vote: once it is taken out, it stays out
+    origin: str | None = ""  # as in `Hello`; None until a joining member has learned it
+    restore: int = 0  # as in `Hello`
 
 
 def runs_file(filesystem: FileSystem, directory: Path) -> WholeFile:
@@ -41,11 +46,15 @@ def runs_file(filesystem: FileSystem, directory: Path) -> WholeFile:
     return WholeFile(filesystem, directory / FILE)
 
 
-def begin_runs(filesystem: FileSystem, directory: Path) -> None:
-    """Of a member that has had none so far. Blocking. Raises `StorageError`."""
+def begin_runs(filesystem: FileSystem, directory: Path, *, origin: str | None = "") -> None:
+    """Create the file of a member that has had no runs so far. Blocking. Raises `StorageError`.
+
+    `origin` comes from `origin_of` for a restored member, and is None for a member that joins.
+    """
     file = runs_file(filesystem, directory)
     if file.read() is None:
-        file.write(msgspec.json.encode(Remembered()))
+        restore = 1 + secrets.randbits(48) if origin else 0
+        file.write(msgspec.json.encode(Remembered(origin=origin, restore=restore)))
 
 
 class MemoryCheck:
@@ -59,6 +68,10 @@ class MemoryCheck:
         self._runs: tuple[Run, ...] = ()
         self._saved = Remembered()
         self._place = ""
+        self._origin: str | None = ""
+        self._origins: Final[dict[NodeId, str]] = {}  # of the others, while this member joins
+        self._restore = 0
+        self.is_provisional = True  # whether this member takes no part now
         self.was_voter = False
         self.is_copy = False  # whether this directory was copied or put back, perhaps from an older one
         self.records = 0  # of our log that are durable
@@ -79,6 +92,7 @@ class MemoryCheck:
         self._runs = (*kept.runs, Run(number, run, records))[-RUNS_MAX:]
         self._seen.update(kept.seen)
         self._place, self.was_voter = kept.place, kept.was_voter
+        self._origin, self._restore = kept.origin, kept.restore
         self.is_copy = bool(kept.place) and kept.place != self._find_place()
         if not self.is_copy:
             self.settle()
@@ -116,7 +130,15 @@ class MemoryCheck:
 
     def to_save(self) -> Remembered:
         """As it is now."""
-        return Remembered(self._runs, self.records, dict(self._seen), self._place, self.was_voter)
+        return Remembered(
+            self._runs,
+            self.records,
+            dict(self._seen),
+            self._place,
+            self.was_voter,
+            self._origin,
+            self._restore,
+        )
 
     def save(self, kept: Remembered) -> None:
         """Make it durable. From any thread; blocking. Raises `StorageError`."""
@@ -128,7 +150,7 @@ class MemoryCheck:
         saved = self._saved
         if (self.records and not saved.records) or self.was_voter != saved.was_voter:
             return True
-        return any(
+        return self._origin != saved.origin or any(
             node not in saved.seen or saved.seen[node].id != one.id for node, one in self._seen.items()
         )
 
@@ -141,18 +163,53 @@ class MemoryCheck:
     def greet(self, hello: Hello) -> Hello:
         """With what others want to know of us."""
         seen = self._seen.get(hello.to)
-        return msgspec.structs.replace(hello, runs=self._runs, records=self.records, seen=seen)
+        return msgspec.structs.replace(
+            hello,
+            runs=self._runs,
+            records=self.records,
+            seen=seen,
+            origin=self._origin,
+            restore=self._restore,
+            is_provisional=self.is_provisional,
+        )
+
+    def judge_origin(self, hello: Hello) -> str:
+        """Return the refusal for a member of another cluster with this name, or "" for any other member."""
+        own = self.greet(Hello(hello.version, hello.cluster, hello.to, hello.sender))
+        if not is_foreign(own, hello):
+            return ""
+        return foreign_refusal(is_restored=bool(self._origin), is_number_used=own.seen is not None)
+
+    def learn_origin(self, hello: Hello, others: Collection[NodeId]) -> None:
+        """Let a joining member adopt the origin that most of the other members report."""
+        if self._origin is None and hello.origin is not None:
+            self._origins[hello.sender] = hello.origin
+            if 2 * list(self._origins.values()).count(hello.origin) > len(others):
+                self._origin = hello.origin
+
+    def is_premature(self, hello: Hello) -> bool:
+        """Return whether a joining member must ignore an objection until its sender takes part.
+
+        It may come from a member of the predecessor cluster, which never takes part again.
+        """
+        return self._origin is None and hello.is_provisional and bool(self.own_loss(hello))
 
     def judge(self, hello: Hello) -> str:
-        """What a member lacks of what we saw of it; empty where it may take part: then it is remembered."""
+        """Return what a member lacks of what we saw of it, or "" if it may take part.
+
+        A provisional run is remembered only with its first messages. Until then it has promised nothing, and
+        it may be a stale copy that another member refuses.
+        """
         sender = hello.sender
         reason = what_is_forgotten(self._seen.get(sender), hello.runs, hello.records)
-        if not reason and hello.runs:
+        if reason or hello.is_provisional:
+            return reason
+        if hello.runs:
             newest = hello.runs[-1]
-            self._seen[sender] = Seen(newest.number, newest.id, hello.records)
-        elif not reason and sender not in self._seen:
+            self._seen[sender] = Seen(newest.number, newest.id, hello.records, hello.restore)
+        elif sender not in self._seen:
             self._seen[sender] = Seen(0, 0, 0)
-        return reason
+        return ""
 
     def own_loss(self, hello: Hello) -> str:
         """What we lack of what another member saw of us."""
@@ -164,7 +221,9 @@ class MemoryCheck:
             return True
         run, seen = hello.runs[-1], self._seen.get(hello.sender)
         if seen is None or seen.id != run.id:
-            return False
-        if records > seen.records:
-            self._seen[hello.sender] = Seen(run.number, run.id, records)
+            if not hello.is_provisional or what_is_forgotten(seen, hello.runs, hello.records):
+                return False
+        elif records <= seen.records:
+            return True
+        self._seen[hello.sender] = Seen(run.number, run.id, max(records, hello.records), hello.restore)
         return True

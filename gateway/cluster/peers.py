@@ -63,7 +63,7 @@ class _Peer:
         memory: MemoryCheck,
         clock: Clock,
         lost: Callable[[NodeId], None],
-        accepted: Callable[[], None],
+        answered: Callable[[], None],
     ) -> None:
         self.session: Final = Sender(_hello(identity, node))
         self.refusal = ""
@@ -72,7 +72,7 @@ class _Peer:
             place.host, place.port, tls=identity.client, server_name=name_of(identity.cluster, node)
         )
         self._lost: Final = lost
-        self._accepted: Final = accepted
+        self._answered: Final = answered
         self.place: Final = place
         self.node: Final = node
         self.endpoint: Final = Endpoint(
@@ -94,11 +94,12 @@ class _Peer:
             if isinstance(event, Accepted):
                 self.refusal = ""
                 self.endpoint.settled()
-                self._accepted()
+                self._answered()
             elif isinstance(event, Rejected):
                 if event.reason != self.refusal:
                     self.refusal = event.reason
                     _log.error("a member refuses us", extra={"member": self.node, "reason": event.reason})
+                    self._answered()
                 self.endpoint.drop(event.reason)
 
     def link_closing(self) -> None:
@@ -154,6 +155,7 @@ class Peers:
         spawn: Callable[[str, Callable[[], Coroutine[Any, Any, None]]], None],
         launch: Launch,
     ) -> None:
+        """`accepted` is called when a member accepts this one, and when it refuses it for a new reason."""
         self.identity: Final = identity
         self._memory: Final = memory
         self._lost: Final = lost
@@ -173,7 +175,7 @@ class Peers:
                 memory=self._memory,
                 clock=self._clock,
                 lost=self._lost,
-                accepted=self._accepted,
+                answered=self._accepted,
             )
             self._peers[node] = peer
             self._spawn(peer.endpoint.name, lambda: peer.endpoint.keep(peer))

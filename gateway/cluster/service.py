@@ -22,6 +22,7 @@ from gateway.cluster.admission import BACK_S, NEW_S, Admission, Advice
 from gateway.cluster.channels import Channels
 from gateway.cluster.clients import deafness, execute
 from gateway.cluster.condition import Removed, Standing
+from gateway.cluster.exclusion import Exclusion
 from gateway.cluster.incoming import Identity, IncomingConnections
 from gateway.cluster.log import GroupId
 from gateway.cluster.member import Member
@@ -98,7 +99,7 @@ class ClusterMember:
             identity,
             memory=self.memory,
             lost=self._lost,
-            accepted=self._accepted,
+            accepted=self._answered,
             clock=clock,
             spawn=self._supervisor.spawn,
             launch=self._supervisor.launch,
@@ -138,19 +139,20 @@ class ClusterMember:
         self._is_open = False
         self._is_connected = False
         self.admission: Final = Admission(self._voters, identity.node, is_doubting=is_doubting)
+        self._exclusion: Final = Exclusion(identity.node, advice, is_doubting=is_doubting)
         self._ended: Final = asyncio.Event()
 
     def member(self, group: GroupId) -> Member:
         """To ask things of. Raises `GatewayError` while there is none."""
-        if not self._is_open or self.failure:
+        if not self._is_open or self.failure or self._exclusion.reason:
             raise GatewayError(f"this gateway takes no part in the cluster now: {self.absence}")
         return self.node.members[group]
 
     @property
     def absence(self) -> str:
         """Why this member takes no part."""
-        if self.failure or self._trouble:
-            return self.failure or self._trouble
+        if reason := self.failure or self._trouble or self._exclusion.reason:
+            return reason
         if not self.admission.awaited:
             return "it starts"
         names = ", ".join(map(str, self.admission.awaited))
@@ -181,6 +183,7 @@ class ClusterMember:
                 self._supervisor.spawn("cluster listener", self.incoming.listener.serve)
                 await self._await_others()
                 self._is_open = True
+                self._answered()
                 if not self._is_doubting:
                     self._supervisor.spawn("cluster files", self.files.run)
                 self.wake()
@@ -311,9 +314,15 @@ class ClusterMember:
             member.strategy.unreachable(node)
         self.wake()
 
-    def _accepted(self) -> None:
-        """A member listens to us."""
-        self.admission.notice()
+    def _answered(self) -> None:
+        """Reconsider whether this member takes part, after another one has accepted or refused it."""
+        refusals = self.peers.refusals()
+        self.admission.notice(refusals)
+        self._exclusion.update(refusals, self._voters())
+        self.memory.is_provisional = not self._is_open or bool(self.failure or self._exclusion.reason)
+        self.standing.announce()
+        self._look_ns = 0
+        self.wake()
 
     async def set_places(self, places: Mapping[NodeId, MemberAddress]) -> None:
         """The configuration says anew who may take part, and where."""

@@ -6,6 +6,7 @@ from pathlib import Path
 
 from gateway.cluster.admission import Advice
 from gateway.config.cluster import ClusterSection
+from gateway.runtime.cluster_birth import DIRECTORY
 
 
 def advice_for(config: Path, section: ClusterSection, state: Path) -> Advice:
@@ -23,4 +24,9 @@ def advice_for(config: Path, section: ClusterSection, state: Path) -> Advice:
     return Advice(
         forgotten=f"To take part again: `gateway cluster remove {own}` {where}; {join}{lost}",
         removed=f"To take part again: {join}. Else remove `cluster` from its configuration",
+        replaced=(
+            f"To take part again: stop this gateway, `mv {state / DIRECTORY} {state / DIRECTORY}.old`,"
+            f" `gateway cluster join {config} --state {state}`, and start it. Member {own} must be in"
+            " `members` of all gateways. Writes that only this member has are not taken over"
+        ),
     )

@@ -10,6 +10,7 @@ import msgspec
 
 from gateway.cluster.memory_check import begin_runs
 from gateway.cluster.snapshots import Snapshots, decode_snapshot, encode_snapshot
+from gateway.cluster.wire.origins import origin_of
 from gateway.config.cluster import DOUBTERS_MIN, survivors
 from gateway.config.load import load
 from gateway.consensus.strategy import Members, Snapshot
@@ -52,9 +53,10 @@ def begin(config: Path, state: Path | None, *, is_joining: bool, snapshot: Path 
             f" joins: {DOUBTERS_MIN} or more"
         )
     first = others if is_joining else tuple(section.members)
+    origin = None if is_joining else ""
     if snapshot is not None:
-        _restore(snapshot, Snapshots(home / DIRECTORY / "snapshots", filesystem), first)
-    begin_runs(filesystem, home / DIRECTORY)
+        origin = _restore(snapshot, Snapshots(home / DIRECTORY / "snapshots", filesystem), first)
+    begin_runs(filesystem, home / DIRECTORY, origin=origin)
     birth = Birth(
         section.name, section.member, tuple(sorted(first)), is_joining, section.algorithm, keeps_runs=True
     )
@@ -99,8 +101,12 @@ def locked(home: Path) -> Iterator[None]:
         lock.close()
 
 
-def _restore(file: Path, snapshots: Snapshots, voters: tuple[int, ...]) -> None:
-    """The same state, under new members, which may agree by another algorithm: terms begin anew."""
+def _restore(file: Path, snapshots: Snapshots, voters: tuple[int, ...]) -> str:
+    """Save the file's state for the new members, and return the new cluster's origin.
+
+    Terms start again, because the members may use another algorithm.
+    """
     before, state = decode_snapshot(file.read_bytes())
     snapshot = Snapshot(before.index, 0, Members(tuple(sorted(voters))))
     snapshots.save(GROUP, encode_snapshot(snapshot, state))
+    return origin_of(b"%d " % before.index + state)

@@ -39,6 +39,9 @@ class Hello(msgspec.Struct, frozen=True, array_like=True, tag=1):
     records: int = 0  # of its log that are durable
     seen: Seen | None = None  # of the receiver
     newest: int = 0  # the sender speaks the versions from `version` up to this one; 0: only `version`
+    origin: str | None = None  # digest of the snapshot that its cluster began with, or ""; None: unknown
+    restore: int = 0  # random number of the `gateway cluster restore` that created the sender; 0: none did
+    is_provisional: bool = False  # the sender takes no part now: another member may still object to it
 
 
 class Welcome(msgspec.Struct, frozen=True, array_like=True, tag=2):

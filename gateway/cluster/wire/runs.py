@@ -30,6 +30,7 @@ class Seen(msgspec.Struct, frozen=True, array_like=True):
     run: int  # its number
     id: int
     records: int  # of its log that were durable
+    restore: int = 0  # as in `Hello`
 
 
 def what_is_forgotten(seen: Seen | None, runs: Sequence[Run], records: int) -> str:
