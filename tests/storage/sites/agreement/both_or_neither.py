@@ -1,7 +1,7 @@
 """Both or neither, over a seed: programs write at all sites while lines, agents and stores fail.
 
 The laws: all sites hold the same values of a key one after the other; what was acknowledged is among them,
-what was refused is not; in the end nothing is locked and nobody waits.
+what was refused is not; in the end nothing is locked, nobody waits, and no conflict is listed.
 """
 
 from __future__ import annotations
@@ -77,6 +77,9 @@ async def _simulate(
             await recover(plant, after_s=SETTLES_S)
         for member in members:
             member.cancel()
+        for site in plant.sites.values():
+            conflicts = [text for text in site.parts[1].troubles() if "cluster conflicts" in text]
+            assert not conflicts, f"seed {seed}: at {site.own} {conflicts}"
         if is_stepwise:
             _judge_steps(plant, histories, done)
         else:
