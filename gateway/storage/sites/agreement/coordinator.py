@@ -7,41 +7,47 @@ after it, everybody hears of it, however long that takes and whichever member sp
 from __future__ import annotations
 
 import asyncio
-from typing import Final
+from contextlib import suppress
+from typing import Final, TypeAlias
 
 import msgspec
 
 from gateway.cluster.asked_writes import WRITES, AskedWrite, WriteAnswer, answering
-from gateway.cluster.given_up import PREFIXES, PREFIXES_END, given_up
 from gateway.cluster.guards import guard_of
+from gateway.cluster.refusals import WriteDenied, WriteInvalid
 from gateway.cluster.wire.changes import end_of
 from gateway.cluster.wire.commands import Check, Delete, Put, Transaction
 from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError
-from gateway.storage.engine import NoAnswer
-from gateway.storage.entries import DETAILS, Details
+from gateway.storage.engine import Compacted, NoAnswer
+from gateway.storage.entries import DETAILS
 from gateway.storage.sites.agent_store import AgentStore, NotAgent
+from gateway.storage.sites.agreement.agreed_keys import after, union
 from gateway.storage.sites.agreement.messages import DecideWrite, DecisionStored, Prepare, Promised, State
 from gateway.storage.sites.agreement.records import (
     BEGUN,
-    KEYS_MAX,
+    OTHER_RULES,
     RUNS,
     Begun,
     Changes,
     RunRecord,
+    Versions,
+    content_of,
     decode_begun,
     decode_run,
     encode,
-    keys_in,
     keys_of,
     open_step,
     split_name,
-    subject_of,
     unlocking,
 )
 from gateway.storage.sites.agreement.rules import AgreementRules
-from gateway.storage.sites.agreement.store_steps import holds, persist, unchanged
+from gateway.storage.sites.agreement.store_steps import persist, unchanged
 from gateway.storage.sites.agreement.waiting import WaitingWrites
+from gateway.storage.sites.agreement.write_plan import WritePlan, plan_write
+from gateway.storage.sites.agreement.write_plan import check_portable as check_portable  # noqa: PLC0414
+from gateway.storage.sites.changes.records import Content, digest_of
+from gateway.storage.sites.changes.stream import ChangeStream
 from gateway.storage.sites.ports import SiteLines, SiteRefused, SiteSilent
 
 PROMISE_S: Final = 10.0  # until a site that does not answer drops the write
@@ -50,26 +56,9 @@ PAUSE_S: Final = 0.05  # until it is tried again, and longer each time
 PAUSE_S_MAX: Final = 1.0
 TELL_S: Final = 15.0  # for an answer that the decision has arrived
 AGAIN_S: Final = 2.0  # until it is told again
-decode_details: Final = msgspec.msgpack.Decoder(Details).decode
+CONTENT_S: Final = 20.0  # for the content of files to reach the other sites
 
-
-class _Plan(msgspec.Struct, frozen=True):
-    """What a write comes down to, by what the copy has now."""
-
-    then: Changes
-    is_done: bool
-    checks: tuple[Check, ...]  # hold while that is so
-    shares: dict[str, Changes]  # of the other sites
-    is_stepwise: bool = False  # one site after the other, without locks
-
-    @property
-    def keys(self) -> tuple[bytes, ...]:
-        """Those that other sites have a say in."""
-        return keys_of(tuple([change for share in self.shares.values() for change in share]))
-
-    def answer(self) -> WriteAnswer:
-        """Once it is done."""
-        return WriteAnswer(self.is_done, len(self.then))
+_Seen: TypeAlias = dict[bytes, dict[str, int]]  # by key: changes at other sites that a write replaces
 
 
 class Coordinator:
@@ -81,6 +70,7 @@ class Coordinator:
         store: AgentStore,
         rules: AgreementRules,
         waiting: WaitingWrites,
+        stream: ChangeStream,
         *,
         clock: Clock,
         run: str,
@@ -90,6 +80,7 @@ class Coordinator:
         self._store: Final = store
         self._rules: Final = rules
         self._waiting: Final = waiting
+        self._stream: Final = stream
         self._clock: Final = clock
         self._run: Final = run
         self._number = 0
@@ -118,20 +109,20 @@ class Coordinator:
             await self._waiting.wait(name, asked)
             return
         now_s, copy, operation = asyncio.get_running_loop().time, self._store.copy, asked.operation
-        until_s, pause_s = now_s() + LOCKED_S, PAUSE_S
+        until_s, pause_s, seen = now_s() + LOCKED_S, PAUSE_S, _Seen()
         while copy.get(WRITES + name) is not None:
             begun_s = now_s()
             try:
-                locked = await self._attempt(name, operation)
+                locked = await self._attempt(name, operation, seen)
             except (NoAnswer, NotAgent):
                 raise
             except GatewayError as error:
-                await self._refuse(name, str(error))
+                await self._refuse(name, error)
                 return
             if not locked:
                 return
             if now_s() > until_s:
-                await self._refuse(name, f"nothing was written: {locked}")
+                await self._refuse(name, GatewayError(f"nothing was written: {locked}"))
                 return
             await asyncio.sleep(pause_s + self._rank() * 2 * (now_s() - begun_s))
             pause_s = min(2 * pause_s, PAUSE_S_MAX)
@@ -140,29 +131,33 @@ class Coordinator:
         """Sites that want the same at the same time give way by name."""
         return sorted([self._rules.own, *self._lines.others]).index(self._rules.own)
 
-    async def _refuse(self, name: bytes, reason: str) -> None:
+    async def _refuse(self, name: bytes, error: GatewayError) -> None:
         copy = self._store.copy
 
         async def refuse() -> None:
             if copy.get(WRITES + name) is not None:
-                answer = answering(name, WriteAnswer(is_done=False, error=reason))
+                answer = answering(name, WriteAnswer.refusing(error))
                 await self._store.change(answer, checks=[unchanged(copy, WRITES + name)])
 
         await persist(copy, refuse)
 
-    async def _attempt(self, name: bytes, operation: Transaction) -> str:
+    async def _attempt(self, name: bytes, operation: Transaction, seen: _Seen) -> str:
         """Why it has to be tried again; empty once it has its answer. Raises `GatewayError` for never."""
         copy = self._store.copy
-        plan = self._plan(name, operation)
+        plan = plan_write(copy, self._rules, name, operation)
         is_waiting = self._waiting.concerns(plan.then)
         if is_waiting and plan.shares:
             text = "found keys that wait for another site beside keys that go to all or none"
-            raise GatewayError(f"{text}, expected one write for each")
+            raise WriteInvalid(f"{text}, expected one write for each")
         if not plan.shares:
-            written = AskedWrite(operation, plan.answer())
+            awaited = tuple(self._rules.waiting(plan.then, copy.get))
+            written = AskedWrite(operation, msgspec.structs.replace(plan.answer(), awaited=awaited))
             end = (Put(WRITES + name, encode(written)),) if is_waiting else answering(name, plan.answer())
             then = [*plan.then, *end]
             return "" if await self._store.change(then, checks=plan.checks) else "somebody else was quicker"
+        await self._bring_content(plan)
+        with suppress(Compacted):  # then the stream reads all keys again by itself
+            await self._stream.catch_up()
         keys = () if plan.is_stepwise else plan.keys
         if locked := next((item for key in keys if (item := copy.get(guard_of(key)))), None):
             return locked.value.decode(errors="replace")
@@ -172,53 +167,53 @@ class Coordinator:
         write = f"{self._rules.own}-{self._run}-{self._number}"
         if not await persist(copy, lambda: self._begin(write, plan)):
             return "somebody else was quicker"
-        troubles, locks = await self._ask_for_promises(write, plan)
+        versions = {
+            key: after(version, seen.get(key, {}))
+            for key, version in self._stream.versions_for(plan.shared).items()
+        }
+        plan = msgspec.structs.replace(plan, versions=versions)
+        troubles, locks = await self._ask_for_promises(write, plan, seen)
         if troubles or locks or not await persist(copy, lambda: self._decide(write, name, plan)):
             await persist(copy, lambda: self._drop(write))
         self._untold.put_nowait(write)
         if troubles:
-            raise GatewayError(f"nothing was written: {'; '.join(troubles)}")
+            text = f"nothing was written: {'; '.join(troubles)}"
+            raise WriteDenied(text) if OTHER_RULES in text else GatewayError(text)
         if copy.get(WRITES + name) is None:
             return ""
         return locks[0] if locks else "somebody else was quicker"
 
-    def _plan(self, name: bytes, operation: Transaction) -> _Plan:
-        """Raises `GatewayError` where it cannot be."""
-        copy = self._store.copy
-        for key in keys_in(operation):
-            if found := given_up(copy.range(PREFIXES, PREFIXES_END), key):
-                raise GatewayError(f"nothing was written: {', '.join(found.values())}")
-        is_done = all(holds(copy, check) for check in operation.checks)
-        needs = operation.then_needs if is_done else operation.otherwise_needs
-        if not all(holds(copy, check) for check in needs):
-            raise GatewayError("a key that this needs has changed")
-        then = operation.then if is_done else operation.otherwise
-        shares: dict[str, list[Put | Delete]] = {}
-        for change in then:
-            if isinstance(change, Delete) and change.end:
-                raise GatewayError("found a range of keys, expected one key after the other")
-            for site in self._rules.others_of(subject_of(change.key)):
-                check_portable(change)
-                shares.setdefault(site, []).append(change)
-        keys = {check.key for check in (*operation.checks, *needs)} | {WRITES + name}
-        plan = _Plan(
-            then,
-            is_done,
-            tuple([unchanged(copy, key) for key in sorted(keys)]),
-            {site: tuple(share) for site, share in shares.items()},
-        )
-        kinds = {rule.all_or_none for key in plan.keys if (rule := self._rules.of(key)) is not None}
-        if len(kinds) > 1:
-            raise GatewayError(
-                "found keys whose rules undo a write beside others, expected one write for each"
-            )
-        plan = msgspec.structs.replace(plan, is_stepwise=kinds == {"undo"})
-        if len(plan.keys) > KEYS_MAX:
-            text = f"found {len(plan.keys)} keys for several sites, expected at most {KEYS_MAX} at once"
-            raise GatewayError(text)
-        return plan
+    async def _bring_content(self, plan: WritePlan) -> None:
+        """Send the content of files first: a site that promises a write must be able to apply it."""
 
-    async def _begin(self, write: str, plan: _Plan) -> bool:
+        async def bring(site: str, share: Changes) -> str:
+            puts = [change for change in share if isinstance(change, Put)]
+            contents = [Content(put.value) for put in puts if not put.key.startswith(DETAILS)]
+            try:
+                async with asyncio.timeout(CONTENT_S):
+                    await self._stream.bring_content(site, contents)
+            except TimeoutError:
+                return f"{site} does not have the whole file yet; a retry resumes the transfer"
+            except GatewayError as error:
+                return f"the file does not reach {site}: {error}"
+            return ""
+
+        found = await asyncio.gather(*[bring(site, share) for site, share in sorted(plan.shares.items())])
+        if troubles := [trouble for trouble in found if trouble]:
+            raise GatewayError(f"nothing was written: {'; '.join(troubles)}")
+
+    def _note_newer(self, plan: WritePlan, newer: Versions, seen: _Seen) -> None:
+        """Let the next attempt replace versions of another site that the stream has not brought yet.
+
+        A write with a condition on such a key waits for the stream, unless the content is the same.
+        """
+        checked = {check.key for check in plan.checks}
+        for key, version in newer.items():
+            digest = digest_of(content_of(self._store.copy, key))
+            if key not in checked or all(change.value == digest for change in version.changes):
+                seen[key] = union(seen.get(key, {}), version.seen)
+
+    async def _begin(self, write: str, plan: WritePlan) -> bool:
         """Lock the keys here, and remember whom else this concerns."""
         copy, key = self._store.copy, BEGUN + write.encode()
         if copy.get(key) is not None:
@@ -227,7 +222,7 @@ class Coordinator:
         guards = [guard_of(one) for one in keys]
         lock = f"it is written at all its sites or at none ({write})".encode()
         now_ms = self._clock.wall_ns() // 1_000_000
-        begun = Begun(plan.shares, keys, now_ms, is_stepwise=plan.is_stepwise)
+        begun = Begun(plan.shares, keys, now_ms, is_stepwise=plan.is_stepwise, is_versioned=True)
         then = [
             Put(key, encode(begun)),
             Put(RUNS + self._run.encode(), encode(RunRecord(self._number))),
@@ -236,18 +231,23 @@ class Coordinator:
         checks = [*plan.checks, Check(key, revision=0), *[Check(guard, revision=0) for guard in guards]]
         return await self._store.change(then, checks=checks) is not None
 
-    async def _ask_for_promises(self, write: str, plan: _Plan) -> tuple[list[str], list[str]]:
+    async def _ask_for_promises(
+        self, write: str, plan: WritePlan, seen: _Seen
+    ) -> tuple[list[str], list[str]]:
         """Why it cannot be, and why not yet."""
         sites = tuple(sorted(plan.shares))
 
         async def ask(site: str) -> tuple[str, str]:
+            share = plan.shares[site]
+            versions = {key: plan.versions[key] for key in keys_of(share) if key in plan.versions}
             try:
-                request = Prepare(write, sites, plan.shares[site], plan.is_stepwise)
+                request = Prepare(write, sites, share, plan.is_stepwise, versions)
                 answer: Promised = await self._lines.ask(site, request, within_s=PROMISE_S)
             except SiteSilent:
                 return f"{site} does not answer", ""
             except SiteRefused as error:
                 return f"{site} refuses it: {error}", ""
+            self._note_newer(plan, answer.newer, seen)
             return "", answer.locked and f"at {site}, {answer.locked}"
 
         found = []
@@ -257,7 +257,7 @@ class Coordinator:
                 break  # no further step is taken
         return [trouble for trouble, _ in found if trouble], [lock for _, lock in found if lock]
 
-    async def _decide(self, write: str, name: bytes, plan: _Plan) -> bool:
+    async def _decide(self, write: str, name: bytes, plan: WritePlan) -> bool:
         """Write it here, which is the decision. False where something else has changed."""
         copy, key = self._store.copy, BEGUN + write.encode()
         item = copy.get(key)
@@ -279,7 +279,7 @@ class Coordinator:
                 return False
             checks += [unchanged(copy, one) for one in plan.keys]
         try:
-            return await self._store.change(then, checks=checks) is not None
+            return await self._stream.commit(then, plan.versions, checks=checks) is not None
         except (NoAnswer, NotAgent):
             raise
         except GatewayError:  # such as a key of this site alone that is locked
@@ -326,20 +326,13 @@ class Coordinator:
                 answer: DecisionStored = await self._lines.ask(
                     site, DecideWrite(write, begun.is_done), within_s=TELL_S
                 )
-                if answer.is_known:
+                if answer.is_known or (begun.is_versioned and self._stream.level(site)):
                     return
                 share = begun.shares[site]
                 again = Prepare(write, tuple(sorted(begun.shares)), share, begun.is_stepwise)
-                await self._lines.ask(site, again, within_s=TELL_S)  # its store is from before the promise
+                # Its store is from before the promise, and the stream does not bring it this write.
+                promised: Promised = await self._lines.ask(site, again, within_s=TELL_S)
+                if promised.locked:
+                    await asyncio.sleep(AGAIN_S)
             except (SiteSilent, SiteRefused):
                 await asyncio.sleep(AGAIN_S)
-
-
-def check_portable(change: Put | Delete) -> None:
-    """Raises `GatewayError` where other sites cannot have it."""
-    if isinstance(change, Delete):
-        return
-    if change.lease:
-        raise GatewayError("found a key with a lease, which other sites do not know")
-    if change.key.startswith(DETAILS) and decode_details(change.value).manifest is not None:
-        raise GatewayError("found an object, expected a value: objects reach other sites later than that")

@@ -7,7 +7,7 @@ from typing import ClassVar
 
 import msgspec
 
-from gateway.storage.sites.agreement.records import Changes
+from gateway.storage.sites.agreement.records import Changes, Versions
 from gateway.storage.sites.ports import SiteRequest
 
 
@@ -21,6 +21,7 @@ class Promised(msgspec.Struct, frozen=True, array_like=True):
     """It is in the store, or cannot be yet: `locked` says by whom."""
 
     locked: str = ""
+    newer: Versions = {}  # of this site, which the versions of the write would not replace
 
 
 class State(enum.IntEnum):
@@ -47,6 +48,7 @@ class Prepare(SiteRequest, frozen=True, array_like=True):
     sites: tuple[str, ...]
     changes: Changes
     is_step: bool = False  # make them now, and undo them if you are told so
+    versions: Versions = msgspec.field(default_factory=dict)
 
 
 class DecideWrite(SiteRequest, frozen=True, array_like=True):

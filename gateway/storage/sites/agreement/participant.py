@@ -5,18 +5,23 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable, Collection, Iterator
+from contextlib import suppress
 from functools import partial
 from typing import Final
 
 import msgspec
 
 from gateway.cluster.guards import guard_of
+from gateway.cluster.refusals import KEPT
 from gateway.cluster.wire.changes import end_of
-from gateway.cluster.wire.commands import Delete, Put
+from gateway.cluster.wire.commands import Check, Delete, Put
 from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError
 from gateway.storage.copy import StoreCopy
+from gateway.storage.engine import Compacted
+from gateway.storage.entries import DETAILS
 from gateway.storage.sites.agent_store import AgentStore
+from gateway.storage.sites.agreement.agreed_keys import AgreedKeys, is_after, recorded
 from gateway.storage.sites.agreement.messages import (
     AskStates,
     DecideWrite,
@@ -29,22 +34,32 @@ from gateway.storage.sites.agreement.messages import (
 from gateway.storage.sites.agreement.records import (
     CONFLICTS,
     DECISIONS,
+    OTHER_RULES,
     PROMISES,
     Changes,
     Conflict,
     Decision,
     Promise,
+    Versions,
+    content_of,
     decode_conflict,
     decode_decision,
     decode_promise,
     encode,
     keys_of,
+    name_of,
     open_step,
+    subject_of,
     unlocking,
 )
 from gateway.storage.sites.agreement.rules import AgreementRules
 from gateway.storage.sites.agreement.store_steps import persist, unchanged
+from gateway.storage.sites.agreement.write_plan import check_not_kept
+from gateway.storage.sites.changes.records import digest_of
+from gateway.storage.sites.changes.rules import ALL_OR_NONE
+from gateway.storage.sites.changes.stream import ChangeStream
 from gateway.storage.sites.ports import SiteLines, SiteRefused, SiteSilent
+from gateway.storage.sites.retention import SINCE
 
 _log = logging.getLogger("gateway.sites")
 
@@ -62,6 +77,7 @@ class Participant:
         lines: SiteLines,
         store: AgentStore,
         rules: AgreementRules,
+        stream: ChangeStream,
         *,
         clock: Clock,
         own_state: Callable[[str], State],
@@ -72,6 +88,8 @@ class Participant:
         self._rules: Final = rules
         self._clock: Final = clock
         self._own_state: Final = own_state
+        self._stream: Final = stream
+        stream.register(ALL_OR_NONE, AgreedKeys(store.copy))
 
     # What there is
 
@@ -95,9 +113,10 @@ class Participant:
             if promise.changes and now_ms - promise.since_ms > LATE_S * 1000
         ]
         return late + [
-            f"{_names(one.keys)}: not the same at all sites, as {one.by} decided {name} otherwise than its "
-            "coordinator"
-            for name, one in self.conflicts()
+            f"{_names(conflict.keys)}: {conflict.by} decided {name} otherwise than its coordinator, so "
+            f"{'all sites get the write' if conflict.versions else 'the sites may differ'}: check these keys "
+            "and write them again"
+            for name, conflict in self.conflicts()
         ]
 
     # Questions of other sites
@@ -109,13 +128,14 @@ class Participant:
         for key in keys:
             rule = self._rules.of(key)
             if rule is None or not rule.all_or_none or {sender, self._rules.own} - {*rule.at}:
-                shown = key.decode(errors="backslashreplace")
                 raise GatewayError(
-                    f"found {shown}, which the rules of {self._rules.own} do not share so with {sender}: "
-                    "expected the same rules at all sites"
+                    f"found {name_of(key)}, which the rules of {self._rules.own} do not share so with "
+                    f"{sender}: {OTHER_RULES}"
                 )
+        with suppress(Compacted):  # then the stream reads all keys again by itself
+            await self._stream.catch_up()
         now_ms = self._clock.wall_ns() // 1_000_000
-        promise = Promise(sender, request.sites, request.changes, now_ms)
+        promise = Promise(sender, request.sites, request.changes, now_ms, versions=request.versions)
         lock = _lock(sender, request.name)
         checks = [unchanged(copy, guard_of(key)) for key in keys]
         locked = next((copy.get(check.key) for check in checks if check.revision), None)
@@ -123,22 +143,31 @@ class Participant:
             return Promised()
         if copy.get(DECISIONS + name):
             raise GatewayError(f"{request.name} is decided")
-        if request.is_step:
-            return await self._take_step(name, msgspec.structs.replace(promise, changes=()), request.changes)
+        check_not_kept(copy, keys)
         if locked is not None:
             return Promised(locked.value.decode(errors="replace"))
-        then = [Put(PROMISES + name, encode(promise)), *[Put(check.key, lock) for check in checks]]
+        if step := open_step(copy, keys):
+            return Promised(f"{step} may still be undone")
+        if newer := self._newer(request.versions):
+            return Promised(f"{_names(tuple(newer))} has a version that {sender} has not received yet", newer)
+        if request.is_step:
+            return await self._take_step(name, msgspec.structs.replace(promise, changes=()), request.changes)
+        checks += [unchanged(copy, key) for key in keys]  # the stream may be about to apply a newer version
+        then = [Put(PROMISES + name, encode(promise)), *[Put(guard_of(key), lock) for key in keys]]
         checks += [unchanged(copy, PROMISES + name), unchanged(copy, DECISIONS + name)]
         if await self._store.change(then, checks=checks) is None:
             return Promised("somebody changed it in the same instant")
         return Promised()
 
+    def _newer(self, versions: Versions) -> Versions:
+        """Return the versions of this site that those of a write would not replace."""
+        mine = {key: recorded(self._stream, key) for key in versions}
+        return {key: version for key, version in mine.items() if not is_after(versions[key], version)}
+
     async def _take_step(self, name: bytes, promise: Promise, changes: Changes) -> Promised:
         """Make the changes now. Raises `GatewayError` where a key is locked."""
         copy = self._store.copy
-        if step := open_step(copy, keys_of(changes)):
-            return Promised(f"{step} may still be undone")
-        undo = tuple([_inverse(copy, change) for change in reversed(changes)])
+        undo = tuple([change for key in keys_of(changes) for change in _restoring(copy, key)])
         removed = tuple([change.key for change in changes if isinstance(change, Delete)])
         taken = msgspec.structs.replace(promise, undo=undo, removed=removed)
         then = [*changes, Put(PROMISES + name, encode(taken))]
@@ -179,22 +208,41 @@ class Participant:
             return await self._compare(name, decode_decision(decided.value), is_done=is_done)
         promise = decode_promise(item.value)
         keys = keys_of(promise.changes)
-        then = [
-            *(promise.changes if is_done else self._undoing(promise, item.changed)),
-            *unlocking(keys),
-            Delete(PROMISES + key),
-            Put(DECISIONS + key, encode(Decision(is_done, promise.coordinator, by, keys if by else ()))),
-        ]
-        checks += [unchanged(copy, guard_of(one)) for one in keys]
-        if await self._store.change(then, checks=checks) is None:
-            return None
-        return True
+        decision = Decision(is_done, promise.coordinator)
+        if by:
+            decision = Decision(
+                is_done, promise.coordinator, by, keys or keys_of(promise.undo), promise.versions
+            )
+        changes = promise.changes if is_done else tuple(self._undoing(promise, item.changed))
+        then = [*changes, *unlocking(keys), Delete(PROMISES + key), Put(DECISIONS + key, encode(decision))]
+        checks += [unchanged(copy, guard_of(locked)) for locked in keys]
+        if not is_done:
+            then += self._freeing(keys_of(changes), checks)
+        versions = self._versions_of(promise) if is_done else {}
+        return None if await self._stream.commit(then, versions, checks=checks) is None else True
+
+    def _versions_of(self, promise: Promise) -> Versions:
+        """Return the versions to record. A key that was changed since its step is a change of this site."""
+        return {
+            key: version
+            for key, version in promise.versions.items()
+            if promise.changes or digest_of(content_of(self._store.copy, key)) == version.last.value
+        }
+
+    def _freeing(self, keys: tuple[bytes, ...], checks: list[Check]) -> Iterator[Delete]:
+        """Remove the `keep` locks that a step caused, and add the checks that allow this."""
+        for key in keys:
+            guard = self._store.copy.get(guard_of(key))
+            if guard is not None and guard.value.startswith(KEPT):
+                checks.append(Check(guard_of(key), revision=guard.changed))
+                yield from (Delete(guard_of(key)), Delete(SINCE + key))
 
     def _undoing(self, promise: Promise, taken: int) -> Iterator[Put | Delete]:
         """What takes a step back. What somebody has changed since the revision of the step stays."""
         for change in promise.undo:
-            item = self._store.copy.get(change.key)
-            if change.key in promise.removed if item is None else item.changed == taken:
+            key = subject_of(change.key)
+            item = self._store.copy.get(key)
+            if key in promise.removed if item is None else item.changed == taken:
                 yield change
 
     async def _compare(self, name: str, decision: Decision, *, is_done: bool) -> bool | None:
@@ -202,7 +250,7 @@ class Participant:
         if decision.is_done == is_done or not decision.by:
             return True
         copy, key = self._store.copy, name.encode()
-        conflict = Conflict(decision.is_done, decision.by, decision.keys)
+        conflict = Conflict(decision.is_done, decision.by, decision.keys, decision.versions)
         then = [
             Put(CONFLICTS + key, encode(conflict)),
             Put(DECISIONS + key, encode(Decision(is_done, decision.coordinator))),
@@ -277,23 +325,31 @@ class Participant:
             await self._store.change(then, checks=checks)
 
     async def _forget_conflicts(self) -> None:
-        """Those whose keys were all written anew, which went to all sites."""
+        """Forget the conflicts whose keys have all been written again."""
         copy = self._store.copy
-        over = [
-            key
-            for key, item in copy.range(CONFLICTS, end_of(CONFLICTS))
-            if all(
-                (now := copy.get(one)) is not None and now.changed > item.changed
-                for one in decode_conflict(item.value).keys
-            )
-        ]
+
+        def is_rewritten(key: bytes, conflict: Conflict, revision: int) -> bool:
+            if key in conflict.versions:
+                mine = recorded(self._stream, key)
+                return bool(mine.paths) and is_after(mine, conflict.versions[key])
+            return (now := copy.get(key)) is not None and now.changed > revision
+
+        over = []
+        for name, item in copy.range(CONFLICTS, end_of(CONFLICTS)):
+            conflict = decode_conflict(item.value)
+            if all(is_rewritten(key, conflict, item.changed) for key in conflict.keys):
+                over.append(name)
         if over:
             await self._store.change([Delete(key) for key in over])
 
 
-def _inverse(copy: StoreCopy, change: Put | Delete) -> Put | Delete:
-    item = copy.get(change.key)
-    return Delete(change.key) if item is None else Put(change.key, item.value)
+def _restoring(copy: StoreCopy, key: bytes) -> Changes:
+    """Return the changes that give a key its present value and labels again."""
+    content = content_of(copy, key)
+    return (
+        Delete(key) if content.value is None else Put(key, content.value),
+        Put(DETAILS + key, content.details) if content.details else Delete(DETAILS + key),
+    )
 
 
 def _lock(coordinator: str, name: str) -> bytes:
@@ -301,5 +357,5 @@ def _lock(coordinator: str, name: str) -> bytes:
 
 
 def _names(keys: tuple[bytes, ...]) -> str:
-    names = [key.decode(errors="backslashreplace") for key in keys[:3]]
+    names = [name_of(key) for key in keys[:3]]
     return f"{', '.join(names)}{' and more' * (len(keys) > 3)}"

@@ -14,6 +14,7 @@ from gateway.cluster.wire.changes import end_of
 from gateway.cluster.wire.commands import Delete, Put, Transaction
 from gateway.storage.copy import StoreCopy
 from gateway.storage.entries import DETAILS, OWN
+from gateway.storage.sites.changes.records import Content, Version
 from gateway.storage.sites.ports import SITES
 
 AGREEMENT: Final = SITES + b"agreement/"
@@ -22,9 +23,11 @@ PROMISES: Final = AGREEMENT + b"promises/"  # and a name: what this site does if
 DECISIONS: Final = AGREEMENT + b"decisions/"  # and a name: what became of a promise, while others may ask
 CONFLICTS: Final = AGREEMENT + b"conflicts/"  # and a name: somebody decided otherwise than the coordinator
 RUNS: Final = AGREEMENT + b"runs/"  # and a run: the last number that it used
+OTHER_RULES: Final = "expected the same rules at all sites"  # ends the refusal of a site with other rules
 KEYS_MAX: Final = 120  # at once: each takes up to four places in a transaction
 
 Changes: TypeAlias = tuple[Put | Delete, ...]
+Versions: TypeAlias = dict[bytes, Version]  # that all sites store with a write; older releases send none
 
 
 class Begun(msgspec.Struct, frozen=True, array_like=True):
@@ -36,6 +39,7 @@ class Begun(msgspec.Struct, frozen=True, array_like=True):
     is_decided: bool = False
     is_done: bool = False  # the decision
     is_stepwise: bool = False  # the others have written it already, and undo it where it is dropped
+    is_versioned: bool = False  # the stream brings it to a site that has lost its promise
 
 
 class Promise(msgspec.Struct, frozen=True, array_like=True):
@@ -47,6 +51,7 @@ class Promise(msgspec.Struct, frozen=True, array_like=True):
     since_ms: int
     undo: Changes = ()  # of a step that was taken already: what drops it
     removed: tuple[bytes, ...] = ()  # keys that the step has deleted
+    versions: Versions = {}
 
 
 class Decision(msgspec.Struct, frozen=True, array_like=True):
@@ -56,6 +61,7 @@ class Decision(msgspec.Struct, frozen=True, array_like=True):
     coordinator: str
     by: str = ""  # the person who decided; empty for the coordinator
     keys: tuple[bytes, ...] = ()  # where a person did
+    versions: Versions = {}  # likewise
 
 
 class Conflict(msgspec.Struct, frozen=True, array_like=True):
@@ -64,6 +70,7 @@ class Conflict(msgspec.Struct, frozen=True, array_like=True):
     was_done: bool  # at this site
     by: str
     keys: tuple[bytes, ...]
+    versions: Versions = {}  # of the write
 
 
 class RunRecord(msgspec.Struct, frozen=True, array_like=True):
@@ -97,6 +104,19 @@ def keys_in(operation: Put | Delete | Transaction) -> tuple[bytes, ...]:
         return keys_of((operation,))
     checks = (*operation.checks, *operation.then_needs, *operation.otherwise_needs)
     return keys_of((*operation.then, *operation.otherwise, *[Delete(check.key) for check in checks]))
+
+
+def name_of(key: bytes) -> str:
+    """Return a key as messages show it."""
+    return key.decode(errors="backslashreplace")
+
+
+def content_of(copy: StoreCopy, key: bytes) -> Content:
+    """Return the value of a key with its details, if these were written with it."""
+    item, details = copy.get(key), copy.get(DETAILS + key)
+    if item is None:
+        return Content()
+    return Content(item.value, details.value if details and details.changed == item.changed else b"")
 
 
 def unlocking(keys: tuple[bytes, ...]) -> Changes:

@@ -180,7 +180,8 @@ def test_somebody_settles_a_promise_by_hand(do) -> None:
                 return
             (conflict,) = conflicts
             assert conflict["keys"] == ["released/1"]
-            assert "released/1: not the same at all sites, as ann decided" in south.parts[0].troubles()[0]
+            assert "released/1: ann decided" in south.parts[0].troubles()[0]
+            assert held(south) == {b"released/1": b"a"}
             await writer(south).change(Put(b"released/1", b"b"))
             await asyncio.sleep(10)
             assert not south.parts[0].troubles()
