@@ -60,6 +60,8 @@ engines:
   etcd, with all its addresses, TLS and users: {status: done, proof: [tests/storage/engines/test_etcd_engine.py]}
   NATS JetStream, with snapshots, TLS and users: {status: done, proof: &nats [tests/storage/engines/test_nats_engine.py]}
   NATS servers that may forget what they confirmed are refused: {status: done, proof: *nats}
+  a restored etcd or NATS is noticed; changes of etcd's users; refused writes show in health: {status: done, proof: [tests/storage/engines/test_engine_recovery.py]}
+  a watch that resumes after a restore of the store is told so: {status: todo, why: "open watches are; a revision from before the restore cannot be told from a new one"}
   NATS with credentials files (JWT) or keys: {status: todo, why: "users have passwords or certificates"}
   S3 for objects, with SeaweedFS and Garage: {status: done, proof: [tests/storage/engines/test_s3_chunks.py]}
 
