@@ -19,8 +19,8 @@ _STATE: Final = state_option()
 def conflicts(state: Path | None, *, as_json: bool) -> None:
     """List keys that several sites changed without knowing of each other, and what each site has.
 
-    Each site keeps its own value until `gateway cluster resolve KEY SITE` decides. Changes from other
-    sites that this site could not apply are listed with the reason.
+    Each site keeps its own value until `gateway cluster resolve KEY SITE` decides. Also lists changes
+    that cannot be sent or applied, and fields in which one of two changes has won.
     """
     from gateway.cli.conflicts_client import listed
 

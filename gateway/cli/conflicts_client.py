@@ -33,8 +33,13 @@ def listed(state: Path | None, *, as_json: bool) -> Iterator[str]:
 
 def _rows(conflict: Conflict) -> Iterator[tuple[str, ...]]:
     yield from (_row(conflict, choice) for choice in conflict.choices)
-    if (unapplied := conflict.unapplied) is not None:
-        yield conflict.key, unapplied.site, "", f"(not applied here: {unapplied.reason})"
+    for field in conflict.fields:
+        for choice in (field.winner, *field.losers):
+            *cells, value = _row(conflict, choice)
+            yield *cells, f"{field.field or 'all'} = {value} ({'won' if choice is field.winner else 'lost'})"
+    for stuck in conflict.stuck:
+        what = "cannot be applied here" if stuck.is_incoming else "does not get there"
+        yield conflict.key, stuck.site, rfc3339(stuck.since_ms * 1_000_000) or "", f"({what}: {stuck.reason})"
 
 
 def _row(conflict: Conflict, choice: Choice) -> tuple[str, ...]:

@@ -9,6 +9,8 @@ from typing import Any
 import msgspec
 
 from gateway.cli.sites_client import ask
+from gateway.cli.verification_client import summary, verify
+from gateway.management import verification
 from gateway.terminal.text import table
 
 
@@ -94,7 +96,8 @@ def _becomes(one: SiteAnswer) -> str:
     if not waiting:
         return "has all of them"
     said = "they go now" if one.decision.is_due else "they wait"
-    return f"lacks {waiting} {'key' if waiting == 1 else 'keys'}, for {one.backlog['oldest_s']:.0f} s: {said}"
+    lacking = f"{waiting} {'key' if waiting == 1 else 'keys'} ({one.backlog['size'] / 1e6:.1f} MB)"
+    return f"lacks {lacking}, for {one.backlog['oldest_s']:.0f} s: {said}"
 
 
 def _figures(verdict: Verdict) -> str:
@@ -110,9 +113,14 @@ def report(state: Path | None, *, as_json: bool) -> tuple[Sequence[str], bool]:
     said = ask("GET", "/report", state)
     found = msgspec.json.decode(said, type=Report)
     wrong = sum(rule.violations for site in found.sites for rule in site.rules)
-    is_proven = not wrong and not found.silent
+    compared = verify(verification.VerifyOptions(content=False), state)
+    uneven = list(_uneven_counts(found, compared))
+    is_different = compared.verdict is verification.Verdict.DIFFERENT or bool(uneven)
+    has_failed = any(not site.is_outdated for site in compared.unverified)
+    is_proven = not (wrong or found.silent or is_different or has_failed)
     if as_json:
-        return [said.decode()], is_proven
+        fields = {**msgspec.json.decode(said), "comparison": compared}
+        return [msgspec.json.encode(fields).decode()], is_proven
     rows = [("RULE", "SITE", "KEYS", "SIZE", "AGAINST THE RULE")]
     rows += [
         (rule.match, site.site, str(rule.keys), f"{rule.size / 1e6:.1f} MB", str(rule.violations))
@@ -123,8 +131,29 @@ def report(state: Path | None, *, as_json: bool) -> tuple[Sequence[str], bool]:
     for site in found.sites:
         lines += [_violation(site.site, one) for rule in site.rules for one in rule.examples]
     lines += [f"! {site}, where nothing is proven: {why}" for site, why in found.silent.items()]
-    lines.append("all data lies as the rules say" if is_proven else f"{wrong} against the rules")
+    lines += uneven
+    lines += [
+        f"! the keys of {site.site} are not compared: {site.reason}"
+        for site in compared.unverified
+        if site.site not in found.silent
+    ]
+    agreement = summary(compared, compared="keys and values")
+    if compared.verdict is verification.Verdict.SAME:
+        lines += [agreement, "all data lies as the rules say" if is_proven else f"{wrong} against the rules"]
+    else:
+        lines += [f"{wrong} against the rules", f"{agreement}: see `gateway cluster verify`"]
     return lines, is_proven
+
+
+def _uneven_counts(report: Report, compared: verification.Verification) -> Iterator[str]:
+    """Yield a line for each rule whose numbers of keys differ at sites that could only count them."""
+    counts = {(site.site, rule.match): rule.keys for site in report.sites for rule in site.rules}
+    for rule in compared.rules:
+        if not rule.may_differ and any(copy.state == "not_verified" for copy in rule.copies):
+            sites = [copy.site for copy in rule.copies if (copy.site, rule.match) in counts]
+            if len({counts[site, rule.match] for site in sites}) > 1:
+                numbers = ", ".join(f"{counts[site, rule.match]} at {site}" for site in sites)
+                yield f"! {rule.match}: the sites have different numbers of keys: {numbers}"
 
 
 def _violation(site: str, one: Mapping[str, str]) -> str:

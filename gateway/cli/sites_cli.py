@@ -43,7 +43,8 @@ def explain(key: str, state: Path | None, *, as_json: bool) -> None:
 def report(state: Path | None, *, as_json: bool) -> None:
     """Look through the stores of all sites: where data lies, and for how long, beside what the rules say.
 
-    Exits 1 where something is against a rule, or where a site does not answer.
+    Exits 1 if something is against a rule, if the sites unexpectedly have different keys, or if a site does
+    not answer.
     """
     from gateway.cli.policies_client import report as ask
 
@@ -53,8 +54,56 @@ def report(state: Path | None, *, as_json: bool) -> None:
         raise SystemExit(1)
 
 
+@click.command(short_help="Prove that all sites hold the same keys and content.")
+@click.argument("keys", metavar="[RULE|PREFIX]", default="*")
+@click.option(
+    "--repair", is_flag=True, help="Copy missing keys and content. Never deletes or replaces a value."
+)
+@JSON_OPTION
+@_STATE
+def verify(keys: str, state: Path | None, *, repair: bool, as_json: bool) -> None:
+    """Compare the keys, values and labels of all sites, and read all objects and files at each of them.
+
+    Lists each difference with its cause. Exits 0 only if all sites answered and agree, apart from `never`
+    labels and from paused or given-up copies.
+    """
+    import msgspec
+
+    from gateway.cli import verification_client
+    from gateway.management.verification import Verdict, VerifyOptions
+
+    result = verification_client.verify(VerifyOptions(keys=keys or "*", repair=repair), state)
+    if as_json:
+        write_out(msgspec.json.encode(result).decode())
+    else:
+        for line in verification_client.format_verification(result):
+            echo(line)
+    if result.verdict is not Verdict.SAME:
+        raise SystemExit(1)
+
+
+@click.command(short_help="Create or renew the certificates of sites.")
+@click.argument("directory", type=click.Path(path_type=Path, file_okay=False), metavar="DIR")
+@click.argument("names", nargs=-1, required=True, metavar="SITE...")
+@click.option(
+    "--renew", is_flag=True, help="Replace the certificates of these sites. Their keys stay the same."
+)
+@click.option("--days", type=click.IntRange(1, 10_000), default=1825, show_default=True, help="Validity.")
+def certificates(directory: Path, names: tuple[str, ...], days: int, *, renew: bool) -> None:
+    """Create a key and a certificate for each SITE in DIR, and print the YAML that uses them.
+
+    The first call also creates the CA. Use the same DIR to add a site later. No key is ever overwritten.
+    """
+    from gateway.cli.site_certificates import issue
+
+    for line in issue(directory, names, days=days, renew=renew):
+        echo(line)
+
+
 COMMANDS: Final = (
     sites,
     explain,
     report,
+    verify,
+    certificates,
 )

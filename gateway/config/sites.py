@@ -318,7 +318,9 @@ class SitesSection(Model):
         description="Address and port to which other sites connect, on each gateway of this site.",
     )
     ca: Annotated[str, FileRef()] = Field(description="CA certificates that verify the other sites (PEM).")
-    cert: Annotated[str, FileRef()] = Field(description="Certificate of this site, for `site.NAME` (PEM).")
+    cert: Annotated[str, FileRef()] = Field(
+        description="Certificate of this site, for the DNS name `site.NAME` (PEM)."
+    )
     key_file: Annotated[str, FileRef(secret=True)] = Field(
         description="Private key of this certificate (PEM)."
     )
@@ -365,6 +367,11 @@ class SitesSection(Model):
                 is_same = earlier.match == rule.match
                 expected = "one rule for these keys" if is_same else f"it before {earlier.match}"
                 yield Problem(("rules", at, "match"), found, expected)
+
+
+def site_name(site: str) -> str:
+    """Return the DNS name that the certificate of a site must contain."""
+    return f"site.{site}"
 
 
 def _covers(earlier: str, later: str) -> bool:

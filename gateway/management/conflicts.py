@@ -14,11 +14,21 @@ class Choice(msgspec.Struct, frozen=True, omit_defaults=True):
     is_removed: bool = False
 
 
-class Unapplied(msgspec.Struct, frozen=True):
-    """A change from another site that this site could not apply."""
+class StuckChange(msgspec.Struct, frozen=True):
+    """A change that does not reach `site`, or with `is_incoming` one from `site` that cannot be applied."""
 
     site: str
+    since_ms: int
     reason: str
+    is_incoming: bool
+
+
+class FieldConflict(msgspec.Struct, frozen=True):
+    """A field of a JSON value that several sites changed. The latest change has won."""
+
+    field: str  # a JSON Pointer
+    winner: Choice
+    losers: tuple[Choice, ...]
 
 
 class Conflict(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -27,7 +37,8 @@ class Conflict(msgspec.Struct, frozen=True, omit_defaults=True):
     key: str
     shown: str  # the site whose value this one has
     choices: tuple[Choice, ...]
-    unapplied: Unapplied | None = None
+    stuck: tuple[StuckChange, ...] = ()
+    fields: tuple[FieldConflict, ...] = ()
 
 
 class Decision(msgspec.Struct, frozen=True):

@@ -13,6 +13,7 @@ import msgspec
 from gateway.aio.listener import Connection
 from gateway.aio.pump import explain
 from gateway.aio.tcp import TcpOpener
+from gateway.config.sites import site_name
 from gateway.core.clock import Clock
 from gateway.storage.sites.link import SiteLink
 from gateway.storage.sites.ports import Figures, Handler, SiteRequest, SiteSilent, Urgency
@@ -247,8 +248,3 @@ class Lines:
         if trouble != neighbour.trouble:
             _log.warning("another site is not reached", extra={"site": neighbour.name, "reason": trouble})
         neighbour.trouble = trouble
-
-
-def site_name(site: str) -> str:
-    """The DNS name that the certificate of a site must bear."""
-    return f"site.{site}"

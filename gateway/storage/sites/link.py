@@ -23,6 +23,7 @@ from gateway.storage.sites.wire.line_session import Answered, Asked, Event, Give
 _log = logging.getLogger("gateway.sites")
 
 ANSWERING_MAX: Final = 256  # questions of the other site at once; more wait in it
+UNKNOWN_REQUEST: Final = "does not know the question"  # every version refuses with this text
 _ENCODER: Final = msgspec.msgpack.Encoder()
 
 
@@ -130,9 +131,7 @@ class SiteLink:
         try:
             known = self._handlers.get(asked.name)
             if known is None:
-                raise SiteRefused(
-                    f"{self.own} does not know the question {asked.name}: is it of one version?"
-                )
+                raise SiteRefused(f"{self.own} {UNKNOWN_REQUEST} {asked.name}: is it of one version?")
             try:
                 request = msgspec.msgpack.decode(asked.body, type=known[0])
             except DECODE_ERRORS as error:

@@ -19,13 +19,14 @@ from gateway.aio.pump import Owner
 from gateway.aio.tls import TlsFiles, client_context, server_context
 from gateway.cluster.rule_guards import RuleGuards
 from gateway.config.sites import SitesSection
+from gateway.core.abilities import implements
 from gateway.core.clock import Clock
 from gateway.core.errors import ConfigError, GatewayError
 from gateway.disk.filesystem import RealFileSystem
 from gateway.management.gateway_link import GatewayLink
 from gateway.management.wire import Ask, Reply, SiteLag, SitesSettings, SitesState, SiteState
 from gateway.storage.copy import StoreCopy
-from gateway.storage.engine import Engine
+from gateway.storage.engines.choice import OpenEngine
 from gateway.storage.given_up_copies import GivenUpCopies
 from gateway.storage.objects.object_storage import ObjectStorage
 from gateway.storage.refusals import refuse
@@ -33,12 +34,16 @@ from gateway.storage.sites.agent import Agent
 from gateway.storage.sites.agent_store import AgentStore
 from gateway.storage.sites.agreement.asking_engine import programs_engine
 from gateway.storage.sites.changes.changes import Changes
+from gateway.storage.sites.changes.files import FileStore
 from gateway.storage.sites.gateway_analyst import ask_analyst
 from gateway.storage.sites.lines import Lines, Way
+from gateway.storage.sites.monitoring import find_part, monitoring_parts
 from gateway.storage.sites.parts import AgentPorts, parts_of
+from gateway.storage.sites.policies import Policies
 from gateway.storage.sites.ports import AgentAnswer, Part
 from gateway.storage.sites.questions import PersonsQuestion, answer_questions, ask_agent
 from gateway.storage.sites.use import UseCounter
+from gateway.storage.sites.verification.content import ContentCheck
 
 _log = logging.getLogger("gateway.sites")
 
@@ -54,7 +59,7 @@ class SitesService:
         self,
         settings: SitesSettings,
         *,
-        engine: Engine,
+        engine: OpenEngine,
         copy: StoreCopy,
         objects: ObjectStorage,
         copies: GivenUpCopies,
@@ -126,7 +131,10 @@ class SitesService:
     async def _speak(self, store: AgentStore) -> None:
         section, clock = self._section, self._clock
         lines = Lines(self._settings.own, ways_of(section), clock=clock, tls=self._client)
-        parts = parts_of(AgentPorts(section, lines, store, clock, self._objects, self._analyst))
+        files = self._engine if implements(self._engine, FileStore) else None
+        parts = parts_of(AgentPorts(section, lines, store, clock, self._objects, self._analyst, files))
+        content = ContentCheck(self._objects.replicas, self._engine)
+        parts = (*parts, *monitoring_parts(parts, section, lines, store.copy, content))
         lines.handlers = {kind: handler for part in parts for kind, handler in part.handlers.items()}
         self._lines, self._parts = lines, parts
         try:
@@ -177,7 +185,7 @@ class SitesService:
             own = [self._trouble] if self._trouble else []
             return SitesState(own=self._settings.own, speaker=self._agent.speaker, troubles=tuple(own))
         now_s = asyncio.get_running_loop().time()
-        backlogs = [one for part in self._parts if isinstance(part, Changes) for one in part.backlogs()]
+        backlogs, policies = find_part(self._parts, Changes).backlogs(), find_part(self._parts, Policies)
         sites = []
         for name, neighbour in lines.neighbours.items():
             figures = lines.figures(name)
@@ -192,11 +200,18 @@ class SitesService:
                     trouble=neighbour.trouble,
                     lags=tuple(
                         [
-                            SiteLag(match=one.match, keys=one.keys, bytes=one.size, oldest_s=one.oldest_s)
-                            for one in backlogs
-                            if one.site == name
+                            SiteLag(
+                                match=lag.match,
+                                keys=lag.keys,
+                                bytes=lag.size,
+                                oldest_s=lag.oldest_s,
+                                is_paused=policies.is_paused(lag),
+                            )
+                            for lag in backlogs
+                            if lag.site == name
                         ]
                     ),
+                    delivered_bytes=sum(size for (site, _), size in policies.arrived.items() if site == name),
                 )
             )
         troubles = tuple([trouble for part in self._parts for trouble in part.troubles()])

@@ -2,19 +2,22 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable
 from typing import ClassVar, Final
 
 import msgspec
 
 from gateway.core.decoding import DECODE_ERRORS
 from gateway.core.errors import GatewayError
-from gateway.management.conflicts import Choice, Conflict, Decision, Unapplied
+from gateway.management.conflicts import Choice, Conflict, Decision, FieldConflict, StuckChange
 from gateway.storage.sites.changes import versions
+from gateway.storage.sites.changes.fields import LostField
 from gateway.storage.sites.changes.keeper import Pending, RecordKeeper
 from gateway.storage.sites.changes.records import digest_of, site_of
+from gateway.storage.sites.changes.stream import ChangeStream
 from gateway.storage.sites.changes.table import Entry
 from gateway.storage.sites.ports import AgentAnswer, SiteLines, SiteRequest, SiteSilent
+from gateway.sync.replica import Change
 
 TEXT_MAX: Final = 1000  # characters of a value that people see
 RESOLVE_S: Final = 20.0  # timeout for the site whose value wins
@@ -40,13 +43,13 @@ class Conflicts:
         lines: SiteLines,
         *,
         bring: Callable[[str, bytes], Awaitable[None]],
-        unapplied: Callable[[], Mapping[bytes, tuple[str, str]]] = dict,
+        stream: ChangeStream,
     ) -> None:
         """`bring`: has another site know of a key what this one knows, and of all that belongs to it.
 
-        `unapplied` returns the keys that this site could not apply, each with the sender and the reason.
+        `stream` knows the stuck keys, and the fields in which a change has lost.
         """
-        self._unapplied: Final = unapplied
+        self._stream: Final = stream
         self._keeper: Final = keeper
         self._lines: Final = lines
         self._bring: Final = bring
@@ -59,21 +62,26 @@ class Conflicts:
         table = self._keeper.table
         found = [(key, table.get(key)) for key in sorted(table.conflicts)]
         views = {key: _view(key, entry) for key, entry in found if entry is not None}
-        for key, (site, reason) in self._unapplied().items():
-            view = views.get(key) or Conflict(_text(key), self._lines.own, ())
-            views[key] = msgspec.structs.replace(view, unapplied=Unapplied(site, reason))
+        for stuck in self._stream.stuck():
+            view = views.get(stuck.key) or Conflict(_text(stuck.key), self._lines.own, ())
+            change = StuckChange(
+                stuck.site or self._lines.own, stuck.since_ms, stuck.reason, stuck.is_incoming
+            )
+            views[stuck.key] = msgspec.structs.replace(view, stuck=(*view.stuck, change))
+        for lost in self._stream.lost_fields():
+            view = views.get(lost.key) or Conflict(_text(lost.key), site_of(lost.winner.site), ())
+            views[lost.key] = msgspec.structs.replace(view, fields=(*view.fields, _field_view(lost)))
         return [views[key] for key in sorted(views)]
 
     async def decide(self, key: bytes, site: str) -> None:
         """Have the value of a site count for all. Raises `GatewayError`."""
         entry = self._keeper.table.get(key)
         if entry is None or not entry.record.version.is_open:
-            if (unapplied := self._unapplied().get(key)) is not None:
-                sender, reason = unapplied
-                raise GatewayError(
-                    f"{_text(key)}: the change from {sender} cannot be applied here: {reason}. "
-                    "It is retried automatically"
-                )
+            if any(lost.key == key for lost in self._stream.lost_fields()):
+                await self._stream.choose_fields(key, site)
+                return
+            if stuck := next((stuck for stuck in self._stream.stuck() if stuck.key == key), None):
+                raise GatewayError(f"{stuck.text}. There is nothing to decide: it is retried automatically")
             raise GatewayError(f"{_text(key)}: no sites have changed this key without knowing of each other")
         sites = sorted({site_of(one.site) for one in entry.record.version.changes})
         if site not in sites:
@@ -159,6 +167,15 @@ def _view(key: bytes, entry: Entry) -> Conflict:
         text = None if value is None else value.decode(errors="backslashreplace")[:TEXT_MAX]
         choices.append(Choice(site_of(one.site), one.number, text, one.is_removed))
     return Conflict(_text(key), site_of(record.version.shown), tuple(choices))
+
+
+def _field_view(lost: LostField) -> FieldConflict:
+    return FieldConflict(lost.field, _field_choice(lost.winner), tuple(map(_field_choice, lost.losers)))
+
+
+def _field_choice(change: Change) -> Choice:
+    text = None if change.is_removed else msgspec.json.encode(change.value).decode()[:TEXT_MAX]
+    return Choice(site_of(change.site), change.number, text, change.is_removed)
 
 
 def _text(key: bytes) -> str:
