@@ -48,7 +48,12 @@ _ELSEWHERE: Final = frozenset(
 _FULL: Final = "database space exceeded"  # these and the next as etcd says them
 _BUSY: Final = "too many requests"
 _MANY: Final = "too many operations"
-_OLD_TOKENS: Final = ("invalid auth token", "user name is empty", "revision in header is old")
+_OLD_TOKENS: Final = (
+    "invalid auth token",
+    "user name is empty",
+    "revision of auth store is old",  # a JWT from before any change of a user or role
+    "revision in header is old",  # the same in older releases
+)
 _NOT_SENT: Final = "failed to connect"  # as gRPC says it
 
 
@@ -168,18 +173,21 @@ class EtcdClient:
     async def _persist(self, once: Callable[[grpc.aio.Channel], Awaitable[A]]) -> A:
         now_s = asyncio.get_running_loop().time
         until_s = now_s() + self._patience_s
-        was_sent, has_old_token = False, False
+        was_sent = False
         while True:
-            at = self._at
+            at, token = self._at, ""
             try:
                 await self._log_in(self._channels[at])
+                token = self._token
                 return await once(self._channels[at])
             except grpc.aio.AioRpcError as error:
                 reason = error.details() or error.code().name
                 if any(text in reason for text in _OLD_TOKENS) and self._settings.username:
-                    if has_old_token:
+                    if self._token == token:  # otherwise another call has replaced it already
+                        self._token = ""
+                    if now_s() > until_s:  # a script may change many users, each outdating the new token
                         raise Refused(error.code(), reason) from None
-                    self._token, has_old_token = "", True
+                    await asyncio.sleep(PAUSE_S)
                     continue
                 _check(error.code(), reason)
                 was_sent |= _NOT_SENT not in reason

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
+import os
 from collections.abc import AsyncGenerator
 from typing import Final
 
@@ -38,6 +39,7 @@ from gateway.storage.engines.etcd_client import (
     EtcdClient,
     Refused,
 )
+from gateway.storage.engines.etcd_history import History, marker_of
 from gateway.storage.engines.etcd_watch import follow
 from gateway.storage.engines.etcd_writes import (
     GuardsChanged,
@@ -69,6 +71,10 @@ class EtcdEngine:
         self._own: Final = OwnSession(self.open_session, self._execute)
         self._renewed_s: Final[dict[int, float]] = {}  # sessions
         self._guards: KnownGuards | None = None
+        self._history: Final = History(self._client, self._layout, on_restore=self._forget_guards)
+
+    def _forget_guards(self) -> None:
+        self._guards = None
 
     async def close(self) -> None:
         """Its connections."""
@@ -115,12 +121,15 @@ class EtcdEngine:
 
         Where something else changed in etcd last, such as by the end of a lease, a write of ours follows.
         """
+        checkpoint = self._history.checkpoint()
         answer = await self._client.ask(RANGE, m.RangeRequest(first=self._layout.changed))
         revision = answer.header.revision
+        if not await checkpoint.check(revision, marker_of(answer)):
+            raise NoAnswer("etcd was restored, and its keys are not read again yet", may_have_happened=False)
         return revision if answer.found and answer.found[0].changed == revision else await self._mark()
 
     async def _mark(self) -> int:
-        steps = [m.Step(put=m.PutRequest(key=self._layout.changed))]
+        steps = [m.Step(put=m.PutRequest(key=self._layout.changed, value=os.urandom(8)))]
         return (await self._client.ask(TRANSACTION, m.TransactionRequest(then=steps))).header.revision
 
     def watch(
@@ -132,7 +141,7 @@ class EtcdEngine:
         gather: Gather | None = None,  # noqa: ARG002 - changes come unasked
     ) -> AsyncGenerator[Update, None]:
         """As `Engine.watch`."""
-        return follow(self._client, self._layout, first, end, from_revision=from_revision)
+        return follow(self._client, self._layout, self._history, first, end, from_revision=from_revision)
 
     async def read_file(self, reference: FileReference, _offset: int, _count: int) -> bytes:
         """`gateway cluster put --file` writes into the cluster's own store: there are none in etcd."""
@@ -181,8 +190,12 @@ class EtcdEngine:
             known = self._guards
             guards = known or await self._look_for_guards()
             change = IdentifiedChange(self._layout, operation, identity, guards)
+            checkpoint = self._history.checkpoint()
             try:
-                outcome = change.outcome(await self._client.ask(TRANSACTION, change.request))
+                answer = await self._client.ask(TRANSACTION, change.request)
+                # After a restore, the old copy must not pass for one that contains this write.
+                await checkpoint.check(answer.header.revision)
+                outcome = change.outcome(answer)
             except (GuardsChanged, Locked, NeedsChanged) as error:
                 if known is None and not isinstance(error, GuardsChanged):
                     raise

@@ -14,6 +14,7 @@ from gateway.cluster.wire.changes import Change, Item
 from gateway.core.errors import GatewayError
 from gateway.storage.engine import Compacted, NoAnswer, Update
 from gateway.storage.engines.etcd_client import PATIENCE_S, PAUSE_S, WATCH, EtcdClient, Stream, read_one
+from gateway.storage.engines.etcd_history import NO_MARKER, History, Marker
 from gateway.storage.engines.etcd_writes import Layout
 from gateway.storage.generated import etcd_pb2 as m
 
@@ -21,17 +22,21 @@ WORD_S: Final = 1.0  # of silence, then the member is asked whether it is there
 SILENCE_S: Final = 4.0  # after that question, until another one is asked
 
 
+class _Cancelled(GatewayError):
+    """The server has cancelled the watch, or refused to create it."""
+
+
 async def follow(
-    client: EtcdClient, layout: Layout, first: bytes, end: bytes, *, from_revision: int
+    client: EtcdClient, layout: Layout, history: History, first: bytes, end: bytes, *, from_revision: int
 ) -> AsyncGenerator[Update, None]:
-    """As `Engine.watch`."""
+    """As `Engine.watch`. Also raises `Compacted` if etcd was restored from a snapshot."""
     now_s = asyncio.get_running_loop().time
     after, heard_s = from_revision - 1, now_s()
     while True:
         try:
             stream = await client.open_stream(WATCH)
             try:
-                async with aclosing(_hear(stream, layout, after)) as updates:
+                async with aclosing(_hear(stream, layout, history, after)) as updates:
                     async for update in updates:
                         after, heard_s = max(after, update.revision), now_s()
                         changes = [one for one in update.changes if _is_in(one.key, first, end)]
@@ -40,6 +45,8 @@ async def follow(
                 stream.cancel()
         except grpc.aio.AioRpcError as error:
             reason = error.details() or error.code().name
+        except _Cancelled as error:  # etcd rejects an outdated token in this way, too
+            reason = str(error)
         except TimeoutError:
             reason = f"a member said nothing for {SILENCE_S:g} s"
         client.leave()
@@ -52,24 +59,26 @@ def _is_in(key: bytes, first: bytes, end: bytes) -> bool:
     return first <= key < end if end else key == first
 
 
-async def _hear(stream: Stream, layout: Layout, after: int) -> AsyncGenerator[Update, None]:
+async def _hear(stream: Stream, layout: Layout, history: History, after: int) -> AsyncGenerator[Update, None]:
     """Until the stream fails. Raises `TimeoutError` where the member stands still."""
     begin, end = layout.watched
     create = m.WatchRequest.Create(first=begin, end=end, from_revision=after + 1, may_split=True)
     await stream.write(m.WatchRequest(create=create))
+    await history.resume(after)  # after connecting: a later restore breaks this stream
     events: list[m.Event] = []
     while True:
         answer = await _read(stream)
         if answer.oldest_revision:
             raise Compacted(after + 1, answer.oldest_revision)
         if answer.is_over:
-            raise GatewayError(f"etcd ends the watch: {answer.reason}")
+            raise _Cancelled(f"etcd ends the watch: {answer.reason}")
         events += answer.events
         begun = _revision(events[-1]) if answer.is_split and events else 0  # not whole yet
         updates = list(_updates(layout, (one for one in events if _revision(one) != begun)))
         events = [one for one in events if _revision(one) == begun]
-        for update in updates:
+        for update, marker in updates:
             after = update.revision
+            history.advance(after, marker)
             yield update
         if not updates:
             yield Update(after)
@@ -92,12 +101,16 @@ def _revision(event: m.Event) -> int:
     return event.item.changed
 
 
-def _updates(layout: Layout, events: Iterable[m.Event]) -> Iterable[Update]:
+def _updates(layout: Layout, events: Iterable[m.Event]) -> Iterable[tuple[Update, Marker | None]]:
+    """Yield each revision's update, and the marker if that revision wrote it."""
     for revision, same in groupby(events, key=_revision):
         changes: list[Change] = []
+        marker = None
         for event in same:
             key, one = layout.key_at(event.item.key), event.item
             if key is not None:
                 item = Item(one.value, one.created, one.changed, one.lease)
                 changes.append(Change(revision, key, item if event.kind == m.Event.PUT else None))
-        yield Update(revision, tuple(changes))
+            elif one.key == layout.changed:
+                marker = (one.changed, one.value) if event.kind == m.Event.PUT else NO_MARKER
+        yield Update(revision, tuple(changes)), marker

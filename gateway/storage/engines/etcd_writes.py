@@ -151,9 +151,10 @@ class IdentifiedChange:
         """What is written beside the keys; always the same number of steps."""
         layout, identity = self._layout, self._identity
         session, settled = identity.session, min(identity.settled, identity.serial - 1)
+        marker = encode_serial(session) + encode_serial(identity.serial)  # unique, see `etcd_history`
         steps = [
             m.Step(put=m.PutRequest(key=layout.record(session, identity.serial), value=value, lease=session)),
-            m.Step(put=m.PutRequest(key=layout.changed)),
+            m.Step(put=m.PutRequest(key=layout.changed, value=marker)),
         ]
         settle = m.TransactionRequest()
         if settled and identity.serial % SETTLE_EVERY == 0:

@@ -54,6 +54,7 @@ class NatsEngine:
 
         self._servers: Final = ServerCheck(settings.monitoring, keepers, tls=tls_of(settings))
         self._own: Final = OwnSession(self.open_session, self._execute)
+        self._loads = 1  # of the replica, that the watch knows of
         self._running: Final = asyncio.create_task(self._run())
 
     async def _run(self) -> None:
@@ -92,6 +93,9 @@ class NatsEngine:
         course, now_s = Course(first, end, after=from_revision - 1), asyncio.get_running_loop().time
         while True:
             replica, question = self._replica, course.question()
+            if replica.loads > self._loads:
+                self._loads = replica.loads
+                raise Compacted(question.after + 1, 0)
             outcome, changes = look_back(replica.store, question)
             if replica.store.revision < question.after:
                 # another store, such as one from a backup

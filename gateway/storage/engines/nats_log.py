@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import base64
 import contextlib
 from collections import deque
 from collections.abc import AsyncGenerator, Mapping
@@ -22,6 +23,7 @@ SILENCE_S: Final = 4.0  # without a message that the leader has, until a new sub
 GONE_S: Final = 10.0  # that no server knows a stream, until it counts as deleted
 HEARTBEAT_S: Final = 30  # flow control wants one
 _MISSING: Final = 10059  # as the server's errors.json says it
+_NO_MESSAGE: Final = 10037
 
 
 class Gap(GatewayError):
@@ -64,6 +66,7 @@ class JetStream:
         }
         self._created = ""  # when, once this process knows it
         self._missing_since_s: float | None = None
+        self._last: Entry | None = None  # that `follow` has yielded
 
     async def state(self) -> StreamState:
         """Raises `GatewayError` where it is gone, or set so that messages may be lost."""
@@ -146,6 +149,8 @@ class JetStream:
         if state.last < after or state.first > after + 1:
             raise Gap(f"the log has messages {state.first} to {state.last}, expected {after + 1}")
         connection = await self._link.connection()
+        if state.first <= after:
+            await self._check_last(after)
         subscription = Subscription(connection)
         await subscription.open(self._link, self._name, after + 1)
         try:
@@ -156,17 +161,35 @@ class JetStream:
                     if entry.number != after + 1:
                         await self._explain_gap(after, entry.number, begun=begun)
                         return
-                    after, heard_s = entry.number, now_s()
+                    after, heard_s, self._last = entry.number, now_s(), entry
                     yield entry
                 if now_s() - heard_s < WORD_S:
                     continue
-                if (await self.state()).last <= after:
+                state = await self.state()
+                if state.last < after or state.created != self._created:
+                    return  # restored while the connection stayed open: the next call raises `Gap`
+                if state.last == after:
                     heard_s = now_s()
                     yield None
                 elif now_s() - heard_s > SILENCE_S:
                     return
         finally:
             await subscription.close()
+
+    async def _check_last(self, after: int) -> None:
+        """Raise `Gap` if the stream was restored from a backup and has grown past `after` since."""
+        last = self._last
+        if last is None or last.number != after:
+            return
+        try:
+            message = await self.read(seq=after)
+        except Refused as error:
+            if error.number != _NO_MESSAGE:
+                raise
+            return  # purged meanwhile
+        if base64.b64decode(message.get("data", "")) != last.data:
+            self._last = None
+            raise Gap(f"the stream {self._name} was restored: its message {after} is a different one now")
 
     async def _explain_gap(self, after: int, found: int, *, begun: int) -> None:
         """Lost on its way, or gone into a snapshot: then the next `follow` says so."""

@@ -48,6 +48,7 @@ class StoreReplica:
         self._saving: asyncio.Task[None] | None = None
         self._changed = asyncio.Event()
         self.store = Store()
+        self.loads = 0  # how often `store` was built; after a restore its revisions mean other changes
         self.heard_s = asyncio.get_running_loop().time()  # when the log last said something
         self.trouble = "the log has not answered yet"  # why not; empty while it does
         self.is_refused = False  # where that is for people to mend
@@ -92,6 +93,12 @@ class StoreReplica:
         snapshot = self._kept.snapshots[0]
         self.store = Store.decode(await self._snapshots.load(snapshot)) if snapshot.applied else Store()
         self._bytes = 0
+        self.loads += 1
+        self._notify()
+
+    def _notify(self) -> None:
+        self._changed.set()
+        self._changed = asyncio.Event()
 
     async def _follow(self) -> None:
         now_s = asyncio.get_running_loop().time
@@ -100,8 +107,7 @@ class StoreReplica:
                 if entry is not None:
                     self._apply(entry)
                 self.heard_s, self.trouble, self.is_refused = now_s(), "", False
-                self._changed.set()
-                self._changed = asyncio.Event()
+                self._notify()
 
     def _apply(self, entry: Entry) -> None:
         try:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shutil
 import signal
 import subprocess
 from pathlib import Path
@@ -76,6 +77,19 @@ class EtcdMembers:
         process = self._processes.pop(number)
         process.kill()
         process.wait(patience(10))
+
+    def data(self, number: int) -> Path:
+        """Return a member's data directory."""
+        return self._folder / f"etcd{number}"
+
+    def control(self, *words: str) -> None:
+        """Run `etcdctl` against the first member, without TLS."""
+        client, peer = self._ports[0]
+        if words[:2] == ("snapshot", "restore"):  # with the same identity, so the cluster ID stays
+            url = f"http://{HOST}:{peer}"
+            words += ("--name=m0", f"--initial-cluster=m0={url}", f"--initial-advertise-peer-urls={url}")
+        command = [shutil.which("etcdctl") or "etcdctl", f"--endpoints={HOST}:{client}", *words]
+        subprocess.run(command, check=True, capture_output=True, timeout=patience(30))
 
     def stand_still(self, number: int) -> None:
         """As a machine that hangs: connections stay."""
