@@ -21,12 +21,15 @@ def advice_for(config: Path, section: ClusterSection, state: Path) -> Advice:
         " what is on the disks"
     )
     where = "on one other after the other" if section.algorithm == "pbft" else "on the member that leads"
+    again = f"`gateway cluster join {config} --state {state}`"
+    if section.algorithm == "pbft":  # `join` needs four other members
+        again = f"`gateway cluster restore FILE {config} --state {state}` with the same FILE as the others"
     return Advice(
         forgotten=f"To take part again: `gateway cluster remove {own}` {where}; {join}{lost}",
         removed=f"To take part again: {join}. Else remove `cluster` from its configuration",
         replaced=(
             f"To take part again: stop this gateway, `mv {state / DIRECTORY} {state / DIRECTORY}.old`,"
-            f" `gateway cluster join {config} --state {state}`, and start it. Member {own} must be in"
-            " `members` of all gateways. Writes that only this member has are not taken over"
+            f" {again}, and start it. Member {own} must be in `members` of all gateways. Writes that only"
+            " this member has are not taken over"
         ),
     )

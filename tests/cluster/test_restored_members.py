@@ -1,0 +1,216 @@
+"""Restored members form a new cluster beside old ones, and stale copies do not affect a healthy cluster."""
+
+from __future__ import annotations
+
+import asyncio
+from pathlib import Path
+
+import msgspec
+import pytest
+
+from gateway.cluster.memory_check import MemoryCheck, begin_runs
+from gateway.cluster.snapshots import Snapshots, encode_snapshot
+from gateway.cluster.store import Store
+from gateway.cluster.wire.commands import Put, Request
+from gateway.cluster.wire.frames import VERSION, Hello
+from gateway.consensus.strategy import NOBODY, Members, Snapshot
+from gateway.core.errors import GatewayError
+from gateway.disk.filesystem import RealFileSystem
+from gateway.runtime.cluster_begin import _restore
+from tests.cluster.one_process import GROUP, Together
+
+ALGORITHMS = ["raft", *(pytest.param(name, marks=pytest.mark.long) for name in ("paxos", "zab", "pbft"))]
+
+
+def restore(members: Together, *numbers: int, voters: tuple[int, ...] = ()) -> None:
+    """Do what `gateway cluster restore` does, always with the same file."""
+    store, file, filesystem = Store(), members.folder / "store.snapshot", RealFileSystem()
+    store.apply(1, Request(1, Put(b"recipe", b"saved")))
+    file.write_bytes(encode_snapshot(Snapshot(1, 1, Members(members.numbers)), store.encode()))
+    for number in numbers:
+        home = members.home(number)
+        if home.exists():
+            members.wipe(number)
+        home.mkdir()
+        origin = _restore(file, Snapshots(home / "snapshots", filesystem), voters or members.numbers)
+        begin_runs(filesystem, home, origin=origin)
+
+
+async def run_cluster(members: Together) -> None:
+    """Start all members and write, until each remembers all others."""
+    members.start()
+    await members.put(await members.led(), "recipe", "newer")
+    others = len(members.numbers) - 1
+    await members.until(
+        lambda: all(len(member.memory.to_save().seen) == others for member in members.running.values()),
+        "all know each other",
+    )
+
+
+async def until_out(members: Together, number: int) -> None:
+    member = members.running[number]
+    await members.until(lambda: "is out of the cluster" in member.absence, "it learns that it is out")
+    with pytest.raises(GatewayError, match="is out of the cluster"):
+        member.member(GROUP)
+
+
+def leader_at(members: Together, number: int) -> int:
+    try:
+        return members.running[number].member(GROUP).strategy.audit().leader
+    except GatewayError:
+        return NOBODY
+
+
+async def until_led(members: Together, *numbers: int) -> None:
+    await members.until(lambda: all(leader_at(members, number) in numbers for number in numbers), "led")
+
+
+async def join_again(members: Together, number: int) -> None:
+    """Follow the advice that an old member gives."""
+    await members.stop(number)
+    if members.algorithm == "pbft":  # `join` needs four others
+        restore(members, number)
+    else:
+        members.wipe(number)
+        members.home(number).mkdir()
+        begin_runs(RealFileSystem(), members.home(number), origin=None)
+    members.start(number, is_joining=members.algorithm != "pbft")
+    await members.until(lambda: leader_at(members, number), "it follows the new cluster")
+
+
+@pytest.mark.parametrize("algorithm", ALGORITHMS)
+@pytest.mark.parametrize("is_second_restore", [False, pytest.param(True, marks=pytest.mark.long)])
+def test_a_restored_majority_forms_the_cluster_and_the_old_member_can_join(
+    tmp_path: Path, algorithm: str, is_second_restore: bool, caplog: pytest.LogCaptureFixture
+) -> None:
+    async def run() -> None:
+        async with Together(tmp_path, algorithm) as members:
+            *restored, old = members.numbers
+            if is_second_restore:
+                restore(members, *members.numbers)
+            await run_cluster(members)
+            await members.stop(*restored)
+            restore(members, *restored)
+            members.start(*restored)
+            await until_out(members, old)
+            await until_led(members, *restored)
+            assert await members.get(1, "recipe") == "saved"
+            await members.put(2, "recipe", "after")
+            assert "this gateway is out of the cluster" in caplog.text
+
+            await join_again(members, old)
+            assert await members.get(old, "recipe") == "after"
+            await members.stop(1)
+            await members.put(old, "recipe", "it votes")
+
+    asyncio.run(run())
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("algorithm", ALGORITHMS)
+def test_one_restored_member_is_out_until_the_others_are_restored_too(tmp_path: Path, algorithm: str) -> None:
+    async def run() -> None:
+        async with Together(tmp_path, algorithm) as members:
+            await run_cluster(members)
+            await members.stop(1)
+            restore(members, 1)
+            members.start(1)
+            await until_out(members, 1)
+            await members.put(2, "other", "the cluster continues")
+            assert await members.get(3, "recipe") == "newer"
+
+            *others, old = members.numbers[1:]
+            await members.stop(*others)
+            restore(members, *others)
+            members.start(*others)
+            await until_led(members, 1, *others)
+            assert await members.get(1, "recipe") == "saved"
+            await until_out(members, old)
+
+    asyncio.run(run())
+
+
+@pytest.mark.long
+def test_an_old_member_that_the_new_configuration_omits_learns_that_it_is_out(tmp_path: Path) -> None:
+    async def run() -> None:
+        async with Together(tmp_path) as members:
+            await run_cluster(members)
+            await members.stop(1, 2)
+            restore(members, 1, 2, voters=(1, 2))
+            del members.places[3]
+            members.start(1, 2)
+            await until_out(members, 3)
+            await until_led(members, 1, 2)
+
+    asyncio.run(run())
+
+
+@pytest.mark.long
+def test_one_of_two_old_members_joins_while_the_other_still_runs(tmp_path: Path) -> None:
+    async def run() -> None:
+        async with Together(tmp_path, count=5) as members:
+            await run_cluster(members)
+            await members.stop(1, 2, 3)
+            restore(members, 1, 2, 3)
+            members.start(1, 2, 3)
+            await until_out(members, 4)
+            await until_out(members, 5)
+            await join_again(members, 4)
+            assert await members.get(4, "recipe") == "saved"
+
+    asyncio.run(run())
+
+
+@pytest.mark.long
+def test_restored_copies_at_other_addresses_do_not_oust_a_healthy_cluster(tmp_path: Path) -> None:
+    async def run() -> None:
+        (tmp_path / "lab").mkdir()
+        async with Together(tmp_path) as members, Together(tmp_path / "lab") as lab:
+            await run_cluster(members)
+            lab.places[3] = members.places[3]
+            restore(lab, 1, 2)
+            lab.start(1, 2)
+            await lab.until(
+                lambda: all(3 in copy.peers.refusals() for copy in lab.running.values()), "refused"
+            )
+            await members.put(3, "other", "the cluster continues")
+            assert await members.get(3, "recipe") == "newer"
+
+    asyncio.run(run())
+
+
+def started(folder: Path, run: int, *, origin: str | None = "") -> MemoryCheck:
+    folder.mkdir(exist_ok=True)
+    begin_runs(RealFileSystem(), folder, origin=origin)
+    memory = MemoryCheck(RealFileSystem(), folder)
+    memory.begin(0, run)
+    return memory
+
+
+HELLO = Hello(VERSION, "plant", 3, 1)
+
+
+def test_a_copy_that_only_greets_leaves_no_trace(tmp_path: Path) -> None:
+    away = started(tmp_path / "away", 1)
+    original, copy = (
+        started(tmp_path / "original", 2).greet(HELLO),
+        started(tmp_path / "copy", 3).greet(HELLO),
+    )
+    assert not away.judge(copy)
+    assert not away.judge(original)
+    assert away.hear(original, 5)
+    assert not away.hear(copy, 5)
+    assert away.judge(copy)
+
+
+def test_a_member_stays_in_its_restored_cluster_after_a_rollback(tmp_path: Path) -> None:
+    own, other = started(tmp_path / "1", 1, origin="file"), started(tmp_path / "3", 2, origin="file")
+    hello = other.greet(HELLO)
+    assert own.hear(hello, 0)
+    for origin in (None, ""):  # the older release, then this one with the file that the older one wrote
+        assert not own.judge_origin(msgspec.structs.replace(hello, origin=origin, restore=0))
+
+
+def test_members_that_are_restored_from_different_files_refuse_each_other(tmp_path: Path) -> None:
+    own, other = started(tmp_path / "1", 1, origin="monday"), started(tmp_path / "3", 2, origin="friday")
+    assert "another cluster" in own.judge_origin(other.greet(HELLO))
