@@ -38,7 +38,7 @@ def settle(write: str | None, decision: Literal["write", "drop"] | None, state: 
 @click.command(short_help="Show which site writes which keys.")
 @_STATE
 def leads(state: Path | None) -> None:
-    """Show which site writes the keys of each rule with `lead`."""
+    """Show which site writes the keys of each rule with `lead`, and the writes that are set aside here."""
     from gateway.cli.agreement_client import leads as leads_of
 
     for line in leads_of(state):
@@ -74,4 +74,35 @@ def give_back(keys: str, state: Path | None) -> None:
     echo(change_lead(keys, "give-back", state, lambda _: False))
 
 
-COMMANDS: Final = (settle, leads, take_over, give_back)
+@click.command(short_help="Write again what a former leader set aside.")
+@click.argument("key", required=False)
+@click.option("--all", "is_all", is_flag=True, help="Recover every key that is set aside at this site.")
+@_STATE
+def recover(key: str | None, state: Path | None, *, is_all: bool) -> None:
+    """Write the set-aside content of KEY again, through the site that leads now.
+
+    It replaces what the key holds now. Run this at the site where `gateway cluster leads` lists the key.
+    """
+    _settle_set_aside("recover", key, state, is_all=is_all)
+
+
+@click.command(short_help="Discard what a former leader set aside.")
+@click.argument("key", required=False)
+@click.option("--all", "is_all", is_flag=True, help="Dismiss every key that is set aside at this site.")
+@_STATE
+def dismiss(key: str | None, state: Path | None, *, is_all: bool) -> None:
+    """Discard the set-aside content of KEY for good. The key keeps what it holds now."""
+    _settle_set_aside("dismiss", key, state, is_all=is_all)
+
+
+def _settle_set_aside(
+    do: Literal["recover", "dismiss"], key: str | None, state: Path | None, *, is_all: bool
+) -> None:
+    from gateway.cli.agreement_client import settle_set_aside
+
+    if bool(key) == is_all:
+        raise click.UsageError("Give either KEY or --all.")
+    echo(settle_set_aside(do, key or "", state))
+
+
+COMMANDS: Final = (settle, leads, take_over, give_back, recover, dismiss)

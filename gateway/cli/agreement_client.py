@@ -11,7 +11,16 @@ import msgspec
 from gateway.api.source import rfc3339
 from gateway.cli.sites_client import ask
 from gateway.core.errors import GatewayError
-from gateway.management.agreement import LeadChange, LeadsView, LeadView, PromisesView, Settlement
+from gateway.management.agreement import (
+    LeadChange,
+    LeadsView,
+    LeadView,
+    PromisesView,
+    SetAsideChange,
+    SetAsideOutcome,
+    SetAsideView,
+    Settlement,
+)
 from gateway.terminal.access_audit import written_down
 from gateway.terminal.control_client import Refused
 from gateway.terminal.http_client import usual_state
@@ -49,20 +58,57 @@ def leads(state: Path | None) -> Iterator[str]:
     found = msgspec.json.decode(ask("GET", "/leads", state), type=LeadsView)
     if not found.leads:
         yield "no rule names a site that leads"
-        return
-    yield from table(
-        [("KEYS", "LEADS", "STATE"), *[(one.match, one.site, _state(one)) for one in found.leads]]
-    )
-    for key, value in found.beside.items():
+    else:
+        rows = [(lead.match, lead.site, _state(lead)) for lead in found.leads]
+        yield from table([("KEYS", "LEADS", "STATE"), *rows])
+    yield from map(_set_aside_line, found.set_aside)
+    for key, value in (
+        () if found.set_aside else found.beside.items()
+    ):  # from a gateway of the previous release
         yield f"! {key}: this site had {value!r} when it led last, which the next one never got"
+    if unlisted := found.set_aside_count - len(found.set_aside):
+        yield f"! and {unlisted} more"
+    if found.set_aside:
+        yield "`gateway cluster recover KEY` writes one again, `gateway cluster dismiss KEY` discards it"
 
 
-def _state(one: LeadView) -> str:
-    if one.is_own:
+def _set_aside_line(write: SetAsideView) -> str:
+    what = f"wrote {write.value!r}{'…' if write.size > len(write.value.encode()) else ''}"
+    if write.kind != "value":
+        what = "deleted it" if write.kind == "deletion" else f"wrote an object of {write.size} bytes"
+    labels = ", ".join(f"{name}={value}" for name, value in write.labels.items())
+    what += f" ({labels})" if labels else ""
+    return f"! {write.key} is set aside: {write.site} {what}, which the leading site never received"
+
+
+def settle_set_aside(do: Literal["recover", "dismiss"], key: str, state: Path | None) -> str:
+    """Recover or dismiss a key, or all keys if `key` is empty. Raises `GatewayError` if some are left."""
+    request, done = SetAsideChange(do=do, key=key, is_all=not key), 0
+    with written_down(state or usual_state(), f"{do}-write", key or "all keys"):
+        while True:
+            outcome = msgspec.json.decode(ask("POST", "/set-aside", state, request), type=SetAsideOutcome)
+            done += outcome.done
+            if not outcome.left or not outcome.done:
+                break
+        text = f"{do}ed {done} {'key' if done == 1 else 'keys'}"
+        if outcome.left:
+            reasons = "; ".join(f"{name}: {why}" for name, why in [*outcome.failed.items()][:3])
+            raise GatewayError(f"{text}, {outcome.left} still set aside: {reasons or 'timed out, try again'}")
+    return text
+
+
+def _state(lead: LeadView) -> str:
+    if lead.awaited:
+        return f"writes wait until this site is compared with {' and '.join(lead.awaited)}"
+    if lead.is_own:
         return "this site writes them"
-    if one.silent_s > SILENT_S:
-        return f"no word of {one.site} for {one.silent_s:.0f} s"
-    return "copied here" if one.is_whole else "not all copied yet"
+    if lead.is_paused:
+        return f"paused: {lead.site} runs an older release, or has another rule"
+    if lead.silent_s > SILENT_S:
+        return f"no word of {lead.site} for {lead.silent_s:.0f} s"
+    if lead.missing:
+        return f"not all copied yet: {lead.missing} keys are up to {lead.age_s:.0f} s behind"
+    return "copied here" if lead.is_whole and lead.missing is not None else "not all copied yet"
 
 
 def change_lead(

@@ -21,6 +21,8 @@ if TYPE_CHECKING:
     from gateway.config.sites import SiteRule
 
 LEADS: Final = b"\x00sites/agreement/leads/"  # and what a rule matches: who leads it
+COMPARING: Final = f"{AGENT_WRITES}, once this site has compared itself with the others".encode()
+_IDENTITY: Final = b"\x00sites/identity"  # stored by the first agent of a site
 
 ReadKey: TypeAlias = Callable[[bytes], Item | None]
 
@@ -98,4 +100,6 @@ class RuleGuards:
         for rule in self._rules[guard]:
             if text := guard_text(rule, self._own, lead_of(rule, read).site):
                 return rule, text
+            if rule.lead and read(_IDENTITY) is None:  # it may be the empty replacement of a leader
+                return rule, COMPARING
         return None

@@ -50,6 +50,22 @@ class LeadView(msgspec.Struct, frozen=True, kw_only=True):
     is_automatic: bool
     silent_s: float = 0.0  # since the last word of the site that leads
     is_whole: bool = True  # this site had everything then
+    missing: int | None = 0  # keys that the copy lacked then; None until the sites are compared
+    age_s: float = 0.0  # the copy may lack changes of the last so many seconds
+    is_paused: bool = False  # the leading site runs an older release, or has another rule
+    awaited: tuple[str, ...] = ()  # this site leads, but needs the keys of these sites before it writes
+
+
+class SetAsideView(msgspec.Struct, frozen=True, kw_only=True):
+    """A write that the leading site never received."""
+
+    key: str
+    kind: Literal["value", "object", "deletion"]
+    value: str  # its beginning
+    size: int  # bytes
+    labels: dict[str, str | int | float | bool]
+    site: str  # that wrote it
+    since_ms: int  # when it was set aside; 0 if unknown
 
 
 class LeadsView(msgspec.Struct, frozen=True, kw_only=True):
@@ -57,6 +73,24 @@ class LeadsView(msgspec.Struct, frozen=True, kw_only=True):
 
     leads: tuple[LeadView, ...] = ()
     beside: dict[str, str] = {}
+    set_aside: tuple[SetAsideView, ...] = ()  # the same in detail, with deletions
+    set_aside_count: int = 0  # including those that do not fit the answer
+
+
+class SetAsideChange(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """What to do with the set-aside writes of one key, or of all keys."""
+
+    do: Literal["recover", "dismiss"]
+    key: str = ""
+    is_all: bool = False
+
+
+class SetAsideOutcome(msgspec.Struct, frozen=True, kw_only=True):
+    """How many keys were recovered or dismissed, and how many failed or were not reached in time."""
+
+    done: int
+    left: int
+    failed: dict[str, str]  # the reason, by key
 
 
 class LeadChange(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):

@@ -26,6 +26,7 @@ from gateway.storage.objects.members import ChunkHolder, MemberAway, rank
 from gateway.storage.objects.receipts import KEPT_S
 from gateway.storage.objects.replicas import Replicas
 from gateway.storage.objects.retention import Retention
+from gateway.storage.set_aside import chunks_set_aside
 
 _log = logging.getLogger("gateway.storage")
 
@@ -153,11 +154,12 @@ class Upkeep:
         await self.tidy()
         await self._indexer.reach(await self._engine.confirm())  # what an old index does not know is needed
         chunks = lost = 0
-        disk = self._replicas.disk
+        disk, set_aside = self._replicas.disk, chunks_set_aside(self._copy)
         for first in range(0, FOLDERS, _FOLDERS_AT_ONCE):
             folders = range(first, first + _FOLDERS_AT_ONCE)
             here = await disk.reader.run(partial(disk.files.digests, folders))
             used = await self._indexer.ask(partial(EntryIndex.used, folders=folders))
+            used |= {digest for digest in set_aside if digest[0] in folders}
             await self._remove_unused(folders, here - used)
             lost += await self._balance((here & used) - disk.damaged, used)
             chunks += len(here)

@@ -49,8 +49,7 @@ def parts_of(ports: AgentPorts) -> Sequence[Part]:
         lines,
         rules,
         clock=clock,
-        is_elsewhere=changes.is_elsewhere,
-        backlogs=changes.backlogs,
+        stream=changes.stream,
         advised=policies.advisor.send_of,
     )
     policies.backlogs = changes.backlogs

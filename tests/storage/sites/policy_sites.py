@@ -33,8 +33,7 @@ def plant_with(rules, *, seed=1, lines=None, analyst=None) -> Plant:
             site,
             section.rules,
             clock=site.clock,
-            is_elsewhere=changes.is_elsewhere,
-            backlogs=changes.backlogs,
+            stream=changes.stream,
             advised=policies.advisor.send_of,
         )
         policies.backlogs = changes.backlogs

@@ -1,7 +1,7 @@
-"""Who leads the keys of a rule, and what sites say to each other about it.
+"""What sites store and exchange about the lead of a rule.
 
-Each change of the lead has an epoch of its own. The newer one counts; between two of the same epoch, which
-only people can bring about, the name decides.
+Each change of the lead starts a new epoch, and the higher epoch wins. Only manual take-overs can give two
+sites the same epoch; then the name decides.
 """
 
 from __future__ import annotations
@@ -15,89 +15,94 @@ from gateway.storage.sites.agreement.records import AGREEMENT
 from gateway.storage.sites.ports import SiteRequest
 
 WITNESSED: Final = AGREEMENT + b"witnessed/"  # and a match: to whom this site gave the lead, as the witness
-FOLLOWED: Final = AGREEMENT + b"followed/"  # and a match: how far this site has what the leader has
-DEPOSED: Final = AGREEMENT + b"deposed/"  # and a match: this site led, and has not compared itself since
-BESIDE: Final = AGREEMENT + b"beside/"  # and a key: the value that only this site had when it led last
+STANDINGS: Final = AGREEMENT + b"standings/"  # and a match: a `Standing`
+
+# Written by the previous release, in which copies pulled keys without versions.
+FOLLOWED: Final = AGREEMENT + b"followed/"  # and a match: a `Cursor`
+DEPOSED: Final = AGREEMENT + b"deposed/"  # and a match: the `Lead` that replaced this site's
+BESIDE: Final = AGREEMENT + b"beside/"  # and a key: a value that was set aside
+
+
+class Standing(msgspec.Struct, frozen=True, array_like=True):
+    """What a site remembers about its copy of a rule's keys."""
+
+    is_whole: bool = False  # it has had a complete copy, so it may reject the writes of a deposed leader
+    led_epoch: int = 0  # the last epoch in which this site led and was replaced
+    previous: str = ""  # the site that led before the present leader
+    # The keys that had no versions here reflect the leader's store up to this revision; 0 for a new store.
+    unversioned_upto: int = 0
 
 
 class Cursor(msgspec.Struct, frozen=True, array_like=True):
-    """How far a site has what the leader has: its agent's `run`, and a revision of its store."""
+    """How far a copy had pulled: a run of the leader's agent, and a revision of its store."""
 
     run: str = ""
     after: int = 0
 
 
-class SentItem(msgspec.Struct, frozen=True, array_like=True):
-    """What a key holds at the leader; without a value it is not there."""
-
-    key: bytes
-    value: bytes | None = None
-    details: bytes = b""
-
-
 class Announce(SiteRequest, frozen=True, array_like=True):
-    """Who leads, as the asking site knows it. The answer is what the other one knows then."""
+    """Who leads, as far as the sender knows. The answer is what the receiver knows afterwards."""
 
     answer: ClassVar = Lead
     match: str
     lead: Lead
 
 
-class Renew(SiteRequest, frozen=True, array_like=True):
-    """To the witness: this site leads for another while. The answer says who does.
+class Progress(msgspec.Struct, frozen=True, array_like=True):
+    """What the asking site lacks of the keys that the answering site has."""
 
-    `is_wanted`: it does not lead yet, and the leader is silent. `to`: the site to which it gives the lead.
-    """
+    lead: Lead
+    standing: Standing
+    place: int  # of the newest change at the answering site
+    has_all: bool  # up to the place in the request
+    missing: int | None  # keys; None until the two sites are compared
+    behind_s: float  # age of the oldest missing change
+
+
+class AskProgress(SiteRequest, frozen=True, array_like=True):
+    """Like `Announce`, but also asks whether the sender has all changes up to `place` (0: up to now)."""
+
+    answer: ClassVar = Progress
+    match: str
+    lead: Lead
+    place: int
+    is_urgent: bool  # writes wait for the missing keys: send them whatever the policies say
+
+
+class Renew(SiteRequest, frozen=True, array_like=True):
+    """To the witness: extend the sender's lead. The answer says who leads; epoch 0 means not yet known."""
 
     answer: ClassVar = Lead
     match: str
     epoch: int
-    is_wanted: bool = False
-    to: str = ""
+    is_wanted: bool = False  # the sender does not lead, and the leader is silent
+    to: str = ""  # the site to which the sender hands the lead over
+    is_undisputed: bool = False  # all other sites have just confirmed that the sender leads
 
 
 class HandOver(SiteRequest, frozen=True, array_like=True):
-    """To the leader: give the lead to the site that asks, once that has everything."""
+    """To the leader: give the lead to the sender, once that has everything."""
 
     answer: ClassVar = Lead
     match: str
 
 
-class Pulled(msgspec.Struct, frozen=True, array_like=True):
-    """What changed at the leader. `must_compare`: it cannot tell from there on."""
-
-    lead: Lead
-    cursor: Cursor = Cursor()
-    items: tuple[SentItem, ...] = ()
-    must_compare: bool = False
-
-
 class Pull(SiteRequest, frozen=True, array_like=True):
-    """To the leader: what is new? What comes before the cursor is on disk at the asking site."""
+    """Sent by copies that run the previous release. It is always refused."""
 
-    answer: ClassVar = Pulled
+    answer: ClassVar = Lead
     match: str
-    lead: Lead
-    cursor: Cursor
 
 
-class ComparedLed(msgspec.Struct, frozen=True, array_like=True):
-    """What is different, up to and without the key `upto`."""
-
-    lead: Lead
-    items: tuple[SentItem, ...]
-    upto: bytes
+class CompareLed(Pull, frozen=True, array_like=True):
+    """Refused like `Pull`."""
 
 
-class CompareLed(SiteRequest, frozen=True, array_like=True):
-    """To the leader: this is what the asking site has from `first` up to and without `end`, with digests."""
-
-    answer: ClassVar = ComparedLed
-    match: str
-    first: bytes
-    end: bytes
-    digests: dict[bytes, bytes]
+def is_same(first: Lead, second: Lead) -> bool:
+    """Whether both name the same site in the same epoch."""
+    return (first.epoch, first.site) == (second.epoch, second.site)
 
 
 encode: Final = msgspec.msgpack.Encoder().encode
 decode_cursor: Final = msgspec.msgpack.Decoder(Cursor).decode
+decode_standing: Final = msgspec.msgpack.Decoder(Standing).decode

@@ -6,6 +6,8 @@ Revisions are those of one site. So a condition on one becomes a condition on wh
 from __future__ import annotations
 
 import asyncio
+import logging
+import secrets
 from collections.abc import Callable, Collection
 from contextlib import aclosing, suppress
 from typing import ClassVar, Final
@@ -24,36 +26,41 @@ from gateway.cluster.asked_writes import (
     decode_answer,
     encode,
 )
+from gateway.cluster.refusals import WriteDenied, WriteInvalid, error_of
 from gateway.cluster.wire.commands import Check, Delete, Put, Transaction
 from gateway.config.sites import SiteRule
 from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError
 from gateway.storage.engine import Compacted, NoAnswer
-from gateway.storage.entries import LOCKS
+from gateway.storage.entries import DETAILS, LOCKS
 from gateway.storage.sites.agent_store import AgentStore, NotAgent
-from gateway.storage.sites.agreement.coordinator import check_portable
-from gateway.storage.sites.agreement.following import Following
+from gateway.storage.sites.agreement.lead_keeper import LeadKeeper
 from gateway.storage.sites.agreement.lead_records import Cursor
 from gateway.storage.sites.agreement.leads import Leads
 from gateway.storage.sites.agreement.records import Changes, keys_in, keys_of, subject_of
 from gateway.storage.sites.agreement.rules import AgreementRules
 from gateway.storage.sites.agreement.store_steps import holds, persist, unchanged
+from gateway.storage.sites.agreement.write_plan import check_portable
+from gateway.storage.sites.changes.chunks import locked_until_ms
+from gateway.storage.sites.changes.records import Content, digest_of
+from gateway.storage.sites.changes.stream import ChangeStream
 from gateway.storage.sites.ports import SiteLines, SiteRefused, SiteRequest, SiteSilent, Urgency
 
+_log = logging.getLogger("gateway.sites")
+
 LEADER_S: Final = 15.0  # for its answer: it may wait for another site itself
+ATTEMPT_S: Final = 5.0  # until the request is repeated: its agent may have changed
 COPY_S: Final = 8.0  # until the copy here has the write
 AGAIN_S: Final = 0.2
 REPEAT_MS: Final = 120_000  # for which a write is sent again: the leader remembers its answer for longer
-LOOK_S: Final = 0.01
-LOOK_S_MAX: Final = 0.2
 _NEVER: Final = Check(b"\x00sites/nothing", value=b"")  # holds in no store
 
 
 class Passed(msgspec.Struct, frozen=True, array_like=True):
-    """What became of it. A copy that has come up to `cursor` has its keys as they were then, or newer."""
+    """What became of it. `is_copied`: the asking site has its keys as they were then, or newer."""
 
     answer: WriteAnswer
-    cursor: Cursor
+    is_copied: bool = False
 
 
 class PassOn(SiteRequest, frozen=True, array_like=True):
@@ -66,7 +73,16 @@ class PassOn(SiteRequest, frozen=True, array_like=True):
     name: str
     operation: Transaction
     digests: dict[bytes, bytes]
-    cursor: Cursor
+    cursor: Cursor | None = None  # only the previous release sends one
+
+
+class Recover(SiteRequest, frozen=True, array_like=True):
+    """To the leader: write content that was set aside, once for each `name`. Its chunks were sent first."""
+
+    answer: ClassVar = Passed
+    name: str
+    key: bytes
+    content: Content
 
 
 class PassingOn:
@@ -78,7 +94,8 @@ class PassingOn:
         store: AgentStore,
         rules: AgreementRules,
         leads: Leads,
-        following: Following,
+        keeper: LeadKeeper,
+        stream: ChangeStream,
         *,
         clock: Clock,
         run: str,
@@ -88,7 +105,8 @@ class PassingOn:
         self._store: Final = store
         self._rules: Final = rules
         self._leads: Final = leads
-        self._following: Final = following
+        self._keeper: Final = keeper
+        self._stream: Final = stream
         self._clock: Final = clock
         self._run: Final = run
         self._number = 0
@@ -116,7 +134,7 @@ class PassingOn:
                 self._number += 1
                 passed = PassedWrite(self._leader_of(operation), f"{self._run}/{self._number}", now_ms)
         except GatewayError as error:
-            answer = WriteAnswer(is_done=False, error=f"nothing was written: {error}")
+            answer = WriteAnswer.refusing(error, "nothing was written: ")
         else:
             if asked.passed is None:
                 begun = Put(WRITES + name, encode(AskedWrite(operation, passed=passed)))
@@ -127,7 +145,7 @@ class PassingOn:
                 answer = _unsure(f"it may have gone to {passed.site}, which leads these keys")
             else:
                 is_sent = asked.passed is not None
-                answer = await self._pass_on(passed, rule, operation, since=left.changed, is_sent=is_sent)
+                answer = await self._pass_on(passed, operation, since=left.changed, is_sent=is_sent)
 
         async def leave() -> None:
             if copy.get(WRITES + name) is not None:
@@ -142,18 +160,22 @@ class PassingOn:
         site = self._leads.of(rule).site
         for change in (*operation.then, *operation.otherwise):
             if isinstance(change, Delete) and change.end:
-                raise GatewayError(f"found a range of keys, or an object, of {rule.match}: ask at {site}")
+                raise WriteInvalid(f"found a range of keys, or an object, of {rule.match}: ask at {site}")
             check_portable(change)
         for key in keys:
             if self._rules.of(key) is not rule:
                 found = f"{key.decode(errors='backslashreplace')} beside keys of {rule.match}"
-                raise GatewayError(f"found {found}, which {site} leads: expected one write for each rule")
-        if not self._lines.is_reached(site):
-            raise GatewayError(f"{site} leads these keys, and does not answer")
+                raise WriteInvalid(f"found {found}, which {site} leads: expected one write for each rule")
+        self._check_leader(rule, site)
         return site
 
+    def _check_leader(self, rule: SiteRule, site: str) -> None:
+        if not self._lines.is_reached(site):
+            raise GatewayError(f"{site} leads these keys, and does not answer")
+        self._keeper.check_release(rule, site)
+
     async def _pass_on(
-        self, to: PassedWrite, rule: SiteRule, operation: Transaction, *, since: int, is_sent: bool
+        self, to: PassedWrite, operation: Transaction, *, since: int, is_sent: bool
     ) -> WriteAnswer:
         """`since`: the revision at which it was begun. `is_sent`: an agent before may have sent it."""
         copy, digests = self._store.copy, dict[bytes, bytes]()
@@ -163,27 +185,34 @@ class PassingOn:
                 return check
             if not holds(copy, check) or check.key.startswith(LOCKS):
                 return _NEVER
-            digests[check.key] = self._following.digest(check.key)
+            digests[check.key] = self.digest(check.key)
             return check
 
         there = _with_checks(operation, portable)
-        site, request = to.site, PassOn(to.name, there, digests, self._following.cursor(rule))
+        site, request = to.site, PassOn(to.name, there, digests)
         passed = await self._ask(site, request, is_sent=is_sent)
         answer = passed.answer
         if answer.error:
-            return WriteAnswer(is_done=False, error=f"at {site}: {answer.error}", is_sure=answer.is_sure)
+            return WriteAnswer(
+                is_done=False,
+                error=f"at {site}: {answer.error}",
+                is_sure=answer.is_sure,
+                refusal=answer.refusal,
+            )
         then = operation.then if answer.is_done else operation.otherwise
-        if not await self._has_copy(rule, passed.cursor) and then:
+        if then and not passed.is_copied:
             return _unsure(f"it is written at {site}, but the copy of this site does not have it yet")
         return WriteAnswer(answer.is_done, answer.count, revision=self._revision_of(then, after=since))
 
-    async def _ask(self, site: str, request: PassOn, *, is_sent: bool) -> Passed:
+    async def _ask(self, site: str, request: PassOn | Recover, *, is_sent: bool) -> Passed:
         """Again where the line fails: another member may speak for that site in a moment."""
         now_s = asyncio.get_running_loop().time
         until_s, reason = now_s() + LEADER_S, "it does not answer"
         while (left_s := until_s - now_s()) > 0:
             try:
-                passed: Passed = await self._lines.ask(site, request, urgency=Urgency.URGENT, within_s=left_s)
+                passed: Passed = await self._lines.ask(
+                    site, request, urgency=Urgency.URGENT, within_s=min(left_s, ATTEMPT_S)
+                )
             except SiteSilent as error:
                 is_sent |= error.may_have_happened
                 await asyncio.sleep(AGAIN_S)
@@ -193,18 +222,30 @@ class PassingOn:
             else:
                 return passed
         text = f"{reason}, and {'it may be written still' if is_sent else 'nothing was written'}"
-        return Passed(WriteAnswer(is_done=False, error=text, is_sure=not is_sent), request.cursor)
+        return Passed(WriteAnswer(is_done=False, error=text, is_sure=not is_sent))
 
-    async def _has_copy(self, rule: SiteRule, wanted: Cursor) -> bool:
-        """Once the copy has come so far; False where that takes too long."""
-        now_s = asyncio.get_running_loop().time
-        until_s, pause_s = now_s() + COPY_S, LOOK_S
-        while (found := self._following.cursor(rule)).run != wanted.run or found.after < wanted.after:
-            if now_s() > until_s:
-                return False
-            await asyncio.sleep(pause_s)
-            pause_s = min(1.5 * pause_s, LOOK_S_MAX)
-        return True
+    def digest(self, key: bytes) -> bytes:
+        """Return the digest of what a key holds here; empty if there is no such key."""
+        item, details = self._store.copy.get(key), self._store.copy.get(DETAILS + key)
+        if item is None:
+            return b""
+        is_current = details is not None and details.changed == item.changed
+        return digest_of(Content(item.value, details.value if details and is_current else b""))
+
+    async def recover(self, key: bytes, content: Content) -> None:
+        """Write content that was set aside, through the site that leads now. Raises `GatewayError`."""
+        request, rule = Recover(secrets.token_hex(8), key, content), self._led_elsewhere(key)
+        if rule is None:
+            answer = await self._submit(self._rules.own, request.name, self._recovering(request))
+        else:
+            site = self._leads.of(rule).site
+            self._check_leader(rule, site)
+            await self._stream.bring_content(site, [content])
+            answer = (await self._ask(site, request, is_sent=False)).answer
+        if answer.error:
+            raise error_of(answer.error, answer.refusal)
+        if not answer.is_done:
+            raise GatewayError("an object was locked under this key meanwhile")
 
     def _revision_of(self, then: Changes, *, after: int) -> int:
         """At which the copy got just this; 0 where somebody had replaced it before it came."""
@@ -223,10 +264,9 @@ class PassingOn:
     async def hear(self, sender: str, request: PassOn) -> Passed:
         """As a write of a program here. Raises `GatewayError`."""
         copy, keys = self._store.copy, keys_in(request.operation)
-        for key in keys:
-            rule = self._rules.of(key)
-            if rule is None or not rule.lead or not {sender, self._rules.own} <= {*rule.at}:
-                raise GatewayError(f"no rule lets {sender} write {key.decode(errors='backslashreplace')}")
+        if request.cursor is not None:
+            raise GatewayError(f"these keys are paused: upgrade {sender} to the release of {self._rules.own}")
+        self._check_sender(sender, keys)
         _check_keys(request.operation, keys)
         await copy.catch_up()
 
@@ -234,11 +274,66 @@ class PassingOn:
             if not check.revision:
                 return check
             item = copy.get(check.key)
-            is_same = item is not None and self._following.digest(check.key) == request.digests.get(check.key)
+            is_same = item is not None and self.digest(check.key) == request.digests.get(check.key)
             return Check(check.key, item.changed, check.value) if item is not None and is_same else _NEVER
 
-        name = PASSED + f"{sender}/{request.name}".encode()
-        question = asking(name, _with_checks(request.operation, local))
+        answer = await self._submit(sender, request.name, _with_checks(request.operation, local))
+        return Passed(answer, is_copied=not answer.error and await self._copy_to(sender, keys))
+
+    async def hear_recovery(self, sender: str, request: Recover) -> Passed:
+        """Answer `Recover`. Raises `GatewayError`."""
+        self._check_sender(sender, [request.key])
+        answer = await self._submit(sender, request.name, self._recovering(request))
+        return Passed(answer, is_copied=not answer.error and await self._copy_to(sender, [request.key]))
+
+    def _check_sender(self, sender: str, keys: Collection[bytes]) -> None:
+        for key in keys:
+            rule = self._rules.of(key)
+            if rule is None or not rule.lead or not {sender, self._rules.own} <= {*rule.at}:
+                raise GatewayError(f"no rule lets {sender} write {key.decode(errors='backslashreplace')}")
+
+    def _recovering(self, request: Recover) -> Transaction:
+        """Return the write that restores a key. Raises `WriteDenied` if it holds a locked object."""
+        copy, key, content = self._store.copy, request.key, request.content
+        lock = copy.get(LOCKS + key)
+        is_locked = lock is not None and int(lock.value) > self._clock.wall_ns() // 1_000_000
+        if is_locked and self.digest(key) != digest_of(content):
+            raise WriteDenied("the key holds an object that is locked")
+        until_ms = locked_until_ms(content)
+        then = (
+            Delete(key) if content.value is None else Put(key, content.value),
+            Put(DETAILS + key, content.details) if content.details else Delete(DETAILS + key),
+            Put(LOCKS + key, b"%d" % until_ms) if until_ms else Delete(LOCKS + key),
+        )
+        return Transaction((unchanged(copy, LOCKS + key),), then)
+
+    async def _copy_to(self, site: str, keys: Collection[bytes]) -> bool:
+        """Send keys to a site now. Return whether it has stored them as they are, or newer."""
+        stream, places = self._stream, dict[bytes, int]()
+        with suppress(TimeoutError):
+            async with asyncio.timeout(COPY_S):
+                while True:
+                    try:
+                        await stream.catch_up()
+                        for key in keys:
+                            if (entry := stream.entry(key)) is not None:
+                                places.setdefault(key, entry.record.place)
+                                await stream.send_now(site, key)
+                    except GatewayError as error:
+                        _log.info("a forwarded write is copied later", extra={"reason": str(error)})
+                    else:
+                        is_recorded = all(key in places or not self.digest(key) for key in keys)
+                        if is_recorded and all(
+                            stream.holds(site, key, place) for key, place in places.items()
+                        ):
+                            return True
+                    await asyncio.sleep(AGAIN_S)
+        return False
+
+    async def _submit(self, sender: str, request_name: str, operation: Transaction) -> WriteAnswer:
+        """Have this site's agent make a write, once for each name. Raises `GatewayError`."""
+        copy, name = self._store.copy, PASSED + f"{sender}/{request_name}".encode()
+        question = asking(name, operation)
         try:
             await persist(copy, lambda: self._store.change(question.then, checks=question.checks))
             async with asyncio.timeout(LEADER_S):
@@ -248,7 +343,7 @@ class PassingOn:
                             await anext(updates)
         except (NotAgent, TimeoutError):
             raise NoAnswer(f"{self._rules.own} may write it still", may_have_happened=True) from None
-        return Passed(decode_answer(item.value), self._following.cursor_for(keys, request.cursor))
+        return decode_answer(item.value)
 
 
 def _unsure(reason: str) -> WriteAnswer:

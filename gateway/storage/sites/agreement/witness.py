@@ -37,13 +37,18 @@ class Witness:
         while True:
             item = copy.get(key)
             lead = None if item is None else decode_lead(item.value)
-            if lead is None:
-                found = Lead(max(1, request.epoch), sender)
+            # A witness that is new, or from a backup, cannot know whose lease its predecessor renewed last.
+            may_guess = self._is_past(self._began_ns)
+            if lead is None or (lead.site == sender and request.epoch > lead.epoch and not request.to):
+                if not (may_guess or request.is_undisputed):
+                    return Lead(0, "")
+                is_new = request.is_wanted and not request.is_undisputed
+                found = Lead(max(1, request.epoch + is_new), request.to or sender)
             elif lead.site == sender:
                 is_given = request.to and request.epoch == lead.epoch + 1  # and no question from before
                 found = Lead(request.epoch, request.to) if is_given else lead
             elif request.is_wanted and self._is_over(match):
-                found = Lead(lead.epoch + 1, sender)
+                found = Lead(max(lead.epoch, request.epoch) + 1, sender)
             else:
                 return lead
             # Also where nothing changes: a change from before, whose answer was lost, must not come after it.
@@ -53,5 +58,8 @@ class Witness:
                 return found
 
     def _is_over(self, match: str) -> bool:
-        since_ns = self._renewed_ns.get(match, self._began_ns)
-        return self._clock.monotonic_ns() - since_ns > LEASE_S * (1 + DRIFT) * 1e9
+        return self._is_past(self._renewed_ns.get(match, self._began_ns))
+
+    def _is_past(self, lent_ns: int) -> bool:
+        """Whether a lease that began then has ended for certain."""
+        return self._clock.monotonic_ns() - lent_ns > LEASE_S * (1 + DRIFT) * 1e9

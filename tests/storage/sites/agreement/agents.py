@@ -21,8 +21,7 @@ def parts_with(rules: Sequence[SiteRule], site: PlantSite) -> Sequence[Part]:
         site,
         rules,
         clock=site.clock,
-        is_elsewhere=changes.is_elsewhere,
-        backlogs=changes.backlogs,
+        stream=changes.stream,
         run=run,
     )
     return agreement, changes

@@ -13,7 +13,7 @@ from gateway.core.errors import GatewayError
 from gateway.storage.copy import StoreCopy
 from gateway.storage.engine import NoAnswer
 from gateway.storage.sites.agreement.asking_engine import AskingEngine
-from gateway.storage.sites.agreement.following import Following
+from gateway.storage.sites.agreement.passing_on import PassingOn
 from tests.storage.sites.agreement import leading
 from tests.storage.sites.agreement.agents import parts_with
 from tests.storage.sites.agreement.troubles import lose_sites, recover
@@ -82,5 +82,5 @@ def test_what_programs_saw_is_linearizable(rule, porcupine) -> None:
 
 
 def test_the_judge_notices_a_leader_that_trusts_old_copies(porcupine, monkeypatch) -> None:
-    monkeypatch.setattr(Following, "digest", lambda *_: b"")
+    monkeypatch.setattr(PassingOn, "digest", lambda *_: b"")
     assert not all(porcupine.is_linearizable(history_of(leading.RULE, seed)) for seed in range(SEEDS))

@@ -12,9 +12,9 @@ from gateway.cluster.wire.commands import Put
 from gateway.config.sites import RTO_S_MIN, SiteRule
 from gateway.core.errors import GatewayError
 from gateway.storage.sites.agreement.asking_engine import AskingEngine
-from gateway.storage.sites.agreement.following import Following
 from gateway.storage.sites.agreement.leads import Leads
 from gateway.storage.sites.agreement.witness import LEASE_S, Witness
+from gateway.storage.sites.changes.stream import ChangeStream
 from tests.storage.sites.agreement import leading
 from tests.storage.sites.agreement.agents import parts_with
 from tests.storage.sites.agreement.test_gateway_writes import GatewayMember
@@ -84,6 +84,7 @@ def test_people_are_warned_before_other_sites_lack_too_much() -> None:
             await asyncio.sleep(60)
             plant.cut("north", "south")
             await north.engine.change(Put(b"notes/1", b""))
+            await north.engine.change(Put(b"recipes/1", b""))
             await asyncio.sleep(200)
             assert not north.parts[0].troubles()
             await asyncio.sleep(200)
@@ -195,7 +196,7 @@ def forgets_that_a_lease_ends(patch) -> None:
 
 
 def confirms_what_no_other_site_has(patch) -> None:
-    patch.setattr(Following, "has", lambda *_: True)
+    patch.setattr(ChangeStream, "holds", lambda *_: True)
 
 
 @pytest.mark.long

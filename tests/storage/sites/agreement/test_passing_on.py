@@ -12,7 +12,6 @@ from gateway.core.errors import GatewayError
 from gateway.storage.copy import StoreCopy
 from gateway.storage.engine import NoAnswer, WriteIdentity
 from gateway.storage.sites.agreement.asking_engine import AskingEngine
-from gateway.storage.sites.agreement.lead_records import Cursor
 from gateway.storage.sites.agreement.passing_on import PassOn
 from gateway.storage.sites.ports import SiteRefused
 from tests.storage.sites.agreement import histories
@@ -110,7 +109,7 @@ def test_the_leader_writes_nothing_but_keys_of_the_rule() -> None:
     async def story(plant, _write) -> None:
         for site, key in (("west", KEY), ("south", b"own"), ("south", b"\x00applications/x")):
             with pytest.raises(SiteRefused):
-                await plant[site].ask("north", PassOn("1", Transaction((), (Put(key, b""),)), {}, Cursor()))
+                await plant[site].ask("north", PassOn("1", Transaction((), (Put(key, b""),)), {}))
             assert plant["north"].copy.get(key) is None
 
     play(story)
@@ -150,7 +149,7 @@ def test_a_question_that_comes_twice_is_written_once() -> None:
     async def story(plant, _write) -> None:
         values = histories.record(plant["north"])
         for _ in range(2):
-            await plant["south"].ask("north", PassOn("1", Transaction((), (Put(KEY, b"a"),)), {}, Cursor()))
+            await plant["south"].ask("north", PassOn("1", Transaction((), (Put(KEY, b"a"),)), {}))
         assert values == {KEY: [b"a"]}
 
     play(story)
