@@ -36,6 +36,13 @@ SETTLE_S: Final = 300.0  # how long sites may take to agree once the lines are b
 PROBE_S: Final = 10.0  # how long a key may take on healthy lines
 
 
+def agent_of(site: PlantSite, section: SitesSection) -> Sequence[Part]:
+    """Return all parts of an agent with that configuration."""
+    assert site.store is not None
+    objects: Any = SimpleNamespace(replicas=site.contents)  # all that agents use of `ObjectStorage`
+    return parts_of(AgentPorts(section, site, site.store, site.clock, objects, files=site.contents))
+
+
 class Trial:
     """`play` it in virtual time."""
 
@@ -60,12 +67,7 @@ class Trial:
 
     def parts(self, site: PlantSite) -> Sequence[Part]:
         """Return the whole agent of a site, as it ships."""
-        assert site.store is not None
-        return parts_of(AgentPorts(self.sections[site.own], site, site.store, site.clock, self.objects(site)))
-
-    def objects(self, site: PlantSite) -> Any:
-        """Return what an agent uses of `ObjectStorage`."""
-        return SimpleNamespace(replicas=site.contents)
+        return agent_of(site, self.sections[site.own])
 
     def engine(self, site: PlantSite) -> Engine:
         """Return the store of a site as programs write to it."""

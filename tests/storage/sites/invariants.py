@@ -7,6 +7,7 @@ each store changed, and what each site holds at the end. Each exemption quotes d
 from __future__ import annotations
 
 import enum
+import json
 import math
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -155,11 +156,14 @@ def only_deletions_delete(history: History) -> Iterator[str]:
     for write in history.writes:
         if write.result is not Result.CONFIRMED or write.is_private or _may_be_set_aside(history, write):
             continue
+        rule = rule_of(history.rules, write.key)
+        if rule is None or write.site not in rule.at or _is_kept_apart(history, write.key):
+            continue  # `at` names "the sites where these keys may lie": no other one shares its changes
         if write.parent is None or not _has_survived(history, write):
             continue
         for site, keys in history.final.items():
-            stored, rule = keys.get(write.key), rule_of(history.rules, write.key)
-            if stored is None or stored.is_private or rule is None or site not in rule.at:
+            stored = keys.get(write.key)
+            if stored is None or stored.is_private or site not in rule.at:
                 continue
             if history.write_with(write.key, stored.value) in write.ancestors:
                 yield f"{site} ends with {stored.value[:70]!r}, which the {write} replaced"
@@ -177,8 +181,14 @@ def _may_remove(history: History, change: Transition) -> bool:
         return True  # "remove their copy once no program there has used it for eight days"
     if removed is None:
         return False
-    if removed.rule and removed.rule.all_or_none == "undo" and removed.result is not Result.CONFIRMED:
-        return True  # "is undone in reverse order if a later site refuses it or does not answer"
+    if removed.rule and removed.rule.all_or_none == "undo":
+        # It "is undone in reverse order if a later site refuses it or does not answer", and may be retried.
+        is_retried = any(
+            (later.site, later.key, later.after) == (change.site, change.key, change.before)
+            for later in history.transitions[history.transitions.index(change) :]
+        )
+        if is_retried or removed.result is not Result.CONFIRMED:
+            return True
     return _may_be_set_aside(history, removed)
 
 
@@ -190,6 +200,15 @@ def _may_be_set_aside(history: History, write: Write) -> bool:
     is_promised = write.result is Result.CONFIRMED and write.must_be_elsewhere
     is_automatic = write.rule is not None and write.rule.take_over == "automatic"
     return write.key in history.set_aside and not (is_promised and is_automatic)
+
+
+def _is_kept_apart(history: History, key: bytes) -> bool:
+    """Return whether sites hold different values under `keep`, and `conflicts` says so.
+
+    The manual: "a written key cannot be deleted or replaced, on any member or by any means".
+    """
+    rule = rule_of(history.rules, key)
+    return rule is not None and rule.keep_ns > 0 and key in history.conflicts
 
 
 def _has_survived(history: History, write: Write) -> bool:
@@ -229,7 +248,17 @@ def confirmed_writes_are_elsewhere(history: History) -> Iterator[str]:
 
 
 def _shows(stored: Stored | None, write: Write) -> bool:
-    return write.value is None if stored is None else stored.value == write.value and stored.is_readable
+    if stored is None or write.value is None:
+        return stored is None and write.value is None
+    return stored.is_readable and _meaning(stored.value, write) == _meaning(write.value, write)
+
+
+def _meaning(value: bytes, write: Write) -> object:
+    """Return a value without the formatting and order that a merge of JSON may change."""
+    merge = write.rule.both_changed if write.rule else ""
+    if merge == "set" and value.startswith(b"["):
+        return sorted(json.loads(value), key=repr)
+    return json.loads(value) if merge == "fields" and value.startswith(b"{") else value
 
 
 def sites_converge(history: History) -> Iterator[str]:
@@ -242,8 +271,8 @@ def sites_converge(history: History) -> Iterator[str]:
         for site, stored in held.items():
             if stored is not None and not stored.is_readable:
                 yield f"{site} has {key!r} without its content"
-        if rule.keep_ns and key in history.conflicts:
-            continue  # "a written key cannot be deleted or replaced, on any member or by any means"
+        if _is_kept_apart(history, key):
+            continue
         # "If a key that other sites already have gets a label value listed under `never`, those sites keep
         # the old value."
         shared = {site: stored for site, stored in held.items() if stored is None or not stored.is_private}

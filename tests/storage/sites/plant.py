@@ -142,6 +142,7 @@ class PlantSite:
 
     async def start(self) -> None:
         """Another agent begins, with what the store has."""
+        self.parts = ()  # those of the last agent must not answer meanwhile
         self.copy = StoreCopy(self.engine)
         self._tasks = [asyncio.create_task(self.copy.run(), name=f"copy of {self.own}")]
         while True:

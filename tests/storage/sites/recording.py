@@ -46,7 +46,7 @@ class Recorder:
         disk, values = self.history.disks[site], self._values[site]
         for change in changes:
             value = None if change.item is None else change.item.value
-            disk.append(change.key + (value or b""))
+            disk.append(change.key + b"=" + (value or b""))
             if change.key >= FIRST:
                 before, values[change.key] = values.get(change.key), value
                 self.history.transitions.append(Transition(site, change.key, before, value, now_s()))

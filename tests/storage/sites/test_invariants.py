@@ -9,8 +9,7 @@ import pytest
 
 from gateway.cluster.wire.commands import Delete
 from gateway.config.sites import SiteRule
-from gateway.storage.sites.parts import AgentPorts, parts_of
-from tests.storage.sites.combination_trial import Trial, play
+from tests.storage.sites.combination_trial import Trial, agent_of, play
 from tests.storage.sites.combinations import Combination, Event, Kind, section_of
 from tests.storage.sites.invariants import (
     History,
@@ -155,7 +154,7 @@ class IgnoresNever(Trial):
 
     def parts(self, site):
         section = section_of(site.own, self.combination.sites, [self.combination.rule_text("later")])
-        return parts_of(AgentPorts(section, site, site.store, site.clock, self.objects(site)))
+        return agent_of(site, section)
 
 
 class LocksLater(Trial):
