@@ -77,7 +77,7 @@ def listed(state: Path | None, *, as_json: bool) -> Iterator[str]:
 
 
 def _row(one: ApplicationView) -> tuple[str, ...]:
-    if one.keys is None or one.stored_bytes is None:
+    if not one.is_counted:
         return one.id, one.state, "unknown", "unknown", "; ".join(one.may)
     return one.id, one.state, str(one.keys), f"{one.stored_bytes / 1e6:.1f} MB", "; ".join(one.may)
 

@@ -28,8 +28,9 @@ class ApplicationView(msgspec.Struct, frozen=True, kw_only=True):
     state: str  # active, revoked, ended
     made_ms: int
     made_by: str
-    stored_bytes: int | None  # in keys, labels, values and objects; None until the first count after a start
-    keys: int | None
+    stored_bytes: int  # in keys, labels, values and objects
+    keys: int
+    is_counted: bool = True  # False until the first count after a start: both figures are unknown
     calls: int
     denied: int
     used_ms: int | None  # last call

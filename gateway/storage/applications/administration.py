@@ -180,7 +180,7 @@ class Administration:
     def _view(self, one: Application) -> ApplicationView:
         known, now_ms = self._directory.find(one.id), self._now_ms()
         state = "revoked" if one.is_revoked else "ended" if one.has_ended(now_ms) else "active"
-        usage, is_counted = Usage() if known is None else known.usage, self._is_counted()
+        usage = Usage() if known is None else known.usage
         return ApplicationView(
             id=one.id,
             may=one.rights,
@@ -189,8 +189,9 @@ class Administration:
             state=state,
             made_ms=one.made_ms,
             made_by=one.made_by,
-            stored_bytes=usage.stored_bytes if is_counted else None,
-            keys=usage.keys if is_counted else None,
+            stored_bytes=usage.stored_bytes,
+            keys=usage.keys,
+            is_counted=self._is_counted(),
             calls=0 if known is None else known.calls,
             denied=0 if known is None else known.denied,
             used_ms=None if known is None else known.used_ms or None,
