@@ -17,7 +17,7 @@ from gateway.cluster.log import GroupId, MemberLog
 from gateway.cluster.member_io import Forward, Forwarded, Join, MemberIO, SnapshotPolicy
 from gateway.cluster.parts import GotPart, Outline, Parts, WantParts
 from gateway.cluster.requests import Answer, Answered, Refusal, Requests, Unknown
-from gateway.cluster.snapshots import decode_snapshot, encode_snapshot, state_of
+from gateway.cluster.snapshots import NewSnapshot, check_snapshot, state_of
 from gateway.cluster.store import Store
 from gateway.cluster.wire.commands import (
     Operation,
@@ -66,6 +66,16 @@ def _nothing() -> None:
     """Nothing follows."""
 
 
+def store_from(data: bytes, snapshot: Snapshot, node: NodeId, strategy: Strategy) -> Store:
+    """Return the store that member `node` has after a snapshot with the verified content `data`."""
+    if node in snapshot.members.witnesses:
+        store = Store()
+    else:
+        store = Store.decode(state_of(data), keeps_insertion_order=doubter(strategy) is not None)
+    store.skip(snapshot.index)
+    return store
+
+
 class Member:
     """Call `pump` after anything else; it says all there is to say."""
 
@@ -110,7 +120,8 @@ class Member:
         self._look_ns = 0
         self._reads_at: list[tuple[int, int]] = []  # (index to be applied, id)
         self._snapshot_index = store.applied
-        self._received: dict[tuple[int, int], bytes] = {}  # (index, term) of a snapshot, until `pump`
+        self._applied_bytes = 0  # of entries since the last snapshot
+        self._received: dict[tuple[int, int], Store] = {}  # (index, term) of a snapshot, until `pump`
         self._keeping: Final = keeping
         self._is_saving = False
         self._wanted: dict[NodeId, WantsSnapshot] = {}  # snapshots that cannot be sent yet
@@ -156,15 +167,21 @@ class Member:
     def _take_whole(
         self, sender: NodeId, term: int, data: bytes, now_ns: int, taken: Callable[[], None]
     ) -> None:
-        snapshot, _ = decode_snapshot(data)
+        snapshot, _ = check_snapshot(data)
+        store = Store()
+
+        def decode() -> bytes:  # runs on the thread that saves it: a large store takes seconds
+            nonlocal store
+            store = store_from(data, snapshot, self.node, self.strategy)
+            return data
 
         def saved() -> None:
-            self._received = {(snapshot.index, snapshot.term): data}
+            self._received = {(snapshot.index, snapshot.term): store}
             self.strategy.snapshot_received(sender, snapshot, term, now_ns)
             taken()
             self._io.wake()
 
-        self._io.save_snapshot(self.group, lambda: data, saved)
+        self._io.save_snapshot(self.group, decode, saved)
 
     # Asking
 
@@ -376,6 +393,7 @@ class Member:
             elif entry.kind != Kind.COMMAND or not entry.data:  # a witness gets no data
                 store.skip(entry.index)
             else:
+                self._applied_bytes += len(entry.data)
                 request = decode_request(entry.data)
                 finish(request.id, store.apply(entry.index, request))
 
@@ -427,18 +445,17 @@ class Member:
     # Snapshots
 
     def _install(self, snapshot: Snapshot) -> None:
-        data = self._received.pop((snapshot.index, snapshot.term))
-        has_data = self.node not in snapshot.members.witnesses
-        self.store = Store.decode(state_of(data)) if has_data else Store()
-        self.store.skip(snapshot.index)
-        self._snapshot_index = snapshot.index
+        self.store = self._received.pop((snapshot.index, snapshot.term))
+        self._snapshot_index, self._applied_bytes = snapshot.index, 0
 
     def _maybe_snapshot(self) -> None:
         if self.doubts is not None:
             return
         fresh, keeping = self.store.applied - self._snapshot_index, self._keeping
         is_large = fresh > keeping.entries_kept and self._log.size_bytes > keeping.log_bytes_max
-        if fresh >= keeping.entries_max or is_large:
+        if (fresh >= keeping.entries_max or is_large) and keeping.is_worthwhile(
+            store_bytes=self.store.size_bytes, applied_bytes=self._applied_bytes
+        ):
             self.take_snapshot()
 
     def take_snapshot(self, then: Callable[[], None] = _nothing) -> bool:
@@ -454,8 +471,8 @@ class Member:
             return True
         index = self.store.applied
         snapshot = self.strategy.snapshot_at(index)
-        state = b"" if self.node in snapshot.members.witnesses else self.store.encode()
-        self._is_saving = True
+        state = () if self.node in snapshot.members.witnesses else self.store.encode_pieces()
+        self._is_saving, self._applied_bytes = True, 0
 
         def saved() -> None:
             self._is_saving = False
@@ -465,7 +482,7 @@ class Member:
             self._log.compact(self.group, upto)
             then()
 
-        self._io.save_snapshot(self.group, partial(encode_snapshot, snapshot, state), saved)
+        self._io.save_snapshot(self.group, partial(NewSnapshot, snapshot, state), saved)
         return True
 
     def _send_snapshot(self, wanted: WantsSnapshot) -> None:

@@ -17,7 +17,6 @@ from gateway.cluster.incoming import Identity
 from gateway.cluster.link import NoAnswer, open_link
 from gateway.cluster.peers import MemberAddress
 from gateway.cluster.store import Store
-from gateway.cluster.wire.changes import Item
 from gateway.cluster.wire.commands import Outcome
 from gateway.cluster.wire.files import (
     PIECE_BYTES_MAX,
@@ -74,8 +73,7 @@ class MemberFiles:
         )
         self._open: Final[dict[str, NewContent]] = {}  # by digest; the thread's
         self._fetching: Final[dict[str, asyncio.Task[None]]] = {}
-        self._named: dict[bytes, FileReference] = {}  # by key
-        self._revision = -1  # of the store, up to which they are known
+        self._revision = -1  # of the store at the last look
         self._unused: Final[dict[str, int]] = {}  # since when, by digest
         self._tried: dict[str, int] = {}  # when, by digest, of those that are missing
         self.missing = 0  # contents that are not here yet
@@ -89,32 +87,15 @@ class MemberFiles:
                 await asyncio.sleep(LOOK_S)
                 store = self._store()
                 if store is not None and (store.revision != self._revision or self._unused or self.missing):
-                    self._learn(store)
-                    await self._tidy()
+                    self._revision = store.revision
+                    await self._tidy(store)
         finally:
             for task in self._fetching.values():
                 task.cancel()
             self.exchange.close()
 
-    def _learn(self, store: Store) -> None:
-        """Which files the store names."""
-        changes = store.changes_after(self._revision) if self._revision >= 0 else None
-        found: list[tuple[bytes, Item | None]]
-        if changes is None:
-            found = [*store.range(b"", b"", limit=len(store))]
-            self._named.clear()
-        else:
-            found = [(change.key, change.item) for change in changes]
-        for key, item in found:
-            reference = None if item is None else FileReference.of(item.value)
-            if reference is None:
-                self._named.pop(key, None)
-            else:
-                self._named[key] = reference
-        self._revision = store.revision
-
-    async def _tidy(self) -> None:
-        named = {one.digest: one for one in self._named.values()}
+    async def _tidy(self, store: Store) -> None:
+        named = {reference.digest: reference for reference in store.files.values()}
         here = await self.worker.run(self._list)
         now_ns = self._clock.monotonic_ns()
         for digest in here:

@@ -9,6 +9,7 @@ import msgspec
 
 from gateway.cluster.log import GroupId
 from gateway.cluster.parts import PART_BYTES, GotPart, Outline, WantParts
+from gateway.cluster.snapshots import NewSnapshot
 from gateway.cluster.wire.commands import Outcome
 from gateway.consensus.strategy import NodeId, Record
 
@@ -20,6 +21,14 @@ class SnapshotPolicy(msgspec.Struct, frozen=True, kw_only=True):
     log_bytes_max: int = 32 << 20  # … or this much log: time for the next one
     entries_kept: int = 5_000
     part_bytes: int = PART_BYTES
+    large_bytes: int = 32 << 20  # of a store from which `is_worthwhile` spaces its snapshots
+
+    def is_worthwhile(self, *, store_bytes: int, applied_bytes: int) -> bool:
+        """Return whether enough was applied since the last snapshot to write a store of this size again.
+
+        At fixed intervals, the cost of snapshots for each write would grow with the store.
+        """
+        return 4 * applied_bytes >= store_bytes - self.large_bytes
 
 
 class Forward(msgspec.Struct, frozen=True, array_like=True, tag=1):
@@ -61,7 +70,9 @@ class MemberIO(Protocol):
         """The newest one, aside."""
         ...
 
-    def save_snapshot(self, group: GroupId, make: Callable[[], bytes], saved: Callable[[], None]) -> None:
+    def save_snapshot(
+        self, group: GroupId, make: Callable[[], bytes | NewSnapshot], saved: Callable[[], None]
+    ) -> None:
         """Make it durable, aside, where `make()` gives its bytes: to hash a large store takes its time."""
         ...
 

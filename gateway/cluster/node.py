@@ -13,11 +13,12 @@ from typing import Final
 import msgspec
 
 from gateway.cluster.algorithm import Algorithm, Fold
+from gateway.cluster.byzantine_member import doubter
 from gateway.cluster.log import Found, GroupId, Loss, MemberLog
-from gateway.cluster.member import Member
+from gateway.cluster.member import Member, store_from
 from gateway.cluster.member_io import MemberIO, SnapshotPolicy
 from gateway.cluster.memory_check import MemoryLost
-from gateway.cluster.snapshots import Snapshots, decode_snapshot
+from gateway.cluster.snapshots import Snapshots, read_header
 from gateway.cluster.store import Store
 from gateway.consensus.splitmix import SplitMix64
 from gateway.consensus.strategy import Kind, Members, NodeId, Record
@@ -126,16 +127,16 @@ class Node:
 
     def _start(self, group: GroupId, fold: Fold, now_ns: int) -> None:
         data = self.snapshots.newest(group)
-        store = Store()
         if data is not None:
-            snapshot, state = decode_snapshot(data)
+            snapshot, _ = read_header(data)
             fold.settle(snapshot)
-            if self.node not in snapshot.members.witnesses:
-                store = Store.decode(state)
-            store.skip(snapshot.index)
         chance = self._chance
         algorithm = self._groups[group].algorithm
         strategy = algorithm.start(self.node, fold, seed=chance.below(ID_SPACE), now_ns=now_ns)
+        if data is None:
+            store = Store(keeps_insertion_order=doubter(strategy) is not None)
+        else:
+            store = store_from(data, snapshot, self.node, strategy)
         if (decided := strategy.audit().committed) > store.applied:  # else it would go on with another state
             raise MemoryLost(
                 f"{self.directory}: the log of group {group} begins behind entry {decided}, and no snapshot"

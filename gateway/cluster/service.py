@@ -32,6 +32,7 @@ from gateway.cluster.memory_check import SAVE_NS, MemoryCheck, MemoryLost
 from gateway.cluster.node import GroupSpec, Node
 from gateway.cluster.peers import MemberAddress, Peers
 from gateway.cluster.requests import Answer
+from gateway.cluster.snapshots import NewSnapshot
 from gateway.cluster.watchers import Watchers
 from gateway.cluster.wire.files import FileAsk
 from gateway.cluster.wire.frames import Ask, Condition, Reply
@@ -489,7 +490,9 @@ class ClusterMember:
         """As `Hands.read_snapshot`."""
         self._aside(partial(self.node.snapshots.newest, group), done)
 
-    def save_snapshot(self, group: GroupId, make: Callable[[], bytes], saved: Callable[[], None]) -> None:
+    def save_snapshot(
+        self, group: GroupId, make: Callable[[], bytes | NewSnapshot], saved: Callable[[], None]
+    ) -> None:
         """As `Hands.save_snapshot`."""
         self._aside(lambda: self.node.snapshots.save(group, make()), lambda _: saved())
 

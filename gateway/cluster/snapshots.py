@@ -8,6 +8,8 @@ from __future__ import annotations
 import hashlib
 import re
 import struct
+from collections.abc import Iterable, Iterator
+from itertools import chain
 from pathlib import Path
 from typing import Final
 
@@ -27,28 +29,40 @@ _HASH_BYTES: Final = 32
 _HEADER: Final = msgspec.msgpack.Decoder(Snapshot)
 
 
+class NewSnapshot(msgspec.Struct, frozen=True):
+    """A snapshot that is written piece by piece, so that a large state is never in memory twice."""
+
+    header: Snapshot
+    state: Iterable[bytes]
+
+    def pieces(self) -> Iterator[bytes]:
+        """Yield the content of the file. This consumes `state`."""
+        header = msgspec.msgpack.encode(self.header)
+        digest = hashlib.sha256()
+        for piece in chain((_LENGTH.pack(len(header)) + header,), self.state):
+            digest.update(piece)
+            yield piece
+        yield digest.digest()
+
+
 def encode_snapshot(snapshot: Snapshot, state: bytes) -> bytes:
     """The bytes of a file, which also travel as they are."""
-    header = msgspec.msgpack.encode(snapshot)
-    head = _LENGTH.pack(len(header)) + header
-    digest = hashlib.sha256(head)
-    digest.update(state)
-    return b"".join((head, state, digest.digest()))  # one copy: the state may be most of our memory
+    return b"".join(NewSnapshot(snapshot, (state,)).pieces())
 
 
 def decode_snapshot(data: bytes) -> tuple[Snapshot, bytes]:
     """The other way. Raises `RemoteProtocolError` for what is not whole."""
-    header, start = _checked(data)
+    header, start = check_snapshot(data)
     return header, data[start:-_HASH_BYTES]
 
 
-def state_of(data: bytes) -> bytes:
+def state_of(data: bytes) -> memoryview:
     """The state in a snapshot that is known to be whole: to find that out again takes its time."""
-    return data[read_header(data)[1] : -_HASH_BYTES]
+    return memoryview(data)[read_header(data)[1] : -_HASH_BYTES]
 
 
-def _checked(data: bytes) -> tuple[Snapshot, int]:
-    """The header, and where the state begins."""
+def check_snapshot(data: bytes) -> tuple[Snapshot, int]:
+    """Verify the checksum; return the header and the offset of the state. Raises `RemoteProtocolError`."""
     body = memoryview(data)[:-_HASH_BYTES]
     if len(data) < _HASH_BYTES + _LENGTH.size or hashlib.sha256(body).digest() != data[-_HASH_BYTES:]:
         raise RemoteProtocolError(f"snapshot of {len(data)} bytes: its checksum does not match")
@@ -83,12 +97,15 @@ class Snapshots:
         except OSError as error:
             raise StorageError(f"{self._directory}: cannot be synced: {error}: check the disk") from error
 
-    def save(self, group: GroupId, data: bytes) -> Snapshot:
+    def save(self, group: GroupId, data: bytes | NewSnapshot) -> Snapshot:
         """Make a snapshot durable, then forget old ones.
 
         Raises `RemoteProtocolError` for what is not whole.
         """
-        snapshot, _ = _checked(data)
+        if isinstance(data, NewSnapshot):
+            snapshot, pieces = data.header, data.pieces()
+        else:
+            snapshot, pieces = check_snapshot(data)[0], iter((data,))
         path = self._directory / f"{group}-{snapshot.index:020d}-{snapshot.term}.snapshot"
         unfinished = path.with_suffix(".tmp")
         filesystem = self._filesystem
@@ -102,8 +119,9 @@ class Snapshots:
                 filesystem.unlink(unfinished)
             file = filesystem.create(unfinished)
             try:
-                for start in range(0, len(data), _CHUNK_BYTES):
-                    file.append(data[start : start + _CHUNK_BYTES])
+                for piece in pieces:
+                    for start in range(0, len(piece), _CHUNK_BYTES):
+                        file.append(piece[start : start + _CHUNK_BYTES])
                 file.fdatasync()
             finally:
                 file.close()
@@ -125,7 +143,7 @@ class Snapshots:
                     data = file.pread(file.size(), 0)
                 finally:
                     file.close()
-                _checked(data)
+                check_snapshot(data)
             except RemoteProtocolError:
                 continue  # the one before is still there
             except OSError as error:

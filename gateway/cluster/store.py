@@ -8,14 +8,15 @@ again.
 from __future__ import annotations
 
 import hashlib
-from bisect import bisect_left, insort
 from collections import deque
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator, Mapping
+from itertools import chain, islice
 from typing import Final
 
 import msgspec
 
 from gateway.cluster.guards import GUARDS, GUARDS_END, Guards, refusal
+from gateway.cluster.item_map import InsertionOrderItems, ItemMap
 from gateway.cluster.wire.changes import Change, Item
 from gateway.cluster.wire.commands import (
     Check,
@@ -31,6 +32,8 @@ from gateway.cluster.wire.commands import (
     Revoke,
     Transaction,
 )
+from gateway.cluster.wire.files import FileReference
+from gateway.cluster.wire.item_maps import read_items
 
 # Limit (Cluster): Client sessions.
 # Beyond: The longest idle one ends, and its retries are refused.
@@ -40,6 +43,8 @@ ANSWERS_MAX: Final = 1024  # of one session that the client has not settled
 # Beyond: A watch from an older revision is refused.
 CHANGES_MAX: Final = 10_000  # remembered for those who watch from a revision …
 CHANGES_BYTES_MAX: Final = 8 << 20  # … with values of so many bytes: the last revision may go above either
+_NO_ITEMS: Final = msgspec.Raw(b"\x80")
+_STATE_HEADER: Final = b"\x95"  # an array with the five fields of `State`
 
 
 class Lease(msgspec.Struct, array_like=True):
@@ -64,7 +69,7 @@ class State(msgspec.Struct, array_like=True):
 
     applied: int = 0  # index of the last entry: one with the state, so that none is applied twice
     revision: int = 0
-    items: dict[bytes, Item] = msgspec.field(default_factory=dict)
+    items: msgspec.Raw = _NO_ITEMS  # a map from keys to `Item`s; `Store` decodes it in batches
     leases: dict[int, Lease] = msgspec.field(default_factory=dict)
     sessions: dict[int, Session] = msgspec.field(default_factory=dict)
 
@@ -72,13 +77,25 @@ class State(msgspec.Struct, array_like=True):
 class Store:
     """Apply entries in the order of the log; read between them."""
 
-    def __init__(self, state: State | None = None) -> None:
+    def __init__(self, state: State | None = None, *, keeps_insertion_order: bool = False) -> None:
+        """`keeps_insertion_order`: see `InsertionOrderItems`. Raises one of `DECODE_ERRORS`."""
         self._state: Final = state or State()
-        self._keys = sorted(self._state.items)
-        self._guards: Final = Guards(key for key, _ in self.range(GUARDS, GUARDS_END, limit=len(self._keys)))
+        self._items: Final = InsertionOrderItems() if keeps_insertion_order else ItemMap()
+        self._files: Final[dict[bytes, FileReference]] = {}
+        self.size_bytes = 0  # of all keys and values
+        read_items(memoryview(self._state.items), 0, self._load)
+        self._state.items = _NO_ITEMS  # it refers to the whole snapshot
+        self._guards: Final = Guards(key for key, _ in self._items.range(GUARDS, GUARDS_END))
         self._changes: deque[Change] = deque()
         self._changes_bytes = 0
         self._changes_after = self._state.revision  # changes up to there are not remembered
+
+    def _load(self, items: dict[bytes, Item]) -> None:
+        self._items.extend(items)
+        for key, item in items.items():
+            self.size_bytes += len(key) + len(item.value)
+            if (file := FileReference.of(item.value)) is not None:
+                self._files[key] = file
 
     @property
     def applied(self) -> int:
@@ -96,20 +113,22 @@ class Store:
         return self._changes[-1].revision if self._changes else self._changes_after
 
     def __len__(self) -> int:
-        return len(self._keys)
+        return len(self._items)
 
     # Reading
 
     def get(self, key: bytes) -> Item | None:
         """What a key holds."""
-        return self._state.items.get(key)
+        return self._items.get(key)
 
     def range(self, first: bytes, end: bytes, *, limit: int) -> list[tuple[bytes, Item]]:
         """Keys from `first` up to and without `end` (empty: to the last), in order, at most `limit`."""
-        start = bisect_left(self._keys, first)
-        stop = bisect_left(self._keys, end) if end else len(self._keys)
-        items = self._state.items
-        return [(key, items[key]) for key in self._keys[start : min(stop, start + limit)]]
+        return list(islice(self._items.range(first, end), limit))
+
+    @property
+    def files(self) -> Mapping[bytes, FileReference]:
+        """The files that keys stand for, by key."""
+        return self._files
 
     @property
     def oldest(self) -> int:
@@ -208,7 +227,7 @@ class Store:
         return outcome
 
     def _holds(self, check: Check) -> bool:
-        item = self._state.items.get(check.key)
+        item = self._items.get(check.key)
         if check.revision is not None and check.revision != (0 if item is None else item.changed):
             return False
         return check.value is None or (item is not None and item.value == check.value)
@@ -220,7 +239,9 @@ class Store:
         state = self._state
         operations = tuple(operations)
         if self._guards and (refused := self._guards.refused_by(operations, checks)):
-            error = refusal(refused[0], state.items[refused[1]].value)
+            guard = self._items.get(refused[1])
+            assert guard is not None
+            error = refusal(refused[0], guard.value)
             return Outcome(state.revision, is_done=False, error=error)
         for one in operations:
             if isinstance(one, Put) and one.lease and one.lease not in state.leases:
@@ -232,42 +253,44 @@ class Store:
                 self._put(one, revision)
                 count += 1
             else:
-                keys = (
-                    [key for key, _ in self.range(one.key, one.end, limit=len(self._keys))]
-                    if one.end
-                    else [one.key]
-                )
+                keys = [key for key, _ in self._items.range(one.key, one.end)] if one.end else [one.key]
                 count += sum(self._remove(key, revision) for key in keys)
         if count:
             state.revision = revision
         return Outcome(state.revision, is_done=is_done, count=count)
 
     def _put(self, put: Put, revision: int) -> None:
-        items, key = self._state.items, put.key
-        before = items.get(key)
-        if before is None:
-            insort(self._keys, key)
-            if key.startswith(GUARDS):
-                self._guards.add(key)
-        elif before.lease:
-            self._state.leases[before.lease].keys.pop(key, None)
+        key, value = put.key, put.value
+        before = self._items.get(key)
+        if before is not None:
+            self._release(key, before)
+        elif key.startswith(GUARDS):
+            self._guards.add(key)
         if put.lease:
             self._state.leases[put.lease].keys[key] = True
-        item = Item(put.value, revision if before is None else before.created, revision, put.lease)
-        items[key] = item
+        if (file := FileReference.of(value)) is not None:
+            self._files[key] = file
+        self.size_bytes += len(key) + len(value)
+        item = Item(value, revision if before is None else before.created, revision, put.lease)
+        self._items.put(key, item)
         self._remember(Change(revision, key, item))
 
     def _remove(self, key: bytes, revision: int) -> bool:
-        item = self._state.items.pop(key, None)
+        item = self._items.remove(key)
         if item is None:
             return False
-        del self._keys[bisect_left(self._keys, key)]
         if key.startswith(GUARDS):
             self._guards.remove(key)
-        if item.lease:
-            self._state.leases[item.lease].keys.pop(key, None)
+        self._release(key, item)
         self._remember(Change(revision, key, None))
         return True
+
+    def _release(self, key: bytes, item: Item) -> None:
+        """Account for an item that is replaced or removed."""
+        self.size_bytes -= len(key) + len(item.value)
+        self._files.pop(key, None)
+        if item.lease:
+            self._state.leases[item.lease].keys.pop(key, None)
 
     def _remember(self, change: Change) -> None:
         changes = self._changes
@@ -284,12 +307,19 @@ class Store:
 
     def encode(self) -> bytes:
         """All of it. Members that applied the same entries give the same bytes."""
-        return _ENCODER.encode(self._state)
+        return b"".join(self.encode_pieces())
+
+    def encode_pieces(self) -> Iterator[bytes]:
+        """Return `encode()` in pieces, without copying the keys. Another thread may consume them later."""
+        state = self._state
+        head = _STATE_HEADER + _ENCODER.encode(state.applied) + _ENCODER.encode(state.revision)
+        tail = _ENCODER.encode(state.leases) + _ENCODER.encode(state.sessions)
+        return chain((head,), self._items.encode(), (tail,))
 
     @classmethod
-    def decode(cls, data: bytes) -> Store:
-        """The other way. Raises one of `DECODE_ERRORS`."""
-        return cls(_STATE.decode(data))
+    def decode(cls, data: bytes | memoryview, *, keeps_insertion_order: bool = False) -> Store:
+        """The other way. It takes seconds for a large store. Raises one of `DECODE_ERRORS`."""
+        return cls(_STATE.decode(data), keeps_insertion_order=keeps_insertion_order)
 
     def digest(self) -> str:
         """Equal at equal `applied`, on every member."""

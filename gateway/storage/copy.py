@@ -4,14 +4,16 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from bisect import bisect_left, bisect_right, insort
+from bisect import bisect_left, bisect_right
 from collections.abc import AsyncGenerator, Iterator
 from contextlib import aclosing
+from functools import partial
 from operator import attrgetter
 from typing import Final
 
 import msgspec
 
+from gateway.cluster.item_map import ItemMap
 from gateway.cluster.wire.changes import Change, Item, end_of
 from gateway.core.errors import GatewayError
 from gateway.core.fullness import TableLoad
@@ -19,6 +21,7 @@ from gateway.storage.engine import Compacted, Engine, Update
 from gateway.storage.entries import DETAILS, Details
 from gateway.storage.errors import Failure
 from gateway.storage.generated.error_pb2 import REASON_FULL
+from gateway.storage.recent_changes import replay
 
 _log = logging.getLogger("gateway.storage")
 
@@ -54,8 +57,7 @@ class StoreCopy:
 
     def __init__(self, engine: Engine) -> None:
         self._engine: Final = engine
-        self._items: dict[bytes, Item] = {}
-        self._keys: list[bytes] = []
+        self._items = ItemMap()
         self._updates: list[Update] = []
         self._changes = 0
         self._bytes = 0
@@ -65,14 +67,15 @@ class StoreCopy:
         self._asking: asyncio.Task[int] | None = None  # the engine, up to where all is confirmed
         self._asked_next: asyncio.Task[int] | None = None
         self._watches_refused = 0
-        self._loads = 0  # how often it was read whole
+        self.loads = 0  # how often it was read whole
+        self.is_stale = False  # whether it must be read again; the store's revisions may then repeat
         self.revision = 0
         self.oldest = 0  # the first revision whose changes are remembered
         self.heard_s = 0.0  # loop time of the last word of the engine
         self.trouble = "the store has not answered yet"  # why it may be old; empty while it follows
 
     def __len__(self) -> int:
-        return len(self._keys)
+        return len(self._items)
 
     @property
     def is_loaded(self) -> bool:
@@ -96,9 +99,11 @@ class StoreCopy:
 
     def range(self, first: bytes, end: bytes = LAST) -> Iterator[tuple[bytes, Item]]:
         """Keys from `first` up to and without `end`, in order; to be used before the next `await`."""
-        keys, items = self._keys, self._items
-        for at in range(bisect_left(keys, first), bisect_left(keys, end)):
-            yield keys[at], items[keys[at]]
+        return self._items.range(first, end) if end else iter(())
+
+    def snapshot(self) -> ItemMap:
+        """Return all keys as they are at `revision`, in milliseconds. One other thread may read them."""
+        return self._items.copy()
 
     def changes_at(self, revision: int) -> tuple[Change, ...] | None:
         """What changed at one revision; None where that is forgotten."""
@@ -108,7 +113,7 @@ class StoreCopy:
 
     async def reach(self, revision: int) -> None:
         """Wait until the copy is there, and as new as that."""
-        while self.revision < revision or not self.is_loaded:
+        while self.revision < revision or not self.is_loaded or (revision and self.is_stale):
             arrival: asyncio.Future[None] = asyncio.get_running_loop().create_future()
             self._arrivals.append((revision, arrival))
             _finish(self._gathering)
@@ -151,9 +156,9 @@ class StoreCopy:
         """
         after = self.revision if from_revision is None else from_revision - 1
         is_all, is_word_due = first <= FIRST and end >= LAST, False
-        loads = self._loads
+        loads = self.loads
         while True:
-            if self._loads != loads:
+            if self.loads != loads:
                 raise Compacted(after + 1, self.oldest)
             update = self._next(after)
             if update is None:
@@ -212,10 +217,11 @@ class StoreCopy:
         """Until cancelled."""
         while True:
             try:
-                if not self.is_loaded:
+                if not self.is_loaded or self.is_stale:
                     await self._load()
                 await self._follow()
             except Compacted:
+                self.is_stale = True
                 _log.info("the copy of the store is made anew", extra={"revision": self.revision})
                 await self._load_again()
             except GatewayError as error:
@@ -238,52 +244,28 @@ class StoreCopy:
 
     async def _load(self) -> None:
         """All keys, page by page, and what changed meanwhile: only then it is what the store held at once."""
-        items: dict[bytes, Item] = {}
+        items = ItemMap()
         first, begin, upto = FIRST, 0, 0
         while True:
             page = await self._engine.look(first, LAST)
             begin, upto = begin or page.changed, page.changed
-            for held in page.held:
-                items[held.key] = Item(held.value, held.created, held.revision, held.lease)
+            items.extend(
+                {held.key: Item(held.value, held.created, held.revision, held.lease) for held in page.held}
+            )
             if page.is_all:
                 break
             first = page.held[-1].key + b"\x00"
-        oldest, history = await self._history(upto)
-        if oldest > begin + 1 and upto > begin:
-            raise Compacted(begin + 1, oldest)  # more changed meanwhile than members remember
+        oldest, history = await replay(self._engine, begin=begin, upto=upto, apply=partial(_apply, items))
         self.heard_s = asyncio.get_running_loop().time()
         self._updates.clear()
         self._changes = self._bytes = 0
-        self._loads += 1
+        self.loads += 1
         self.revision, self.oldest = upto, oldest
-        for update in history:  # from before the first page on: in the end each key is as it was at `upto`
-            _apply(items, update)
+        for update in history:
             self._remember(update)
-        self._items, self._keys = items, sorted(items)
+        self._items, self.is_stale = items, False
         self._arrived()
         self._wake(None)
-
-    async def _history(self, upto: int) -> tuple[int, list[Update]]:
-        """What changed up to a revision, as far as members remember, and from which revision on that is all.
-
-        Who watched before this process was started again goes on from there.
-        """
-        oldest = 1
-        while True:
-            found: list[Update] = []
-            if oldest > upto:
-                return upto + 1, found
-            try:
-                async with aclosing(self._engine.watch(FIRST, LAST, from_revision=oldest)) as updates:
-                    async for update in updates:
-                        if update.changes and update.revision <= upto:
-                            found.append(update)
-                        if update.revision >= upto:
-                            return oldest, found
-            except Compacted as error:
-                if error.oldest <= oldest:
-                    raise
-                oldest = error.oldest
 
     async def _follow(self) -> None:
         if (await self._engine.look(FIRST)).revision < self.revision:
@@ -309,15 +291,7 @@ class StoreCopy:
             timer.cancel()
 
     def _take(self, update: Update) -> None:
-        for change in update.changes:
-            key = change.key
-            if change.item is None:
-                if self._items.pop(key, None) is not None:
-                    del self._keys[bisect_left(self._keys, key)]
-            else:
-                if key not in self._items:
-                    insort(self._keys, key)
-                self._items[key] = change.item
+        _apply(self._items, update)
         self.revision = max(self.revision, update.revision)
         if update.changes:
             self._remember(update)
@@ -354,12 +328,12 @@ def _finish(waiting: asyncio.Future[None] | None) -> None:
         waiting.set_result(None)
 
 
-def _apply(items: dict[bytes, Item], update: Update) -> None:
+def _apply(items: ItemMap, update: Update) -> None:
     for change in update.changes:
         if change.item is None:
-            items.pop(change.key, None)
+            items.remove(change.key)
         else:
-            items[change.key] = change.item
+            items.put(change.key, change.item)
 
 
 def _size_of(change: Change) -> int:

@@ -14,7 +14,7 @@ from gateway.cluster.algorithm import Algorithm, Fold
 from gateway.cluster.log import GroupId, MemberLog
 from gateway.cluster.member_io import SnapshotPolicy
 from gateway.cluster.node import GroupSpec, Node
-from gateway.cluster.snapshots import Snapshots, decode_snapshot
+from gateway.cluster.snapshots import NewSnapshot, Snapshots, decode_snapshot
 from gateway.consensus.strategy import Members, NodeId, Record, Snapshot
 from gateway.core.errors import RemoteProtocolError, StorageError
 from tests.consensus.laws import Laws, Watched
@@ -251,7 +251,9 @@ class Machine:
 
         self.soon(self.world.chance.randrange(5 * MS), read)
 
-    def save_snapshot(self, group: GroupId, make: Callable[[], bytes], saved: Callable[[], None]) -> None:
+    def save_snapshot(
+        self, group: GroupId, make: Callable[[], bytes | NewSnapshot], saved: Callable[[], None]
+    ) -> None:
         def save() -> None:
             assert self.node is not None
             try:

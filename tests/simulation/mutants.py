@@ -6,7 +6,7 @@ are the laws (`tests.consensus.laws`) and the histories of clients.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import Any, NamedTuple
 
 import msgspec
@@ -135,14 +135,18 @@ def keeps_members_that_were_written_over(patch: Patch) -> None:
 def forgets_sessions_in_snapshots(patch: Patch) -> None:
     """What was answered before a snapshot would be done again after it."""
 
-    def encode(self: Store) -> bytes:
-        sessions = {
-            number: Session(session.heard, session.settled)
-            for number, session in self._state.sessions.items()
-        }
-        return msgspec.msgpack.encode(msgspec.structs.replace(self._state, sessions=sessions))
+    encode_pieces = Store.encode_pieces
 
-    patch.setattr(Store, "encode", encode)
+    def encode(self: Store) -> Iterator[bytes]:
+        sessions = self._state.sessions
+        self._state.sessions = {
+            number: Session(session.heard, session.settled) for number, session in sessions.items()
+        }
+        pieces = encode_pieces(self)
+        self._state.sessions = sessions
+        return pieces
+
+    patch.setattr(Store, "encode_pieces", encode)
 
 
 def believes_a_single_voter_at_once(patch: Patch) -> None:

@@ -13,7 +13,7 @@ from gateway.cluster.log import MemberLog
 from gateway.cluster.member import JOIN_ENTRIES, JOIN_EVERY_NS, LOOK_NS, Member
 from gateway.cluster.member_io import Forward, Forwarded, Join, MemberIO, SnapshotPolicy
 from gateway.cluster.requests import Refusal
-from gateway.cluster.snapshots import encode_snapshot
+from gateway.cluster.snapshots import NewSnapshot, encode_snapshot
 from gateway.cluster.store import Store
 from gateway.cluster.wire.commands import Grant, Outcome, Put, Request, encode_request
 from gateway.consensus.strategy import (
@@ -114,7 +114,9 @@ class Setup:
     def post_snapshot(self, to: int, group: int, *, term: int, ended: object) -> None:
         self.sent.append(f"snapshot to {to}")
 
-    def save_snapshot(self, group: int, make: Callable[[], bytes], saved: Callable[[], None]) -> None:
+    def save_snapshot(
+        self, group: int, make: Callable[[], bytes | NewSnapshot], saved: Callable[[], None]
+    ) -> None:
         make()
         self.saving.append(saved)
 
