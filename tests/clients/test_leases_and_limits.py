@@ -42,7 +42,7 @@ def clock(monkeypatch: pytest.MonkeyPatch) -> LeaseClock:
 async def test_a_loss_is_reported_by_the_clock_and_is_final(tmp_path: Path, clock: LeaseClock) -> None:
     lost: asyncio.Queue[eg.NotFound] = asyncio.Queue()
     async with members(tmp_path) as (member,), client_of(member) as client:
-        async with client.lease(1000, on_lost=lost.put_nowait) as lease:
+        async with client.lease(1000, on_lost=lost.put) as lease:
             await client.write("lock", "", lease=lease.id)
             clock.now_s = 899
             lease.check()

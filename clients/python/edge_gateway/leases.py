@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import inspect
 import time
 from collections.abc import Callable
 from typing import Final, Self, TypeAlias
@@ -55,6 +56,7 @@ class AsyncLease:
         self._seconds: Final = seconds
         self._on_lost: Final = on_lost
         self._renewing: asyncio.Task[None] | None = None
+        self._notifying: asyncio.Future[object] | None = None  # the loop holds tasks weakly
         self._lost = "has not been granted"
         self._sent_s = 0.0  # when the newest successful request was sent
         self._due_s = 0.0  # when the next attempt starts
@@ -142,7 +144,12 @@ class AsyncLease:
             for attempt in attempts:
                 attempt.cancel()
         if self._on_lost is not None and self._is_lost():
-            asyncio.get_running_loop().call_soon(self._on_lost, self._error())
+            asyncio.get_running_loop().call_soon(self._notify, self._on_lost)
+
+    def _notify(self, on_lost: OnLost) -> None:
+        """Runs outside the renewing task, so that leaving the block cannot cancel the callback."""
+        if inspect.isawaitable(result := on_lost(self._error())):
+            self._notifying = asyncio.ensure_future(result)
 
     async def _renew(self, gateway: Gateway) -> None:
         gateways, began_s = self._calls.gateways, now_s()
