@@ -33,6 +33,12 @@ watches:
   end where the member hears nothing of the store: {status: done, proof: &server [tests/storage/test_storage_server.py]}
   a revision with changes of more than 4 MB, such as the removal of 4,000 long keys at once, in parts: {status: done, proof: [tests/storage/test_storage_service.py, tests/clients/test_failures.py]}
 
+clients:
+  a lease is lost by the holder's own clock, and survives a frozen gateway: {status: done, proof: [tests/clients/test_conformance_faults.py, tests/clients/test_leases_and_limits.py]}
+  logins, streams, uploads and downloads honour the timeout: {status: done, proof: [tests/clients/test_conformance_faults.py, tests/clients/test_leases_and_limits.py]}
+  exact 64-bit integers; a watch after a list misses nothing: {status: done, proof: [tests/clients/test_conformance.py]}
+  a lease across a real suspend of the machine: {status: todo, why: "tested only with a clock that the test advances"}
+
 the server:
   health tells reading from writing: {status: done, proof: *server}
   reflection, deadlines, a stop in order: {status: done, proof: *server}
