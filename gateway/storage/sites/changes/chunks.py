@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from typing import ClassVar, Final, Protocol
 
@@ -15,6 +16,7 @@ from gateway.storage.sites.changes.records import Content
 from gateway.storage.sites.ports import SiteLines, SiteRefused, SiteRequest, Urgency
 
 DIGESTS_MAX: Final = 4096  # in one question
+FILES_AT_ONCE: Final = 16  # for which a site is asked
 WITHIN_S: Final = 120.0  # for a chunk
 _details: Final = msgspec.msgpack.Decoder(Details).decode
 
@@ -112,9 +114,11 @@ class ChunkExchange:
             found = [key for key, content in objects.items() if not lacking.isdisjoint(chunks_of(content))]
         except SiteRefused:
             found = list(objects)
-        for key, content in contents.items() if has_files else ():
-            if (file := file_of(content)) is not None and not await self.files.is_at(site, file):
-                found.append(key)
+        files = [(key, file) for key, content in contents.items() if has_files and (file := file_of(content))]
+        for at in range(0, len(files), FILES_AT_ONCE):
+            some = files[at : at + FILES_AT_ONCE]
+            answers = await asyncio.gather(*[self.files.is_at(site, file) for _, file in some])
+            found += [key for (key, _), is_there in zip(some, answers, strict=True) if not is_there]
         return found
 
     async def hear_lacks(self, _site: str, lacks: Lacks) -> Lacking:
@@ -138,11 +142,6 @@ def chunks_of(content: Content) -> Iterator[bytes]:
     details = _of_object(content)
     if details is not None and details.manifest is not None:
         yield from _split(details.manifest.chunks)
-
-
-def has_content(content: Content) -> bool:
-    """Whether a key may stand for an object or a file. It parses nothing."""
-    return content.value is not None and content.value.startswith((b"object of ", b"file of "))
 
 
 def locked_until_ms(content: Content) -> int:

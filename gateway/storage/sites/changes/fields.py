@@ -47,4 +47,4 @@ def choose(side: Side, rule: str, site: str, *, origin: str, now_ms: int) -> Sid
     leaves = {path: change for path, change in chosen.items() if change.value not in ({}, [])}
     values = {path: change.value for path, change in leaves.items() if not change.is_removed}
     replica.write(values, now_ms, removed=leaves.keys() - values.keys())
-    return versions.sealed(replica, side.content.details, rule, now_ms)
+    return versions.sealed(replica, side.content, rule, now_ms)

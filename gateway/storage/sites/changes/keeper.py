@@ -16,7 +16,7 @@ import msgspec
 
 from gateway.cluster.given_up import COPIES
 from gateway.cluster.wire.changes import end_of
-from gateway.cluster.wire.commands import VALUE_BYTES_MAX, Delete, Put, Transaction, problem_of
+from gateway.cluster.wire.commands import Delete, Put, problem_of
 from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError
 from gateway.storage.engine import Compacted, NoAnswer
@@ -40,7 +40,7 @@ from gateway.storage.sites.changes.records import (
 from gateway.storage.sites.changes.rules import PLAIN, KeyRule, KeyRules
 from gateway.storage.sites.changes.stuck import StuckKeys
 from gateway.storage.sites.changes.table import ChangeTable, Entry
-from gateway.storage.sites.changes.transactions import OPERATIONS_AT_ONCE, Pending, bytes_of, packed
+from gateway.storage.sites.changes.transactions import OPERATIONS_AT_ONCE, Pending, packed, store_together
 from gateway.storage.sites.changes.versions import Side
 
 __all__ = ["FIRST", "Pending", "RecordKeeper", "packed"]
@@ -278,7 +278,7 @@ class RecordKeeper:
                     groups.append(keys)
             unsure, self._unsure = self._unsure, set()
             self._unsure |= unsure
-            again = [key for key in self.unrecorded if self.unrecorded.is_due(key)]
+            again = self.unrecorded.due()
             await self._write_down([*([key] for key in sorted({*unsure, *again})), list(self._held), *groups])
             self._unsure -= unsure
             self.upto = upto
@@ -367,26 +367,10 @@ class RecordKeeper:
     async def commit(self, pending: Sequence[Pending], also: Sequence[Put | Delete] = ()) -> bool:
         """Store all of it at one revision; False if a key changed meanwhile.
 
-        A value that fills a transaction by itself is followed by its record. If that never comes, the value
-        counts as a local change with equal content. Raises as `AgentStore.change`. Hold the `lock`.
+        Raises as `AgentStore.change`. Hold the `lock`.
         """
-        keys = [operation for change in pending for operation in change.key_operations()]
-        records = [*[change.record_operation() for change in pending], *also]
-        checks = [check for change in pending for check in change.all_checks()]
         try:
-            if len(pending) > 1 or not keys or bytes_of([*keys, *records]) <= VALUE_BYTES_MAX:
-                return await self.store.change([*records, *keys], checks=checks) is not None
-            steps = [keys, records]
-            if bytes_of(keys) > VALUE_BYTES_MAX:  # what an arbiter sets aside must be there first
-                first = len(pending[0].also)
-                steps[:1] = [*[[operation] for operation in keys[:first]], keys[first:]]
-            for step in steps:
-                if problem := problem_of(Transaction((), tuple(step))):
-                    raise GatewayError(problem)
-            for step in steps:
-                if await self.store.change(step, checks=() if step is records else checks) is None:
-                    return False
-            return True
+            return await store_together(self.store, pending, also)
         except NoAnswer:
             self.look_again(change.key for change in pending)
             raise

@@ -243,8 +243,8 @@ class Receiver:
             self.unapplied[site] = StuckKeys(site, clock=self._clock, is_incoming=True)
         if (unapplied := self.unapplied.get(site)) is None:
             return
-        for key in [sent.key for unit in units for sent in unit]:
-            if key in rejected:
-                unapplied.add(key, rejected[key])
+        for sent in [sent for unit in units for sent in unit]:
+            if sent.key in rejected:
+                unapplied.add(sent.key, rejected[sent.key], size=sent.content.size if sent.content else 0)
             else:
-                unapplied.discard(key)
+                unapplied.discard(sent.key)

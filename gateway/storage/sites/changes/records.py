@@ -128,6 +128,11 @@ def digest_of(content: Content) -> bytes:
     return found.digest()
 
 
+def has_content(content: Content) -> bool:
+    """Whether a key may stand for an object or a file. It parses nothing."""
+    return content.value is not None and content.value.startswith((b"object of ", b"file of "))
+
+
 def site_of(origin: str) -> str:
     """The name of the site, whatever it was restored from."""
     return origin.partition("~")[0]

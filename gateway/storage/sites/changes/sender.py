@@ -3,22 +3,22 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable, Iterator, Mapping
+import logging
+from collections.abc import Iterable, Mapping
 from functools import partial
 from itertools import chain
 from typing import Final
 
-import msgspec
-
 from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError
 from gateway.storage.engine import NoAnswer
+from gateway.storage.sites.agent_store import NotAgent
 from gateway.storage.sites.changes import identity
-from gateway.storage.sites.changes.chunks import ChunkExchange, has_content
+from gateway.storage.sites.changes.chunks import ChunkExchange
 from gateway.storage.sites.changes.comparison import differences
 from gateway.storage.sites.changes.copy_source import Holds
-from gateway.storage.sites.changes.gaps import GapMarker
 from gateway.storage.sites.changes.keeper import RecordKeeper
+from gateway.storage.sites.changes.ledger import Ledger, Stream
 from gateway.storage.sites.changes.messages import (
     BATCH_BYTES,
     Changed,
@@ -34,16 +34,17 @@ from gateway.storage.sites.changes.messages import (
 )
 from gateway.storage.sites.changes.pace import Pace
 from gateway.storage.sites.changes.peer import Peer
-from gateway.storage.sites.changes.rules import LEVEL, PLAIN, KeyRule, KeyRules
-from gateway.storage.sites.changes.stuck import RETRY_S, StuckKeys
+from gateway.storage.sites.changes.records import has_content
+from gateway.storage.sites.changes.rules import LEVEL, PLAIN, KeyRules
 from gateway.storage.sites.changes.table import STREAMS, Entry, stream_of
 from gateway.storage.sites.ports import Sending, SendPolicy, SiteLines, SiteRefused, SiteSilent, Urgency
+
+_log = logging.getLogger("gateway.sites")
 
 WITHIN_S: Final = 30.0
 AGAIN_S: Final = 2.0  # until a site that did not answer is asked again
 MET_S: Final = 0.1  # until a site is greeted that has just greeted this one
-AHEAD_MAX: Final = 1000
-RECENT_MAX: Final = 10_000  # acknowledgements that are remembered after their key has changed again
+_RETRIES: Final = len(STREAMS)  # in place of the number of a stream
 WORD_S: Final = 60.0  # until the other site is told that there was nothing for it
 
 
@@ -51,19 +52,7 @@ class Stranger(GatewayError):
     """One of the sites has another agent, or another store: they greet anew."""
 
 
-class Stream(msgspec.Struct):
-    """Where one is. `missing`: keys from before `place` that the other site turned out to lack."""
-
-    place: int = 0
-    confirmed: int | None = None  # as the other site has it
-    told_s: float = 0.0
-    is_unsure: bool = False  # more may be missing from before it
-    must_compare: bool = False  # the place that the other site has does not tell what it lacks
-    is_held: bool = False  # something there is not due yet
-    missing: dict[bytes, bool] = {}  # whether it has another version of the key
-
-
-class SiteSender:
+class SiteSender(Ledger):
     """`run` it."""
 
     def __init__(
@@ -79,103 +68,16 @@ class SiteSender:
         streams: Mapping[int, int],
     ) -> None:
         """`streams`: up to which place the site had each when that was last noted."""
-        self.site: Final = site
+        super().__init__(site, keeper, rules, clock=clock, streams=streams)
         self._lines: Final = lines
         self._keeper: Final = keeper
-        self._table: Final = keeper.table
         self._rules: Final = rules
         self._clock: Final = clock
         self._chunks: Final = chunks
         self.pace: Final = Pace(site, self.lacking, self.rule_for, clock=clock, send_policy=send_policy)
-        self.peer = Peer(site, rules)
-        self.stuck: Final = StuckKeys(site, clock=clock)
-        self._gaps: Final = GapMarker(keeper.store, site)
-        self._recent: Final[dict[bytes, int]] = {}  # the place of each key that the site stored last
-        self._superseded: dict[bytes, int] = {}  # places of records whose content the site has not kept
-        self._streams: Final = {
-            number: Stream(streams.get(number, 0), must_compare=self._gaps.is_set) for number in STREAMS
-        }
-        self._ahead: Final[dict[bytes, int]] = {}  # sent before their turn, with their places
-        self._wanted: Final[set[bytes]] = set()  # of what was only offered
-        self._origin = ""
         self._greeting = Greeting("", {}, {})
         self._met: Final = asyncio.Event()
-        self.is_compared = False  # whether `lacks` is sure: not before the sites have greeted each other
         self.trouble = ""
-
-    # What the site lacks
-
-    @property
-    def origin(self) -> str:
-        """The name under which the site numbered its changes at its last greeting."""
-        return self._origin
-
-    def place(self, stream: int) -> int:
-        """Up to which the site has all of a stream."""
-        found = self._streams[stream]
-        return 0 if found.is_unsure else found.place
-
-    def rule_for(self, key: bytes) -> KeyRule | None:
-        """The rule of a key that may go there."""
-        return self.peer.rule_for(key)
-
-    def lacks(self, key: bytes, entry: Entry) -> bool:
-        """Whether the site does not have what this one knows of a key."""
-        record = entry.record
-        stream = self._streams[stream_of(record)]
-        if self._origin and record.source == self._origin and key not in stream.missing:
-            return bool(self.stuck) and self.stuck.is_of(key, record.place)
-        is_behind = record.place > stream.place or key in stream.missing or key in self.stuck
-        if not is_behind or self._ahead.get(key) == record.place:
-            return False
-        rule = self.rule_for(key)
-        return rule is not None and not rule.stays(entry.content)
-
-    def lacking(self) -> Iterable[tuple[bytes, Entry]]:
-        """All of that, to be used before the next `await`."""
-        for number, stream in self._streams.items():
-            for key, entry in self._missing(number):
-                if entry.record.place <= stream.place and self.lacks(key, entry):
-                    yield key, entry
-            for key, entry in self._table.after(number, stream.place):
-                if self.lacks(key, entry):
-                    yield key, entry
-
-    def holds(self, key: bytes, entry: Entry) -> bool:
-        """Whether the site has stored this content of a key."""
-        rule = self.rule_for(key)
-        return (
-            self.is_compared
-            and rule is not None
-            and self.peer.stores(key)
-            and not (self.lacks(key, entry) or entry.record.version.is_open or rule.stays(entry.content))
-            and self._superseded.get(key) != entry.record.place
-        )
-
-    def has_stored(self, key: bytes, place: int) -> bool:
-        """Whether the site has lately stored a record of a key from this place or a later one."""
-        return self.is_compared and self._recent.get(key, -1) >= place and self.peer.stores(key)
-
-    async def tidy(self) -> None:
-        """Forget keys that are no longer stuck or superseded. Raises as `AgentStore.change`."""
-        self._forget_settled()
-        self._superseded = {
-            key: place
-            for key, place in self._superseded.items()
-            if (entry := self._table.get(key)) is not None and entry.record.place == place
-        }
-        await self._gaps.update(self._has_gaps)
-
-    def _forget_settled(self) -> None:
-        for key in list(self.stuck):
-            entry = self._table.get(key)
-            if entry is None or not self.lacks(key, entry):
-                self.stuck.discard(key)
-
-    def _has_gaps(self) -> bool:
-        return bool(self.stuck) or any(stream.must_compare for stream in self._streams.values())
-
-    # Sending
 
     async def run(self) -> None:
         """Until cancelled."""
@@ -195,6 +97,7 @@ class SiteSender:
         self.trouble = ""
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._wait_for_stranger())
+            tasks.create_task(self._retry())
             for stream in STREAMS:
                 tasks.create_task(self._send(stream))
 
@@ -208,15 +111,6 @@ class SiteSender:
         for stream in self._streams.values():
             stream.must_compare = True
         self.meet()
-
-    def resend(self, keys: Iterable[bytes]) -> None:
-        """Send keys with their content, even if the site has acknowledged them."""
-        for key in keys:
-            if (entry := self._table.get(key)) is not None:
-                self._streams[stream_of(entry.record)].missing[key] = False
-                self._ahead.pop(key, None)
-                self.stuck.hurry([key])
-        self._table.tell()
 
     async def _wait_for_stranger(self) -> None:
         await self._met.wait()
@@ -280,27 +174,44 @@ class SiteSender:
                 stream.missing[key] = is_there
 
     async def _send(self, number: int) -> None:
-        stream, loop = self._streams[number], asyncio.get_running_loop()
+        stream = self._streams[number]
         while True:
             changed, sent = self._next(number)
             if changed is None:
-                await self._table.wait(RETRY_S if self.stuck else AGAIN_S if stream.is_held else WORD_S)
-                continue
-            _, urgency, _ = self.pace.batch(sent)
-            try:
-                if await self._bring_chunks(sent, urgency):
-                    continue
-                if self.stuck and changed.upto is not None:
-                    await self._gaps.update(self._has_gaps)
-                answer: Received = await self._lines.ask(
-                    self.site, changed, urgency=urgency, within_s=WITHIN_S
-                )
-            except SiteSilent:
-                await asyncio.sleep(AGAIN_S)
-                continue
-            stream.told_s = loop.time()
-            if self._is_taken(stream, changed, answer):
-                self.pace.sent(self._note(sent, answer))
+                await self._table.wait(AGAIN_S if stream.is_held else WORD_S)
+            else:
+                await self._exchange(changed, sent)
+
+    async def _retry(self) -> None:
+        """Send stuck keys again. A retry may be slow, so no stream waits for it."""
+        while True:
+            await self.stuck.wait()
+            self._forget_settled()
+            units, taken, _, _ = self._units(self._entries(self.stuck.due()), _RETRIES, 0)
+            if taken:
+                await self._exchange(self._changed(0, None, None, units), taken)
+            else:
+                await asyncio.sleep(AGAIN_S)  # a policy holds them back
+
+    async def _exchange(self, changed: Changed, sent: Mapping[bytes, Entry]) -> None:
+        """Send one message, after the content that it needs, and note the answer."""
+        stream, (_, urgency, _) = self._streams[changed.stream], self.pace.batch(sent)
+        try:
+            if await self._bring_chunks(sent, urgency):
+                return
+            if self.stuck and changed.upto is not None:
+                await self._gaps.update(self._has_gaps)
+            answer: Received = await self._lines.ask(self.site, changed, urgency=urgency, within_s=WITHIN_S)
+        except (NotAgent, SiteRefused):
+            raise
+        except GatewayError as error:
+            _log.debug("changes are sent later", extra={"site": self.site, "reason": str(error)})
+            await asyncio.sleep(AGAIN_S)
+            return
+        if changed.upto is not None:
+            stream.told_s = asyncio.get_running_loop().time()
+        if self._is_taken(stream, changed, answer):
+            self.pace.sent(self._note(sent, answer))
 
     async def bring(self, key: bytes) -> None:
         """Send a key, and what must show up with it, whatever the policies say. Raises `GatewayError`."""
@@ -336,12 +247,11 @@ class SiteSender:
                 raise
             except GatewayError as error:
                 self._set_aside(key, entry, reason := f"its content cannot be transferred: {error}")
+                for other, sibling in self._table.together_with(key, entry, self.lacks).items():
+                    if other != key:
+                        self.stuck.add_beside(other, key, place=sibling.record.place)
                 return reason
         return ""
-
-    def _set_aside(self, key: bytes, entry: Entry, reason: str) -> None:
-        self.stuck.add(key, reason, place=entry.record.place, size=entry.content.size)
-        self._streams[stream_of(entry.record)].missing.pop(key, None)
 
     def _is_taken(self, stream: Stream, changed: Changed, answer: Received) -> bool:
         """Whether the site has them. Raises `Stranger`."""
@@ -362,59 +272,30 @@ class SiteSender:
             self._ahead.clear()  # its store may be from a backup
         return answer.taken is Taken.YES
 
-    def _note(self, sent: Mapping[bytes, Entry], answer: Received) -> Mapping[bytes, Entry]:
-        """Note what became of each key. Returns those that have arrived."""
-        if answer.taken is Taken.PARTLY:
-            for key in answer.rejected.keys() & sent.keys():
-                self._set_aside(key, sent[key], answer.rejected[key])
-            self._superseded |= {key: sent[key].record.place for key in answer.superseded if key in sent}
-            sent = {key: entry for key, entry in sent.items() if key not in answer.rejected}
-        if len(self._recent) > RECENT_MAX:
-            self._recent.clear()
-        for key, entry in sent.items():
-            self.stuck.discard(key)
-            if self._superseded.get(key) != entry.record.place and not entry.record.version.is_open:
-                self._recent[key] = entry.record.place
-            stream = self._streams[stream_of(entry.record)]
-            stream.missing.pop(key, None)
-            self._wanted.discard(key)
-            if entry.record.place > stream.place:
-                self._ahead[key] = entry.record.place
-        if len(self._ahead) > AHEAD_MAX:
-            oldest = min(stream.place for stream in self._streams.values())
-            for key in [key for key, place in self._ahead.items() if place <= oldest]:
-                del self._ahead[key]
-        self._table.note_progress()
-        return sent
-
     def _next(self, number: int) -> tuple[Changed | None, dict[bytes, Entry]]:
         """The next changes of a stream, and the keys that are in it; None where nothing is to be told."""
         stream = self._streams[number]
-        if self.stuck:
-            self._forget_settled()
-        if stream.missing or self.stuck:
-            newer = self._table.after(number, stream.place) if stream.missing else ()
-            units, taken, _ = self._units(chain(self._missing(number), newer), number, stream.place)
+        if stream.missing:
+            newer = self._table.after(number, stream.place)  # what is missing may have to wait
+            units, taken, _, stream.is_held = self._units(
+                chain(self._entries(stream.missing), newer), number, stream.place
+            )
             if taken:
                 return self._changed(number, None, None, units), taken
-            if stream.missing and stream.is_held:
-                return None, {}  # what is missing is not due yet
+            if any(
+                key not in self.stuck and self.lacks(key, entry)
+                for key, entry in self._entries(stream.missing)
+            ):
+                return None, {}  # they are not due
             stream.missing.clear()
-        units, taken, upto = self._units(self._table.after(number, stream.place), number, stream.place)
+        entries = self._table.after(number, stream.place)
+        units, taken, upto, stream.is_held = self._units(entries, number, stream.place)
         if not taken and stream.confirmed is not None:
             stream.place = upto
             is_word_due = asyncio.get_running_loop().time() - stream.told_s > WORD_S
             if upto == stream.confirmed or not is_word_due:
                 return None, {}
         return self._changed(number, stream.confirmed, upto, units), taken
-
-    def _missing(self, number: int) -> Iterator[tuple[bytes, Entry]]:
-        """The keys of a stream that the site lacks whatever its place is."""
-        missing = self._streams[number].missing
-        for key in [*missing, *[key for key in self.stuck if key not in missing]]:
-            entry = self._table.get(key)
-            if entry is not None and (key in missing or stream_of(entry.record) == number):
-                yield key, entry
 
     def _changed(self, number: int, after: int | None, upto: int | None, units: list[Unit]) -> Changed:
         _, _, is_compressed = self.pace.batch([one.key for unit in units for one in unit])
@@ -434,8 +315,8 @@ class SiteSender:
 
     def _units(
         self, entries: Iterable[tuple[bytes, Entry]], number: int, upto: int
-    ) -> tuple[list[Unit], dict[bytes, Entry], int]:
-        """What goes next; the keys in it; up to which place nothing is left then."""
+    ) -> tuple[list[Unit], dict[bytes, Entry], int, bool]:
+        """What goes next; its keys; the place up to which nothing is left; whether a key is not due."""
         now_ms = self._clock.wall_ns() // 1_000_000
         units, taken, size = list[Unit](), dict[bytes, Entry](), 0
         count_max = Sending().batch
@@ -445,8 +326,8 @@ class SiteSender:
                 unit = self._table.together_with(key, entry, self.lacks)
                 if size >= BATCH_BYTES or len(taken) >= count_max:
                     break
-                if self.stuck and self._waits(unit):
-                    pass  # it is retried apart from the stream
+                if self.stuck and number != _RETRIES and self._joins_stuck(unit):
+                    pass
                 elif self.pace.is_due(unit, now_ms, is_relayed=number % 2 == 1):
                     unit = cut({key: entry for key, entry in unit.items() if key not in taken})
                     units.append(tuple([self._sent(*pair, number) for pair in unit.items()]))
@@ -457,26 +338,12 @@ class SiteSender:
                     is_all = False
             if is_all:
                 upto = max(upto, entry.record.place)
-        self._streams[number].is_held = not is_all
-        return units, taken, upto
-
-    def _waits(self, unit: Mapping[bytes, Entry]) -> bool:
-        """Whether a unit has a stuck key whose retry is not due. Its other keys are stuck with that one."""
-        if any(
-            key in self.stuck and self.stuck.is_due(key, entry.record.place) for key, entry in unit.items()
-        ):
-            return False
-        stuck = next((key for key in unit if key in self.stuck), None)
-        if stuck is None:
-            return False
-        for key, entry in unit.items():
-            if key not in self.stuck:
-                self.stuck.add_beside(key, stuck, place=entry.record.place)
-        return True
+        return units, taken, upto, not is_all
 
     def _sent(self, key: bytes, entry: Entry, number: int) -> SentKey:
         record = entry.record
-        is_old = number % 2 == 1 or record.is_agreed or self._streams[number].missing.get(key, False)
+        is_there = number != _RETRIES and self._streams[number].missing.get(key, False)
+        is_old = number % 2 == 1 or record.is_agreed or is_there
         is_offer = is_old and key not in self._wanted and entry.content.value is not None
         content = None if is_offer else entry.content
         return SentKey(key, record.version, content, record.urgency, record.sets)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Iterable, Iterator
+from contextlib import suppress
 from typing import Final
 
 import msgspec
@@ -16,6 +17,8 @@ _log = logging.getLogger("gateway.sites")
 RETRY_S: Final = 1.0  # the first pause; each further one is twice as long
 RETRY_S_MAX: Final = 60.0  # plus as much again for each `RETRY_BYTES` that a retry sends
 RETRY_BYTES: Final = 64 << 10
+GATHER_S: Final = 0.05  # for which keys that become due wait for others
+OVERDUE_S: Final = 30.0
 REPORT_S: Final = 3.0  # shorter waits are normal, for example behind an open promise
 NAMED_MAX: Final = 3  # keys that get a warning of their own
 
@@ -55,6 +58,7 @@ class StuckKeys:
         self._clock: Final = clock
         self._is_incoming: Final = is_incoming
         self._keys: Final[dict[bytes, _Waiting]] = {}
+        self._changed: Final = asyncio.Event()
 
     def __len__(self) -> int:
         return len(self._keys)
@@ -73,6 +77,7 @@ class StuckKeys:
         waiting.shown = msgspec.structs.replace(waiting.shown, reason=reason)
         waiting.pause_s = min(max(RETRY_S, 2 * waiting.pause_s), RETRY_S_MAX * (1 + size // RETRY_BYTES))
         waiting.place, waiting.retry_s = place, now_s + waiting.pause_s
+        self._changed.set()
         if not waiting.is_logged and now_s - waiting.since_s >= REPORT_S:
             waiting.is_logged = True
             if len(self._keys) <= NAMED_MAX:
@@ -87,25 +92,45 @@ class StuckKeys:
         """Whether the record at this place is stuck."""
         return key in self._keys and self._keys[key].place == place
 
-    def discard(self, key: bytes) -> None:
-        """The key is no longer stuck."""
-        self._keys.pop(key, None)
+    def discard(self, key: bytes, *, upto: int | None = None) -> None:
+        """A key is no longer stuck. `upto`: unless the record that failed is newer than this place."""
+        waiting = self._keys.get(key)
+        if waiting is not None and (upto is None or waiting.place <= upto):
+            del self._keys[key]
 
     def hurry(self, keys: Iterable[bytes]) -> None:
         """Retry these at once."""
         for key in keys:
             if waiting := self._keys.get(key):
-                waiting.pause_s = waiting.retry_s = 0.0
+                waiting.retry_s = 0.0
+                self._changed.set()
 
-    def is_due(self, key: bytes, place: int = 0) -> bool:
-        """Whether to try a key now: it is not stuck, has another record, or its pause is over."""
-        waiting = self._keys.get(key)
-        return (
-            waiting is None or waiting.place != place or waiting.retry_s <= asyncio.get_running_loop().time()
-        )
+    def due(self) -> list[bytes]:
+        """The keys whose pause is over."""
+        now_s = asyncio.get_running_loop().time()
+        return [key for key, waiting in self._keys.items() if waiting.retry_s <= now_s]
+
+    async def wait(self) -> None:
+        """Until a key is due."""
+        while not self.due():
+            self._changed.clear()
+            first_s = min([waiting.retry_s for waiting in self._keys.values()], default=None)
+            with suppress(TimeoutError):
+                async with asyncio.timeout_at(first_s):
+                    await self._changed.wait()
+            await asyncio.sleep(GATHER_S)
+
+    def _forget_overdue(self) -> None:
+        """At a receiver: forget the keys that their sender no longer retries."""
+        now_s = asyncio.get_running_loop().time()
+        for key, waiting in list(self._keys.items()):
+            if now_s > waiting.retry_s + waiting.pause_s + OVERDUE_S:
+                del self._keys[key]
 
     def listed(self) -> list[StuckKey]:
         """Those that have waited long enough to be reported."""
+        if self._is_incoming:
+            self._forget_overdue()
         now_s = asyncio.get_running_loop().time()
         return [waiting.shown for waiting in self._keys.values() if now_s - waiting.since_s >= REPORT_S]
 

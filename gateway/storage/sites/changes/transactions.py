@@ -7,8 +7,18 @@ from typing import Final
 
 import msgspec
 
-from gateway.cluster.wire.commands import OPERATIONS_MAX, VALUE_BYTES_MAX, Check, Delete, Put
+from gateway.cluster.wire.commands import (
+    OPERATIONS_MAX,
+    VALUE_BYTES_MAX,
+    Check,
+    Delete,
+    Put,
+    Transaction,
+    problem_of,
+)
+from gateway.core.errors import GatewayError
 from gateway.storage.entries import DETAILS, LOCKS
+from gateway.storage.sites.agent_store import AgentStore
 from gateway.storage.sites.changes.chunks import locked_until_ms
 from gateway.storage.sites.changes.records import RECORDS, Content, Record
 
@@ -57,6 +67,30 @@ class Pending(msgspec.Struct, frozen=True):
 def bytes_of(operations: Iterable[Put | Delete]) -> int:
     """What counts against the store's limit for one transaction."""
     return sum([len(operation.value) for operation in operations if isinstance(operation, Put)])
+
+
+async def store_together(store: AgentStore, pending: Sequence[Pending], also: Sequence[Put | Delete]) -> bool:
+    """Store keys, records and `also` at one revision; False if a check fails.
+
+    A value that fills a transaction by itself is followed by its record. If that never comes, the value
+    counts as a local change with equal content.
+    """
+    keys = [operation for change in pending for operation in change.key_operations()]
+    records = [*[change.record_operation() for change in pending], *also]
+    checks = [check for change in pending for check in change.all_checks()]
+    if len(pending) > 1 or not keys or bytes_of([*keys, *records]) <= VALUE_BYTES_MAX:
+        return await store.change([*records, *keys], checks=checks) is not None
+    steps = [keys, records]
+    if bytes_of(keys) > VALUE_BYTES_MAX:  # what an arbiter sets aside must be there first
+        first = len(pending[0].also)
+        steps[:1] = [*[[operation] for operation in keys[:first]], keys[first:]]
+    for step in steps:
+        if problem := problem_of(Transaction((), tuple(step))):
+            raise GatewayError(problem)
+    for step in steps:
+        if await store.change(step, checks=() if step is records else checks) is None:
+            return False
+    return True
 
 
 class _Load(msgspec.Struct, frozen=True):

@@ -13,7 +13,7 @@ import msgspec
 
 from gateway.core.decoding import DECODE_ERRORS
 from gateway.core.errors import GatewayError
-from gateway.storage.sites.changes.records import Content, Version, digest_of, site_of
+from gateway.storage.sites.changes.records import Content, Version, digest_of, has_content, site_of
 from gateway.sync import both_changed
 from gateway.sync.both_changed import IN_PARTS, BothChanged
 from gateway.sync.replica import Change, Changes, News, Replica, State
@@ -171,17 +171,32 @@ def _join(mine: Side, theirs: Side, merged: State, rule: str) -> Side:
     found = both_changed.read(Replica(merged), "", cast("BothChanged", rule))
     if found is None:
         return Side(version, Content())
-    newest = mine if last in mine.version.paths[WHOLE] else theirs
     value = found.value if isinstance(found.value, bytes) else _worded(found.value)
-    return Side(version, Content(value, newest.content.details))
+    sides = (mine, theirs) if last in mine.version.paths[WHOLE] else (theirs, mine)
+    # The details of an object describe its value, so neither goes with anything else.
+    for side in sides:
+        if side.content.value == value or not (has_content(Content(value)) or has_content(side.content)):
+            return Side(version, Content(value, side.content.details))
+    if not has_content(Content(value)):
+        return Side(version, Content(value))
+    # It had lost to a change that is replaced by now, and its content is gone.
+    root = tuple([change for change in merged.paths[""] if change.value != value])
+    return _join(mine, theirs, msgspec.structs.replace(merged, paths={**merged.paths, "": root}), rule)
 
 
-def sealed(replica: Replica, details: bytes, rule: str, now_ms: int) -> Side:
-    """The content and version of a key whose parts were edited in a replica."""
+def sealed(replica: Replica, before: Content, rule: str, now_ms: int) -> Side:
+    """The content and version of a key whose parts were edited in a replica.
+
+    Raises `GatewayError` for an object or file that this site does not have.
+    """
     found = both_changed.read(replica, "", cast("BothChanged", rule))
     content = Content()
     if found is not None:
-        content = Content(found.value if isinstance(found.value, bytes) else _worded(found.value), details)
+        content = Content(found.value if isinstance(found.value, bytes) else _worded(found.value))
+        if content.value == before.value or not (has_content(content) or has_content(before)):
+            content = Content(content.value, before.details)
+        elif has_content(content):
+            raise GatewayError("that value is an object or a file whose content was replaced: write it again")
     replica.write({WHOLE: digest_of(content)}, now_ms)
     state = replica.state()
     return Side(Version(state.seen, state.paths), content)
