@@ -10,7 +10,7 @@ import msgspec
 
 from gateway.cluster.wire.changes import end_of
 from gateway.cluster.wire.commands import Delete, Put
-from gateway.cluster.wire.files import LINE_PREFIX
+from gateway.cluster.wire.files import FileReference
 from gateway.storage.copy import StoreCopy
 from gateway.storage.entries import OWN, Details
 from gateway.storage.objects.chunk_files import DIGEST_BYTES
@@ -39,7 +39,7 @@ def setting_aside(write: SetAside) -> tuple[Put, ...]:
     """Return the operations that store a write. Repeating them adds no second entry."""
     name = hashlib.blake2b(msgspec.msgpack.encode((write.key, write.value, write.details)), digest_size=16)
     stored = Put(SET_ASIDE + name.hexdigest().encode(), msgspec.msgpack.encode(write))
-    if write.value is not None and write.value.startswith(LINE_PREFIX):
+    if write.value is not None and FileReference.of(write.value):
         return stored, Put(_FILES + name.hexdigest().encode(), write.value)
     return (stored,)
 

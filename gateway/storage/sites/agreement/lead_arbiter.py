@@ -20,7 +20,7 @@ from gateway.storage.sites.agreement.lead_records import DEPOSED, FOLLOWED
 from gateway.storage.sites.agreement.leads import Leads
 from gateway.storage.sites.changes import versions
 from gateway.storage.sites.changes.arbiter import Arbiter, Arrival, LocalChange, Merged, Postponed
-from gateway.storage.sites.changes.records import Content, Version, digest_of, site_of
+from gateway.storage.sites.changes.records import Version, digest_of, site_of
 from gateway.storage.sites.changes.stream import ChangeStream
 from gateway.storage.sites.changes.versions import Side
 
@@ -48,22 +48,23 @@ class LeadArbiter(Arbiter):
         lead, match = self._leads.of(rule), rule.match.encode()
         if lead.site == self._own:
             epoch = lead.epoch
-            if not change.before.paths and 0 < change.revision <= self._leads.standing(rule).unversioned_upto:
-                return self._unversioned(change.content, epoch, change.revision)
+            if not self._leads.is_loaded:
+                return self._undated(change, change.before, epoch, change.revision)
         elif self._copy.get(FOLLOWED + match) is not None:
-            return self._unversioned(change.content, COPIED, self._leads.standing(rule).unversioned_upto)
+            return self._undated(change, Version(), COPIED, self._leads.standing(rule).unversioned_upto)
         else:
             deposed = self._copy.get(DEPOSED + match)
             if deposed is not None and change.revision <= decode_lead(deposed.value).after:
-                return self._unversioned(change.content, COPIED, 1)
+                return self._undated(change, Version(), COPIED, 1)
             epoch = UNLED if change.is_expiry else self._leads.standing(rule).led_epoch
         version = versions.decide(change.before, change.content, origin=change.origin, now_ms=change.now_ms)
         return replace(version, epoch=epoch, is_expiry=change.is_expiry)
 
-    def _unversioned(self, content: Content, epoch: int, revision: int) -> Version:
-        """Number old content by revision, so that it loses to later writes even if it is from a backup."""
+    def _undated(self, change: LocalChange, before: Version, epoch: int, revision: int) -> Version:
+        """Stamp what an agent finds at its start. That may be from a backup, so later writes must beat it."""
         origin = self._own + (COPY if epoch == COPIED else OLD)
-        return replace(versions.decide(Version(), content, origin=origin, now_ms=revision), epoch=epoch)
+        version = versions.decide(before, change.content, origin=origin, now_ms=revision)
+        return replace(version, epoch=epoch, is_expiry=change.is_expiry)
 
     def merge(self, arrival: Arrival) -> Merged:
         """As `Arbiter.merge`."""
@@ -79,7 +80,7 @@ class LeadArbiter(Arbiter):
         if has_seen_mine and not has_seen_theirs:
             return Merged(theirs)
         if mine.version.paths and _rank(mine) >= _rank(theirs):
-            return Merged(mine)
+            return Merged(mine, send_back=is_different)
         if not is_different or not self._is_worth_keeping(rule, mine, theirs):
             return Merged(theirs)
         author, now_ms = site_of(mine.version.last.site), self._clock.wall_ns() // 1_000_000
@@ -113,7 +114,7 @@ class LeadArbiter(Arbiter):
 
     def _overruling(self, rule: SiteRule, mine: Side, rejected: Version) -> Side:
         """Return the content here, or its absence, with a version that beats a rejected one."""
-        if mine.version.paths and mine.version.epoch > rejected.epoch:
+        if mine.version.epoch > rejected.epoch and not versions.covers(rejected, mine.version):
             return mine
         now_ms = max(self._clock.wall_ns() // 1_000_000, rejected.last.number + 1)
         version = versions.decide(mine.version, mine.content, origin=self._stream.origin, now_ms=now_ms)

@@ -71,6 +71,7 @@ class Leads:
         self._turns: Final[dict[str, int]] = {}  # by match: so that no late answer counts
         self._heirs: Final[dict[str, str]] = {}  # by match: the site to which the lead is being handed over
         self._changed = asyncio.Event()
+        self.is_loaded = False  # whether all that was written before this agent started has a version
         self.rules: Final[Sequence[SiteRule]] = [
             rule for rule in rules.all if rule.lead and rules.own in rule.at
         ]
@@ -202,8 +203,10 @@ class Leads:
                 await self._store.change([Put(key, encode(first))], checks=[unchanged(copy, key)])
         old = [key for key, _ in copy.range(STANDINGS, end_of(STANDINGS)) if key not in wanted]
         old += [key for prefix in (FOLLOWED, DEPOSED) for key, _ in copy.range(prefix, end_of(prefix))]
-        if old:
+        if self.rules:
             await self._stream.catch_up()  # the arbiter reads these to give the old keys their versions
+        self.is_loaded = True
+        if old:
             await self._store.change([Delete(key) for key in old])
 
     async def note_whole(self, rule: SiteRule) -> None:

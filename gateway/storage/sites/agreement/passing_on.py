@@ -190,6 +190,16 @@ class PassingOn:
 
         there = _with_checks(operation, portable)
         site, request = to.site, PassOn(to.name, there, digests)
+        values = [
+            Content(put.value) for put in (*operation.then, *operation.otherwise) if isinstance(put, Put)
+        ]
+        try:
+            await self._stream.bring_content(site, values)  # of files
+        except GatewayError as error:
+            text = f"the file did not reach {site}, which leads these keys: {error}"
+            return (
+                _unsure(text) if is_sent else WriteAnswer(is_done=False, error=f"nothing was written: {text}")
+            )
         passed = await self._ask(site, request, is_sent=is_sent)
         answer = passed.answer
         if answer.error:
