@@ -20,7 +20,6 @@ from gateway.cluster.wire.commands import Check, Delete, Put, Transaction
 from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError
 from gateway.storage.engine import Compacted, NoAnswer
-from gateway.storage.entries import DETAILS
 from gateway.storage.sites.agent_store import AgentStore, NotAgent
 from gateway.storage.sites.agreement.agreed_keys import after, union
 from gateway.storage.sites.agreement.messages import DecideWrite, DecisionStored, Prepare, Promised, State
@@ -45,8 +44,8 @@ from gateway.storage.sites.agreement.rules import AgreementRules
 from gateway.storage.sites.agreement.store_steps import persist, unchanged
 from gateway.storage.sites.agreement.waiting import WaitingWrites
 from gateway.storage.sites.agreement.write_plan import WritePlan, plan_write
-from gateway.storage.sites.agreement.write_plan import check_portable as check_portable  # noqa: PLC0414
-from gateway.storage.sites.changes.records import Content, digest_of
+from gateway.storage.sites.changes.agreed import contents_of
+from gateway.storage.sites.changes.records import digest_of
 from gateway.storage.sites.changes.stream import ChangeStream
 from gateway.storage.sites.ports import SiteLines, SiteRefused, SiteSilent
 
@@ -187,11 +186,9 @@ class Coordinator:
         """Send the content of files first: a site that promises a write must be able to apply it."""
 
         async def bring(site: str, share: Changes) -> str:
-            puts = [change for change in share if isinstance(change, Put)]
-            contents = [Content(put.value) for put in puts if not put.key.startswith(DETAILS)]
             try:
                 async with asyncio.timeout(CONTENT_S):
-                    await self._stream.bring_content(site, contents)
+                    await self._stream.bring_content(site, contents_of(share).values())
             except TimeoutError:
                 return f"{site} does not have the whole file yet; a retry resumes the transfer"
             except GatewayError as error:
