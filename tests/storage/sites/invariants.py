@@ -179,17 +179,20 @@ def _may_remove(history: History, change: Transition) -> bool:
     rule = rule_of(history.rules, change.key)
     if rule is not None and rule.is_spare_at(change.site):
         return True  # "remove their copy once no program there has used it for eight days"
-    if removed is None:
-        return False
-    if removed.rule and removed.rule.all_or_none == "undo":
-        # It "is undone in reverse order if a later site refuses it or does not answer", and may be retried.
-        is_retried = any(
-            (later.site, later.key, later.after) == (change.site, change.key, change.before)
-            for later in history.transitions[history.transitions.index(change) :]
-        )
-        if is_retried or removed.result is not Result.CONFIRMED:
-            return True
-    return _may_be_set_aside(history, removed)
+    if rule is not None and rule.all_or_none == "undo" and _is_step(history, change, removed):
+        return True
+    return removed is not None and _may_be_set_aside(history, removed)
+
+
+def _is_step(history: History, change: Transition, removed: Write | None) -> bool:
+    """The manual: a write "is undone in reverse order if a later site refuses it or does not answer"."""
+    if removed is not None and removed.result is not Result.CONFIRMED:
+        return True
+    # A write that is undone and retried, or a deletion that is undone.
+    return any(
+        (later.site, later.key, later.after) == (change.site, change.key, change.before)
+        for later in history.transitions[history.transitions.index(change) :]
+    )
 
 
 def _may_be_set_aside(history: History, write: Write) -> bool:

@@ -49,6 +49,10 @@ class RealSite:
 
     def start(self) -> None:
         self.members.begin(self._run_command if self._before else None)
+        self.start_storage()
+
+    def start_storage(self) -> None:
+        """Start the storage process of each member."""
         for storage in self.storages.values():
             storage.start(*self._before)
 
@@ -71,8 +75,7 @@ class RealSite:
         for gateway in self.members.gateways.values():
             gateway.start(*before)
         self.members.leader()
-        for storage in self.storages.values():
-            storage.start(*before)
+        self.start_storage()
 
     def stop(self) -> None:
         for storage in self.storages.values():
