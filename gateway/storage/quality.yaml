@@ -96,6 +96,11 @@ what sites agree on:
   writes at a site that does not lead go on to the one that does: {status: done, proof: [tests/storage/sites/agreement/test_passing_on.py]}
   objects go on to the site that leads too: {status: todo, why: "they are refused with its name"}
   both or neither, and one lead, over 10,000 seeds: {status: done, proof: [tests/storage/sites/agreement/test_agreement_simulated.py]}
+  a new, empty or restored site gets the keys of all_or_none: {status: done, proof: [tests/storage/sites/agreement/test_agreed_keys.py]}
+  a waiting write is confirmed only if another site stored its content: {status: done, proof: [tests/storage/sites/agreement/test_confirmations.py]}
+  keep holds from the write; a site outside the rule refuses writes: {status: done, proof: [tests/storage/sites/agreement/test_write_rules.py]}
+  keep and at for signed requests under PBFT: {status: todo, why: "a member cannot amend them: the lock follows in the next transaction, and only the report finds a wrong site"}
+  many kept keys on etcd: {status: todo, why: "each new lock makes the next write read all locks again"}
   a new rule holds from the first write after the start: {status: done, proof: [tests/storage/sites/agreement/test_new_rules.py]}
   10,000 seeds with stores that take time to write: {status: todo, why: "a few hundred have run; the 10,000 had stores that answer at once"}
   histories are linearizable, judged by porcupine: {status: done, proof: [tests/storage/sites/agreement/test_judged_histories.py]}
