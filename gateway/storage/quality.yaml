@@ -68,6 +68,7 @@ engines:
   NATS servers that may forget what they confirmed are refused: {status: done, proof: *nats}
   a restored etcd or NATS is noticed; changes of etcd's users; refused writes show in health: {status: done, proof: [tests/storage/engines/test_engine_recovery.py]}
   a watch that resumes after a restore of the store is told so: {status: todo, why: "open watches are; a revision from before the restore cannot be told from a new one"}
+  a start with etcd reads only what is stored: {status: todo, why: "it streams up to 20,000 revisions and keeps 8 MB; 200 MB of history leave 126 MB resident, 71 MB when empty"}
   NATS with credentials files (JWT) or keys: {status: todo, why: "users have passwords or certificates"}
   S3 for objects, with SeaweedFS and Garage: {status: done, proof: [tests/storage/engines/test_s3_chunks.py]}
 
