@@ -115,3 +115,11 @@ what changed goes to other sites:
   all sites are equal once people have decided, over 10,000 seeds: {status: done, proof: [tests/storage/sites/test_changes_simulated.py]}
   keys that were written apart, and removed at once while no agent ran, go at once elsewhere: {status: todo, why: "one after the other: nobody knows any more that they went together"}
   older versions of objects at other sites: {status: todo, why: "only the newest one is sent"}
+
+proof that copies agree:
+  verify finds differences that the stream does not know of, and repairs what is missing: {status: done, proof: [tests/storage/sites/test_verification.py, tests/storage/sites/test_site_setup.py]}
+  stuck and stale copies are warnings without an rpo, and objects count against budgets: {status: done, proof: [tests/storage/sites/test_lag_and_budget.py]}
+  a command creates and renews the certificates of sites, and a reload uses them: {status: done, proof: [tests/storage/sites/test_site_setup.py]}
+  a site's certificate is renewed without closing the connections of programs: {status: todo, why: "the storage platform of that gateway restarts"}
+  verify checks every member's copy of a chunk, and older versions of objects: {status: todo, why: "it reads one good copy of the newest version at each site"}
+  verification in the console: {status: todo, why: "only the command and the API exist"}
