@@ -29,6 +29,7 @@ from gateway.management.documents import DocumentResource
 from gateway.management.fleet import FleetRoutes
 from gateway.management.handed_on import handed_on
 from gateway.management.jobs import Jobs
+from gateway.management.lead_routes import LeadRoutes
 from gateway.management.operation import OperationPorts, operation_routes
 from gateway.management.request import Answer, Request, Route, answer
 from gateway.management.router import Router
@@ -115,6 +116,7 @@ class Resources:
             ).routes(),
             *certificate_routes(log),
             *ApplicationRoutes(ask_storage, log).routes(),
+            *LeadRoutes(ask_storage, log).routes(),
             *VerificationRoutes(ask_storage, log).routes(),
             *FleetRoutes(Locations.of(state), log).routes(),
             *AlarmRoutes(alarms=alarms, notifying=notifying, clock=clock).routes(),

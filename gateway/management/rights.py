@@ -76,6 +76,8 @@ RIGHTS: Final[dict[str, Role | None]] = {
     "GET /about": _VIEWER,
     "GET /cluster": _VIEWER,
     "PUT /cluster": _ENGINEER,
+    "GET /sites/leads": _ENGINEER,  # it shows values
+    "POST /sites/set-aside": _ENGINEER,
     "POST /sites/verify": _ENGINEER,  # it names keys, and reads all objects
     "GET /sites/verify/{id}": _ENGINEER,
     "GET /fleet": _VIEWER,

@@ -84,7 +84,7 @@ class LeadKeeper:
         await leads.store_guard(rule)
         if not self._lines.is_reached(site):
             peer.moved_s = None
-            return AGAIN_S / 2
+            return EVERY_S if peer.is_caught_up else AGAIN_S
         if peer.moved_s is None:
             peer.moved_s = self._now_s()
         try:

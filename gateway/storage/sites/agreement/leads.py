@@ -153,9 +153,8 @@ class Leads:
     async def hear(self, sender: str, request: Announce) -> Lead:
         """Answer `Announce`."""
         rule = self.rule(request.match)
-        is_new = request.lead.is_newer(self.of(rule))
         await self.learn(rule, sender, request.lead)
-        if is_new:
+        if sender == self.standing(rule).previous:  # it may be completing a hand-over
             await self.wait_until_ready(rule)
         return self.of(rule)
 

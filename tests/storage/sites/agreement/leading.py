@@ -21,6 +21,7 @@ from gateway.storage.sites.ports import Part
 from tests.storage.sites.agreement.agents import parts_with
 from tests.storage.sites.agreement.troubles import lose_sites, recover
 from tests.storage.sites.plant import Plant, PlantSite, held
+from tests.storage.sites.recording import Recorder
 from tests.virtual_time import run
 
 RULE = SiteRule(
@@ -48,12 +49,15 @@ async def _simulate(seed: int) -> tuple[int, int]:
         site.clock.drift = chance.uniform(-0.01, 0.01)
     async with plant:
         plant.choose_disks()
+        recorder = Recorder(plant, [RULE])
         copies = {name: StoreCopy(site.engine) for name, site in plant.sites.items()}
         running = [asyncio.create_task(copy.run()) for copy in copies.values()]
         until_s = now_s() + LASTS_S
         looking = asyncio.create_task(_look(plant))
         writing = [
-            asyncio.create_task(_write(plant[name], copies[name], random.Random(f"{name} {seed}"), until_s))
+            asyncio.create_task(
+                _write(recorder, plant[name], copies[name], random.Random(f"{name} {seed}"), until_s)
+            )
             for name in ("north", "south")
         ]
         jumping = asyncio.create_task(_jump(plant, chance))
@@ -71,6 +75,7 @@ async def _simulate(seed: int) -> tuple[int, int]:
         assert not lost, f"seed {seed}: {lost} were acknowledged"
         for site in plant.sites.values():
             assert not site.failures, f"seed {seed}: at {site.own} {site.failures}"
+        await recorder.check()
         leads = [part.leads.of(RULE).epoch for part in _agreements(plant)]
     return len(acknowledged), max(leads) - 1
 
@@ -97,7 +102,9 @@ async def _jump(plant: Plant, chance: random.Random) -> None:
         chance.choice(list(plant.sites.values())).clock.off_ns = chance.randrange(-(10**12), 10**12)
 
 
-async def _write(site: PlantSite, copy: StoreCopy, chance: random.Random, until_s: float) -> list[bytes]:
+async def _write(
+    recorder: Recorder, site: PlantSite, copy: StoreCopy, chance: random.Random, until_s: float
+) -> list[bytes]:
     engine = AskingEngine(
         site.engine,
         copy,
@@ -110,7 +117,7 @@ async def _write(site: PlantSite, copy: StoreCopy, chance: random.Random, until_
         number += 1
         key = f"led/{site.own}/{number}".encode()
         try:
-            await engine.change(Put(key, b""))
+            await recorder.write(site.own, engine.change, Put(key, key))
         except GatewayError:
             continue
         acknowledged.append(key)
