@@ -51,7 +51,7 @@ class LeadView(msgspec.Struct, frozen=True, kw_only=True):
     silent_s: float = 0.0  # since the last word of the site that leads
     is_whole: bool = True  # this site had everything then
     missing: int | None = 0  # keys that the copy lacked then; None until the sites are compared
-    age_s: float = 0.0  # the copy may lack changes of the last so many seconds
+    age_s: float = 0.0  # seconds of changes that the copy may lack; a lower bound if `missing` is None
     is_paused: bool = False  # the leading site runs an older release, or has another rule
     awaited: tuple[str, ...] = ()  # this site leads, but needs the keys of these sites before it writes
 

@@ -100,8 +100,11 @@ class LeadAnswers:
         if not is_confirmed:
             lost = "this site never had all of these keys"
             if self._leads.standing(rule).is_whole:
-                _, age_s = self._keeper.lag(rule)
-                lost = f"what {lead.site} wrote in the last {age_s + 1:.0f} s may not be here"
+                missing, age_s = self._keeper.lag(rule)
+                when = f"in the last {age_s + 1:.0f} s"
+                if missing is None:  # this agent has never heard how far the copy is
+                    when += ", and for an unknown time before,"
+                lost = f"what {lead.site} wrote {when} may not be here"
             return f"{lead.site} does not answer, and {lost}"
         await self._leads.adopt(rule, Lead(lead.epoch + 1, own), is_taken=True)
         return ""
