@@ -24,6 +24,7 @@ from gateway.cluster.wire.files import (
     FileReference,
     KeepPiece,
     ReadPiece,
+    SpreadFile,
     checked_size,
 )
 from gateway.cluster.wire.frames import Held, Reply
@@ -74,6 +75,7 @@ class MemberFiles:
         self._open: Final[dict[str, NewContent]] = {}  # by digest; the thread's
         self._fetching: Final[dict[str, asyncio.Task[None]]] = {}
         self._revision = -1  # of the store at the last look
+        self._spreading: Final[dict[str, asyncio.Task[None]]] = {}  # until their result is asked for
         self._unused: Final[dict[str, int]] = {}  # since when, by digest
         self._tried: dict[str, int] = {}  # when, by digest, of those that are missing
         self.missing = 0  # contents that are not here yet
@@ -90,7 +92,7 @@ class MemberFiles:
                     self._revision = store.revision
                     await self._tidy(store)
         finally:
-            for task in self._fetching.values():
+            for task in (*self._fetching.values(), *self._spreading.values()):
                 task.cancel()
             self.exchange.close()
 
@@ -187,11 +189,26 @@ class MemberFiles:
             self.worker.submit(lambda: self._take(id_, what), done=done, failed=failed)
             return
         reference = FileReference(what.digest, what.size)
+        if isinstance(what, SpreadFile):
+            done(self._spread(id_, reference))
+            return
         if what.digest not in self._fetching:
             self._launch("file from another member", self._get(reference))
         self.worker.submit(
             lambda: self._take(id_, KeepPiece(what.digest, what.size)), done=done, failed=failed
         )
+
+    def _spread(self, id_: int, reference: FileReference) -> Reply:
+        """Start to copy a content to a majority, or report how that has ended."""
+        task = self._spreading.get(reference.digest)
+        if task is None:
+            task = self._spreading[reference.digest] = asyncio.ensure_future(self.add(reference))
+            task.add_done_callback(lambda done: done.cancelled() or done.exception())  # if nobody asks again
+        if not task.done():
+            return Reply(id_, Outcome(reference.size, is_done=False))
+        del self._spreading[reference.digest]
+        error = "this member stops" if task.cancelled() else task.exception()
+        return Reply(id_, Outcome(reference.size, error="" if error is None else str(error) or repr(error)))
 
     async def _get(self, reference: FileReference) -> None:
         try:

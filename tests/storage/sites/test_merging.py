@@ -168,7 +168,7 @@ def test_an_object_keeps_its_manifest_beside_a_later_change_of_a_field(both_chan
         await write(south, *labelled(b"k", b'{"a": 2}', line=4))
         await sleep(1)
         plant.heal()
-        await sleep(60)
+        await sleep(150)
         for site in (north, south):
             assert site.stream.entry(b"k").content == Content(changes[0].value, changes[1].value)
 

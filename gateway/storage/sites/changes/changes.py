@@ -150,6 +150,12 @@ class Changes:
 
     async def run(self) -> None:
         """As `Part.run`."""
+        try:
+            await self._run()
+        finally:
+            self._store.copy.holds.pop(self._keeper, None)
+
+    async def _run(self) -> None:
         while True:
             try:
                 await self._keeper.load()

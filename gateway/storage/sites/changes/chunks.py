@@ -12,7 +12,7 @@ from gateway.core.errors import GatewayError
 from gateway.storage.entries import Details
 from gateway.storage.objects.chunk_files import DIGEST_BYTES, digest_of
 from gateway.storage.sites.changes.files import FileStore, FileTransfer, file_of
-from gateway.storage.sites.changes.records import Content
+from gateway.storage.sites.changes.records import Content, has_content
 from gateway.storage.sites.ports import SiteLines, SiteRefused, SiteRequest, Urgency
 
 DIGESTS_MAX: Final = 4096  # in one question
@@ -108,6 +108,7 @@ class ChunkExchange:
         self, site: str, contents: Mapping[bytes, Content], *, has_files: bool = True
     ) -> list[bytes]:
         """The keys of which a site lacks chunks or a file, or cannot tell. Raises `SiteSilent`."""
+        contents = {key: content for key, content in contents.items() if has_content(content)}
         objects = {key: content for key, content in contents.items() if _of_object(content)}
         try:
             lacking = set(await self._lacking(site, objects.values(), Urgency.NORMAL))

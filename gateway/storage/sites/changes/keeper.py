@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import aclosing
 from typing import Final
 
@@ -48,6 +48,7 @@ __all__ = ["FIRST", "Pending", "RecordKeeper", "packed"]
 _log = logging.getLogger("gateway.sites")
 
 FIRST: Final = b"\x01"  # of the keys that people write
+STEP: Final = 1000  # records that are loaded before other tasks have their turn
 GATHER_S: Final = 0.05  # that changes wait for others: they are written down together
 AGAIN_S: Final = 0.5
 SETS_MAX: Final = 8  # changes of several keys that one key remembers
@@ -154,31 +155,45 @@ class RecordKeeper:
                 copies = decode_copies(item.value)
                 self._rules.use(copies)
                 self.table.place = max(self.table.place, copies.place)  # its records went with the keys
-            self.upto = copy.revision
-            records = {
-                name[len(RECORDS) :]: _record(item.value)
-                for name, item in copy.range(RECORDS, end_of(RECORDS))
-            }
+            self._reach(copy.revision)
+            records = {}
+            for name, item in copy.snapshot().range(RECORDS, end_of(RECORDS)):
+                records[name[len(RECORDS) :]] = _record(item.value)
+                if len(records) % STEP == 0:
+                    await asyncio.sleep(0)
             await self._forget_unshared(records)
-            by_place = sorted(records.items(), key=lambda one: one[1].place)
-            for key, record in by_place if not len(self.table) else ():
-                self.table.place = max(self.table.place, record.place)
-                content, _ = self.content(key)
-                if self._rules.shared(key) and digest_of(content) == record.digest:
-                    self.table.put(key, Entry(await self._scrubbed(key, record, content), content))
+            is_first = not len(self.table)
+            if is_first:
+                await self._fill_table(records)
             if self.run not in self.identity.runs:  # before it writes anything down
                 new = identity.begun(self.identity, self.run, self.table.place)
                 await self.store.change([Put(IDENTITY, identity.encode(new))])
                 self.identity = new
             groups: dict[int, list[bytes]] = {}
             for key, item in copy.range(FIRST):
-                if self._rules.shared(key):
+                if is_first and item.changed <= self.upto and self.table.get(key) is not None:
+                    del records[key]  # it has just been checked
+                elif self._rules.shared(key):
                     groups.setdefault(item.changed, []).append(key)
             before: dict[int, list[bytes]] = {}  # nobody knows what was removed at once: what was written so
             for key, record in records.items():
                 for number in record.sets or (record.place,):
                     before.setdefault(number, []).append(key)
             await self._write_down([*before.values(), *[groups[revision] for revision in sorted(groups)]])
+
+    def _reach(self, revision: int) -> None:
+        """Changes up to a revision are dealt with. The copy keeps later ones for the keeper."""
+        self.upto = self.store.copy.holds[self] = revision
+
+    async def _fill_table(self, records: Mapping[bytes, Record]) -> None:
+        """With the keys that hold what their records say."""
+        for count, (key, record) in enumerate(sorted(records.items(), key=lambda pair: pair[1].place), 1):
+            self.table.place = max(self.table.place, record.place)
+            content, _ = self.content(key)
+            if self._rules.shared(key) and digest_of(content) == record.digest:
+                self.table.put(key, Entry(await self._scrubbed(key, record, content), content))
+            if count % STEP == 0:
+                await asyncio.sleep(0)
 
     async def _forget_unshared(self, records: dict[bytes, Record]) -> None:
         """Drop the records of keys that vanished while no rule shared them: other sites keep theirs."""
@@ -281,7 +296,7 @@ class RecordKeeper:
             again = self.unrecorded.due()
             await self._write_down([*([key] for key in sorted({*unsure, *again})), list(self._held), *groups])
             self._unsure -= unsure
-            self.upto = upto
+            self._reach(upto)
 
     async def _write_down(self, groups: Sequence[Sequence[bytes]]) -> None:
         """Keys that changed at once are groups. All that is new shows up in the table together."""

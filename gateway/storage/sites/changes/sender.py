@@ -333,7 +333,8 @@ class SiteSender(Ledger):
                     units.append(tuple([self._sent(*pair, number) for pair in unit.items()]))
                     taken |= unit
                     size += sum(line_bytes(*pair) for pair in unit.items())
-                    count_max = min(count_max, self.pace.batch(unit)[0])
+                    limit = self.pace.batch(unit)[0]
+                    count_max = limit if len(units) == 1 else min(count_max, limit)
                 else:
                     is_all = False
             if is_all:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from bisect import bisect_right
+from bisect import bisect_right, insort
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from typing import Final, TypeAlias
@@ -80,9 +80,7 @@ class ChangeTable:
             self._sets.setdefault(one, {})[key] = None
         if before is None or before.record.place != entry.record.place:
             order = self._order[stream_of(entry.record)]
-            order.append((entry.record.place, key))
-            if len(order) > 1 and order[-2][0] > entry.record.place:
-                order.sort()
+            insort(order, (entry.record.place, key))
             if len(order) > 1000 and len(order) > 4 * len(self._entries):
                 order[:] = [one for one in order if self._is_current(*one)]
         self.place = max(self.place, entry.record.place)
