@@ -180,3 +180,22 @@ def test_a_site_with_another_rule_denies_the_write() -> None:
                 await sites.program("north").change(Put(b"a/1", b"x"))
 
     run(main())
+
+
+def test_the_stream_does_not_bypass_an_open_promise_without_versions() -> None:
+    async def main() -> None:
+        async with sites_with(AGREED) as sites:
+            north, south = sites.sites.values()
+            name, put = "north-old-1", Put(b"a/1", b"promised")
+            await north.ask("south", Prepare(name, ("south",), (put,)))
+            await north.store.change([put])
+            await asyncio.sleep(1)
+            await north.store.change([Put(b"a/2", b"other")])
+            await asyncio.sleep(10)
+            assert held(south) == {b"a/2": b"other"}
+            await north.ask("south", DecideWrite(name, True))
+            await asyncio.sleep(70)
+            assert held(south) == held(north)
+            assert not sites.troubles()
+
+    run(main())

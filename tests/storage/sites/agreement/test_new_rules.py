@@ -24,6 +24,7 @@ from gateway.storage.engine import NoAnswer
 from gateway.storage.generated import error_pb2
 from gateway.storage.sites.agreement.asking_engine import AskingEngine
 from gateway.storage.sites.agreement.lead_records import encode
+from gateway.storage.sites.changes.records import IDENTITY
 from tests.patience import patience
 from tests.runtime.test_cluster_begin import section_of, site
 from tests.storage.objects.test_object_service import refused, with_member
@@ -81,9 +82,10 @@ def test_only_a_missing_guard_holds_a_write_back() -> None:
     assert not why(rule(all_or_none=True), put, {guard_of_prefix(b"a/"): b"there"})
     assert not why(rule(all_or_none=True), put, {}, own="west")
     assert not why(rule(), put, {})
-    assert not why(led, put, {})
+    assert why(led, put, {}), "it may be the empty replacement of a leader"
+    assert not why(led, put, {IDENTITY: b""})
     assert why(led, put, {}, own="south")
-    taken_over = {LEADS + b"a/*": encode(Lead(2, "south"))}
+    taken_over = {IDENTITY: b"", LEADS + b"a/*": encode(Lead(2, "south"))}
     assert why(led, put, taken_over)
     assert not why(led, put, taken_over, own="south")
 
