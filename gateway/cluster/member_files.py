@@ -12,7 +12,7 @@ from typing import Final
 
 from gateway.aio.threads import Worker
 from gateway.cluster.contents import Contents, NewContent
-from gateway.cluster.file_exchange import FileExchange
+from gateway.cluster.file_exchange import AGAIN_S, FileExchange
 from gateway.cluster.incoming import Identity
 from gateway.cluster.link import NoAnswer, open_link
 from gateway.cluster.peers import MemberAddress
@@ -39,6 +39,7 @@ _log = logging.getLogger("gateway.cluster")
 LOOK_S: Final = 1.0
 UNUSED_NS: Final = 600_000_000_000  # how long a content stays that no key names: one may be about to
 UNFINISHED_S: Final = 86_400.0  # the same for parts that nobody goes on with
+PUSHED_NS: Final = 5_000_000_000  # after a piece has arrived, no fetch of that content begins
 OPEN_MAX: Final = 8  # contents that come in pieces at the same time; others go on from the disk
 _Told = Callable[[Reply], None]
 
@@ -75,6 +76,7 @@ class MemberFiles:
         self._open: Final[dict[str, NewContent]] = {}  # by digest; the thread's
         self._fetching: Final[dict[str, asyncio.Task[None]]] = {}
         self._revision = -1  # of the store at the last look
+        self._pushed: dict[str, int] = {}  # by digest: when a piece last arrived
         self._spreading: Final[dict[str, asyncio.Task[None]]] = {}  # until their result is asked for
         self._unused: Final[dict[str, int]] = {}  # since when, by digest
         self._tried: dict[str, int] = {}  # when, by digest, of those that are missing
@@ -145,23 +147,31 @@ class MemberFiles:
 
     async def have(self, reference: FileReference) -> None:
         """Have a content here, however many ask for it. Raises `NoAnswer`, `StorageError`."""
-        if await self.worker.run(lambda: self.contents.size(reference.digest)) is not None:
-            return
-        task = self._fetching.get(reference.digest)
-        if task is None:
-            task = self._fetching[reference.digest] = asyncio.ensure_future(self._fetch(reference))
-            task.add_done_callback(lambda done: done.cancelled() or done.exception())  # if nobody waits
-        await asyncio.shield(task)
+        digest = reference.digest
+        while await self.worker.run(lambda: self.contents.size(digest)) is None:
+            if self._is_pushed(digest):
+                await asyncio.sleep(AGAIN_S)
+                continue
+            task = self._fetching.get(digest)
+            if task is None:
+                task = self._fetching[digest] = asyncio.ensure_future(self._fetch(reference))
+                task.add_done_callback(lambda _: self._fetching.pop(digest))
+                task.add_done_callback(lambda done: done.cancelled() or done.exception())  # if nobody waits
+            await asyncio.wait([task])
+            if not (task.cancelled() and self._is_pushed(digest)):
+                task.result()
+                return
+
+    def _is_pushed(self, digest: str) -> bool:
+        """Whether somebody is sending this content piece by piece."""
+        return digest in self._pushed and self._clock.monotonic_ns() - self._pushed[digest] < PUSHED_NS
 
     async def make_room(self) -> None:
         """A member has all of them."""
 
     async def _fetch(self, reference: FileReference) -> None:
-        try:
-            await self.worker.run(lambda: self._set_down(reference.digest))
-            await self.exchange.fetch(reference)
-        finally:
-            del self._fetching[reference.digest]
+        await self.worker.run(lambda: self._set_down(reference.digest))
+        await self.exchange.fetch(reference)
 
     def _set_down(self, digest: str) -> None:
         if digest in self._open:
@@ -186,7 +196,9 @@ class MemberFiles:
             return
         self._unused.pop(what.digest, None)
         if isinstance(what, KeepPiece):
-            self.worker.submit(lambda: self._take(id_, what), done=done, failed=failed)
+            self._before_piece(
+                what, lambda: self.worker.submit(lambda: self._take(id_, what), done=done, failed=failed)
+            )
             return
         reference = FileReference(what.digest, what.size)
         if isinstance(what, SpreadFile):
@@ -197,6 +209,18 @@ class MemberFiles:
         self.worker.submit(
             lambda: self._take(id_, KeepPiece(what.digest, what.size)), done=done, failed=failed
         )
+
+    def _before_piece(self, piece: KeepPiece, take: Callable[[], object]) -> None:
+        """End a fetch of the same content first: perhaps no member has it, and it comes from another site."""
+        if piece.data:
+            self._pushed = {digest: at for digest, at in self._pushed.items() if self._is_pushed(digest)}
+            self._pushed[piece.digest] = self._clock.monotonic_ns()
+        fetch = self._fetching.get(piece.digest)
+        if fetch is None or not piece.data:
+            take()
+        else:
+            fetch.cancel()
+            fetch.add_done_callback(lambda _: take())
 
     def _spread(self, id_: int, reference: FileReference) -> Reply:
         """Start to copy a content to a majority, or report how that has ended."""
