@@ -117,6 +117,12 @@ what changed goes to other sites:
   streams with gaps, replays or a foreign identity change nothing, and people are told: {status: done, proof: [tests/storage/sites/test_bad_input.py]}
   all sites are equal once people have decided, over 10,000 seeds: {status: done, proof: [tests/storage/sites/test_changes_simulated.py]}
   keys that were written apart, and removed at once while no agent ran, go at once elsewhere: {status: todo, why: "one after the other: nobody knows any more that they went together"}
+  a key that cannot be applied is retried, listed, and delays no other; files arrive with content: {status: done, proof: [tests/storage/sites/test_stuck_keys.py]}
+  private content stays, only a deletion deletes, and a field that lost is listed: {status: done, proof: [tests/storage/sites/test_merging.py]}
+  files of cluster put at a site on etcd or NATS: {status: todo, why: "these stores hold no files: the key is stuck and listed"}
+  a file whose content is lost delays no other key at all: {status: todo, why: "the first attempt holds its priority class for up to 10 s; retries do not"}
+  keys deleted while a site had no section sites: {status: todo, why: "no agent ran, so they count as deletions once the section is back"}
+  values near 1 MB under fields, set or sum, and keys near 1,024 bytes: {status: todo, why: "their record exceeds the store's limits: they are stuck and listed"}
   older versions of objects at other sites: {status: todo, why: "only the newest one is sent"}
 
 proof that copies agree:
