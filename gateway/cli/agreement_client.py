@@ -73,12 +73,14 @@ def leads(state: Path | None) -> Iterator[str]:
 
 
 def _set_aside_line(write: SetAsideView) -> str:
-    what = f"wrote {write.value!r}{'…' if write.size > len(write.value.encode()) else ''}"
+    what = f"{write.value!r}{'…' if write.size > len(write.value.encode()) else ''}"
     if write.kind != "value":
-        what = "deleted it" if write.kind == "deletion" else f"wrote an object of {write.size} bytes"
+        what = "a deletion" if write.kind == "deletion" else f"an object of {write.size} bytes"
     labels = ", ".join(f"{name}={value}" for name, value in write.labels.items())
     what += f" ({labels})" if labels else ""
-    return f"! {write.key} is set aside: {write.site} {what}, which the leading site never received"
+    if not write.site:
+        return f"! {write.key} is set aside: {what} was copied here, and the leading site no longer has it"
+    return f"! {write.key} is set aside: {write.site} wrote {what}, which the leading site never received"
 
 
 def settle_set_aside(do: Literal["recover", "dismiss"], key: str, state: Path | None) -> str:

@@ -64,7 +64,7 @@ class SetAsideView(msgspec.Struct, frozen=True, kw_only=True):
     value: str  # its beginning
     size: int  # bytes
     labels: dict[str, str | int | float | bool]
-    site: str  # that wrote it
+    site: str  # that wrote it; empty if the previous release copied it here
     since_ms: int  # when it was set aside; 0 if unknown
 
 

@@ -25,9 +25,7 @@ def test_writes_of_a_deposed_leader_are_recovered_and_dismissed(tmp_path: Path) 
         south.storages[1].start()
         until(lambda: "south leads orders/*" in south.cluster("take-over", "orders/*", "--yes"), "the lead")
         north.storages[1].start()
-        until(
-            lambda: "2 writes that the leading site never received" in north.cluster("sites"), "the warning"
-        )
+        until(lambda: "2 writes that the leading site does not have" in north.cluster("sites"), "the warning")
         assert "orders/1 is set aside: north wrote '500 bolts'" in north.cluster("leads")
         assert "either KEY or --all" in north.cluster("recover")
         assert "no write of orders/3 is set aside" in north.cluster("dismiss", "orders/3")

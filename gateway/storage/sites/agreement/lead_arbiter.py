@@ -83,7 +83,8 @@ class LeadArbiter(Arbiter):
             return Merged(mine, send_back=is_different)
         if not is_different or not self._is_worth_keeping(rule, mine, theirs):
             return Merged(theirs)
-        author, now_ms = site_of(mine.version.last.site), self._clock.wall_ns() // 1_000_000
+        author = "" if mine.version.epoch == COPIED else site_of(mine.version.last.site)
+        now_ms = self._clock.wall_ns() // 1_000_000
         write = SetAside(arrival.key, mine.content.value, mine.content.details, author, now_ms)
         return Merged(theirs, also=setting_aside(write))
 

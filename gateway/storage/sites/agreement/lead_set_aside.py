@@ -61,9 +61,9 @@ class SetAsideWrites:
         if names := sorted({_text(write.key) for _, write in islice(self._stored(), NAMED_MAX)}):
             count = self._count()
             what = (
-                "a write that the leading site never received is"
+                "a write that the leading site does not have is"
                 if count == 1
-                else (f"{count} writes that the leading site never received are")
+                else (f"{count} writes that the leading site does not have are")
             )
             more = ", …" if count > NAMED_MAX else ""
             yield f"{what} set aside ({', '.join(names)}{more}): see `gateway cluster leads`"

@@ -119,7 +119,7 @@ def test_writes_of_a_deposed_leader_are_recovered_or_dismissed() -> None:
         assert await set_aside(north) == {"orders/a": "object", "orders/b": "value", "orders/c": "deletion"}
         assert chunks_set_aside(north.copy) == set(north.contents.chunks)
         [warning] = warnings(north)
-        assert "3 writes that the leading site never received are set aside (orders/a, " in warning
+        assert "3 writes that the leading site does not have are set aside (orders/a, " in warning
 
         settle = partial(ask, north, "set-aside")
         assert await settle({"do": "dismiss", "key": "orders/b"}) == {"done": 1, "left": 0, "failed": {}}

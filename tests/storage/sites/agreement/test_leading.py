@@ -40,7 +40,7 @@ def test_only_the_leader_writes_and_the_others_have_copies() -> None:
             assert held(west) == {}
             plant.cut("north", "south")
             await north.engine.change(Put(b"recipes/1", b"c"))
-            await asyncio.sleep(3600)
+            await asyncio.sleep(400)
             plant.heal()
             await asyncio.sleep(30)
             assert held(south) == held(north)
