@@ -96,9 +96,6 @@ class Trial:
             await self._settle()
             await self._probe()
             await self._settle()
-            for site in self.plant.sites.values():
-                if site.failures:
-                    raise Violation(f"the agent of {site.own} raised {site.failures[0]!r}")
             await self.recorder.check()
 
     # Programs
@@ -261,6 +258,11 @@ class Trial:
         until_s, calm = now_s() + SETTLE_S, 0
         while calm < 2 and now_s() < until_s:
             await asyncio.sleep(3)
+            for site in self.plant.sites.values():
+                if site.failures:
+                    raise Violation(
+                        f"the agent of {site.own} raised {site.failures[0]!r}"
+                    ) from site.failures[0]
             history = await self.recorder.read_end()
             is_busy = await self._decide() or any(sites_converge(history))
             calm = 0 if is_busy else calm + 1

@@ -196,13 +196,12 @@ def _is_step(history: History, change: Transition, removed: Write | None) -> boo
 
 
 def _may_be_set_aside(history: History, write: Write) -> bool:
-    """The manual: "`gateway cluster leads` lists the writes that only the old leader had".
+    """The manual: a deposed leader's "writes that the new leader never received are set aside".
 
-    It also says of automatic take-overs: "With `send: wait` no confirmed write is lost with a site".
+    It also says: "With `send: wait` no confirmed write is lost with a site".
     """
     is_promised = write.result is Result.CONFIRMED and write.must_be_elsewhere
-    is_automatic = write.rule is not None and write.rule.take_over == "automatic"
-    return write.key in history.set_aside and not (is_promised and is_automatic)
+    return write.key in history.set_aside and not is_promised
 
 
 def _is_kept_apart(history: History, key: bytes) -> bool:

@@ -122,7 +122,8 @@ class Recorder:
         history.conflicts = set()
         for site in self._plant.sites.values():
             history.conflicts |= {found["key"].encode() for found in await ask(site, "conflicts") or ()}
-            history.set_aside |= {key.encode() for key in (await ask(site, "leads") or {}).get("beside", ())}
+            listed = (await ask(site, "leads") or {}).get("set_aside", ())
+            history.set_aside |= {write["key"].encode() for write in listed}
         return history
 
     async def check(self) -> None:

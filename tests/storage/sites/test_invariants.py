@@ -74,7 +74,7 @@ def test_a_restored_site_must_not_take_back_what_another_site_has(value: bytes |
     assert not violations(history)
 
 
-def test_a_write_that_waited_is_not_set_aside_by_an_automatic_take_over() -> None:
+def test_a_write_that_waited_is_not_set_aside() -> None:
     lead = {"lead": "north", "take_over": "automatic", "witness": "west"}
     for send, expected in (("later", set()), ("wait", {"only_deletions_delete"})):
         history = history_of(send=send, **lead)
