@@ -31,6 +31,7 @@ LAST: Final = end_of(b"")
 # Beyond: The watch is notified that it missed changes.
 CHANGES_MAX: Final = 20_000  # remembered for those who are behind …
 CHANGES_BYTES_MAX: Final = 32 << 20  # … with keys and values of so many bytes
+HELD_SHARE: Final = 8  # `holds` extend these limits to an eighth of the number of keys
 WORD_S: Final = 2.0  # silence is never longer for who subscribes
 AGAIN_S: Final = 0.5  # until the engine is asked again
 GATHER_S: Final = 0.02  # that changes gather after others, unless somebody waits for them
@@ -69,6 +70,8 @@ class StoreCopy:
         self._watches_refused = 0
         self.loads = 0  # how often it was read whole
         self.is_stale = False  # whether it must be read again; the store's revisions may then repeat
+        # Readers that would have to read all keys again, with the revision up to which each has read.
+        self.holds: Final[dict[object, int]] = {}
         self.revision = 0
         self.oldest = 0  # the first revision whose changes are remembered
         self.heard_s = 0.0  # loop time of the last word of the engine
@@ -303,10 +306,20 @@ class StoreCopy:
         self._changes += len(update.changes)
         self._bytes += sum(map(_size_of, update.changes))
         while (self._changes > CHANGES_MAX or self._bytes > CHANGES_BYTES_MAX) and len(self._updates) > 1:
+            if self._is_held(self._updates[0].revision):
+                break
             oldest = self._updates.pop(0)
             self._changes -= len(oldest.changes)
             self._bytes -= sum(map(_size_of, oldest.changes))
             self.oldest = oldest.revision + 1
+
+    def _is_held(self, revision: int) -> bool:
+        """Return whether a revision beyond the limits is kept for a reader in `holds`.
+
+        The allowance grows with the store, so the cost of reading it again stays constant for each change.
+        """
+        is_allowed = self._changes <= len(self) // HELD_SHARE and self._bytes <= 2 * CHANGES_BYTES_MAX
+        return is_allowed and any(read < revision for read in self.holds.values())
 
     def _wake(self, update: Update | None) -> None:
         for waiting in self._waiting:

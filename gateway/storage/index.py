@@ -3,12 +3,13 @@
 It is made from the copy of the store and from every change after it. Where the file is missing, damaged or
 behind, it is made anew: nothing is in it that the store does not have.
 """
+# ruff: noqa: S608 - statements are composed of constants and placeholders
 
 from __future__ import annotations
 
 import math
 import sqlite3
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -20,6 +21,7 @@ from gateway.cluster.wire.files import FileReference
 from gateway.cluster.wire.watch import Update
 from gateway.core.poison import failure_reason
 from gateway.disk.database import change, open_database, storage_faults
+from gateway.disk.sql_batches import BATCH_ROWS, batches, insert_rows, marks, padded
 from gateway.storage.entries import (
     DETAILS,
     OWN,
@@ -37,7 +39,8 @@ DIGEST_BYTES: Final = 32
 TEXT, NUMBER, TRUTH, TIME, NO_NUMBER = range(1, 6)
 """Kinds of label values: those of one kind are compared, and sorted in this order."""
 _INTEGER_MAX: Final = (1 << 63) - 1
-_FORMAT: Final = 2  # of the tables: another one is made anew
+_BATCH_BYTES: Final = 1 << 20  # of the rows that are inserted together
+_FORMAT: Final = 3  # of the tables: another one is made anew
 _TABLES: Final = """
 CREATE TABLE IF NOT EXISTS state (revision INTEGER NOT NULL);
 CREATE TABLE IF NOT EXISTS entries (
@@ -57,7 +60,18 @@ CREATE TABLE IF NOT EXISTS entries (
     quota_bytes INTEGER NOT NULL
 );
 CREATE UNIQUE INDEX IF NOT EXISTS entries_by_key ON entries (is_old, key, revision);
-CREATE INDEX IF NOT EXISTS entries_by_application ON entries (application, is_old, quota_bytes);
+CREATE TABLE IF NOT EXISTS usages (
+    application TEXT PRIMARY KEY, entries INTEGER NOT NULL, keys INTEGER NOT NULL, bytes INTEGER NOT NULL
+) WITHOUT ROWID;
+CREATE TRIGGER IF NOT EXISTS entry_added AFTER INSERT ON entries BEGIN
+    INSERT INTO usages VALUES (new.application, 1, 1 - new.is_old, new.quota_bytes)
+    ON CONFLICT (application) DO UPDATE
+    SET entries=entries + 1, keys=keys + excluded.keys, bytes=bytes + excluded.bytes;
+END;
+CREATE TRIGGER IF NOT EXISTS entry_removed AFTER DELETE ON entries BEGIN
+    UPDATE usages SET entries=entries - 1, keys=keys - 1 + old.is_old, bytes=bytes - old.quota_bytes
+    WHERE application=old.application;
+END;
 CREATE INDEX IF NOT EXISTS entries_by_end ON entries (delete_at_ms) WHERE delete_at_ms IS NOT NULL;
 CREATE TABLE IF NOT EXISTS labels (
     entry INTEGER NOT NULL, name TEXT NOT NULL, kind INTEGER NOT NULL, value NOT NULL,
@@ -70,7 +84,6 @@ CREATE TABLE IF NOT EXISTS chunks (
 ) WITHOUT ROWID;
 """
 _ALL: Final = "SELECT id, is_old, key, revision, created, lease, value, details FROM entries"
-_INSERT: Final = "INSERT INTO entries VALUES (NULL, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)"
 _DETAILS: Final = msgspec.msgpack.Decoder(Details)
 _VERSION: Final = msgspec.msgpack.Decoder(Version)
 _ENCODER: Final = msgspec.msgpack.Encoder()
@@ -130,21 +143,27 @@ class EntryIndex:
         """Everything that the store held at a revision. What is in the file already stays there."""
         with storage_faults(self.path), change(self._database) as database:
             self.set_aside.clear()
-            known: set[bytes] = set()
-            stale: list[tuple[int, bytes]] = []
+            stale: list[int] = []
             for number, *columns in database.execute(_ALL):
                 row = _Row(*columns)
                 item = items.get(row.store_key)
-                if item is not None and self._row_of(row.store_key, item, items) == row:
-                    known.add(row.store_key)
-                else:
-                    stale.append((number, row.details))
-            for number, details in stale:
-                self._remove(number, details)
-            for key, item in items.items():
-                if key not in known:
-                    self._insert(self._row_of(key, item, items))
+                if item is None or self._row_of(row.store_key, item, items) != row:
+                    stale.append(number)
+            for numbers in batches(stale):
+                self._remove(f"id IN ({marks(numbers)})", numbers)
+            for rows in _row_batches(self._missing_rows(items)):
+                self._insert(rows)
             database.execute("UPDATE state SET revision=?", (revision,))
+
+    def _missing_rows(self, items: Mapping[bytes, Item]) -> Iterator[_Row | None]:
+        """Yield the rows that the table lacks. It must have no outdated ones."""
+        for keys in batches(filter(_is_indexed, items)):
+            for where, parameters, selected in _selections(keys):
+                found = self._database.execute(
+                    f"SELECT is_old, key, revision FROM entries WHERE {where}", parameters
+                )
+                known = {version_key(key, revision) if is_old else key for is_old, key, revision in found}
+                yield from (self._row_of(key, items[key], items) for key in selected if key not in known)
 
     def apply(self, updates: Iterable[Update]) -> None:
         """What changed since, in order, each revision whole."""
@@ -154,13 +173,14 @@ class EntryIndex:
             revision = update.revision
             items = {one.key: one.item for one in update.changes}
             for key, item in items.items():
-                if not key.startswith(OWN) or key.startswith(VERSIONS):
+                if _is_indexed(key):
                     self.set_aside.pop(key, None)
                     rows[key] = None if item is None else self._row_of(key, item, items)
         with storage_faults(self.path), change(self._database) as database:
-            for key, row in rows.items():
-                self._forget(key)
-                self._insert(row)
+            for keys in batches(rows):
+                self._forget(keys)
+            for batch in _row_batches(rows.values()):
+                self._insert(batch)
             database.execute("UPDATE state SET revision=max(revision, ?)", (revision,))
 
     @property
@@ -209,9 +229,7 @@ class EntryIndex:
     def usages(self) -> dict[str, tuple[int, int]]:
         """Keys that each application has written, and bytes with those of older versions."""
         with storage_faults(self.path):
-            found = self._database.execute(
-                "SELECT application, sum(1 - is_old), sum(quota_bytes) FROM entries GROUP BY application"
-            )
+            found = self._database.execute("SELECT application, keys, bytes FROM usages WHERE entries>0")
             return {application: (count, size) for application, count, size in found}
 
     def ended(self, now_ms: int) -> list[tuple[bytes, int]]:
@@ -229,58 +247,54 @@ class EntryIndex:
             self.set_aside[key] = failure_reason(error)
             return None
 
-    def _insert(self, row: _Row | None) -> None:
-        if row is None:
-            return
+    def _insert(self, rows: Sequence[_Row]) -> None:
         try:
-            self._insert_all(row)
+            self._insert_all(rows)
         except sqlite3.Error:
             raise
         except Exception as error:  # noqa: BLE001 - as above
-            self.set_aside[row.store_key] = failure_reason(error)
-            self._forget(row.store_key)
+            self._forget([row.store_key for row in rows])
+            if len(rows) == 1:
+                self.set_aside[rows[0].store_key] = failure_reason(error)
+                return
+            for row in rows:
+                self._insert([row])
 
-    def _insert_all(self, row: _Row) -> None:
-        details = _DETAILS.decode(row.details) if row.details else Details()
-        file = FileReference.of(row.value)
-        size = details.manifest.size if details.manifest else file.size if file else len(row.value)
-        content_type = details.content_type or (file.content_type if file else "")
-        written_ns = min(details.written_ms * 1_000_000, _INTEGER_MAX)
+    def _insert_all(self, rows: Sequence[_Row]) -> None:
+        (last,) = self._database.execute("SELECT ifnull(max(id), 0) FROM entries").fetchone()
+        entries: list[tuple[object, ...]] = []
+        labels: list[tuple[object, ...]] = []
+        chunks: list[tuple[object, ...]] = []
+        for number, row in enumerate(rows, last + 1):
+            details = _DETAILS.decode(row.details) if row.details else Details()
+            entries.append((number, *row, *_derived_columns(row, details)))
+            if not row.is_old:
+                labels += [(number, name, *column_of(value)) for name, value in details.labels.items()]
+            if details.manifest:
+                chunks += [(digest, number) for digest in digests_of(details.manifest.chunks)]
+        # OR FAIL needs no statement journal; `change` rolls the whole transaction back.
+        insert_rows(self._database, "INSERT OR FAIL INTO entries", entries)
+        insert_rows(self._database, "INSERT OR FAIL INTO labels", labels)
+        insert_rows(self._database, "INSERT OR IGNORE INTO chunks", chunks)
+
+    def _forget(self, keys: Sequence[bytes]) -> None:
+        for where, parameters, _ in _selections(keys):
+            self._remove(where, parameters)
+
+    def _remove(self, where: str, parameters: Sequence[object]) -> None:
+        """Remove the entries that meet a condition, with their labels and chunks."""
         database = self._database
-        number = database.execute(
-            _INSERT,
-            (*row, size, content_type.encode() or None, written_ns or None,
-             details.application, min(details.delete_at_ms, _INTEGER_MAX) or None,
-             quota_bytes(row.key, size, details.labels)),
-        ).lastrowid  # fmt: skip
-        if details.labels and not row.is_old:
-            labels = ((number, name, *column_of(value)) for name, value in details.labels.items())
-            database.executemany("INSERT INTO labels VALUES (?, ?, ?, ?)", labels)
-        if details.manifest:
-            chunks = ((digest, number) for digest in digests_of(details.manifest.chunks))
-            database.executemany("INSERT OR IGNORE INTO chunks VALUES (?, ?)", chunks)
-
-    def _forget(self, key: bytes) -> None:
-        if key.startswith(VERSIONS):
-            found = self._database.execute(
-                "SELECT id, details FROM entries WHERE is_old=1 AND key=? AND revision=?",
-                split_version_key(key),
-            )
-        else:
-            found = self._database.execute("SELECT id, details FROM entries WHERE is_old=0 AND key=?", (key,))
-        for number, details in found.fetchall():
-            self._remove(number, details)
-
-    def _remove(self, number: int, data: bytes) -> None:
-        """`data`: the details of the entry."""
-        database = self._database
-        details = _DETAILS.decode(data) if data else Details()
-        if details.manifest:
-            chunks = ((digest, number) for digest in digests_of(details.manifest.chunks))
-            database.executemany("DELETE FROM chunks WHERE digest=? AND entry=?", chunks)
-        if details.labels:
-            database.execute("DELETE FROM labels WHERE entry=?", (number,))
-        database.execute("DELETE FROM entries WHERE id=?", (number,))
+        objects = (
+            f"SELECT id, details FROM entries WHERE {where} AND instr(details, CAST('manifest' AS BLOB))"
+        )
+        for number, data in database.execute(objects, parameters).fetchall():
+            if manifest := _DETAILS.decode(data).manifest:
+                chunks = ((digest, number) for digest in digests_of(manifest.chunks))
+                database.executemany("DELETE FROM chunks WHERE digest=? AND entry=?", chunks)
+        database.execute(
+            f"DELETE FROM labels WHERE entry IN (SELECT id FROM entries WHERE {where})", parameters
+        )
+        database.execute(f"DELETE FROM entries WHERE {where}", parameters)
 
 
 def _unlink(path: Path) -> None:
@@ -316,6 +330,49 @@ def _row(key: bytes, item: Item, items: Mapping[bytes, Item | None]) -> _Row | N
     if details is None or details.changed != item.changed:
         return _Row(0, key, item.changed, item.created, item.lease, item.value, b"")
     return _Row(0, key, item.changed, item.created, item.lease, item.value, details.value)
+
+
+def _derived_columns(row: _Row, details: Details) -> tuple[object, ...]:
+    """Return the columns from `size` on."""
+    file = FileReference.of(row.value)
+    size = details.manifest.size if details.manifest else file.size if file else len(row.value)
+    content_type = details.content_type or (file.content_type if file else "")
+    return (
+        size,
+        content_type.encode() or None,
+        min(details.written_ms * 1_000_000, _INTEGER_MAX) or None,
+        details.application,
+        min(details.delete_at_ms, _INTEGER_MAX) or None,
+        quota_bytes(row.key, size, details.labels),
+    )
+
+
+def _is_indexed(key: bytes) -> bool:
+    return not key.startswith(OWN) or key.startswith(VERSIONS)
+
+
+def _selections(keys: Sequence[bytes]) -> Iterator[tuple[str, Sequence[object], Sequence[bytes]]]:
+    """Yield conditions that select the entries of these store keys, each with its parameters and keys."""
+    current = [key for key in keys if not key.startswith(VERSIONS)]
+    if current:
+        parameters = padded(current)
+        yield f"is_old=0 AND key IN ({marks(parameters)})", parameters, current
+    for key in keys:
+        if key.startswith(VERSIONS):
+            yield "is_old=1 AND key=? AND revision=?", split_version_key(key), (key,)
+
+
+def _row_batches(rows: Iterable[_Row | None]) -> Iterator[list[_Row]]:
+    batch: list[_Row] = []
+    size = 0
+    for row in filter(None, rows):
+        batch.append(row)
+        size += len(row.value) + len(row.details)
+        if len(batch) >= BATCH_ROWS or size >= _BATCH_BYTES:
+            yield batch
+            batch, size = [], 0
+    if batch:
+        yield batch
 
 
 def _is_text(key: bytes) -> bool:

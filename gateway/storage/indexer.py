@@ -17,7 +17,7 @@ from gateway.aio.waiting import wait_at_most
 from gateway.core.errors import StorageError, StorageFull
 from gateway.core.poison import PoisonInput, isolated
 from gateway.disk.database import storage_faults
-from gateway.storage.copy import FIRST, StoreCopy
+from gateway.storage.copy import StoreCopy
 from gateway.storage.engine import Compacted, Update
 from gateway.storage.entries import VERSIONS, split_version_key
 from gateway.storage.index import EntryIndex
@@ -26,7 +26,7 @@ from gateway.storage.queries import Page, Query
 _log = logging.getLogger("gateway.storage")
 
 T = TypeVar("T")
-BATCH_MAX: Final = 1000  # revisions in one change of the file
+BATCH_MAX: Final = 10_000  # changes of the store in one transaction; the last revision may exceed it
 PAUSE_S: Final = (
     0.1  # between two changes, unless somebody waits: of a key that is written often, the last value counts
 )
@@ -48,6 +48,7 @@ class Indexer:
         self._moved: Final = asyncio.Condition()
         self._wanted: Final = asyncio.Event()  # somebody waits for a revision
         self.revision = -1
+        self._loads = 0  # `StoreCopy.loads` of the copy that `revision` refers to
         self._fault = ""  # that a question met
         self.trouble = ""  # why it stands still
         self._left_out = ""  # which entries it leaves out
@@ -70,8 +71,7 @@ class Indexer:
         while True:
             try:
                 with isolated(Compacted, StorageError):
-                    await self._begin()
-                    await self._follow()
+                    await self._index_and_follow()
             except Compacted:
                 continue
             except StorageFull as error:  # nothing is damaged: it goes on once there is room
@@ -81,6 +81,13 @@ class Indexer:
                 self._note(str(error))
                 await self._drop()
                 await asyncio.sleep(AGAIN_S)
+
+    async def _index_and_follow(self) -> None:
+        try:
+            await self._begin()
+            await self._follow()
+        finally:
+            self._copy.holds.pop(self, None)
 
     def _note(self, trouble: str) -> None:
         if trouble != self.trouble:
@@ -101,7 +108,8 @@ class Indexer:
 
     async def _begin(self) -> None:
         await self._copy.reach(0)
-        revision, items = self._copy.revision, dict(self._copy.range(FIRST))
+        revision, loads, items = self._copy.revision, self._copy.loads, self._copy.snapshot()
+        self._copy.holds[self] = revision
 
         def begin() -> None:
             index = self._index or EntryIndex(self._path)
@@ -114,20 +122,28 @@ class Indexer:
             self._index = index  # on the thread: `close` finds it, also where `run` has ended meanwhile
 
         await self._writer.run(begin)
+        self._loads = loads
         await self._reached(revision)
 
     async def _follow(self) -> None:
+        if self._loads != self._copy.loads:  # it was loaded again meanwhile, perhaps from a restored store
+            raise Compacted(self.revision + 1, self._copy.oldest)
         batch: list[Update] = []
+        changes = 0
         async for update in self._copy.subscribe(from_revision=self.revision + 1):
             if self._fault:
                 raise StorageError(self._fault)
             batch.append(update)
-            if update.revision >= self._copy.revision or len(batch) >= BATCH_MAX:
-                if any(one.changes for one in batch):  # else the disk has nothing to do
+            changes += len(update.changes)
+            is_newest = update.revision >= self._copy.revision
+            if is_newest or changes >= BATCH_MAX:
+                self._copy.holds[self] = update.revision
+                if changes:  # else the disk has nothing to do
                     await self._on_index(partial(EntryIndex.apply, updates=batch))
                 await self._reached(update.revision)
-                batch = []
-                await self._pause()
+                batch, changes = [], 0
+                if is_newest:
+                    await self._pause()
 
     async def _pause(self) -> None:
         await wait_at_most(PAUSE_S, self._wanted)
@@ -155,7 +171,11 @@ class Indexer:
         if self.revision < revision:
             self._wanted.set()
         async with self._moved:
-            await self._moved.wait_for(lambda: self.revision >= max(0, revision))
+            await self._moved.wait_for(lambda: self._has_reached(revision))
+
+    def _has_reached(self, revision: int) -> bool:
+        is_outdated = self._copy.is_stale or self._copy.loads != self._loads  # revisions may repeat
+        return self.revision >= max(0, revision) and not (revision > 0 and is_outdated)
 
     async def query(self, query: Query, *, may_read: Callable[[bytes], bool]) -> Page:
         """Raises `Failure`, `StorageError`."""
