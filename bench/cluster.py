@@ -114,6 +114,7 @@ class Etcd:
     """As Debian has it, with its own defaults."""
 
     name = "etcd"
+    leader_pid = 0
 
     def __init__(self, folder: Path, members: Members, program: str, stack: ExitStack) -> None:
         self._clients = [free_port() for _ in members.numbers]
@@ -143,13 +144,19 @@ class Etcd:
 
     async def connect(self) -> tuple[Put, Callable[[], Awaitable[None]]]:
         """As `Side.connect`."""
+        client = await self.leader()
+        return client.put, _at_once(client.close)
+
+    async def leader(self) -> EtcdClient:
+        """Connect to the member that leads, and set `leader_pid`."""
         give_up = time.monotonic() + 30
         while time.monotonic() < give_up:
-            for port in self._clients:
+            for port, proc in zip(self._clients, self._procs, strict=True):
                 try:
                     client = await EtcdClient.connect(LOOPBACK, port, self._tls)
                     if await client.leads():
-                        return client.put, _at_once(client.close)
+                        self.leader_pid = proc.pid
+                        return client
                     client.close()
                 except (OSError, RigError):
                     pass  # it starts
@@ -166,7 +173,8 @@ class Etcd:
         return sum(proc.usage().cpu_s for proc in self._procs)
 
 
-def _etcd() -> str:
+def etcd_program() -> str:
+    """Return the path of etcd. Raises `RigError`."""
     program = PEERS["etcd"].find()
     if program is None:
         raise RigError("etcd is missing: apt-get install etcd-server")
@@ -232,7 +240,7 @@ def begin(folder: Path, algorithms: tuple[str, ...], stack: ExitStack) -> list[S
         sides.append(ours)
     if not algorithms:
         (folder / "etcd").mkdir()
-        etcd = Etcd(folder / "etcd", ours.members, _etcd(), stack)
+        etcd = Etcd(folder / "etcd", ours.members, etcd_program(), stack)
         run(_once(etcd))
         etcd.signal(signal.SIGSTOP)
         sides.insert(0, etcd)
