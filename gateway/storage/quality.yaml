@@ -125,6 +125,12 @@ what changed goes to other sites:
   values near 1 MB under fields, set or sum, and keys near 1,024 bytes: {status: todo, why: "their record exceeds the store's limits: they are stuck and listed"}
   older versions of objects at other sites: {status: todo, why: "only the newest one is sent"}
 
+large stores:
+  keys are packed, and snapshots keep their format: {status: done, proof: [tests/cluster/test_item_map.py, tests/simulation/test_store_order.py]}
+  the index follows bulk writes without reading the store again: {status: done, proof: [tests/storage/test_index_bulk.py]}
+  no long pause of the event loop at a million keys: {status: todo, why: "a range deletion, the checksum of a received snapshot and the loading of a NATS snapshot are single steps"}
+  a million keys that are shared between sites, or with PBFT: {status: todo, why: "their tables hold Python objects for each key; the sizes in the manual are estimates"}
+
 proof that copies agree:
   verify finds differences that the stream does not know of, and repairs what is missing: {status: done, proof: [tests/storage/sites/test_verification.py, tests/storage/sites/test_site_setup.py]}
   stuck and stale copies are warnings without an rpo, and objects count against budgets: {status: done, proof: [tests/storage/sites/test_lag_and_budget.py]}
