@@ -3,8 +3,6 @@ package edgegateway
 import (
 	"context"
 	"errors"
-	"io"
-	"iter"
 	"slices"
 	"sync"
 	"time"
@@ -27,34 +25,53 @@ type calls struct {
 	timeout time.Duration
 
 	opening turn
-	session string // written in turn
 
 	lock       sync.Mutex
+	session    string
 	serial     int64
 	unanswered []int64 // in order
 }
 
-// read asks until somebody answers, or the time is over.
+// read retries until a gateway answers or the call times out.
 func read[Request proto.Message, Answer any](
 	ctx context.Context, client *calls, ask method[Request, Answer], request Request,
 ) (Answer, error) {
-	return repeat(ctx, newAttempts(client.site, client.timeout, false), ask, request, attemptTimeout)
+	return readSince(ctx, client, ask, request, time.Now())
 }
 
-// change is as read; it is done once, however often it has to be repeated.
+// readSince is as read, for one of several requests that share the timeout from began.
+func readSince[Request proto.Message, Answer any](
+	ctx context.Context, client *calls, ask method[Request, Answer], request Request, began time.Time,
+) (none Answer, _ error) {
+	if err := checkRequest(request); err != nil {
+		return none, err
+	}
+	return repeat(ctx, newAttempts(client.site, client.timeout, false).since(began, 0), ask, request)
+}
+
+// change is as read, but is applied once however often it is retried.
 func change[Request proto.Message, Answer any](
-	ctx context.Context, client *calls, ask method[Request, Answer], request Request, timeout time.Duration,
+	ctx context.Context, client *calls, ask method[Request, Answer], request Request,
 ) (Answer, error) {
+	return changeSince(ctx, client, ask, request, time.Now(), 0)
+}
+
+// changeSince is as change, with the timeout counted from began and extended by work.
+func changeSince[Request proto.Message, Answer any](
+	ctx context.Context, client *calls, ask method[Request, Answer], request Request, began time.Time, work time.Duration,
+) (none Answer, _ error) {
+	if err := checkRequest(request); err != nil {
+		return none, err
+	}
 	for {
-		session, err := client.open(ctx, "")
+		session, err := client.open(ctx, "", began)
 		if err != nil {
-			var none Answer
 			return none, err
 		}
 		serial, settled := client.begin()
 		identify(request, &schema.WriteIdentity{Session: &session, Serial: &serial, Settled: &settled})
-		tried := newAttempts(client.site, client.timeout, true)
-		answer, err := repeat(ctx, tried, ask, request, timeout)
+		tried := newAttempts(client.site, client.timeout, true).since(began, work)
+		answer, err := repeat(ctx, tried, ask, request)
 		client.end(serial)
 		var failed *Error
 		if !errors.As(err, &failed) || failed.Field != "identity.session" {
@@ -63,27 +80,42 @@ func change[Request proto.Message, Answer any](
 		if tried.mayHaveHappened { // and nobody remembers it
 			return answer, failure(Unknown, "%s", failed.Text)
 		}
-		if _, err := client.open(ctx, session); err != nil {
+		if _, err := client.open(ctx, session, began); err != nil {
 			return answer, err
 		}
 	}
 }
 
-// open gives a session; not the one that has ended.
-func (client *calls) open(ctx context.Context, ended string) (string, error) {
-	if err := client.opening.take(ctx); err != nil {
-		return "", err
+// open returns a session other than the one that has ended.
+func (client *calls) open(ctx context.Context, ended string, began time.Time) (string, error) {
+	if session := client.sessionOtherThan(ended); session != "" {
+		return session, nil
+	}
+	waiting, cancel := context.WithTimeout(ctx, newAttempts(client.site, client.timeout, false).since(began, 0).left())
+	defer cancel()
+	if client.opening.take(waiting) != nil {
+		failed := failure(Unavailable, "nothing was sent: no gateway opened a session in time")
+		failed.cause = ctx.Err()
+		return "", failed
 	}
 	defer client.opening.pass()
+	if session := client.sessionOtherThan(ended); session != "" {
+		return session, nil
+	}
+	answer, err := readSince(ctx, client, (*gateway).OpenSession, &schema.OpenSessionRequest{}, began)
+	client.lock.Lock()
+	defer client.lock.Unlock()
+	client.session = answer.GetSession()
+	return client.session, err
+}
+
+func (client *calls) sessionOtherThan(ended string) string {
+	client.lock.Lock()
+	defer client.lock.Unlock()
 	if client.session == ended {
 		client.session = ""
-		answer, err := read(ctx, client, (*gateway).OpenSession, &schema.OpenSessionRequest{})
-		if err != nil {
-			return "", err
-		}
-		client.session = answer.GetSession()
 	}
-	return client.session, nil
+	return client.session
 }
 
 func (client *calls) begin() (serial, settled int64) {
@@ -107,7 +139,7 @@ func identify(request proto.Message, identity *schema.WriteIdentity) {
 }
 
 func repeat[Request proto.Message, Answer any](
-	ctx context.Context, tried *attempts, ask method[Request, Answer], request Request, timeout time.Duration,
+	ctx context.Context, tried *attempts, ask method[Request, Answer], request Request,
 ) (Answer, error) {
 	for {
 		var answer Answer
@@ -115,7 +147,7 @@ func repeat[Request proto.Message, Answer any](
 		if err != nil {
 			return answer, err
 		}
-		within, cancel := context.WithTimeout(authorized, min(timeout, tried.left()))
+		within, cancel := context.WithTimeout(authorized, tried.patience(attemptTimeout))
 		answer, err = ask(asked, within, request)
 		cancel()
 		if err == nil {
@@ -127,84 +159,20 @@ func repeat[Request proto.Message, Answer any](
 	}
 }
 
-// stream is what a gateway tells one after the other.
-type stream[Message any] struct {
-	messages grpc.ServerStreamingClient[Message]
-	err      error // why there is none
-	address  string
-	silence  time.Duration // until it counts as failed; 0: however long
-	ctx      context.Context
-	cancel   context.CancelCauseFunc
-}
-
-func follow[Request proto.Message, Message any](
-	ctx context.Context, asked *gateway, silence time.Duration, request Request,
-	open method[Request, grpc.ServerStreamingClient[Message]],
-) *stream[Message] {
-	within, cancel := context.WithCancelCause(ctx)
-	messages, err := open(asked, within, request)
-	return &stream[Message]{messages, err, asked.address, silence, within, cancel}
-}
-
-// next gives io.EOF at the end.
-func (heard *stream[Message]) next() (*Message, error) {
-	if heard.err != nil {
-		return nil, heard.err
-	}
-	if heard.silence > 0 {
-		silent := failure(Unknown, "%s said nothing for %s", heard.address, heard.silence)
-		defer time.AfterFunc(heard.silence, func() { heard.cancel(silent) }).Stop()
-	}
-	message, err := heard.messages.Recv()
-	var silent *Error
-	if err != nil && errors.As(context.Cause(heard.ctx), &silent) {
-		return nil, silent
-	}
-	return message, err
-}
-
-func (heard *stream[Message]) close() { heard.cancel(nil) }
-
-// messages of a stream that is asked for once.
-func messages[Request proto.Message, Message any](
-	ctx context.Context, client *calls, silence time.Duration, request Request,
-	open method[Request, grpc.ServerStreamingClient[Message]],
-) iter.Seq2[*Message, error] {
-	return func(yield func(*Message, error) bool) {
-		asked, authorized, err := newAttempts(client.site, client.timeout, false).begin(ctx)
-		if err != nil {
-			yield(nil, err)
-			return
-		}
-		heard := follow(authorized, asked, silence, request, open)
-		defer heard.close()
-		for {
-			message, err := heard.next()
-			if err == io.EOF {
-				return
-			}
-			if err != nil {
-				yield(nil, errorOf(err))
-				return
-			}
-			if !yield(message, nil) {
-				return
-			}
-		}
-	}
-}
-
 // command is sent once: nobody but the gateway that has got it knows whether it was carried out.
 func command(
 	ctx context.Context, client *calls, request *schema.CommandRequest, within time.Duration,
 ) (*schema.CommandResponse, error) {
+	if err := checkRequest(request); err != nil {
+		return nil, err
+	}
 	tried := newAttempts(client.site, client.timeout, true)
 	for {
 		asked, authorized, err := tried.begin(ctx)
 		if err != nil {
 			return nil, err
 		}
-		limited, cancel := context.WithTimeout(authorized, within+attemptTimeout)
+		limited, cancel := context.WithTimeout(authorized, within+min(attemptTimeout, tried.left()))
 		answer, err := asked.Command(limited, request)
 		cancel()
 		if err == nil {

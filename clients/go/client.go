@@ -5,18 +5,17 @@ package edgegateway
 import (
 	"context"
 	"crypto/rand"
+	"errors"
+	"fmt"
 	"io"
 	"iter"
 	"os"
-	"strings"
 	"time"
 
 	"edgegateway/schema"
 
 	"google.golang.org/protobuf/types/known/durationpb"
 )
-
-const historySilence = 30 * time.Second
 
 // Options of a client.
 type Options struct {
@@ -25,7 +24,8 @@ type Options struct {
 	// Authority is the file authority.pem of the site, by which the gateways are known. Without it, those on this machine
 	// are asked without TLS, others with the authorities that the machine knows.
 	Authority string
-	// Timeout of each call, however often it is repeated: 30 s. The context of a call can end it earlier.
+	// Timeout of each call, including connecting, logging in and retries: 30 s. For lists, streams, uploads and downloads,
+	// it is the longest time without progress. The context of a call can end it earlier.
 	Timeout time.Duration
 }
 
@@ -73,10 +73,23 @@ func (client *Client) Read(ctx context.Context, key string, options ...ReadOptio
 	return entryOf(answer.Entry), nil
 }
 
-// ReadMany gives entries in the order of the keys; nil for one that is not there.
+// ReadMany gives entries in the order of the keys; nil for one that is not there. Entries that exceed one response
+// (4 MiB) are read in several requests, and can then be of several revisions.
 func (client *Client) ReadMany(ctx context.Context, keys []string, options ...ReadOption) ([]*Entry, error) {
 	request := &schema.ReadManyRequest{Keys: keys, Freshness: freshness(options)}
 	answer, err := read(ctx, client.calls, (*gateway).ReadMany, request)
+	failed, _ := errors.AsType[*Error](err)
+	if failed != nil && len(keys) > 1 && failed.Field == "keys" && failed.Expected == "fewer keys in one call" {
+		first, err := client.ReadMany(ctx, keys[:len(keys)/2], options...)
+		if err != nil {
+			return nil, err
+		}
+		second, err := client.ReadMany(ctx, keys[len(keys)/2:], options...)
+		if err != nil {
+			return nil, err
+		}
+		return append(first, second...), nil
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -90,83 +103,6 @@ func (client *Client) ReadMany(ctx context.Context, keys []string, options ...Re
 	return found, nil
 }
 
-// List gives all keys that begin so, in order.
-func (client *Client) List(ctx context.Context, prefix string, options ...ReadOption) iter.Seq2[Entry, error] {
-	return client.list(ctx, &schema.ListRequest{Range: rangeOf(prefix), Freshness: freshness(options)})
-}
-
-// ListKeys is as List, without values.
-func (client *Client) ListKeys(ctx context.Context, prefix string, options ...ReadOption) iter.Seq2[Entry, error] {
-	isTrue := true
-	return client.list(ctx, &schema.ListRequest{Range: rangeOf(prefix), Freshness: freshness(options), KeysOnly: &isTrue})
-}
-
-func (client *Client) list(ctx context.Context, request *schema.ListRequest) iter.Seq2[Entry, error] {
-	return pages(entryOf, func(token string) ([]*schema.Entry, string, error) {
-		request.PageToken = optional(token)
-		answer, err := read(ctx, client.calls, (*gateway).List, request)
-		return answer.GetEntries(), answer.GetNextPageToken(), err
-	})
-}
-
-// Query is what to look for.
-type Query struct {
-	Prefix string
-	// Where is left out for all entries.
-	Where Filter
-	// Sort has labels; one with "-" before it sorts the highest first.
-	Sort []string
-	// MinRevision is that of a write which must be in the answer.
-	MinRevision int64
-	PageSize    int32
-}
-
-// Query finds entries by their labels.
-func (client *Client) Query(ctx context.Context, query Query) iter.Seq2[Entry, error] {
-	request := &schema.QueryRequest{
-		Range: rangeOf(query.Prefix), Filter: query.Where.message,
-		MinRevision: optional(query.MinRevision), PageSize: optional(query.PageSize),
-	}
-	for _, label := range query.Sort {
-		name, isDescending := strings.CutPrefix(label, "-")
-		request.Sort = append(request.Sort, &schema.SortKey{Label: &name, Descending: &isDescending})
-	}
-	return pages(entryOf, func(token string) ([]*schema.Entry, string, error) {
-		if query.Where.err != nil {
-			return nil, "", query.Where.err
-		}
-		request.PageToken = optional(token)
-		answer, err := read(ctx, client.calls, (*gateway).Query, request)
-		return answer.GetEntries(), answer.GetNextPageToken(), err
-	})
-}
-
-// pages asks for one after the other, while there is a token for the next.
-func pages[Message, Item any](item func(Message) Item, ask func(string) ([]Message, string, error)) iter.Seq2[Item, error] {
-	return func(yield func(Item, error) bool) {
-		for token := ""; ; {
-			messages, next, err := ask(token)
-			if err != nil {
-				var none Item
-				yield(none, err)
-				return
-			}
-			for _, message := range messages {
-				if !yield(item(message), nil) {
-					return
-				}
-			}
-			if token = next; token == "" {
-				return
-			}
-		}
-	}
-}
-
-func rangeOf(prefix string) *schema.KeyRange {
-	return &schema.KeyRange{Range: &schema.KeyRange_Prefix{Prefix: prefix}}
-}
-
 // Watch tells what changes from now on under keys that begin so; without prefixes, everywhere. It ends with the context.
 // It fails with Unavailable after Options.Timeout without any gateway.
 func (client *Client) Watch(ctx context.Context, prefixes ...string) (*Watch, error) {
@@ -178,27 +114,27 @@ func (client *Client) WatchFrom(ctx context.Context, revision int64, prefixes ..
 	return openWatch(ctx, client.calls, &revision, prefixes)
 }
 
-// Write returns the revision.
+// Write returns the revision. A value above 256 KiB is Invalid: upload it as an object.
 func (client *Client) Write(ctx context.Context, write Write) (int64, error) {
-	message, err := write.message()
+	message, err := write.message("write")
 	if err != nil {
 		return 0, err
 	}
-	answer, err := change(ctx, client.calls, (*gateway).writeShared, &schema.WriteRequest{Write: message}, attemptTimeout)
+	answer, err := change(ctx, client.calls, (*gateway).writeShared, &schema.WriteRequest{Write: message})
 	return answer.GetRevision(), err
 }
 
 // WriteMany writes all or none, at one revision.
 func (client *Client) WriteMany(ctx context.Context, writes ...Write) (int64, error) {
 	request := &schema.WriteManyRequest{}
-	for _, write := range writes {
-		message, err := write.message()
+	for at, write := range writes {
+		message, err := write.message(fmt.Sprintf("writes[%d]", at))
 		if err != nil {
 			return 0, err
 		}
 		request.Writes = append(request.Writes, message)
 	}
-	answer, err := change(ctx, client.calls, (*gateway).WriteMany, request, attemptTimeout)
+	answer, err := change(ctx, client.calls, (*gateway).WriteMany, request)
 	return answer.GetRevision(), err
 }
 
@@ -213,13 +149,13 @@ func (client *Client) DeleteIf(ctx context.Context, key string, revision int64) 
 }
 
 func (client *Client) delete(ctx context.Context, request *schema.DeleteRequest) (bool, error) {
-	answer, err := change(ctx, client.calls, (*gateway).Delete, request, attemptTimeout)
+	answer, err := change(ctx, client.calls, (*gateway).Delete, request)
 	return answer.GetWasThere(), err
 }
 
 // DeleteMany deletes all at one revision, and says how many were there.
 func (client *Client) DeleteMany(ctx context.Context, keys ...string) (int64, error) {
-	answer, err := change(ctx, client.calls, (*gateway).DeleteMany, &schema.DeleteManyRequest{Keys: keys}, attemptTimeout)
+	answer, err := change(ctx, client.calls, (*gateway).DeleteMany, &schema.DeleteManyRequest{Keys: keys})
 	return answer.GetCount(), err
 }
 
@@ -230,19 +166,19 @@ func (client *Client) Transact(ctx context.Context, conditions []Condition, then
 		request.Conditions = append(request.Conditions, condition.message)
 	}
 	var err error
-	if request.Then, err = operationsTo(then); err != nil {
+	if request.Then, err = operationsTo(then, "then"); err != nil {
 		return false, err
 	}
-	if request.Otherwise, err = operationsTo(otherwise); err != nil {
+	if request.Otherwise, err = operationsTo(otherwise, "otherwise"); err != nil {
 		return false, err
 	}
-	answer, err := change(ctx, client.calls, (*gateway).Transact, request, attemptTimeout)
+	answer, err := change(ctx, client.calls, (*gateway).Transact, request)
 	return answer.GetHeld(), err
 }
 
-func operationsTo(operations []Operation) (found []*schema.Operation, err error) {
-	for _, one := range operations {
-		message, err := one.operation()
+func operationsTo(operations []Operation, branch string) (found []*schema.Operation, err error) {
+	for at, operation := range operations {
+		message, err := operation.operation(fmt.Sprintf("%s[%d]", branch, at))
 		if err != nil {
 			return nil, err
 		}
@@ -251,7 +187,7 @@ func operationsTo(operations []Operation) (found []*schema.Operation, err error)
 	return found, nil
 }
 
-// Lease keeps keys for as long as the program lives, and up to `life` longer.
+// Lease keeps keys for as long as the program lives, and up to `life` longer. Lease.Check and Lease.Lost report its loss.
 func (client *Client) Lease(ctx context.Context, life time.Duration) (*Lease, error) {
 	return openLease(ctx, client.calls, life)
 }
@@ -326,7 +262,7 @@ func (client *Client) ReadTags(ctx context.Context, tags ...string) ([]Reading, 
 func (client *Client) SubscribeTags(ctx context.Context, match ...string) iter.Seq2[TagUpdate, error] {
 	return func(yield func(TagUpdate, error) bool) {
 		request := &schema.SubscribeTagsRequest{Match: match}
-		for message, err := range messages(ctx, client.calls, 0, request, (*gateway).SubscribeTags) {
+		for message, err := range messages(ctx, client.calls, forever, request, (*gateway).SubscribeTags) {
 			var readings []Reading
 			if err == nil {
 				readings, err = readingsOf(message.Readings)
@@ -345,7 +281,7 @@ func (client *Client) History(ctx context.Context, history History) iter.Seq2[Re
 			Tags: history.Tags, From: timeTo(history.Begin), To: timeTo(history.End),
 			Every: durationTo(history.Every), Aggregate: optional(history.Aggregate),
 		}
-		for message, err := range messages(ctx, client.calls, historySilence, request, (*gateway).ReadHistory) {
+		for message, err := range messages(ctx, client.calls, client.calls.timeout, request, (*gateway).ReadHistory) {
 			var readings []Reading
 			if err == nil {
 				readings, err = readingsOf(message.Readings)

@@ -54,18 +54,18 @@ func Revision(revision int64) *int64 { return &revision }
 
 // Operation is part of a transaction: a Write or a Delete.
 type Operation interface {
-	operation() (*schema.Operation, error)
+	operation(place string) (*schema.Operation, error)
 }
 
 // Delete is a key to delete in a transaction.
 type Delete string
 
-func (key Delete) operation() (*schema.Operation, error) {
+func (key Delete) operation(string) (*schema.Operation, error) {
 	return &schema.Operation{Kind: &schema.Operation_Delete{Delete: string(key)}}, nil
 }
 
-func (write Write) operation() (*schema.Operation, error) {
-	message, err := write.message()
+func (write Write) operation(place string) (*schema.Operation, error) {
+	message, err := write.message(place + ".write")
 	return &schema.Operation{Kind: &schema.Operation_Write{Write: message}}, err
 }
 
@@ -82,7 +82,11 @@ func HasValue(key string, value []byte) Condition {
 	return Condition{&schema.Condition{Key: &key, Expected: &schema.Condition_Value{Value: value}}}
 }
 
-func (write Write) message() (*schema.Write, error) {
+// message: place names the write in its request.
+func (write Write) message(place string) (*schema.Write, error) {
+	if err := checkValue(write.Value, place); err != nil {
+		return nil, err
+	}
 	labels, err := labelsTo(write.Labels)
 	message := &schema.Write{
 		Key: &write.Key, Value: write.Value, Labels: labels, IfRevision: write.IfRevision,

@@ -46,6 +46,7 @@ type Error struct {
 
 	cause              error
 	isNotAuthenticated bool
+	isSilent           bool
 }
 
 func (failed *Error) Error() string { return failed.Text }

@@ -8,8 +8,10 @@ import (
 	"net"
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"edgegateway/schema"
@@ -37,6 +39,7 @@ type gateway struct {
 	address    string
 	connection *grpc.ClientConn
 	writes     sharedWrites
+	login      turn // taken during a login, so that concurrent calls share it
 }
 
 // newGateway: `roots` are the authorities of the site, nil those that the machine knows.
@@ -63,12 +66,13 @@ func newGateway(address string, roots *x509.CertPool) (*gateway, error) {
 		ApplicationServiceClient: schema.NewApplicationServiceClient(connection),
 		address:                  address,
 		connection:               connection,
+		login:                    make(turn, 1),
 	}, nil
 }
 
 // connect returns once the gateway answers. Where it fails, nothing was sent.
-func (asked *gateway) connect(ctx context.Context) error {
-	within, cancel := context.WithTimeout(ctx, connectTimeout)
+func (asked *gateway) connect(ctx context.Context, limit time.Duration) error {
+	within, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	for {
 		state := asked.connection.GetState()
@@ -83,7 +87,7 @@ func (asked *gateway) connect(ctx context.Context) error {
 			return failure(Invalid, "the client is closed")
 		}
 		if !asked.connection.WaitForStateChange(within, state) {
-			return failure(Unavailable, "%s did not answer within %s", asked.address, connectTimeout)
+			return failure(Unavailable, "%s did not answer within %s", asked.address, limit.Round(time.Millisecond))
 		}
 	}
 }
@@ -98,8 +102,9 @@ func (asked *gateway) trouble(ctx context.Context) string {
 
 // gateways asks the first of the addresses, and the next one once that fails.
 type gateways struct {
-	all    []*gateway
-	tokens tokens
+	all      []*gateway
+	tokens   tokens
+	isClosed atomic.Bool
 
 	lock sync.Mutex
 	at   int
@@ -144,6 +149,20 @@ func (site *gateways) current() *gateway {
 	return site.all[site.at]
 }
 
+// afterCurrent returns the gateway that many places after the current one.
+func (site *gateways) afterCurrent(places int) *gateway {
+	site.lock.Lock()
+	defer site.lock.Unlock()
+	return site.all[(site.at+places)%len(site.all)]
+}
+
+// prefer makes a gateway that answered the current one.
+func (site *gateways) prefer(answered *gateway) {
+	site.lock.Lock()
+	defer site.lock.Unlock()
+	site.at = slices.Index(site.all, answered)
+}
+
 // leave asks others from now on.
 func (site *gateways) leave(failed *gateway) {
 	site.lock.Lock()
@@ -154,6 +173,7 @@ func (site *gateways) leave(failed *gateway) {
 }
 
 func (site *gateways) close() error {
+	site.isClosed.Store(true)
 	var all []error
 	for _, one := range site.all {
 		all = append(all, one.connection.Close())

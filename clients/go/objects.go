@@ -18,8 +18,8 @@ import (
 
 const (
 	chunkBytes    = 1 << 20
-	objectSilence = 30 * time.Second // until a chunk is on the disks, or comes from them
-	commitTimeout = 10 * time.Minute // the gateway reads all of it once more
+	objectSilence = 15 * time.Second   // until a chunk is on the disks, or comes from them
+	commitPerByte = time.Second / 20e6 // a gateway may have to read all of it once more
 )
 
 // Object is what an upload makes.
@@ -41,12 +41,13 @@ func upload(ctx context.Context, client *calls, object Object, source io.Reader)
 	if err != nil {
 		return Entry{}, err
 	}
-	sender := &chunkSender{tried: newAttempts(client.site, max(client.timeout, objectSilence), false)}
+	sender := &chunkSender{tried: newAttempts(client.site, client.timeout, false)}
 	defer sender.close()
 	request := &schema.CommitRequest{
 		Key: &object.Key, ContentType: optional(object.ContentType), Labels: labels, IfRevision: object.IfRevision,
 		KeepFor: durationTo(object.KeepFor), LockFor: durationTo(object.LockFor),
 	}
+	var work time.Duration
 	whole, chunk := sha256.New(), make([]byte, chunkBytes)
 	for {
 		size, err := io.ReadFull(source, chunk)
@@ -55,6 +56,7 @@ func upload(ctx context.Context, client *calls, object Object, source io.Reader)
 		}
 		if size > 0 {
 			whole.Write(chunk[:size])
+			work += time.Duration(size) * commitPerByte
 			receipt, err := sender.send(ctx, chunk[:size])
 			if err != nil {
 				return Entry{}, err
@@ -66,7 +68,7 @@ func upload(ctx context.Context, client *calls, object Object, source io.Reader)
 		}
 	}
 	request.Sha256 = whole.Sum(nil)
-	answer, err := change(ctx, client, (*gateway).Commit, request, commitTimeout)
+	answer, err := changeSince(ctx, client, (*gateway).Commit, request, time.Now(), work)
 	if err != nil {
 		return Entry{}, err
 	}
@@ -77,32 +79,27 @@ func upload(ctx context.Context, client *calls, object Object, source io.Reader)
 type chunkSender struct {
 	tried  *attempts
 	stream grpc.BidiStreamingClient[schema.PutChunksRequest, schema.PutChunksResponse] // nil while there is none
+	asked  *gateway
+	ctx    context.Context
 	cancel context.CancelCauseFunc
 }
 
 func (sender *chunkSender) send(ctx context.Context, data []byte) (*schema.ChunkReceipt, error) {
-	sender.tried.succeeded() // however long the source took
+	sender.tried.restart(0) // however long the source took
 	for {
 		if sender.stream == nil {
 			asked, authorized, err := sender.tried.begin(ctx)
 			if err != nil {
 				return nil, err
 			}
-			within, cancel := context.WithCancelCause(authorized)
-			sender.cancel = cancel
-			sender.stream, err = asked.PutChunks(within)
-			if err != nil {
-				sender.close()
-				if err := sender.tried.failed(ctx, err, true); err != nil {
-					return nil, err
-				}
-				continue
-			}
+			sender.asked = asked
+			sender.ctx, sender.cancel = context.WithCancelCause(authorized)
 		}
 		receipt, err := sender.exchange(data)
 		if err == nil {
 			return receipt, nil
 		}
+		err = explained(sender.ctx, err)
 		sender.close()
 		if err := sender.tried.failed(ctx, err, true); err != nil {
 			return nil, err
@@ -110,20 +107,18 @@ func (sender *chunkSender) send(ctx context.Context, data []byte) (*schema.Chunk
 	}
 }
 
-func (sender *chunkSender) exchange(data []byte) (*schema.ChunkReceipt, error) {
-	late := failure(Unknown, "a chunk was not confirmed within %s", objectSilence)
-	defer time.AfterFunc(objectSilence, func() { sender.cancel(late) }).Stop()
-	err := sender.stream.Send(&schema.PutChunksRequest{Data: data})
-	if err == nil || err == io.EOF { // then Recv says why
-		var answer *schema.PutChunksResponse
-		if answer, err = sender.stream.Recv(); err == nil {
-			return answer.Receipt, nil
+func (sender *chunkSender) exchange(data []byte) (_ *schema.ChunkReceipt, err error) {
+	defer cancelAfter(sender.tried.transfer(objectSilence), sender.asked.address, sender.cancel).Stop()
+	if sender.stream == nil {
+		if sender.stream, err = sender.asked.PutChunks(sender.ctx); err != nil {
+			return nil, err
 		}
 	}
-	if context.Cause(sender.stream.Context()) == error(late) {
-		return nil, late
+	if err := sender.stream.Send(&schema.PutChunksRequest{Data: data}); err != nil && err != io.EOF { // then Recv says why
+		return nil, err
 	}
-	return nil, err
+	answer, err := sender.stream.Recv()
+	return answer.GetReceipt(), err
 }
 
 func (sender *chunkSender) close() {
@@ -153,7 +148,7 @@ func openContents(ctx context.Context, client *calls, key string, revision *int6
 
 // next part, or nil for the entry, which comes first; io.EOF at the end.
 func (found *contents) next() ([]byte, error) {
-	found.tried.succeeded()
+	found.tried.restart(0) // the caller's time does not count
 	for {
 		if found.entry != nil && found.request.Length != nil && *found.request.Length == 0 {
 			return nil, io.EOF
@@ -163,9 +158,9 @@ func (found *contents) next() ([]byte, error) {
 			if err != nil {
 				return nil, err
 			}
-			found.heard = follow(ctx, asked, objectSilence, found.request, (*gateway).Download)
+			found.heard = follow(ctx, asked, found.request, (*gateway).Download)
 		}
-		response, err := found.heard.next()
+		response, err := found.heard.next(found.tried.transfer(objectSilence))
 		if err == io.EOF {
 			return nil, err
 		}
@@ -183,7 +178,7 @@ func (found *contents) next() ([]byte, error) {
 			}
 			return data.Data, nil
 		}
-		if found.entry == nil {
+		if found.entry == nil { // every retry starts with the entry too, which is no progress
 			entry := entryOf(response.GetEntry())
 			found.entry = &entry
 			found.request.Address.Revision = &entry.Revision

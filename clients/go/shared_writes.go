@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
+	"google.golang.org/protobuf/proto"
 )
 
 const (
@@ -31,6 +32,7 @@ type sharedWrites struct {
 type sharedWrite struct {
 	ctx     context.Context
 	request *schema.WriteRequest
+	size    int
 	answer  chan sharedAnswer
 }
 
@@ -43,7 +45,7 @@ type sharedAnswer struct {
 func (asked *gateway) writeShared(
 	ctx context.Context, request *schema.WriteRequest, _ ...grpc.CallOption,
 ) (*schema.WriteResponse, error) {
-	one := &sharedWrite{ctx, request, make(chan sharedAnswer, 1)}
+	one := &sharedWrite{ctx, request, proto.Size(request), make(chan sharedAnswer, 1)}
 	asked.writes.add(one, asked)
 	select {
 	case found := <-one.answer:
@@ -84,7 +86,7 @@ func (shared *sharedWrites) send(asked *gateway) {
 	for len(shared.waiting) > 0 {
 		count, size := 0, 0
 		for _, one := range shared.waiting[:min(len(shared.waiting), sharedWritesMax)] {
-			size += len(one.request.GetWrite().GetValue())
+			size += one.size
 			if count > 0 && size > sharedBytesMax {
 				break
 			}

@@ -2,6 +2,7 @@ package edgegateway
 
 import (
 	"encoding/json"
+	"strconv"
 	"strings"
 	"time"
 
@@ -23,6 +24,7 @@ type Reading struct {
 	// Tag is empty for a gap in a history: nothing is known of any tag until the next reading.
 	Tag string
 	// Value is bool, int64, uint64, float64, string, []byte, or a list or map of them; nil where there is none.
+	// Numbers in a list or map are float64, except integers beyond ±2⁵³, which are int64 or uint64.
 	Value any
 	// Quality such as "good" or "bad/comm-lost".
 	Quality string
@@ -91,9 +93,40 @@ func valueOf(value *schema.ProcessValue) (found any, err error) {
 	case *schema.ProcessValue_Data:
 		found = kind.Data
 	case *schema.ProcessValue_Json:
-		err = json.Unmarshal([]byte(kind.Json), &found)
+		decoder := json.NewDecoder(strings.NewReader(kind.Json))
+		decoder.UseNumber()
+		if err = decoder.Decode(&found); err == nil {
+			found, err = exact(found)
+		}
 	}
 	return found, err
+}
+
+// exact replaces each json.Number by a float64, or by an int64 or uint64 if it is an integer beyond ±2⁵³.
+func exact(value any) (_ any, err error) {
+	switch value := value.(type) {
+	case json.Number:
+		if signed, err := value.Int64(); err == nil && (signed > 1<<53 || signed < -1<<53) {
+			return signed, nil
+		}
+		if unsigned, err := strconv.ParseUint(value.String(), 10, 64); err == nil && unsigned > 1<<53 {
+			return unsigned, nil
+		}
+		return value.Float64()
+	case []any:
+		for at, item := range value {
+			if value[at], err = exact(item); err != nil {
+				return nil, err
+			}
+		}
+	case map[string]any:
+		for name, item := range value {
+			if value[name], err = exact(item); err != nil {
+				return nil, err
+			}
+		}
+	}
+	return value, nil
 }
 
 func valueTo(value any) (*schema.ProcessValue, error) {

@@ -3,6 +3,7 @@ package edgegateway
 import (
 	"context"
 	"errors"
+	"sync"
 	"time"
 
 	"edgegateway/schema"
@@ -30,54 +31,73 @@ func (one turn) pass() { <-one }
 type tokens struct {
 	request *schema.GetTokenRequest
 
-	turn        turn
+	lock        sync.Mutex
 	token       string
 	renew, ends time.Time
 }
 
 func newTokens(application, secret string) tokens {
-	found := tokens{turn: make(turn, 1)}
-	if application != "" {
-		found.request = &schema.GetTokenRequest{Id: &application, Secret: &secret}
+	if application == "" {
+		return tokens{}
 	}
-	return found
+	return tokens{request: &schema.GetTokenRequest{Id: &application, Secret: &secret}}
 }
 
-// get gives the token for a call; empty where the gateways want none.
-func (held *tokens) get(ctx context.Context, asked *gateway) (string, error) {
+// current returns the token, or an empty text if it has expired, and whether it needs no renewal yet.
+func (held *tokens) current() (token string, isFresh bool) {
+	held.lock.Lock()
+	defer held.lock.Unlock()
+	if now := time.Now(); now.Before(held.ends) {
+		return held.token, now.Before(held.renew)
+	}
+	return "", false
+}
+
+// get returns the token for a call; empty if the gateways need none. Logging in takes at most within.
+func (held *tokens) get(ctx context.Context, asked *gateway, within time.Duration) (string, error) {
 	if held.request == nil {
 		return "", nil
 	}
-	if err := held.turn.take(ctx); err != nil {
+	token, isFresh := held.current()
+	if isFresh || token != "" && len(asked.login) > 0 { // another call is renewing it
+		return token, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, within)
+	defer cancel()
+	token, err := held.login(ctx, asked)
+	if errors.Is(err, Unavailable) || errors.Is(err, Unknown) {
+		if token, _ := held.current(); token != "" {
+			return token, nil // it is valid a little longer
+		}
+	}
+	return token, err
+}
+
+func (held *tokens) login(ctx context.Context, asked *gateway) (string, error) {
+	if err := asked.login.take(ctx); err != nil {
 		return "", err
 	}
-	defer held.turn.pass()
-	begun := time.Now()
-	if begun.Before(held.renew) {
-		return held.token, nil
+	defer asked.login.pass()
+	if token, isFresh := held.current(); isFresh {
+		return token, nil
 	}
-	within, cancel := context.WithTimeout(ctx, connectTimeout)
-	defer cancel()
-	answer, err := asked.GetToken(within, held.request)
+	begun := time.Now()
+	answer, err := asked.GetToken(ctx, held.request)
 	if err != nil {
-		failed := errorOf(err)
-		if begun.Before(held.ends) && (errors.Is(failed, Unavailable) || errors.Is(failed, Unknown)) {
-			return held.token, nil // it holds a little longer
-		}
-		return "", failed
+		return "", errorOf(err)
 	}
 	life := answer.GetExpiresIn().AsDuration()
+	held.lock.Lock()
+	defer held.lock.Unlock()
 	held.token = answer.GetToken()
 	held.renew, held.ends = begun.Add(time.Duration(renewAt*float64(life))), begun.Add(life)
 	return held.token, nil
 }
 
-// forget a token that a gateway did not accept.
-func (held *tokens) forget(ctx context.Context, token string) {
-	if held.turn.take(ctx) != nil {
-		return // the call is over too
-	}
-	defer held.turn.pass()
+// forget drops a token that a gateway did not accept.
+func (held *tokens) forget(token string) {
+	held.lock.Lock()
+	defer held.lock.Unlock()
 	if token == held.token {
 		held.renew, held.ends = time.Time{}, time.Time{}
 	}

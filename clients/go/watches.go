@@ -7,7 +7,10 @@ import (
 	"edgegateway/schema"
 )
 
-const watchSilence = 6 * time.Second // a gateway says something every 2 s
+const (
+	heartbeat    = 2 * time.Second // between two messages of an idle watch
+	watchSilence = 6 * time.Second // until another gateway is asked
+)
 
 // Change of one key.
 type Change struct {
@@ -66,30 +69,44 @@ func (watch *Watch) Revision() int64 { return watch.told }
 // Close it, also from elsewhere: then Next returns an error.
 func (watch *Watch) Close() { watch.cancel() }
 
-// hear one response.
+// hear waits for a whole revision or a heartbeat.
 func (watch *Watch) hear() error {
-	watch.tried.succeeded() // however long the program took
-	for {
+	tried, isOpen := watch.tried, watch.heard != nil
+	var idle time.Duration
+	if isOpen {
+		idle = heartbeat
+	}
+	tried.restart(idle) // the caller's time does not count
+	// A gateway that has lost the store opens a watch and then fails it. Reopening is no progress then.
+	for openingCounts := true; ; {
 		if watch.heard == nil {
-			asked, ctx, err := watch.tried.begin(watch.ctx)
+			asked, ctx, err := tried.begin(watch.ctx)
 			if err != nil {
 				return err
 			}
-			watch.heard = follow(ctx, asked, watchSilence, watch.request, (*gateway).Watch)
+			watch.heard = follow(ctx, asked, watch.request, (*gateway).Watch)
 			watch.parts = nil
 		}
-		response, err := watch.heard.next()
+		wait := tried.patience(watchSilence)
+		if isOpen && wait < watchSilence {
+			wait = tried.expect(min(watchSilence, max(wait, time.Second)+heartbeat))
+		}
+		response, err := watch.heard.next(wait)
 		if err == nil {
+			isProgress := isOpen || openingCounts || len(response.Changes) > 0
+			isOpen = true
 			watch.parts = append(watch.parts, response.Changes...)
 			if response.GetIsPart() {
-				continue
+				tried.restart(heartbeat)
+			} else if watch.keep(response.GetRevision()); isProgress {
+				return nil
 			}
-			watch.keep(response.GetRevision())
-			return nil
+			continue
 		}
+		isOpen, openingCounts = false, tried.isSilent()
 		watch.heard.close()
 		watch.heard = nil
-		if err := watch.tried.failed(watch.ctx, err, true); err != nil {
+		if err := tried.failed(watch.ctx, err, true); err != nil {
 			return err
 		}
 	}

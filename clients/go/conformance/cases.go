@@ -1,12 +1,14 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"reflect"
+	"strconv"
 	"strings"
 
 	"edgegateway"
@@ -35,6 +37,7 @@ type testCase struct {
 	base      string
 	kept      map[string]any
 	lease     *edgegateway.Lease
+	lost      <-chan struct{}
 }
 
 func newCase(client *edgegateway.Client, options edgegateway.Options, addresses []string) *testCase {
@@ -53,7 +56,7 @@ func (one *testCase) run(ctx context.Context, steps []map[string]any) string {
 	return ""
 }
 
-// filled has BASE and KEPT replaced.
+// filled has BASE, KEPT and integers in text form replaced.
 func (one *testCase) filled(part any) any {
 	switch part := part.(type) {
 	case string:
@@ -68,6 +71,13 @@ func (one *testCase) filled(part any) any {
 		}
 		return found
 	case map[string]any:
+		if text, isInteger := part["integer"].(string); isInteger {
+			number, err := strconv.ParseInt(text, 10, 64)
+			if err != nil {
+				panic(err)
+			}
+			return number
+		}
 		found := map[string]any{}
 		for name, inner := range part {
 			found[name] = one.filled(inner)
@@ -139,7 +149,9 @@ func difference(found, wanted any, place string) string {
 func asJSON(value any) (found any) {
 	text, err := json.Marshal(value)
 	if err == nil {
-		err = json.Unmarshal(text, &found)
+		decoder := json.NewDecoder(bytes.NewReader(text))
+		decoder.UseNumber()
+		err = decoder.Decode(&found)
 	}
 	if err != nil {
 		panic(err)

@@ -100,14 +100,7 @@ var steps = map[string]action{
 		return len(entries), err
 	},
 	"query": func(one *testCase, ctx context.Context, words arguments) (any, error) {
-		query := edgegateway.Query{Prefix: words.text("prefix"), Where: filterOf(words["where"].(map[string]any)), MinRevision: words.number("min_revision")}
-		if words["sort"] != nil {
-			query.Sort = words.texts("sort")
-		}
-		if size := words.optional("page_size"); size != nil {
-			query.PageSize = int32(*size)
-		}
-		return all(one.client.Query(ctx, query), shown)
+		return all(one.client.Query(ctx, queryOf(words)), shown)
 	},
 	"write": func(one *testCase, ctx context.Context, words arguments) (any, error) {
 		return one.client.Write(ctx, writeOf(words))
@@ -197,6 +190,9 @@ var steps = map[string]action{
 			return nil, err
 		}
 		one.lease = lease
+		if words["notify"] == true {
+			one.lost = lease.Lost()
+		}
 		return lease.ID, nil
 	},
 	"end_lease": func(one *testCase, ctx context.Context, words arguments) (any, error) {
@@ -269,7 +265,7 @@ var steps = map[string]action{
 				return nil, err
 			}
 			for _, reading := range update.Readings {
-				if asJSON(reading.Value) == words["value"] {
+				if asJSON(reading.Value) == asJSON(words["value"]) {
 					return shownReading(reading), nil
 				}
 			}
@@ -346,7 +342,7 @@ func shown(entry edgegateway.Entry) any {
 	}
 	found := map[string]any{
 		"key": entry.Key, "revision": entry.Revision, "created_revision": entry.CreatedRevision, "labels": labels, "value": nil,
-		"content_type": entry.ContentType, "is_object": entry.IsObject, "size": entry.Size, "sha256": hex.EncodeToString(entry.SHA256),
+		"lease": entry.Lease, "content_type": entry.ContentType, "is_object": entry.IsObject, "size": entry.Size, "sha256": hex.EncodeToString(entry.SHA256),
 	}
 	if entry.Value != nil {
 		found["value"] = string(entry.Value)

@@ -11,7 +11,8 @@ use crate::errors::{Error, Kind, Result};
 use crate::filters::Filter;
 use crate::gateways::Gateways;
 use crate::leases::Lease;
-use crate::lists::{Pages, Readings, Subscription};
+use crate::limits::{check_operations, check_write};
+use crate::lists::{Listing, Pages, Readings, Subscription};
 use crate::objects::{self, File};
 use crate::schema::{self, Freshness, KeyRange, key_range};
 use crate::tags::{CommandResult, History, Reading, Tag, Value};
@@ -26,7 +27,8 @@ pub struct Options {
     /// The file authority.pem of the site, by which the gateways are known. Without it, those on this machine are asked
     /// without TLS, others with the authorities that the machine knows.
     pub authority: Option<PathBuf>,
-    /// For each call, however often it is repeated: 30 s.
+    /// For each call, including connecting, logging in and retries: 30 s. For lists, streams, uploads and downloads, it
+    /// is the longest time without progress.
     pub timeout: Duration,
 }
 
@@ -82,16 +84,39 @@ impl Client {
     }
 
     /// In the order of the keys; None for one that is not there.
+    ///
+    /// Entries that exceed one response (4 MiB) are read in several requests, and can then be of several revisions.
     pub async fn read_many(&self, keys: &[&str]) -> Result<Vec<Option<Entry>>> {
-        let request = schema::ReadManyRequest { keys: texts(keys), freshness: self.freshness() };
-        let entries = self.calls.read(request).await?.entries.into_iter();
-        let is_there = |entry: &schema::Entry| entry.address.as_ref().is_some_and(|one| one.revision.is_some());
-        Ok(entries.map(|entry| is_there(&entry).then(|| entry.into())).collect())
+        let is_there = |entry: &schema::Entry| entry.address.as_ref().is_some_and(|address| address.revision.is_some());
+        let (mut found, mut unread) = (Vec::with_capacity(keys.len()), vec![keys]);
+        while let Some(keys) = unread.pop() {
+            match self.calls.read(schema::ReadManyRequest { keys: texts(keys), freshness: self.freshness() }).await {
+                Ok(answer) => {
+                    found.extend(answer.entries.into_iter().map(|entry| is_there(&entry).then(|| entry.into())))
+                }
+                Err(error) if keys.len() > 1 && error.field == "keys" && error.expected == "fewer keys in one call" => {
+                    let (first, second) = keys.split_at(keys.len() / 2);
+                    unread.extend([second, first]);
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(found)
     }
 
     /// All keys that begin so, in order.
     pub fn list(&self, prefix: &str) -> Pages<Entry> {
         Pages::new(&self.calls, self.list_request(prefix, false))
+    }
+
+    /// As `list`, with the revision after which a watch continues: `watch_from(listing.revision + 1, …)`.
+    pub async fn list_all(&self, prefix: &str) -> Result<Listing> {
+        self.list(prefix).listing().await
+    }
+
+    /// As `list_all`, without values.
+    pub async fn list_all_keys(&self, prefix: &str) -> Result<Listing> {
+        self.list_keys(prefix).listing().await
     }
 
     /// As `list`, without values.
@@ -127,6 +152,11 @@ impl Client {
         )
     }
 
+    /// As `query`, with the revision after which a watch continues.
+    pub async fn query_all(&self, query: Query) -> Result<Listing> {
+        self.query(query).listing().await
+    }
+
     /// What changes from now on under keys that begin so. It fails with `Unavailable` after `timeout` without any gateway.
     pub async fn watch(&self, prefixes: &[&str]) -> Result<Watch> {
         self.open_watch(prefixes, None).await
@@ -142,15 +172,20 @@ impl Client {
         Watch::open(&self.calls, schema::WatchRequest { ranges, from_revision, keys_only: None }).await
     }
 
-    /// The revision.
+    /// Returns the revision. A value above 256 KiB is `Invalid`: upload it as an object.
     pub async fn write(&self, write: Write) -> Result<i64> {
-        let request = schema::WriteRequest { write: Some(write.into()), identity: None };
+        let write = write.into();
+        check_write(&write, format_args!("write"))?;
+        let request = schema::WriteRequest { write: Some(write), identity: None };
         Ok(self.calls.change(request).await?.revision())
     }
 
     /// All or none, at one revision.
     pub async fn write_many(&self, writes: Vec<Write>) -> Result<i64> {
-        let writes = writes.into_iter().map(Into::into).collect();
+        let writes: Vec<_> = writes.into_iter().map(Into::into).collect();
+        for (at, write) in writes.iter().enumerate() {
+            check_write(write, format_args!("writes[{at}]"))?;
+        }
         Ok(self.calls.change(schema::WriteManyRequest { writes, identity: None }).await?.revision())
     }
 
@@ -188,10 +223,13 @@ impl Client {
             otherwise: otherwise.into_iter().map(Into::into).collect(),
             identity: None,
         };
+        check_operations(&request.then, "then")?;
+        check_operations(&request.otherwise, "otherwise")?;
         Ok(self.calls.change(request).await?.held())
     }
 
-    /// Keys written with it go when the program ends, after up to `life`.
+    /// Keys written with it are deleted at most `life` after the program ends. [`Lease::check`] and [`Lease::lost`] report
+    /// its loss.
     pub async fn lease(&self, life: Duration) -> Result<Lease> {
         Lease::open(&self.calls, life).await
     }

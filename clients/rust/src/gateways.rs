@@ -24,6 +24,8 @@ pub(crate) const CONNECT: Duration = Duration::from_secs(3); // until another ga
 /// One of them. It connects when it is asked for the first time.
 pub(crate) struct Gateway {
     pub address: String,
+    /// Held during a login, so that concurrent calls share it.
+    pub login: tokio::sync::Mutex<()>,
     endpoint: Endpoint,
     channel: Mutex<Option<Channel>>,
     writes: Arc<SharedWrites>,
@@ -48,17 +50,17 @@ impl Gateway {
                 })
                 .map_err(wrong)?;
         }
-        Ok(Self { address, endpoint, channel: Mutex::new(None), writes: Default::default() })
+        Ok(Self { address, login: Default::default(), endpoint, channel: Mutex::new(None), writes: Default::default() })
     }
 
     /// Returns once it answers. Where it fails, nothing was sent.
-    pub async fn connect(&self) -> Result<Channel> {
+    pub async fn connect(&self, within: Duration) -> Result<Channel> {
         let known = self.channel.lock().unwrap().clone();
         if let Some(channel) = known {
             return Ok(channel);
         }
-        let Ok(connected) = timeout(CONNECT, self.endpoint.connect()).await else {
-            let text = format!("{} did not answer within {} s", self.address, CONNECT.as_secs());
+        let Ok(connected) = timeout(within, self.endpoint.connect()).await else {
+            let text = format!("{} did not answer within {within:.1?}", self.address);
             return Err(Error::new(Kind::Unavailable, text));
         };
         let channel = connected.map_err(|error| {
@@ -69,7 +71,7 @@ impl Gateway {
     }
 
     /// The next call makes a new connection.
-    fn disconnect(&self) {
+    pub fn disconnect(&self) {
         *self.channel.lock().unwrap() = None;
     }
 }
@@ -137,7 +139,7 @@ impl Line {
     }
 
     pub fn silent(&self, within: Duration) -> Error {
-        Error::new(Kind::Unknown, format!("{} said nothing for {:?}", self.address, within))
+        Error::new(Kind::Unknown, format!("{} said nothing for {:.1?}", self.address, within))
     }
 
     fn request<T>(&self, message: T) -> Result<Request<T>> {
@@ -201,6 +203,11 @@ impl Gateways {
 
     pub fn get(&self, number: usize) -> &Gateway {
         &self.all[number]
+    }
+
+    /// It answered: it is asked from now on.
+    pub fn prefer(&self, number: usize) {
+        self.at.store(number, Ordering::Relaxed);
     }
 
     /// It failed: others are asked from now on.

@@ -1,125 +1,232 @@
 //! Answers that come one after the other, in pages or as a stream.
 use std::collections::VecDeque;
+use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use crate::calls::{Attempts, Calls};
+use tokio::time::timeout;
+use tokio_stream::Stream;
+
+use crate::calls::Calls;
 use crate::entries::Entry;
-use crate::errors::Result;
-use crate::schema::{
-    ListRequest, ListTagsRequest, Method, QueryRequest, ReadHistoryRequest, SubscribeTagsRequest, SubscribeTagsResponse,
-};
+use crate::errors::{Error, Kind, Result};
+use crate::schema::{ListRequest, ListTagsRequest, Method, QueryRequest, ReadHistoryRequest, SubscribeTagsRequest};
 use crate::tags::{Reading, Tag, TagUpdate};
+use crate::tasks::{Polled, Source, Task};
 use crate::watches::Follower;
+
+/// All entries of a list or a query, for "list, then watch".
+#[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
+pub struct Listing {
+    pub entries: Vec<Entry>,
+    /// That of the oldest page. A watch from `revision + 1` misses nothing, but can repeat what a later page contained.
+    pub revision: i64,
+}
+
+pub(crate) struct Page<Item> {
+    items: Vec<Item>,
+    next: String, // the token of the next page; empty after the last one
+    revision: Option<i64>,
+}
 
 /// A request that is answered in pages.
 pub(crate) trait Paged: Method {
-    type Item;
+    type Item: Send;
     fn go_on(&mut self, token: String);
-    /// With the token of the next page; empty after the last one.
-    fn items(answer: Self::Answer) -> (Vec<Self::Item>, String);
+    fn page(answer: Self::Answer) -> Page<Self::Item>;
 }
 
 macro_rules! paged {
-    ($($request:ident $item:ident $field:ident,)*) => {$(
+    ($($request:ident $item:ident $field:ident $($revision:ident)?,)*) => {$(
         impl Paged for $request {
             type Item = $item;
             fn go_on(&mut self, token: String) {
                 self.page_token = Some(token);
             }
-            fn items(answer: Self::Answer) -> (Vec<$item>, String) {
-                (answer.$field.into_iter().map(Into::into).collect(), answer.next_page_token.unwrap_or_default())
+            fn page(answer: Self::Answer) -> Page<$item> {
+                Page {
+                    items: answer.$field.into_iter().map(Into::into).collect(),
+                    next: answer.next_page_token.unwrap_or_default(),
+                    revision: None$(.or(answer.$revision))?,
+                }
             }
         }
     )*};
 }
-paged! {ListRequest Entry entries, QueryRequest Entry entries, ListTagsRequest Tag tags,}
+paged! {ListRequest Entry entries revision, QueryRequest Entry entries revision, ListTagsRequest Tag tags,}
 
-type Page<Item> = Pin<Box<dyn Future<Output = Result<(Vec<Item>, String)>> + Send>>;
+/// Implements `Stream` by the type's `poll`. The stream ends after an error, so that collecting it ends too.
+macro_rules! stream {
+    ($type:ty, $item:ty $(, $generic:ident)?) => {
+        impl$(<$generic>)? Stream for $type {
+            type Item = Result<$item>;
 
-/// `while let Some(one) = found.next().await? {…}`
+            fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+                if self.has_failed {
+                    return Poll::Ready(None);
+                }
+                let item = ready!(self.poll(context));
+                self.has_failed = item.is_err();
+                Poll::Ready(item.transpose())
+            }
+        }
+    };
+}
+stream!(Pages<T>, T, T);
+stream!(Subscription, TagUpdate);
+stream!(Readings, Reading);
+
+type Request<Item> = Task<Result<Page<Item>>>;
+
+/// Items that are fetched page by page: `while let Some(item) = found.next().await? {…}`.
+///
+/// It is also a [`Stream`], which ends after an error.
 pub struct Pages<Item> {
-    ask: Box<dyn Fn(String) -> Page<Item> + Send + Sync>,
+    ask: Box<dyn Fn(String) -> Request<Item> + Send + Sync>,
+    request: Option<Request<Item>>,
     token: Option<String>, // of the next page; empty for the first one
     page: VecDeque<Item>,
+    revision: Option<i64>, // the lowest so far
+    has_failed: bool,
 }
 
+impl<Item> Unpin for Pages<Item> {}
+
 impl<Item> Pages<Item> {
-    pub(crate) fn new<Request: Paged<Item = Item>>(calls: &Arc<Calls>, request: Request) -> Self {
+    pub(crate) fn new<M: Paged<Item = Item>>(calls: &Arc<Calls>, request: M) -> Self
+    where
+        Item: Send + 'static,
+    {
         let calls = calls.clone();
-        let ask = move |token: String| -> Page<Item> {
+        let ask = Box::new(move |token: String| {
             let (calls, mut request) = (calls.clone(), request.clone());
             if !token.is_empty() {
                 request.go_on(token);
             }
-            Box::pin(async move { Ok(Request::items(calls.read(request).await?)) })
-        };
-        Self { ask: Box::new(ask), token: Some(String::new()), page: VecDeque::new() }
+            Task::spawn(async move { Ok(M::page(calls.read(request).await?)) })
+        });
+        let token = Some(String::new());
+        Self { ask, request: None, token, page: VecDeque::new(), revision: None, has_failed: false }
     }
 
-    /// None at the end.
+    /// None at the end. After an error, another call requests the same page again.
     pub async fn next(&mut self) -> Result<Option<Item>> {
-        loop {
-            if let Some(item) = self.page.pop_front() {
-                return Ok(Some(item));
-            }
-            let Some(token) = self.token.clone() else { return Ok(None) };
-            let (items, next) = (self.ask)(token).await?;
-            self.page = items.into();
-            self.token = (!next.is_empty()).then_some(next);
-        }
+        poll_fn(|context| self.poll(context)).await
     }
 
     /// All that are left.
     pub async fn all(mut self) -> Result<Vec<Item>> {
+        self.rest().await
+    }
+
+    async fn rest(&mut self) -> Result<Vec<Item>> {
         let mut found = Vec::new();
         while let Some(item) = self.next().await? {
             found.push(item);
         }
         Ok(found)
     }
+
+    fn poll(&mut self, context: &mut Context<'_>) -> Poll<Result<Option<Item>>> {
+        while self.page.is_empty() {
+            let Some(token) = &self.token else { break };
+            let request = self.request.get_or_insert_with(|| (self.ask)(token.clone()));
+            let page = ready!(Pin::new(request).poll(context));
+            self.request = None;
+            let page = page??;
+            self.page = page.items.into();
+            self.token = (!page.next.is_empty()).then_some(page.next);
+            self.revision = self.revision.into_iter().chain(page.revision).min();
+        }
+        Poll::Ready(Ok(self.page.pop_front()))
+    }
 }
 
-/// What a gateway tells of its tags from now on.
-pub struct Subscription(Follower<SubscribeTagsRequest>);
+impl Pages<Entry> {
+    pub(crate) async fn listing(mut self) -> Result<Listing> {
+        Ok(Listing { entries: self.rest().await?, revision: self.revision.unwrap_or_default() })
+    }
+}
+
+/// A stream that is not resumed at another gateway, because that has other tags.
+struct Messages<M: Method> {
+    stream: Follower<M>,
+    wait: Option<Duration>, // for the next message
+    later: Option<Duration>,
+}
+
+impl<M: Method> Messages<M> {
+    /// The first message has to arrive within the timeout, and each further one within `later`.
+    async fn open(calls: &Calls, request: M, later: Option<Duration>) -> Result<Polled<Self>> {
+        let mut attempts = calls.attempts();
+        let stream = Follower::new(attempts.begin().await?, request);
+        Ok(Polled::new(Self { stream, wait: Some(attempts.left()), later }))
+    }
+}
+
+impl<M: Method> Source for Messages<M> {
+    type Message = Option<M::Answer>;
+
+    async fn receive(&mut self) -> Result<Self::Message> {
+        let Some(wait) = self.wait else { return self.stream.receive().await };
+        let Ok(message) = timeout(wait, self.stream.receive()).await else {
+            return Err(Error { kind: Kind::Unavailable, ..self.stream.line.silent(wait) });
+        };
+        self.wait = self.later;
+        message
+    }
+}
+
+/// The updates of a gateway's tags. It is also a [`Stream`], which ends after an error.
+pub struct Subscription {
+    messages: Polled<Messages<SubscribeTagsRequest>>,
+    has_failed: bool,
+}
 
 impl Subscription {
     pub(crate) async fn open(calls: &Calls, request: SubscribeTagsRequest) -> Result<Self> {
-        let line = Attempts::new(&calls.site, calls.timeout, false).begin().await?;
-        Ok(Self(Follower::new(line, request, None)))
+        Ok(Self { messages: Messages::open(calls, request, None).await?, has_failed: false })
     }
 
     /// None at the end.
     pub async fn next(&mut self) -> Result<Option<TagUpdate>> {
-        Ok(self.0.next().await?.map(|update: SubscribeTagsResponse| TagUpdate {
+        poll_fn(|context| self.poll(context)).await
+    }
+
+    fn poll(&mut self, context: &mut Context<'_>) -> Poll<Result<Option<TagUpdate>>> {
+        Poll::Ready(Ok(ready!(self.messages.poll(context))?.map(|update| TagUpdate {
             is_live: update.is_live(),
             readings: update.readings.into_iter().map(Into::into).collect(),
-        }))
+        })))
     }
 }
 
-/// What was, in order.
+/// The readings of a history, in order. It is also a [`Stream`], which ends after an error.
 pub struct Readings {
-    heard: Follower<ReadHistoryRequest>,
+    messages: Polled<Messages<ReadHistoryRequest>>,
     page: VecDeque<Reading>,
+    has_failed: bool,
 }
 
 impl Readings {
     pub(crate) async fn open(calls: &Calls, request: ReadHistoryRequest) -> Result<Self> {
-        let line = Attempts::new(&calls.site, calls.timeout, false).begin().await?;
-        let silence = Some(Duration::from_secs(30));
-        Ok(Self { heard: Follower::new(line, request, silence), page: VecDeque::new() })
+        let messages = Messages::open(calls, request, Some(calls.timeout)).await?;
+        Ok(Self { messages, page: VecDeque::new(), has_failed: false })
     }
 
     /// None at the end.
     pub async fn next(&mut self) -> Result<Option<Reading>> {
-        loop {
-            if let Some(reading) = self.page.pop_front() {
-                return Ok(Some(reading));
-            }
-            let Some(response) = self.heard.next().await? else { return Ok(None) };
+        poll_fn(|context| self.poll(context)).await
+    }
+
+    fn poll(&mut self, context: &mut Context<'_>) -> Poll<Result<Option<Reading>>> {
+        while self.page.is_empty() {
+            let Some(response) = ready!(self.messages.poll(context))? else { break };
             self.page = response.readings.into_iter().map(Into::into).collect();
         }
+        Poll::Ready(Ok(self.page.pop_front()))
     }
 }

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use sha2::{Digest, Sha256};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncSeek, AsyncWrite, AsyncWriteExt, ReadBuf};
@@ -13,17 +13,19 @@ use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 
-use crate::calls::{Attempts, Calls};
+use crate::attempts::Attempts;
+use crate::calls::Calls;
 use crate::entries::{Entry, Object};
 use crate::errors::{Error, Kind, Result};
 use crate::gateways::Line;
 use crate::schema::download_response::Part;
 use crate::schema::{ChunkReceipt, DownloadRequest, PutChunksRequest, PutChunksResponse, StorageAddress};
+use crate::tasks::{Polled, Source};
 use crate::watches::Follower;
 
 const CHUNK_BYTES: u64 = 1 << 20;
-const SILENCE: Duration = Duration::from_secs(30); // until a chunk is on the disks, or comes from them
-const COMMIT: Duration = Duration::from_secs(600); // the gateway reads all of it once more
+const SILENCE: Duration = Duration::from_secs(15); // until a chunk is on the disks, or comes from them
+const COMMIT_BYTES_PER_S: f64 = 20e6; // a gateway may have to read all of it once more
 
 pub(crate) async fn upload(calls: &Calls, object: Object, mut source: impl AsyncRead + Unpin) -> Result<Entry> {
     let mut sender = ChunkSender::new(calls);
@@ -39,7 +41,9 @@ pub(crate) async fn upload(calls: &Calls, object: Object, mut source: impl Async
         request.chunks.push(sender.send(chunk).await?);
     }
     request.sha256 = Some(whole.finalize().to_vec());
-    Ok(calls.change_within(request, COMMIT).await?.entry.unwrap_or_default().into())
+    let size: f64 = request.chunks.iter().map(|chunk| chunk.size() as f64).sum();
+    let work = Duration::from_secs_f64(size.max(0.0) / COMMIT_BYTES_PER_S);
+    Ok(calls.change_since(request, Instant::now(), work).await?.entry.unwrap_or_default().into())
 }
 
 /// Sends one chunk after the other. After a cut, only the one without a receipt goes again.
@@ -58,18 +62,19 @@ struct Exchange {
 
 impl ChunkSender {
     fn new(calls: &Calls) -> Self {
-        Self { attempts: Attempts::new(&calls.site, calls.timeout.max(SILENCE), false), exchange: None }
+        Self { attempts: calls.attempts(), exchange: None }
     }
 
     async fn send(&mut self, data: Vec<u8>) -> Result<ChunkReceipt> {
-        self.attempts.succeeded(); // however long the source took
+        self.attempts.restart(Duration::ZERO); // however long the source took
         loop {
             let mut exchange = match self.exchange.take() {
                 Some(open) => open,
                 None => Exchange::new(self.attempts.begin().await?),
             };
-            let sent = timeout(SILENCE, exchange.send(data.clone())).await;
-            match sent.unwrap_or_else(|_| Err(exchange.line.silent(SILENCE))) {
+            let wait = self.attempts.transfer(SILENCE);
+            let sent = timeout(wait, exchange.send(data.clone())).await;
+            match sent.unwrap_or_else(|_| Err(exchange.line.silent(wait))) {
                 Ok(receipt) => {
                     self.exchange = Some(exchange);
                     return Ok(receipt);
@@ -102,39 +107,47 @@ impl Exchange {
 struct Contents {
     attempts: Attempts,
     request: DownloadRequest,
-    heard: Option<Follower<DownloadRequest>>,
+    stream: Option<Follower<DownloadRequest>>,
+    has_entry: bool,
 }
 
 impl Contents {
     fn new(calls: &Calls, key: &str, revision: Option<i64>, offset: u64) -> Self {
         let address = StorageAddress { key: Some(key.to_owned()), revision };
         let request = DownloadRequest { address: Some(address), offset: Some(offset as i64), length: None };
-        Self { attempts: Attempts::new(&calls.site, calls.timeout, false), request, heard: None }
+        Self { attempts: calls.attempts(), request, stream: None, has_entry: false }
     }
+}
 
-    /// The entry comes first, and once more after a cut. None at the end.
-    async fn next(&mut self) -> Result<Option<Part>> {
-        self.attempts.succeeded();
+impl Source for Contents {
+    type Message = Option<Part>;
+
+    /// The entry, then data. None at the end.
+    async fn receive(&mut self) -> Result<Option<Part>> {
+        self.attempts.restart(Duration::ZERO); // the caller's time does not count
         loop {
-            if self.heard.is_none() {
-                let line = self.attempts.begin().await?;
-                self.heard = Some(Follower::new(line, self.request.clone(), Some(SILENCE)));
-            }
-            let Some(heard) = &mut self.heard else { continue };
-            match heard.next().await {
+            let stream = match &mut self.stream {
+                Some(stream) => stream,
+                None => self.stream.insert(Follower::new(self.attempts.begin().await?, self.request.clone())),
+            };
+            match stream.next(self.attempts.transfer(SILENCE)).await {
                 Ok(response) => {
-                    let part = response.and_then(|one| one.part);
+                    let part = response.and_then(|response| response.part);
                     match &part {
                         Some(Part::Data(data)) => {
                             self.request.offset = self.request.offset.map(|offset| offset + data.len() as i64);
                         }
-                        Some(Part::Entry(entry)) => self.request.address = entry.address.clone(),
+                        // Every retry starts with the entry, which is no progress.
+                        Some(Part::Entry(_)) if self.has_entry => continue,
+                        Some(Part::Entry(entry)) => {
+                            (self.request.address, self.has_entry) = (entry.address.clone(), true)
+                        }
                         None => {}
                     }
                     return Ok(part);
                 }
                 Err(error) => {
-                    self.heard = None;
+                    self.stream = None;
                     self.attempts.failed(error, true).await?;
                 }
             }
@@ -151,7 +164,7 @@ pub(crate) async fn download(
     let mut contents = Contents::new(calls, key, revision, 0);
     let mut whole = Sha256::new();
     let mut entry = Entry::from(crate::schema::Entry::default());
-    while let Some(part) = contents.next().await? {
+    while let Some(part) = contents.receive().await? {
         match part {
             Part::Entry(message) => entry = message.into(),
             Part::Data(data) => {
@@ -189,8 +202,6 @@ impl Drop for Partial {
     }
 }
 
-type Step = Pin<Box<dyn Future<Output = Result<(Contents, Option<Part>)>> + Send>>;
-
 /// One version of an object, open for reading. Whoever writes the key meanwhile changes nothing in it.
 pub struct File {
     pub entry: Entry,
@@ -198,19 +209,18 @@ pub struct File {
     at: u64,
     held: Vec<u8>, // from `begin` on
     begin: usize,
-    contents: Option<Contents>, // from behind `held` on
-    step: Option<Step>,
+    contents: Option<Polled<Contents>>, // from behind `held` on
 }
 
 impl File {
     pub(crate) async fn open(calls: &Arc<Calls>, key: &str) -> Result<Self> {
         let mut contents = Contents::new(calls, key, None, 0);
-        let Some(Part::Entry(entry)) = contents.next().await? else {
+        let Some(Part::Entry(entry)) = contents.receive().await? else {
             return Err(Error::new(Kind::Damaged, format!("{key}: the gateway did not say what it is")));
         };
         let calls = calls.clone();
-        let contents = Some(contents);
-        Ok(Self { entry: entry.into(), calls, at: 0, held: Vec::new(), begin: 0, contents, step: None })
+        let contents = Some(Polled::new(contents));
+        Ok(Self { entry: entry.into(), calls, at: 0, held: Vec::new(), begin: 0, contents })
     }
 }
 
@@ -225,19 +235,10 @@ impl AsyncRead for File {
             if file.at >= file.entry.size {
                 return Poll::Ready(Ok(()));
             }
-            let step = file.step.get_or_insert_with(|| {
-                let next = || Contents::new(&file.calls, &file.entry.key, Some(file.entry.revision), file.at);
-                let mut contents = file.contents.take().unwrap_or_else(next);
-                Box::pin(async move {
-                    let part = contents.next().await?;
-                    Ok((contents, part))
-                })
+            let contents = file.contents.get_or_insert_with(|| {
+                Polled::new(Contents::new(&file.calls, &file.entry.key, Some(file.entry.revision), file.at))
             });
-            let found = ready!(step.as_mut().poll(context));
-            file.step = None;
-            let (contents, part) = found?;
-            file.contents = Some(contents);
-            match part {
+            match ready!(contents.poll(context))? {
                 Some(Part::Data(data)) => (file.held, file.begin) = (data, 0),
                 Some(Part::Entry(_)) => {}
                 None => return Poll::Ready(Err(std::io::ErrorKind::UnexpectedEof.into())),
@@ -262,7 +263,7 @@ impl AsyncSeek for File {
         let target = target.ok_or(std::io::ErrorKind::InvalidInput)?;
         if target != file.at {
             (file.at, file.held, file.begin) = (target, Vec::new(), 0);
-            (file.contents, file.step) = (None, None);
+            file.contents = None;
         }
         Ok(())
     }

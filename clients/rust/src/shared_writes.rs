@@ -37,7 +37,7 @@ struct Waiting {
 
 impl Waiting {
     fn size(&self) -> usize {
-        self.request.write.as_ref().map_or(0, |write| write.value().len())
+        prost::Message::encoded_len(&self.request)
     }
 }
 

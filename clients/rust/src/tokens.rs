@@ -1,11 +1,12 @@
 //! Tokens of an application: one at a time, renewed before it ends.
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-use tokio::sync::Mutex;
+use tokio::time::timeout;
 use tonic::transport::Channel;
 
 use crate::errors::{Error, Kind, Result};
-use crate::gateways::{CONNECT, Gateway, Line};
+use crate::gateways::{Gateway, Line};
 use crate::schema::GetTokenRequest;
 
 const RENEW_AT: f64 = 0.8; // of its life
@@ -27,33 +28,43 @@ impl Tokens {
         Self { request: (!application.is_empty()).then_some(request), held: Mutex::new(None) }
     }
 
-    /// For a call; empty where the gateways want none.
-    pub async fn get(&self, gateway: &Gateway, channel: &Channel) -> Result<String> {
+    /// The token for a call; empty if the gateways need none. Logging in takes at most `within`.
+    pub async fn get(&self, gateway: &Gateway, channel: &Channel, within: Duration) -> Result<String> {
         let Some(request) = &self.request else { return Ok(String::new()) };
-        let mut held = self.held.lock().await;
-        let begun = Instant::now();
-        if let Some(token) = held.as_ref().filter(|one| begun < one.renew) {
-            return Ok(token.text.clone());
+        if let Some(token) = self.before(|token| token.renew) {
+            return Ok(token);
         }
-        let line = Line::new(gateway, channel.clone(), String::new());
-        match (line.ask(request.clone(), CONNECT).await, held.as_ref()) {
-            (Ok(answer), _) => {
+        let (line, end) = (Line::new(gateway, channel.clone(), String::new()), Instant::now() + within);
+        let _login = match (gateway.login.try_lock(), self.before(|token| token.ends)) {
+            (Ok(login), _) => login,
+            (Err(_), Some(token)) => return Ok(token), // another call is renewing it
+            (Err(_), None) => timeout(within, gateway.login.lock()).await.map_err(|_| line.silent(within))?,
+        };
+        if let Some(token) = self.before(|token| token.renew) {
+            return Ok(token);
+        }
+        let begun = Instant::now();
+        match line.ask(request.clone(), end.saturating_duration_since(begun)).await {
+            Ok(answer) => {
                 let text = answer.token.unwrap_or_default();
                 let life = Duration::try_from(answer.expires_in.unwrap_or_default())
                     .map_err(|_| Error::new(Kind::Denied, "the gateway gave a token that has ended"))?;
-                *held = Some(Token { text: text.clone(), renew: begun + life.mul_f64(RENEW_AT), ends: begun + life });
+                let token = Token { text: text.clone(), renew: begun + life.mul_f64(RENEW_AT), ends: begun + life };
+                *self.held.lock().unwrap() = Some(token);
                 Ok(text)
             }
-            (Err(error), Some(token)) if error.is_passing() && begun < token.ends => Ok(token.text.clone()),
-            (Err(error), _) => Err(error),
+            Err(error) => self.before(|token| token.ends).filter(|_| error.is_passing()).ok_or(error),
         }
     }
 
-    /// A gateway did not accept this one.
-    pub async fn forget(&self, token: &str) {
-        let mut held = self.held.lock().await;
-        if held.as_ref().is_some_and(|one| one.text == token) {
-            *held = None;
-        }
+    /// The token, unless that moment of its life has passed.
+    fn before(&self, moment: fn(&Token) -> Instant) -> Option<String> {
+        let held = self.held.lock().unwrap();
+        held.as_ref().filter(|token| Instant::now() < moment(token)).map(|token| token.text.clone())
+    }
+
+    /// Drops a token that a gateway did not accept.
+    pub fn forget(&self, token: &str) {
+        self.held.lock().unwrap().take_if(|held| held.text == token);
     }
 }

@@ -1,18 +1,24 @@
 //! Watches that go on at another gateway, and miss nothing.
 use std::collections::VecDeque;
-use std::sync::Arc;
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use tokio::time::timeout;
+use tokio_stream::Stream;
 use tonic::Streaming;
 
-use crate::calls::{Attempts, Calls};
+use crate::attempts::Attempts;
+use crate::calls::Calls;
 use crate::entries::Entry;
 use crate::errors::{Error, Kind, Result};
 use crate::gateways::Line;
-use crate::schema::{self, Method, WatchRequest};
+use crate::schema::{Method, WatchRequest, WatchResponse};
+use crate::tasks::{Polled, Source};
 
-const SILENCE: Duration = Duration::from_secs(6); // a gateway says something every 2 s
+const HEARTBEAT: Duration = Duration::from_secs(2); // between two messages of an idle watch
+const SILENCE: Duration = Duration::from_secs(6); // until another gateway is asked
 
 /// A key that was written or deleted.
 #[derive(Clone, Debug, PartialEq)]
@@ -23,75 +29,54 @@ pub struct Change {
     pub entry: Option<Entry>,
 }
 
-/// What changes. After an `Unavailable` it can be asked again, and still misses nothing.
+/// The changes of keys. After an `Unavailable` it can be asked again, and still misses nothing.
+///
+/// As a [`Stream`] it continues after `Unavailable` too, and ends after any other error.
 pub struct Watch {
-    attempts: Attempts,
-    request: WatchRequest,
-    heard: Option<Follower<WatchRequest>>,
-    parts: Vec<schema::Change>, // of a revision with many changes: it is told whole
+    responses: Polled<Responses>,
     waiting: VecDeque<Change>,
-    told: i64,
-    reached: i64,
+    delivered: i64,
+    received: i64,
+    has_failed: bool,
 }
 
 impl Watch {
-    pub(crate) async fn open(calls: &Arc<Calls>, request: WatchRequest) -> Result<Self> {
-        let attempts = Attempts::new(&calls.site, calls.timeout, false);
-        let mut watch =
-            Self { attempts, request, heard: None, parts: vec![], waiting: VecDeque::new(), told: 0, reached: 0 };
-        watch.hear().await?;
-        watch.told = watch.reached;
+    pub(crate) async fn open(calls: &Calls, request: WatchRequest) -> Result<Self> {
+        let before = request.from_revision.map(|revision| revision.saturating_sub(1));
+        let mut responses = Responses { attempts: calls.attempts(), request, stream: None };
+        let first = responses.receive().await?;
+        let delivered = before.filter(|_| !first.changes.is_empty()).unwrap_or(first.revision());
+        let responses = Polled::new(responses);
+        let mut watch = Self { responses, waiting: VecDeque::new(), delivered, received: 0, has_failed: false };
+        watch.keep(first);
         Ok(watch)
     }
 
-    /// The next change; it waits for one.
+    /// Waits for the next change. It is cancel safe.
     pub async fn next(&mut self) -> Result<Change> {
+        poll_fn(|context| self.poll(context)).await
+    }
+
+    /// All changes up to this revision were delivered: a program that starts again watches from the next one.
+    pub fn revision(&self) -> i64 {
+        self.delivered
+    }
+
+    fn poll(&mut self, context: &mut Context<'_>) -> Poll<Result<Change>> {
         loop {
             if let Some(change) = self.waiting.pop_front() {
-                return Ok(change);
+                return Poll::Ready(Ok(change));
             }
-            self.told = self.reached;
-            self.hear().await?;
+            self.delivered = self.received;
+            let response = ready!(self.responses.poll(context))?;
+            self.keep(response);
         }
     }
 
-    /// All changes up to here were told: a program that starts again watches from the next one.
-    pub fn revision(&self) -> i64 {
-        self.told
-    }
-
-    async fn hear(&mut self) -> Result<()> {
-        self.attempts.succeeded(); // however long the program took
-        loop {
-            if self.heard.is_none() {
-                let line = self.attempts.begin().await?;
-                self.heard = Some(Follower::new(line, self.request.clone(), Some(SILENCE)));
-                self.parts.clear();
-            }
-            let Some(heard) = &mut self.heard else { continue };
-            match heard.next().await {
-                Ok(Some(response)) => {
-                    let (revision, is_part) = (response.revision(), response.is_part());
-                    self.parts.extend(response.changes);
-                    if is_part {
-                        continue;
-                    }
-                    self.keep(revision);
-                    return Ok(());
-                }
-                ended => {
-                    self.heard = None;
-                    let silent = || Error::new(Kind::Unknown, "the gateway ended the watch");
-                    self.attempts.failed(ended.err().unwrap_or_else(silent), true).await?;
-                }
-            }
-        }
-    }
-
-    fn keep(&mut self, revision: i64) {
-        self.reached = revision;
-        self.request.from_revision = Some(revision + 1);
-        self.waiting.extend(self.parts.drain(..).map(|change| {
+    fn keep(&mut self, response: WatchResponse) {
+        let revision = response.revision();
+        self.received = revision;
+        self.waiting.extend(response.changes.into_iter().map(|change| {
             let is_deleted = change.is_deleted();
             let entry = Entry::from(change.entry.unwrap_or_default());
             Change { key: entry.key.clone(), revision, entry: (!is_deleted).then_some(entry) }
@@ -99,29 +84,91 @@ impl Watch {
     }
 }
 
-/// A stream that a gateway answers, and how long it may be silent.
+impl Stream for Watch {
+    type Item = Result<Change>;
+
+    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        if self.has_failed {
+            return Poll::Ready(None);
+        }
+        let change = ready!(self.poll(context));
+        self.has_failed = change.as_ref().is_err_and(|error| !error.is_passing());
+        Poll::Ready(Some(change))
+    }
+}
+
+/// Whole revisions and heartbeats, from whichever gateway answers.
+struct Responses {
+    attempts: Attempts,
+    request: WatchRequest,
+    stream: Option<Follower<WatchRequest>>,
+}
+
+impl Source for Responses {
+    type Message = WatchResponse;
+
+    async fn receive(&mut self) -> Result<WatchResponse> {
+        let mut is_open = self.stream.is_some();
+        self.attempts.restart(if is_open { HEARTBEAT } else { Duration::ZERO }); // the caller's time does not count
+        // A gateway that has lost the store opens a watch and then fails it. Reopening is no progress then.
+        let mut opening_counts = true;
+        let mut parts = Vec::new(); // of a revision with many changes, which is delivered whole
+        loop {
+            let stream = match &mut self.stream {
+                Some(stream) => stream,
+                None => self.stream.insert(Follower::new(self.attempts.begin().await?, self.request.clone())),
+            };
+            let mut wait = self.attempts.patience(SILENCE);
+            if is_open && wait < SILENCE {
+                wait = self.attempts.expect(SILENCE.min(wait.max(Duration::from_secs(1)) + HEARTBEAT));
+            }
+            match stream.next(wait).await {
+                Ok(Some(mut response)) => {
+                    let is_progress = is_open || opening_counts || !response.changes.is_empty();
+                    is_open = true;
+                    parts.append(&mut response.changes);
+                    if response.is_part() {
+                        self.attempts.restart(HEARTBEAT);
+                        continue;
+                    }
+                    self.request.from_revision = Some(response.revision() + 1);
+                    if is_progress {
+                        return Ok(WatchResponse { changes: parts, ..response });
+                    }
+                }
+                ended => {
+                    (self.stream, is_open, opening_counts) = (None, false, self.attempts.is_silent());
+                    parts.clear();
+                    let unexplained = || Error::new(Kind::Unknown, "the gateway ended the watch");
+                    self.attempts.failed(ended.err().unwrap_or_else(unexplained), true).await?;
+                }
+            }
+        }
+    }
+}
+
+/// A stream of responses from one gateway.
 pub(crate) struct Follower<M: Method> {
-    line: Line,
+    pub line: Line,
     request: Option<M>,
     stream: Option<Streaming<M::Answer>>,
-    silence: Option<Duration>,
 }
 
 impl<M: Method> Follower<M> {
-    pub fn new(line: Line, request: M, silence: Option<Duration>) -> Self {
-        Self { line, request: Some(request), stream: None, silence }
+    pub fn new(line: Line, request: M) -> Self {
+        Self { line, request: Some(request), stream: None }
     }
 
-    /// None at the end.
-    pub async fn next(&mut self) -> Result<Option<M::Answer>> {
-        let Some(silence) = self.silence else { return self.receive().await };
-        match timeout(silence, self.receive()).await {
+    /// As `receive`, but waits at most this long.
+    pub async fn next(&mut self, within: Duration) -> Result<Option<M::Answer>> {
+        match timeout(within, self.receive()).await {
             Ok(found) => found,
-            Err(_) => Err(self.line.silent(silence)),
+            Err(_) => Err(self.line.silent(within)),
         }
     }
 
-    async fn receive(&mut self) -> Result<Option<M::Answer>> {
+    /// None at the end.
+    pub async fn receive(&mut self) -> Result<Option<M::Answer>> {
         if let Some(request) = self.request.clone() {
             self.stream = Some(self.line.follow(request).await?);
             self.request = None;

@@ -33,7 +33,7 @@ impl Case {
         String::new()
     }
 
-    /// With BASE and KEPT replaced.
+    /// With BASE, KEPT and integers in text form replaced.
     fn filled(&self, part: &Value) -> Value {
         match part {
             Value::String(text) => match text.strip_prefix("KEPT ") {
@@ -41,6 +41,9 @@ impl Case {
                 None => text.replace("BASE", &self.base).into(),
             },
             Value::Array(items) => items.iter().map(|one| self.filled(one)).collect(),
+            Value::Object(fields) if fields.contains_key("integer") => {
+                fields["integer"].as_str().unwrap().parse::<i64>().unwrap().into()
+            }
             Value::Object(fields) => {
                 fields.iter().map(|(name, one)| (name.clone(), self.filled(one))).collect::<Map<_, _>>().into()
             }
@@ -101,7 +104,9 @@ fn difference(found: &Value, wanted: &Value, place: &str) -> String {
             let pairs = found.iter().zip(wanted).enumerate();
             pairs.map(|(at, (found, wanted))| difference(found, wanted, &format!("{place}[{at}]"))).collect()
         }
-        _ if found == wanted || found.is_number() && found.as_f64() == wanted.as_f64() => return String::new(),
+        _ if found == wanted || (found.is_f64() || wanted.is_f64()) && found.as_f64() == wanted.as_f64() => {
+            return String::new();
+        }
         _ => return format!("{place}: found {found:.200}, expected {wanted:.200}"),
     };
     inner.into_iter().find(|fault| !fault.is_empty()).unwrap_or_default()

@@ -3,11 +3,12 @@ use std::io::SeekFrom;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use edge_gateway::{
-    Client, Condition, Entry, Filter, History, Kind, Label, Object, Operation, Query, Reading, Value as TagValue,
-    Write, label,
+    Client, Condition, Entry, Filter, History, Kind, Label, Listing, Object, Operation, Query, Reading,
+    Value as TagValue, Write, label,
 };
 use serde_json::{Map, Value, json};
 use tokio::io::{AsyncReadExt, AsyncSeekExt};
+use tokio_stream::StreamExt;
 
 use crate::cases::{Case, Found, name_of};
 
@@ -41,8 +42,27 @@ impl Case {
             }
             "list" if with["keys_only"] == true => shown_all(client.list_keys(prefix).all().await?),
             "list" => shown_all(client.list(prefix).all().await?),
-            "count" => client.list(prefix).all().await?.len().into(),
-            "query" => {
+            "count" => client.list(prefix).collect::<Result<Vec<_>, _>>().await?.len().into(),
+            "list_all" => summary(client.list_all(prefix).await?),
+            "client" => {
+                let timeout = Duration::from_secs_f64(with["timeout_s"].as_f64().unwrap());
+                let addresses = self.addresses.iter().take(with["gateways"].as_u64().unwrap() as usize);
+                self.client = Client::new(addresses, edge_gateway::Options { timeout, ..self.options.clone() })?;
+                Value::Null
+            }
+            "fault" => {
+                println!("{}", json!({"request": with}));
+                tokio::task::block_in_place(|| std::io::stdin().read_line(&mut String::new()))?;
+                Value::Null
+            }
+            "sleep" => {
+                tokio::time::sleep(Duration::from_secs_f64(with["seconds"].as_f64().unwrap())).await;
+                Value::Null
+            }
+            "write_large" => {
+                client.write(Write::new(key, vec![0; with["size"].as_u64().unwrap() as usize])).await?.into()
+            }
+            "query" | "query_all" => {
                 let query = Query {
                     prefix: prefix.to_owned(),
                     filter: Some(filter_of(&with["where"])),
@@ -50,7 +70,11 @@ impl Case {
                     min_revision: with["min_revision"].as_i64(),
                     page_size: with["page_size"].as_i64().map(|size| size as i32),
                 };
-                shown_all(client.query(query).all().await?)
+                if what == "query" {
+                    shown_all(client.query(query).all().await?)
+                } else {
+                    summary(client.query_all(query).await?)
+                }
             }
             "write" => client.write(write_of(with)).await?.into(),
             "write_many" => {
@@ -86,8 +110,9 @@ impl Case {
                 client.transact(conditions, then, otherwise).await?.into()
             }
             "add" => self.add(key, with["times"].as_i64().unwrap()).await?,
-            "watch" => {
-                self.watches.push(match with["from_revision"].as_i64() {
+            "watch" | "watch_after" => {
+                let after = with["listing"]["revision"].as_i64().map(|revision| revision + 1);
+                self.watches.push(match after.or(with["from_revision"].as_i64()) {
                     Some(revision) => client.watch_from(revision, &[prefix]).await?,
                     None => client.watch(&[prefix]).await?,
                 });
@@ -107,6 +132,8 @@ impl Case {
                 let lease = client.lease(Duration::from_secs(with["seconds"].as_u64().unwrap())).await?;
                 self.lease.insert(lease).id.into()
             }
+            "check_lease" => self.lease.as_ref().unwrap().check().map(|()| true)?.into(),
+            "await_lost" => (self.lease.as_ref().unwrap().lost().await.kind == Kind::NotFound).into(),
             "end_lease" => {
                 if let Some(lease) = self.lease.take() {
                     lease.end().await?;
@@ -190,6 +217,10 @@ async fn write_with(client: Client, write: Write) -> &'static str {
     client.write(write).await.map_or_else(|error| name_of(error.kind), |_| "")
 }
 
+fn summary(listing: Listing) -> Value {
+    json!({"count": listing.entries.len(), "revision": listing.revision})
+}
+
 fn shown_all(entries: Vec<Entry>) -> Value {
     entries.into_iter().map(shown).collect()
 }
@@ -209,7 +240,7 @@ fn shown(entry: Entry) -> Value {
         "key": entry.key, "revision": entry.revision, "created_revision": entry.created_revision,
         "value": entry.value.as_ref().map(|_| entry.text()), "content_type": entry.content_type,
         "labels": labels.collect::<Map<_, _>>(), "is_object": entry.is_object, "size": entry.size,
-        "sha256": entry.sha256.as_deref().map(hex),
+        "sha256": entry.sha256.as_deref().map(hex), "lease": entry.lease,
     })
 }
 
