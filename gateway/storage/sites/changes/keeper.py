@@ -313,7 +313,7 @@ class RecordKeeper:
                 sets = (*one.record.sets, number)[-SETS_MAX:]
                 record = msgspec.structs.replace(one.record, sets=sets, urgency=urgency)
                 pending[one.key] = msgspec.structs.replace(one, record=record)
-        written = []
+        written: list[Pending] = []
         try:
             for part in packed([change] for change in pending.values() if change is not None):
                 written += await self._record(part)

@@ -123,7 +123,7 @@ def cut(unit: dict[bytes, Entry]) -> dict[bytes, Entry]:
     """The first keys of a unit that fit one message. No store could apply more at one revision either."""
     if len(unit) == 1:
         return unit
-    fitting, size = {}, 0
+    fitting, size = dict[bytes, Entry](), 0
     for key, entry in unit.items():
         size += line_bytes(key, entry)
         if fitting and size > UNIT_BYTES:
