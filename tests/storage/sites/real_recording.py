@@ -22,6 +22,7 @@ from tests.storage.sites import invariants
 from tests.storage.sites.invariants import History, Result, Stored, Transition, Write, rule_of
 from tests.storage.sites.site_processes import RealSite, RealSites
 
+ATTEMPT_S: Final = 3.0  # for one read, which is retried
 _OBJECT: Final = b"object of "
 
 
@@ -82,14 +83,10 @@ class RealRecorder:
     def observe(self) -> None:
         """Record how the keys of all running sites have changed since the last look."""
         for name, before in self._values.items():
+            found = self.read(name, is_checked=False)
             if not self._sites[name].is_up:
                 continue
-            try:
-                now = {key: stored.value for key, stored in self.read(name, is_checked=False).items()}
-            except GatewayError:
-                if self._sites[name].is_up:
-                    raise
-                continue  # another thread of the test has just stopped it
+            now = {key: stored.value for key, stored in found.items()}
             for key in sorted(before.keys() | now.keys()):
                 if before.get(key) != now.get(key):
                     change = Transition(name, key, before.get(key), now.get(key), time.monotonic())
@@ -97,11 +94,14 @@ class RealRecorder:
             self._values[name] = now
 
     def read(self, name: str, key: bytes = b"", *, is_checked: bool = True) -> dict[bytes, Stored]:
-        """Return one key of a site, or all. `is_checked`: read the content of files and objects too."""
+        """Return one key of a site, or all; nothing if it is stopped, perhaps just now by another thread.
+
+        `is_checked`: read the content of files and objects too.
+        """
         site = self._sites[name]
 
         async def read() -> dict[bytes, Stored]:
-            async with site.members.client(patience_s=patience(10)) as client:
+            async with site.members.client(patience_s=ATTEMPT_S) as client:
                 found = await (client.look(key) if key else client.look(b"\x01", b"\xff"))
                 assert found.is_all
                 return {
@@ -109,7 +109,14 @@ class RealRecorder:
                     for held in found.held
                 }
 
-        return asyncio.run(read())
+        limit = Limit(30)
+        while site.is_up:
+            try:
+                return asyncio.run(read())
+            except GatewayError:
+                if limit.passed():
+                    raise
+        return {}
 
     def check(self, *, within_s: float = 60) -> None:
         """Wait until the sites agree, and raise `Violation` unless all invariants hold. All must run."""
@@ -158,6 +165,10 @@ async def _stored(
                 content = file.read()
         while reference is not None and len(content) < reference.size:
             content += await cluster.read_file(reference, len(content), reference.size - len(content))
-    except (GatewayError, eg.EdgeGatewayError):
+    except eg.EdgeGatewayError:
+        return Stored(digest, is_readable=False)
+    except GatewayError as error:
+        if "has the content" not in str(error):
+            raise  # the member was only slow
         return Stored(digest, is_readable=False)
     return Stored(digest, is_readable=_digest(content) == digest)

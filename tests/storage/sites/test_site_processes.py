@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.storage.sites.real_recording import RealRecorder
 from tests.storage.sites.site_processes import RealSites
 from tests.system.waiting import until
 
@@ -21,7 +22,7 @@ def explained(site) -> str:
 
 def test_sites_reach_each_other_also_after_their_speaker_was_killed(tmp_path: Path) -> None:
     with RealSites(tmp_path, rules=[{"match": "recipes/*", "at": ["north", "south"]}]) as sites:
-        north, south = sites["north"], sites["south"]
+        north, south, recorder = sites["north"], sites["south"], RealRecorder(sites)
 
         def is_reached() -> bool:
             return re.search(r"south +line .*reached for", north.cluster("sites")) is not None
@@ -40,13 +41,14 @@ def test_sites_reach_each_other_also_after_their_speaker_was_killed(tmp_path: Pa
         assert "own" not in south.cluster("get", "*")
         assert "all data lies as the rules say" in south.cluster("report")
         assert re.search(r"north: has all of them\n +compliance +may lie at north, south", explained(south))
+        recorder.check()
 
 
 @pytest.mark.long
 def test_a_recipe_is_released_at_both_sites_or_at_neither(tmp_path: Path) -> None:
     rule = {"match": "released/*", "at": ["north", "south"], "all_or_none": True}
     with RealSites(tmp_path, rules=[rule]) as sites:
-        north, south = sites["north"], sites["south"]
+        north, south, recorder = sites["north"], sites["south"], RealRecorder(sites)
         until(lambda: "reached for" in north.cluster("sites"), "the other site")
         until(lambda: "done" in north.cluster("put", "released/bread", "42"), "the first one")
         until(lambda: south.cluster("get", "released/bread").startswith("42"), "the recipe at the other site")
@@ -59,12 +61,14 @@ def test_a_recipe_is_released_at_both_sites_or_at_neither(tmp_path: Path) -> Non
         south.storages[1].kill()
         assert "nothing was written: south" in north.cluster("put", "released/bread", "43")
         assert north.cluster("get", "released/bread").startswith("42")
+        south.storages[1].start()
+        recorder.check()
 
 
 @pytest.mark.long
 def test_people_decide_where_both_sites_changed_a_key(tmp_path: Path) -> None:
     with RealSites(tmp_path, rules=[{"match": "recipes/*", "at": ["north", "south"]}]) as sites:
-        north, south = sites["north"], sites["south"]
+        north, south, recorder = sites["north"], sites["south"], RealRecorder(sites)
         until(lambda: "reached for" in north.cluster("sites"), "the other site")
         assert "no key waits for a decision" in north.cluster("conflicts")
         south.storages[1].kill()
@@ -80,6 +84,7 @@ def test_people_decide_where_both_sites_changed_a_key(tmp_path: Path) -> None:
         assert "what south has counts" in north.cluster("resolve", "recipes/bread", "south")
         until(lambda: north.cluster("get", "recipes/bread").startswith("190 degrees"), "the decision")
         assert "no key waits for a decision" in north.cluster("conflicts")
+        recorder.check()
 
 
 @pytest.mark.long
@@ -87,7 +92,7 @@ def test_a_site_takes_over_from_one_that_is_lost(tmp_path: Path) -> None:
     with RealSites(
         tmp_path, rules=[{"match": "orders/*", "at": ["north", "south"], "lead": "north"}]
     ) as sites:
-        north, south = sites["north"], sites["south"]
+        north, south, recorder = sites["north"], sites["south"], RealRecorder(sites)
         until(lambda: "reached for" in south.cluster("sites").replace("not reached", ""), "the other site")
         assert "done" in south.cluster("put", "orders/1", "b")
         assert north.cluster("get", "orders/1").startswith("b")
@@ -109,3 +114,4 @@ def test_a_site_takes_over_from_one_that_is_lost(tmp_path: Path) -> None:
         until(lambda: "not reached" in north.cluster("sites"), "the site that left")
         assert "served here again" in south.cluster("drain", "--undo")
         until(lambda: south.cluster("get", "orders/1").startswith("d"), "the copy again")
+        recorder.check()
