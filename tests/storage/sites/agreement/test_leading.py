@@ -212,5 +212,7 @@ def confirms_what_no_other_site_has(patch) -> None:
 )
 def test_a_wrong_decision_is_noticed(mutant, monkeypatch: pytest.MonkeyPatch) -> None:
     mutant(monkeypatch)
-    with pytest.raises(AssertionError, match=r"two sites lead|were acknowledged"):
+    with pytest.raises(
+        AssertionError, match=r"two sites lead|were acknowledged|confirmed_writes_are_elsewhere"
+    ):
         list(map(leading.simulate, range(100)))
