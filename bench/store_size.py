@@ -18,7 +18,7 @@ from contextlib import ExitStack, contextmanager
 from functools import partial
 from pathlib import Path
 from threading import Event, Thread
-from typing import Final
+from typing import Any, Final
 
 import grpc
 import msgspec
@@ -64,11 +64,15 @@ def calls(first: int, end: int) -> Iterator[list[Entry]]:
         ]
 
 
+def _service(channel: object) -> Any:
+    return StorageServiceStub(channel)  # type: ignore[no-untyped-call]  # generated without annotations
+
+
 async def write_to_gateway(storage: Storage, first: int, end: int) -> None:
     """Write keys through the platform, and wait until its index has them."""
     remaining, revision = calls(first, end), 0
     async with grpc.aio.insecure_channel(storage.address) as channel:
-        service = StorageServiceStub(channel)
+        service = _service(channel)
 
         async def write() -> None:
             nonlocal revision
@@ -90,12 +94,12 @@ async def check_gateway(storage: Storage, end: int, revision: int = 0) -> None:
     sample = [next(calls(start, end))[0] for start in range(0, end, CALL_KEYS * 10)][-1000:]
     async with grpc.aio.insecure_channel(storage.address) as channel:
         request = messages.ReadManyRequest(keys=[entry.key for entry in sample])
-        read = await StorageServiceStub(channel).ReadMany(request, metadata=storage.metadata())
+        read = await _service(channel).ReadMany(request, metadata=storage.metadata())
         query = messages.QueryRequest(min_revision=revision)
         query.range.prefix = sample[-1].key
         while True:
             try:
-                found = await StorageServiceStub(channel).Query(query, metadata=storage.metadata())
+                found = await _service(channel).Query(query, metadata=storage.metadata())
                 break
             except grpc.aio.AioRpcError as error:
                 if error.code() != grpc.StatusCode.UNAVAILABLE:  # else the index is not ready yet
@@ -175,7 +179,7 @@ def slowest_answers(storage: Storage) -> Iterator[None]:
             longest_s[process] = max(before_s, time.monotonic() - began_s)
 
     with grpc.insecure_channel(storage.address) as channel:
-        service = StorageServiceStub(channel)
+        service = _service(channel)
         asks: dict[str, Callable[[], object]] = {
             "gateway": lambda: storage.gateway.get("/healthz"),
             "storage": lambda: service.ReadMany(read, metadata=storage.metadata()),
