@@ -85,6 +85,7 @@ def rust_program(code: str, folder: Path) -> Path:
         [dependencies]
         edge-gateway-client = {{ path = "{CLIENTS / "rust"}" }}
         tokio = {{ version = "1", features = ["macros", "rt-multi-thread"] }}
+        tokio-stream = "0.1"
         """)
     return cargo("build", cwd=folder) / folder.name.replace("_", "-")
 
