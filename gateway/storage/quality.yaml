@@ -37,6 +37,8 @@ clients:
   a lease is lost by the holder's own clock, and survives a frozen gateway: {status: done, proof: [tests/clients/test_conformance_faults.py, tests/clients/test_leases_and_limits.py]}
   logins, streams, uploads and downloads honour the timeout: {status: done, proof: [tests/clients/test_conformance_faults.py, tests/clients/test_leases_and_limits.py]}
   exact 64-bit integers; a watch after a list misses nothing: {status: done, proof: [tests/clients/test_conformance.py]}
+  slow transfers, large labels and revoked leases in Go and Rust; Rust's `Stream`; exact numbers in C: {status: done, proof: [tests/clients/test_compiled_sdks.py, tests/clients/test_c.py]}
+  the lease clocks of Go and Rust on other systems than Linux: {status: todo, why: "written, but never built or run there"}
   a lease across a real suspend of the machine: {status: todo, why: "tested only with a clock that the test advances"}
 
 the server:
