@@ -5,9 +5,12 @@ from __future__ import annotations
 import json
 from asyncio import sleep
 
+import msgspec
 import pytest
 
+from gateway.cluster.store import Store
 from gateway.cluster.wire.commands import Delete, Grant, Put, Revoke
+from gateway.storage.entries import DETAILS, Details
 from gateway.storage.sites.changes.records import Content
 from tests.storage.sites.plant import held
 from tests.storage.sites.stream_sites import (
@@ -171,5 +174,24 @@ def test_an_object_keeps_its_manifest_beside_a_later_change_of_a_field(both_chan
         await sleep(150)
         for site in (north, south):
             assert site.stream.entry(b"k").content == Content(changes[0].value, changes[1].value)
+
+    play([rule(both_changed=both_changed)], story)
+
+
+@pytest.mark.parametrize("both_changed", ["newest", "north"])
+def test_an_unrecorded_write_in_a_backup_loses_to_its_successor(both_changed) -> None:
+    async def story(_plant, north, south):
+        await sleep(5)
+        details = msgspec.msgpack.encode(Details(written_ms=north.clock.wall_ns() // 1_000_000))
+        await write(north, Put(b"k", b"old"), Put(DETAILS + b"k", details))
+        backup = north.engine.store.encode()
+        await sleep(5)
+        await write(north, Put(b"k", b"new"))
+        await sleep(5)
+        await north.crash()
+        north.engine.store = Store.decode(backup)
+        await north.start()
+        await sleep(60)
+        assert held(north) == held(south) == {b"k": b"new"}
 
     play([rule(both_changed=both_changed)], story)

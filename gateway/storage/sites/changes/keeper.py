@@ -84,6 +84,7 @@ class RecordKeeper:
         self.table: Final = ChangeTable(rules)
         self.lock: Final = asyncio.Lock()
         self._unsure: set[bytes] = set()  # nobody knows whether their records were written
+        self._first_revision = 0  # of the store when this agent began
         self.upto = 0  # revision: what changed up to there is written down
 
     @property
@@ -131,10 +132,19 @@ class RecordKeeper:
             content=content,
             revision=revision,
             origin=self.origin,
-            now_ms=self.next_place(),
+            now_ms=self._written_ms(key, revision),
             is_expiry=is_expiry,
         )
         return Side(self.arbiters[rule.kind].stamp(change), content), None, revision
+
+    def _written_ms(self, key: bytes, revision: int) -> int:
+        """The time of a local change. One from before this agent began may be old: a backup may hold it."""
+        now_ms, copy = self.next_place(), self.store.copy
+        item = copy.get(key) if 0 < revision <= self._first_revision else None
+        details = None if item is None else copy.details(key, item)
+        if details is None or not details.written_ms:
+            return now_ms
+        return min(now_ms, max(details.written_ms, self.identity.runs.get(self.run, 0) + 1))
 
     def _has_expired(self, key: bytes, rule: KeyRule, record: Record) -> bool:
         entry = self.table.get(key)
@@ -156,6 +166,7 @@ class RecordKeeper:
                 self._rules.use(copies)
                 self.table.place = max(self.table.place, copies.place)  # its records went with the keys
             self._reach(copy.revision)
+            self._first_revision = self._first_revision or copy.revision
             records = {}
             for name, item in copy.snapshot().range(RECORDS, end_of(RECORDS)):
                 records[name[len(RECORDS) :]] = _record(item.value)
