@@ -15,6 +15,8 @@ from typing import Final, NamedTuple
 
 from gateway.config.sites import SiteRule
 
+LAST_MOMENT_S: Final = 5.0  # until an agent has recorded a write, on the slowest simulated disk
+
 
 class Result(enum.Enum):
     """The answer to a write."""
@@ -44,6 +46,7 @@ class Write:
     ended_s: float = math.inf
     result: Result = Result.UNKNOWN
     label: str = ""  # the value of the label that `send_by` names
+    has_time: bool = False  # programs store the time of a write; `gateway cluster put` does not
     parent: Write | None = None  # the write that its site showed when it began
     elsewhere: Mapping[str, Stored | None] | None = None  # the other sites, when it was confirmed
 
@@ -165,7 +168,8 @@ def only_deletions_delete(history: History) -> Iterator[str]:
             stored = keys.get(write.key)
             if stored is None or stored.is_private or site not in rule.at:
                 continue
-            if history.write_with(write.key, stored.value) in write.ancestors:
+            older = history.write_with(write.key, stored.value)
+            if older is not None and older in write.ancestors and not _counts_as_new(history, older):
                 yield f"{site} ends with {stored.value[:70]!r}, which the {write} replaced"
 
 
@@ -202,6 +206,25 @@ def _may_be_set_aside(history: History, write: Write) -> bool:
     """
     is_promised = write.result is Result.CONFIRMED and write.must_be_elsewhere
     return write.key in history.set_aside and not is_promised
+
+
+def _counts_as_new(history: History, write: Write) -> bool:
+    """The manual: "A write from the last moment before the backup counts as a new change after the restore".
+
+    `newest` must still get it right for a write that carries its time, and so must `lead` and `all_or_none`.
+    """
+    rule = write.rule
+    if rule is None or rule.lead or rule.all_or_none or (write.has_time and rule.both_changed == "newest"):
+        return False
+    stored = [
+        change for change in history.transitions if (change.key, change.after) == (write.key, write.value)
+    ]
+    return any(
+        loss.site == write.site
+        and [change.site for change in stored if change.at_s <= loss.since_s] == [write.site]
+        and loss.since_s - stored[0].at_s < LAST_MOMENT_S
+        for loss in history.losses
+    )
 
 
 def _is_kept_apart(history: History, key: bytes) -> bool:

@@ -83,7 +83,15 @@ class Recorder:
 
     def _begin(self, site: str, step: Put | Delete, details: bytes | None) -> Write:
         rule, value = rule_of(self.rules[site], step.key), step.value if isinstance(step, Put) else None
-        write = Write(site, step.key, value, rule, now_s(), parent=self._shown(site, step.key))
+        write = Write(
+            site,
+            step.key,
+            value,
+            rule,
+            now_s(),
+            has_time=details is not None,
+            parent=self._shown(site, step.key),
+        )
         if details is not None and rule is not None and rule.send_by is not None:
             write.label = str(_decode_details(details).labels.get(rule.send_by.label, ""))
         self.history.writes.append(write)
