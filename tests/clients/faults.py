@@ -52,7 +52,8 @@ def run_cases(
         finally:
             watchdog.cancel()
             process.kill()
-    assert [result for result in found if result["fault"]] == []
+    failed = [result for result in found if result["fault"]]
+    assert not failed, failed
     assert [result["case"] for result in found] == [
         case["name"] for case in json.loads(cases.read_text())["cases"]
     ]

@@ -14,6 +14,7 @@ from pathlib import Path
 import pytest
 
 from tests.clients.failing_site import Site, run_conformance
+from tests.clients.faults import run_faults
 from tests.clients.programs import CLIENTS, build, cargo, first_code, node, run
 from tests.clients.test_conformance import CASES, CONFORMANCE, TAGS, credentials, results
 from tests.storage.storage_process import Storage
@@ -39,7 +40,7 @@ def test_the_header_has_what_the_library_has(library: Path) -> None:
 
 def compiled(source: Path, library: Path, folder: Path) -> Path:
     """As the README says."""
-    flags = [
+    flags: list[str | Path] = [
         "-Wall",
         "-Wextra",
         "-Werror",
@@ -93,6 +94,32 @@ def test_a_gateway_that_closes_the_connection_does_not_end_the_program(library: 
     assert address in done.stdout
 
 
+@pytest.mark.parametrize("number", [123456789.12345679, 2**63 - 1, -(2**63), 1e20, 5e-324, 0.1 + 0.2])
+def test_a_label_keeps_its_number(storage: Storage, library: Path, number: float) -> None:
+    name, secret = storage.credentials()
+    labels = {"serial": number, "text": '\\" 18446744073709551616 \\'}
+    with edge_gateway_c.Client(
+        str(library), addresses=[storage.address], application=name, secret=secret
+    ) as client:
+        client.call("write", key="numbers/a", value="18446744073709551616", labels=labels)
+        assert repr(client.call("read", key="numbers/a")["labels"]) == repr(labels)
+
+
+@pytest.mark.parametrize("number", [2**63, 2**64 - 1, 2**64, -(2**63) - 1, 10**30])
+def test_an_integer_that_would_be_rounded_is_refused(storage: Storage, library: Path, number: int) -> None:
+    calls: dict[str, dict[str, object]] = {
+        "write": {"key": "a", "value": "", "labels": {"serial": number}},
+        "transact": {"conditions": [], "then": [{"key": "a", "value": "", "labels": {"serial": number}}]},
+        "upload": {"key": "a", "path": __file__, "labels": {"serial": number}},
+        "query": {"where": {"label": "serial", "is": "=", "value": number}},
+    }
+    with edge_gateway_c.Client(str(library), addresses=[storage.address]) as client:
+        for name, arguments in calls.items():
+            with pytest.raises(edge_gateway_c.Error) as refused:
+                client.call(name, **arguments)
+            assert (refused.value.status, refused.value.found) == ("invalid", str(number))
+
+
 def runner(language: str, library: Path, folder: Path) -> list[str | Path]:
     """As a command."""
     if language == "python":
@@ -113,6 +140,13 @@ def test_bindings_do_what_the_cases_say(
     found = results(run(*command, "--list", CONFORMANCE / "cases.json", storage.address))
     found += results(run(*command, "--list", CONFORMANCE / "tags.json", storage.address))
     assert found == [{"case": name, "fault": ""} for name in (*CASES, *TAGS)]
+
+
+@pytest.mark.parametrize("language", ["python", "javascript", "go"])
+def test_bindings_keep_their_leases_and_timeouts(
+    storage: Storage, library: Path, language: str, tmp_path: Path
+) -> None:
+    run_faults(storage, runner(language, library, tmp_path))
 
 
 @pytest.mark.parametrize("language", ["python", "javascript", "go"])

@@ -49,7 +49,8 @@ func Open(options map[string]any) (*Client, error) {
 // Close it; no other call may be under way.
 func (client *Client) Close() { C.eg_close(client.client) }
 
-// Call fills the answer, as json.Unmarshal does.
+// Call fills the answer, as json.Unmarshal does. In a *any, *[]any or *map[string]any, integers beyond ±2⁵³ are int64 or
+// uint64 instead of float64.
 func (client *Client) Call(name string, arguments, answer any) error {
 	text, err := json.Marshal(arguments)
 	if err != nil {
@@ -63,7 +64,7 @@ func (client *Client) Call(name string, arguments, answer any) error {
 		return errorOf(status, failed)
 	}
 	defer C.eg_free(found)
-	return json.Unmarshal([]byte(C.GoString(found)), answer)
+	return decode(C.GoString(found), answer)
 }
 
 func errorOf(status C.eg_status, text *C.char) error {

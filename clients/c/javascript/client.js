@@ -2,6 +2,7 @@
 // Programs for Node.js have clients/javascript, which needs no library.
 import { promisify } from "node:util";
 import koffi from "koffi";
+import { parse, stringify } from "./numbers.js";
 
 const STATUSES = [
   ...["ok", "invalid", "not_found", "changed", "denied", "full"],
@@ -37,11 +38,11 @@ export class Client {
     if (status) throw new CallError(status, this.#taken(error));
   }
 
-  /** As `eg_call`. */
+  /** As `eg_call`. Integers beyond ±(2⁵³ − 1) are bigints. */
   async call(name, words = {}) {
     const answer = [null];
     const error = [null];
-    const status = await this.#call(this.#client[0], name, JSON.stringify(words), answer, error);
+    const status = await this.#call(this.#client[0], name, stringify(words), answer, error);
     if (status) throw new CallError(status, this.#taken(error));
     return this.#taken(answer);
   }
@@ -53,7 +54,7 @@ export class Client {
 
   #taken([text]) {
     try {
-      return JSON.parse(koffi.decode(text, "char", -1));
+      return parse(koffi.decode(text, "char", -1));
     } finally {
       this.#free(text);
     }

@@ -4,12 +4,13 @@ use std::io::SeekFrom;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use edge_gateway::{Client, Error, History, Lease, Query, Subscription, Watch};
+use edge_gateway::{Client, Error, History, Lease, Listing, Subscription, Watch};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncSeekExt};
 
 use crate::Failure;
-use crate::words::{Call, entry, hex, object_of, reading, tag_value_of, time_of};
+use crate::answers::{entry, hex, listing, reading};
+use crate::words::{Call, ListWords, object_of, tag_value_of, time_of};
 
 /// By number; one call at a time waits for each.
 struct Opened<T>(Mutex<HashMap<u64, Arc<tokio::sync::Mutex<T>>>>);
@@ -48,6 +49,10 @@ fn slices(texts: &[String]) -> Vec<&str> {
     texts.iter().map(String::as_str).collect()
 }
 
+fn not_open(lease: i64) -> String {
+    format!("lease: found {lease}, which is not open")
+}
+
 fn seconds(number: f64) -> Result<Duration, Failure> {
     Duration::try_from_secs_f64(number).map_err(|wrong| Failure::Words(format!("found {number} s: {wrong}")))
 }
@@ -61,6 +66,11 @@ impl Session {
         if may_be_old { self.client.may_be_old() } else { self.client.clone() }
     }
 
+    async fn list(&self, words: ListWords) -> Result<Listing, Error> {
+        let reader = self.reader(words.may_be_old);
+        if words.keys_only { reader.list_all_keys(&words.prefix).await } else { reader.list_all(&words.prefix).await }
+    }
+
     pub async fn execute(&self, call: Call) -> Result<Value, Failure> {
         let client = &self.client;
         Ok(match call {
@@ -69,16 +79,10 @@ impl Session {
                 let found = self.reader(may_be_old).read_many(&slices(&keys)).await?;
                 found.iter().map(|one| one.as_ref().map_or(Value::Null, entry)).collect()
             }
-            Call::List { prefix, keys_only, may_be_old } => {
-                let reader = self.reader(may_be_old);
-                let found = if keys_only { reader.list_keys(&prefix) } else { reader.list(&prefix) };
-                found.all().await?.iter().map(entry).collect()
-            }
-            Call::Query { prefix, r#where, sort, min_revision, page_size } => {
-                let filter = r#where.map(|one| one.filter()).transpose()?;
-                let query = Query { prefix, filter, sort, min_revision, page_size };
-                client.query(query).all().await?.iter().map(entry).collect()
-            }
+            Call::List(words) => self.list(words).await?.entries.iter().map(entry).collect(),
+            Call::ListAll(words) => listing(self.list(words).await?),
+            Call::Query(words) => client.query(words.query()?).all().await?.iter().map(entry).collect(),
+            Call::QueryAll(words) => listing(client.query_all(words.query()?).await?),
             Call::Write(write) => client.write(write.write()?).await?.into(),
             Call::WriteMany { writes } => {
                 let writes = writes.into_iter().map(|one| one.write()).collect::<Result<_, _>>()?;
@@ -119,9 +123,13 @@ impl Session {
                 self.leases.lock().unwrap().insert(id, lease);
                 id.into()
             }
+            Call::CheckLease { lease } => {
+                self.leases.lock().unwrap().get(&lease).ok_or_else(|| Failure::Words(not_open(lease)))?.check()?;
+                true.into()
+            }
             Call::EndLease { lease } => {
                 let found = self.leases.lock().unwrap().remove(&lease);
-                found.ok_or_else(|| Failure::Words(format!("lease: found {lease}, which is not open")))?.end().await?;
+                found.ok_or_else(|| Failure::Words(not_open(lease)))?.end().await?;
                 Value::Null
             }
             Call::Upload { key, path, labels, content_type, if_revision } => {

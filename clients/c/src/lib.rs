@@ -1,5 +1,7 @@
 //! The functions of edge_gateway.h, which says what each does.
+mod answers;
 mod calls;
+mod numbers;
 mod words;
 
 use std::ffi::{CStr, CString, c_char};
@@ -59,6 +61,7 @@ struct OpenWords {
 /// Why a call was not made, or failed.
 pub(crate) enum Failure {
     Words(String),
+    Field { field: String, found: String, expected: String },
     Call(Error),
 }
 
@@ -80,6 +83,10 @@ impl Failure {
         let error = match self {
             Self::Words(text) => {
                 return (1, json!({"text": text, "field": "", "found": "", "expected": ""}).to_string());
+            }
+            Self::Field { field, found, expected } => {
+                let text = format!("{field}: found {found}, expected {expected}");
+                return (1, json!({"text": text, "field": field, "found": found, "expected": expected}).to_string());
             }
             Self::Call(error) => error,
         };
@@ -249,7 +256,7 @@ pub unsafe extern "C" fn eg_call(
     let call = || {
         // SAFETY: as edge_gateway.h says
         let (open, name, arguments) = unsafe { (&*client, text_of(name, "name")?, text_of(arguments, "arguments")?) };
-        let arguments: serde_json::Value = serde_json::from_str(arguments)?;
+        let arguments = numbers::parse(arguments)?;
         let call = serde_json::from_value(json!({"name": name, "arguments": arguments}))?;
         let found = open.wait(|session| async move { session.execute(call).await })?.to_string();
         if !answer.is_null() {

@@ -1,12 +1,13 @@
-//! The arguments of `eg_call`, and its answers, in JSON.
+//! The arguments of `eg_call`, in JSON.
 use std::collections::BTreeMap;
 use std::time::SystemTime;
 
-use edge_gateway::{Condition, Entry, Filter, Label, Object, Operation, Reading, Value as TagValue, Write, label};
+use edge_gateway::{Condition, Filter, Label, Object, Operation, Query, Value as TagValue, Write, label};
 use serde::Deserialize;
-use serde_json::{Map, Value, json};
+use serde_json::Value;
 
 use crate::Failure;
+use crate::numbers::out_of_range;
 
 #[derive(Deserialize)]
 #[serde(tag = "name", content = "arguments", rename_all = "snake_case", deny_unknown_fields)]
@@ -21,22 +22,10 @@ pub enum Call {
         #[serde(default)]
         may_be_old: bool,
     },
-    List {
-        prefix: String,
-        #[serde(default)]
-        keys_only: bool,
-        #[serde(default)]
-        may_be_old: bool,
-    },
-    Query {
-        #[serde(default)]
-        prefix: String,
-        r#where: Option<FilterWords>,
-        #[serde(default)]
-        sort: Vec<String>,
-        min_revision: Option<i64>,
-        page_size: Option<i32>,
-    },
+    List(ListWords),
+    ListAll(ListWords),
+    Query(QueryWords),
+    QueryAll(QueryWords),
     Write(WriteWords),
     WriteMany {
         writes: Vec<WriteWords>,
@@ -66,6 +55,9 @@ pub enum Call {
     },
     Lease {
         seconds: f64,
+    },
+    CheckLease {
+        lease: i64,
     },
     EndLease {
         lease: i64,
@@ -122,6 +114,28 @@ pub enum Call {
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
+pub struct ListWords {
+    pub prefix: String,
+    #[serde(default)]
+    pub keys_only: bool,
+    #[serde(default)]
+    pub may_be_old: bool,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct QueryWords {
+    #[serde(default)]
+    prefix: String,
+    r#where: Option<FilterWords>,
+    #[serde(default)]
+    sort: Vec<String>,
+    min_revision: Option<i64>,
+    page_size: Option<i32>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct WriteWords {
     key: String,
     value: Content,
@@ -145,6 +159,7 @@ pub enum Content {
 pub enum LabelWords {
     Truth(bool),
     Integer(i64),
+    TooLarge(u64), // would otherwise be rounded to a `Number`
     Number(f64),
     Text(String),
     Time { time: String },
@@ -214,10 +229,11 @@ pub fn time_of(text: &str) -> Result<SystemTime, Failure> {
 }
 
 impl LabelWords {
-    fn label(self) -> Result<Label, Failure> {
+    fn label(self, name: &str) -> Result<Label, Failure> {
         Ok(match self {
             Self::Truth(truth) => truth.into(),
             Self::Integer(number) => number.into(),
+            Self::TooLarge(number) => return Err(out_of_range(format!("labels[{name}]"), number, i64::MAX)),
             Self::Number(number) => number.into(),
             Self::Text(text) => text.into(),
             Self::Time { time } => time_of(&time)?.into(),
@@ -225,11 +241,18 @@ impl LabelWords {
     }
 }
 
+impl QueryWords {
+    pub fn query(self) -> Result<Query, Failure> {
+        let Self { prefix, r#where, sort, min_revision, page_size } = self;
+        Ok(Query { prefix, filter: r#where.map(FilterWords::filter).transpose()?, sort, min_revision, page_size })
+    }
+}
+
 impl WriteWords {
     pub fn write(self) -> Result<Write, Failure> {
         let mut write = Write::new(self.key, self.value.bytes()?);
         for (name, value) in self.labels {
-            write = write.label(name, value.label()?);
+            write = write.label(&name, value.label(&name)?);
         }
         if let Some(kind) = self.content_type {
             write = write.content_type(kind);
@@ -252,7 +275,7 @@ pub fn object_of(
 ) -> Result<Object, Failure> {
     let mut object = Object::new(key);
     for (name, value) in labels {
-        object = object.label(name, value.label()?);
+        object = object.label(&name, value.label(&name)?);
     }
     if let Some(kind) = content_type {
         object = object.content_type(kind);
@@ -294,11 +317,11 @@ impl FilterWords {
             Self::Label { label, is, value } => (label, is, value),
         };
         let missing = Failure::Words(format!("where: {name} is compared with nothing"));
-        let name = label(name);
+        let (text, name) = (name.clone(), label(name));
         if matches!(is, Comparison::Exists) {
             return Ok(name.exists());
         }
-        let value = value.ok_or(missing)?.label()?;
+        let value = value.ok_or(missing)?.label(&text)?;
         Ok(match (is, value) {
             (Comparison::Prefix, Label::Text(text)) => name.begins_with(&text),
             (Comparison::Prefix, _) => return Err(Failure::Words("where: a prefix is a text".into())),
@@ -323,53 +346,4 @@ pub fn tag_value_of(value: Value) -> TagValue {
         },
         other => TagValue::Json(other.to_string()),
     }
-}
-
-// Answers
-
-pub fn hex(data: &[u8]) -> String {
-    data.iter().map(|one| format!("{one:02x}")).collect()
-}
-
-/// A text where it is one.
-fn content(data: &[u8]) -> Value {
-    std::str::from_utf8(data).map_or_else(|_| json!({"hex": hex(data)}), Into::into)
-}
-
-fn time(time: SystemTime) -> String {
-    prost_types::Timestamp::from(time).to_string()
-}
-
-pub fn entry(entry: &Entry) -> Value {
-    let labels = entry.labels.iter().map(|(name, value)| {
-        let value = match value {
-            Label::Text(text) => json!(text),
-            Label::Integer(number) => json!(number),
-            Label::Number(number) => json!(number),
-            Label::Truth(truth) => json!(truth),
-            Label::Time(moment) => json!({"time": time(*moment)}),
-        };
-        (name.clone(), value)
-    });
-    json!({
-        "key": entry.key, "revision": entry.revision, "created_revision": entry.created_revision,
-        "value": entry.value.as_deref().map(content), "content_type": entry.content_type,
-        "labels": labels.collect::<Map<_, _>>(), "is_object": entry.is_object, "size": entry.size,
-        "sha256": entry.sha256.as_deref().map(hex), "written_at": entry.written_at.map(time), "lease": entry.lease,
-    })
-}
-
-pub fn reading(reading: &Reading) -> Result<Value, Failure> {
-    let value = match &reading.value {
-        None => Value::Null,
-        Some(TagValue::Truth(one)) => json!(one),
-        Some(TagValue::Integer(one)) => json!(one),
-        Some(TagValue::Unsigned(one)) => json!(one),
-        Some(TagValue::Number(one)) => json!(one),
-        Some(TagValue::Text(one)) => json!(one),
-        Some(TagValue::Data(one)) => json!({"hex": hex(one)}),
-        Some(TagValue::Json(one)) => serde_json::from_str(one)?,
-    };
-    let moment = reading.time.map(time);
-    Ok(json!({"tag": reading.tag, "value": value, "quality": reading.quality, "time": moment}))
 }

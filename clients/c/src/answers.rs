@@ -1,0 +1,58 @@
+//! The answers of `eg_call`, in JSON.
+use std::time::SystemTime;
+
+use edge_gateway::{Entry, Label, Listing, Reading, Value as TagValue};
+use serde_json::{Map, Value, json};
+
+use crate::Failure;
+
+pub fn hex(data: &[u8]) -> String {
+    data.iter().map(|one| format!("{one:02x}")).collect()
+}
+
+/// A text where it is one.
+fn content(data: &[u8]) -> Value {
+    std::str::from_utf8(data).map_or_else(|_| json!({"hex": hex(data)}), Into::into)
+}
+
+fn time(time: SystemTime) -> String {
+    prost_types::Timestamp::from(time).to_string()
+}
+
+pub fn entry(entry: &Entry) -> Value {
+    let labels = entry.labels.iter().map(|(name, value)| {
+        let value = match value {
+            Label::Text(text) => json!(text),
+            Label::Integer(number) => json!(number),
+            Label::Number(number) => json!(number),
+            Label::Truth(truth) => json!(truth),
+            Label::Time(moment) => json!({"time": time(*moment)}),
+        };
+        (name.clone(), value)
+    });
+    json!({
+        "key": entry.key, "revision": entry.revision, "created_revision": entry.created_revision,
+        "value": entry.value.as_deref().map(content), "content_type": entry.content_type,
+        "labels": labels.collect::<Map<_, _>>(), "is_object": entry.is_object, "size": entry.size,
+        "sha256": entry.sha256.as_deref().map(hex), "written_at": entry.written_at.map(time), "lease": entry.lease,
+    })
+}
+
+pub fn reading(reading: &Reading) -> Result<Value, Failure> {
+    let value = match &reading.value {
+        None => Value::Null,
+        Some(TagValue::Truth(one)) => json!(one),
+        Some(TagValue::Integer(one)) => json!(one),
+        Some(TagValue::Unsigned(one)) => json!(one),
+        Some(TagValue::Number(one)) => json!(one),
+        Some(TagValue::Text(one)) => json!(one),
+        Some(TagValue::Data(one)) => json!({"hex": hex(one)}),
+        Some(TagValue::Json(one)) => serde_json::from_str(one)?,
+    };
+    let moment = reading.time.map(time);
+    Ok(json!({"tag": reading.tag, "value": value, "quality": reading.quality, "time": moment}))
+}
+
+pub fn listing(listing: Listing) -> Value {
+    json!({"entries": listing.entries.iter().map(entry).collect::<Value>(), "revision": listing.revision})
+}
