@@ -69,6 +69,8 @@ class StoreCopy:
         self._asked_next: asyncio.Task[int] | None = None
         self._watches_refused = 0
         self.loads = 0  # how often it was read whole
+        self.loaded_at = 0  # the revision at which it was last read whole
+        self.replaced_upto = 0  # revisions up to this one may be those of a store that was restored since
         self.is_stale = False  # whether it must be read again; the store's revisions may then repeat
         # Readers that would have to read all keys again, with the revision up to which each has read.
         self.holds: Final[dict[object, int]] = {}
@@ -262,6 +264,9 @@ class StoreCopy:
         self.heard_s = asyncio.get_running_loop().time()
         self._updates.clear()
         self._changes = self._bytes = 0
+        if self.loads:
+            self.replaced_upto = max(self.replaced_upto, self.revision, upto - 1)
+        self.loaded_at = upto
         self.loads += 1
         self.revision, self.oldest = upto, oldest
         for update in history:

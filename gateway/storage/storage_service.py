@@ -45,6 +45,7 @@ from gateway.storage.limits import (
     WRITES_MAX,
 )
 from gateway.storage.page_tokens import next_key, token_for
+from gateway.storage.resuming import check_resume, may_be_replaced
 from gateway.storage.sessions import Sessions
 from gateway.storage.writes import ObjectRetention, WritePlan, changed_meanwhile
 
@@ -185,16 +186,18 @@ class StorageService:
         _count(request.ranges, RANGES_MAX, "ranges")
         ranges = [range_of(one, f"ranges[{number}]") for number, one in enumerate(request.ranges)]
         ranges = ranges or [(FIRST_KEY, b"\xff" * 2000)]
-        if not copy.is_loaded or not request.HasField("from_revision"):
+        is_resumed = request.HasField("from_revision")
+        if not copy.is_loaded or not is_resumed or may_be_replaced(copy, request.from_revision):
             await copy.catch_up()
         if self._given_up is not None:
             for one in ranges:
                 await self._given_up.need(*one)
         from_revision = copy.revision + 1
-        if request.HasField("from_revision"):
+        if is_resumed:
             from_revision = request.from_revision
             if from_revision < 1:
                 raise invalid("from_revision", from_revision, "a revision from 1 on")
+            check_resume(copy, from_revision)
             await self._await_revision(from_revision)
         yield messages.WatchResponse(revision=from_revision - 1)  # it watches: nothing is missed from here on
         first, end = min(one[0] for one in ranges), max(one[1] for one in ranges)
@@ -206,6 +209,8 @@ class StorageService:
         sent_s = now_s()
         try:
             async for update in copy.subscribe(first, end, from_revision=from_revision):
+                if is_resumed and copy.replaced_upto:
+                    check_resume(copy, from_revision)
                 if not update.changes and copy.silent_s() > SILENT_S:  # a word would say that nothing happens
                     text = f"this member has heard nothing of the store for {copy.silent_s():.0f} s"
                     raise Failure(REASON_UNAVAILABLE, text)

@@ -26,10 +26,10 @@ from tests.storage.store_engine import StoreEngine
 
 @asynccontextmanager
 async def serving(
-    judge: Any = None, *, make_replacing: Any = lambda _copy: None
+    judge: Any = None, *, make_replacing: Any = lambda _copy: None, engine: Any = None
 ) -> AsyncIterator[SimpleNamespace]:
     """`engine`, `copy`, `channel`, `storage` (a stub), `server`, `port`, `service`."""
-    engine = StoreEngine()
+    engine = engine or StoreEngine()
     copy = StoreCopy(engine)
     following = asyncio.create_task(copy.run())
     service = StorageService(engine, copy, clock=SystemClock(), replacing=make_replacing(copy))
@@ -51,7 +51,8 @@ async def serving(
     finally:
         await server.stop()
         following.cancel()
-        await engine.close()
+        if isinstance(engine, StoreEngine):  # another engine is closed by its owner
+            await engine.close()
 
 
 async def refusal(call: Any) -> tuple[grpc.StatusCode, str, Fault]:
