@@ -1,0 +1,103 @@
+"""`/sites/verify` through a real console, gateway and storage process, with two sites."""
+
+from __future__ import annotations
+
+import pytest
+
+from gateway.users.store import UserStore
+from tests.console.console_process import PASSWORD, PEOPLE, Console
+from tests.storage.sites.site_processes import RealSites
+from tests.system.process import no_tracebacks
+from tests.system.waiting import until
+
+pytestmark = [pytest.mark.long, pytest.mark.kills]
+
+
+@pytest.fixture(scope="module")
+def sites(tmp_path_factory):
+    rules = [{"match": "recipes/*", "at": ["north", "south"]}]
+    with RealSites(tmp_path_factory.mktemp("sites"), rules=rules) as sites:
+        sites["north"].cluster("put", "recipes/bread", "42")
+        until(lambda: sites["south"].cluster("get", "recipes/bread").startswith("42"), "the copy")
+        yield sites
+    no_tracebacks([site.members.gateways[1] for site in sites.sites.values()])
+
+
+@pytest.fixture(scope="module")
+def console(sites):
+    console = Console(sites["north"].members.gateways[1])
+    users = UserStore(console.gateway.state)
+    for name, role in PEOPLE.items():
+        users.add(name, role, PASSWORD)
+    try:
+        console.start()
+        yield console
+    finally:
+        console.kill()
+    assert "Traceback" not in console.log, console.log
+
+
+def verify(client, options):
+    answer = client("POST", "sites/verify", options)
+    while answer.code == 200 and answer.json["verdict"] == "running":
+        answer = client("GET", f"sites/verify/{answer.json['id']}")
+    assert answer.code == 200, answer.body
+    return answer.json
+
+
+def repairs(console):
+    return [line for line in console.gateway.audit("access") if line["did"] == "repair-sites"]
+
+
+@pytest.mark.parametrize("name", ["erik", "anna"])
+def test_engineers_and_administrators_verify_and_read_the_result_again(console, name):
+    client = console.client(name)
+    result = verify(client, {})
+    assert result["verdict"] == "same"
+    copies = [(copy["site"], copy["keys"], copy["size"]) for copy in result["rules"][0]["copies"]]
+    assert copies == [("north", 1, 2), ("south", 1, 2)]
+    assert client("GET", f"sites/verify/{result['id']}").json == result
+
+
+@pytest.mark.parametrize("name", ["vera", "otto"])
+def test_viewers_and_operators_are_refused(console, name):
+    known = verify(console.client("erik"), {})["id"]
+    client = console.client(name)
+    assert client("POST", "sites/verify", {}).code == 403
+    assert client("GET", f"sites/verify/{known}").code == 403
+
+
+def test_only_a_repair_is_audited(console):
+    before = len(repairs(console))
+    for repair in (False, True):
+        verify(console.client("erik"), {"keys": "recipes/*", "repair": repair})
+    (line,) = repairs(console)[before:]
+    assert "erik" in line["by"]
+    assert line["whom"] == "recipes/*"
+
+
+@pytest.mark.parametrize(
+    ("body", "named"),
+    [
+        (b"{", ""),
+        ([], "object"),
+        ({"keys": ""}, "keys"),
+        ({"keys": "k" * 2001}, "keys"),
+        ({"keys": 1}, "keys"),
+        ({"repair": "yes"}, "repair"),
+        ({"repairs": True}, "repairs"),
+        ({"keys": "orders/*"}, "orders/*"),
+        ({"keys": "größe"}, "größe"),
+    ],
+)
+def test_bad_input_is_a_client_error_that_names_the_problem(console, body, named):
+    answer = console.client("erik")("POST", "sites/verify", body)
+    assert answer.code in {400, 409, 422}, answer.body
+    assert named in answer.json["detail"]
+
+
+@pytest.mark.parametrize("unknown", ["0123456789abcdef", "%22%C3%A4", "x" * 500], ids=["id", "odd", "long"])
+def test_an_unknown_id_is_not_found(console, unknown):
+    answer = console.client("erik")("GET", f"sites/verify/{unknown}")
+    assert answer.code == 404, answer.body
+    assert "start another one" in answer.json["detail"]
