@@ -12,6 +12,7 @@ from typing import Final
 
 import msgspec
 
+from gateway.aio.renewable_context import RenewableContext
 from gateway.api.certificates import AUTHORITY, CertificateInfo
 from gateway.core.errors import GatewayError
 
@@ -22,6 +23,13 @@ class NoCertificate(GatewayError):
     """There is none, or it cannot be used."""
 
 
+def _new_context() -> ssl.SSLContext:
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.minimum_version = ssl.TLSVersion.TLSv1_2
+    context.set_alpn_protocols(["http/1.1"])
+    return context
+
+
 class ServerTls:
     """One context for all connections."""
 
@@ -29,9 +37,8 @@ class ServerTls:
         """`directory`: where the server keeps its certificate."""
         self._directory: Final = directory
         self._names: tuple[str, ...] = ()
-        self.context: Final = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-        self.context.minimum_version = ssl.TLSVersion.TLSv1_2
-        self.context.set_alpn_protocols(["http/1.1"])
+        self.context: Final = RenewableContext(ssl.PROTOCOL_TLS_SERVER)
+        self.context.current = _new_context()
         self.info: CertificateInfo | None = None
         self.changed: Callable[[], None] = lambda: None  # there is another one
 
@@ -75,11 +82,12 @@ class ServerTls:
 
     def _use(self, info: CertificateInfo) -> CertificateInfo:
         if info != self.info:
+            context = _new_context()
             try:
-                self.context.load_cert_chain(info.file, info.key_file, password=lambda: b"")
+                context.load_cert_chain(info.file, info.key_file, password=lambda: b"")
             except (OSError, ssl.SSLError) as error:
                 raise NoCertificate(f"{info.file} cannot be used: {error}") from error
-            self.info = info
+            self.context.current, self.info = context, info
             self.changed()
             _log.info("certificate", extra={"names": " ".join(info.names), "sha256": info.sha256})
         return info

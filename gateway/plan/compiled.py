@@ -68,7 +68,7 @@ class Compiled(msgspec.Struct):
     virtual: VirtualPlan
     bridges: BridgePlan
     sources: Sources
-    files: tuple[str, ...]  # digests of the files that links, callers, documents and storage name
+    files: tuple[str, ...]  # digests of the files that links, callers and services name
     shown: tuple[Layout, ...]  # `layouts` with the texts and attributes of today
     history: tuple[Stream, ...]  # what history records by itself
     writables: Mapping[str, Writable]
@@ -246,8 +246,14 @@ def _digests(site: Site) -> tuple[str, ...]:
     links = [file for spec in site.links.values() for file in spec.model.files()]
     devices = sorted({file for spec in site.devices.values() for file in spec.model.files()})
     tokens = [caller.model.token_file for caller in site.callers.values()]
-    services = [*_files_of_documents(site), *storage_files(site)]
+    services = [*_files_of_documents(site), *storage_files(site), *_files_of_cluster(site)]
     return tuple(map(digest_of_file, [*links, *devices, *tokens, *services]))
+
+
+def _files_of_cluster(site: Site) -> list[str]:
+    sections = [section for section in (site.cluster, site.cache) if section is not None]
+    names = [name for section in sections for name in (section.ca, section.cert, section.key_file)]
+    return [str(site.directory / name) for name in names if name is not None]
 
 
 def _files_of_documents(site: Site) -> list[str]:

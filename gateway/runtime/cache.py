@@ -11,7 +11,6 @@ import msgspec
 
 from gateway.aio.supervisor import Supervisor
 from gateway.aio.threads import Worker
-from gateway.aio.tls import TlsFiles
 from gateway.api.answers import Handler
 from gateway.api.cluster import (
     FILES,
@@ -33,7 +32,6 @@ from gateway.cache.store import CachedStore, Settings, Unreached
 from gateway.cluster.client import ClusterClient, Compacted, end_of
 from gateway.cluster.contents import Contents
 from gateway.cluster.file_exchange import FileExchange
-from gateway.cluster.incoming import contexts
 from gateway.cluster.link import open_link
 from gateway.cluster.peers import MemberAddress
 from gateway.cluster.wire.changes import first_of
@@ -47,6 +45,7 @@ from gateway.core.service import Service, ServiceHealth
 from gateway.disk.filesystem import FileSystem
 from gateway.runtime.cluster_birth import DIRECTORY
 from gateway.runtime.cluster_changes import view_of
+from gateway.runtime.cluster_tls import MemberTls, tls_of
 
 T = TypeVar("T")
 TASK: Final = "cache"
@@ -92,6 +91,7 @@ class CacheService(Service[CacheSection]):
         self._section: CacheSection
         self._store: CachedStore
         self._files: FileCopies
+        self._tls: MemberTls | None = None
 
     async def start(self, section: CacheSection) -> None:
         """Raises `ConfigError` where certificates cannot be used."""
@@ -102,11 +102,8 @@ class CacheService(Service[CacheSection]):
         self._supervisor.spawn(TASK, store.run)
 
     def _made(self, section: CacheSection) -> CachedStore:
-        tls = None
-        if section.ca is not None and section.cert is not None and section.key_file is not None:
-            home = self._home
-            files = TlsFiles(ca=home / section.ca, cert=home / section.cert, key_file=home / section.key_file)
-            tls, _ = contexts(files)
+        self._tls = tls_of(section, self._home)
+        tls = None if self._tls is None else self._tls.client
         places = {number: MemberAddress(at.host, at.port) for number, at in section.members.items()}
         worker = Worker("cache-files")
         contents = Contents(self._state / f"{FILE}-files", self._filesystem)
@@ -146,6 +143,8 @@ class CacheService(Service[CacheSection]):
             store = self._made(section)
             await self.stop()
             self._begin(section, store)
+        elif self._tls is not None:
+            self._tls.renew()
         return True
 
     async def stop(self) -> None:

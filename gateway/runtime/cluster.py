@@ -46,12 +46,13 @@ from gateway.runtime.cluster_requests import ClusterRequests
 from gateway.runtime.cluster_settings import (
     GROUP,
     algorithm_of,
-    identity_of,
+    identity_with,
     keyring_of,
     places_of,
     read_keys,
 )
 from gateway.runtime.cluster_status import member_components, member_health, member_view
+from gateway.runtime.cluster_tls import MemberTls, tls_files_of, tls_of
 
 if TYPE_CHECKING:
     from gateway.cluster.keyring import Keyring
@@ -88,6 +89,7 @@ class EmbeddedMember(Service[ClusterSection]):
         self._reason = ""
         self._service: ClusterMember | None = None
         self._keys: Keyring | None = None
+        self._tls: MemberTls | None = None
 
     async def start(self, section: ClusterSection) -> None:
         """Take part, where this is a member; else the status says why it is none."""
@@ -102,7 +104,7 @@ class EmbeddedMember(Service[ClusterSection]):
         advice = advice_for(self._home, section, state)
         try:
             birth = read_birth(filesystem, state, section, advice=advice)
-            identity = identity_of(section, self._home)
+            self._tls = tls_of(section, self._home)
             self._keys = keyring_of(section, self._home)
             algorithm = algorithm_of(section, self._keys, clock)
         except (ConfigError, StorageError) as error:
@@ -112,7 +114,7 @@ class EmbeddedMember(Service[ClusterSection]):
         self._service = ClusterMember(
             state / DIRECTORY,
             {GROUP: GroupSpec(Members(birth.first), algorithm)},
-            identity,
+            identity_with(section, self._tls),
             places=places_of(section),
             listen=MemberAddress(listen.host, listen.port),
             filesystem=filesystem,
@@ -175,9 +177,14 @@ class EmbeddedMember(Service[ClusterSection]):
             await self._service.hand_over()
 
     async def reload(self, section: ClusterSection) -> bool:
-        """Take over who may take part and where; False where something else changed: at the next start."""
+        """Apply new members and renewed certificates. Return False if another change needs a restart.
+
+        Raises `ConfigError` if the renewed files cannot be used.
+        """
         if self._service is None:
             return False
+        if self._tls is not None and self._tls.files == tls_files_of(section, self._home):
+            self._tls.renew()
         own = section.member
         if section.model_copy(update={"members": self._section.members}) != self._section:
             return False

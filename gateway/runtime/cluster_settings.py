@@ -6,9 +6,8 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from gateway.aio.tls import TlsFiles
 from gateway.cluster.algorithm import Algorithm
-from gateway.cluster.incoming import Identity, contexts
+from gateway.cluster.incoming import Identity
 from gateway.cluster.peers import MemberAddress
 from gateway.cluster.service import CLIENTS_GROUP
 from gateway.config.cluster import ClusterSection
@@ -16,6 +15,7 @@ from gateway.config.credentials import credential_name, credential_path
 from gateway.consensus.strategy import NodeId
 from gateway.core.clock import Clock
 from gateway.core.errors import ConfigError
+from gateway.runtime.cluster_tls import MemberTls, tls_of
 
 if TYPE_CHECKING:
     from gateway.cluster.keyring import Keyring
@@ -89,9 +89,13 @@ def places_of(section: ClusterSection) -> dict[NodeId, MemberAddress]:
     return {number: MemberAddress(at.host, at.port) for number, at in section.members.items()}
 
 
+def identity_with(section: ClusterSection, tls: MemberTls | None) -> Identity:
+    """Return the member's identity, which follows each renewal of `tls`."""
+    if tls is None:
+        return Identity(section.name, section.member)
+    return Identity(section.name, section.member, tls.client, tls.server)
+
+
 def identity_of(section: ClusterSection, home: Path) -> Identity:
     """With TLS where the section has certificates. Raises `ConfigError`."""
-    if section.ca is None or section.cert is None or section.key_file is None:
-        return Identity(section.name, section.member)
-    files = TlsFiles(ca=home / section.ca, cert=home / section.cert, key_file=home / section.key_file)
-    return Identity(section.name, section.member, *contexts(files))
+    return identity_with(section, tls_of(section, home))

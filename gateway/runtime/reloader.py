@@ -120,7 +120,8 @@ class Reloader:
                 _log.error("the new configuration is wrong, the old one stays", extra={"fault": line})
             return
         site = compiled.site
-        is_same = site.version == self._active.site.version and compiled.files == self._active.compiled.files
+        has_new_files = compiled.files != self._active.compiled.files
+        is_same = site.version == self._active.site.version and not has_new_files
         if is_same and have_same_uplinks(compiled.uplinks, self._active.compiled.uplinks):
             self._active.compiled.sources = compiled.sources
             await self._unchanged()
@@ -134,7 +135,8 @@ class Reloader:
         self._store.set_config(site.version, compiled.journaled)
         self._apply(compiled)  # … to the hub's new connections
         self._core.links.start(self._core.hub, self._lookup.reported_alarms())
-        later = (*changed_at_start(self._started_with, site), *await self._lookup.services.reload(compiled))
+        services = await self._lookup.services.reload(compiled, has_new_files=has_new_files)
+        later = (*changed_at_start(self._started_with, site), *services)
         self._restart_state.pending = later = tuple(dict.fromkeys(later))
         self._restart_state.fallback = ""
         self._on_applied()

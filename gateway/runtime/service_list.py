@@ -331,12 +331,13 @@ SERVICES: Final = (
     # Links to devices start here, and end before those above.
     ServiceKind(name="bridges", section=lambda compiled: compiled.bridges, make=_bridges),
     ServiceKind(name="servers", section=lambda compiled: compiled, make=_servers),
-    ServiceKind(name="cache", section=lambda compiled: compiled.site.cache, make=_cache),
+    ServiceKind(name="cache", section=lambda compiled: compiled.site.cache, make=_cache, reads_files=True),
     ServiceKind(  # behind the copy, which answers for keys where there is one
         name="cluster",
         section=lambda compiled: compiled.site.cluster,
         make=_cluster,
         comes_at_start=True,
+        reads_files=True,
     ),
     ServiceKind(
         name="storage",

@@ -43,6 +43,7 @@ class ServiceKind(msgspec.Struct, frozen=True, kw_only=True):
     outlives_links: bool = False  # starts before devices are read, and stops when no more values come
     is_vital: bool = False  # the gateway does not start without it
     comes_at_start: bool = False  # a reload neither adds nor removes it
+    reads_files: bool = False  # it is also reloaded when only a file has changed, such as a certificate
 
 
 class _Attached(Part):
@@ -205,8 +206,8 @@ class Services:
                 ended[name] = await one.service.release(section)
         return ended
 
-    async def reload(self, compiled: Compiled) -> list[str]:
-        """Have them take over what is new to them. Which of them do so at the next start only."""
+    async def reload(self, compiled: Compiled, *, has_new_files: bool = False) -> list[str]:
+        """Apply what is new to each service. Return the names of those that need a restart for it."""
         later = [
             kind.name
             for kind in self._kinds
@@ -218,7 +219,7 @@ class Services:
                 continue
             if not one.is_running:
                 await self._start(one, section)
-            elif one.fault or section != one.section:
+            elif one.fault or section != one.section or (has_new_files and one.kind.reads_files):
                 if not await self._reload(one, section):
                     later.append(name)
                 await asyncio.sleep(0)  # others have their turn: with many tags this takes a while

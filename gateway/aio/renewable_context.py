@@ -1,0 +1,24 @@
+"""A TLS context whose certificates can be replaced while it is in use."""
+
+from __future__ import annotations
+
+import ssl
+from typing import Any
+
+
+class RenewableContext(ssl.SSLContext):
+    """Makes each new connection with `current`, which can be replaced. Its own settings have no effect.
+
+    Loading new files into a context in use is not enough: it would still trust a removed CA, and still offer
+    the old certificate if the new key has another type.
+    """
+
+    current: ssl.SSLContext
+
+    def wrap_bio(self, *args: Any, **kwargs: Any) -> ssl.SSLObject:
+        """As `ssl.SSLContext.wrap_bio`, which event loops call."""
+        return self.current.wrap_bio(*args, **kwargs)
+
+    def wrap_socket(self, *args: Any, **kwargs: Any) -> ssl.SSLSocket:
+        """As `ssl.SSLContext.wrap_socket`."""
+        return self.current.wrap_socket(*args, **kwargs)

@@ -1,0 +1,124 @@
+"""A reload makes members and caches use renewed certificates for new connections."""
+
+from __future__ import annotations
+
+import asyncio
+import shutil
+import socket
+import ssl
+
+import pytest
+
+from gateway.aio.clock import SystemClock
+from gateway.aio.tls import TlsFiles
+from gateway.cluster.client import ClusterClient
+from gateway.cluster.incoming import client_name_of, contexts, name_of
+from gateway.core.errors import GatewayError
+from tests.certificates import Authority
+from tests.cluster.members import NAME, Members
+from tests.patience import patience
+from tests.system.process import Gateway, no_tracebacks
+from tests.system.waiting import LOOPBACK, until
+
+pytestmark = [pytest.mark.long, pytest.mark.kills]
+
+
+def install(gateway, authority, name):
+    """Replace the gateway's files, and return its new certificate."""
+    cert, key = authority.issue(name, dns=name)
+    for source, target in ((authority.file, "ca.pem"), (cert, "own.pem"), (key, "own.key")):
+        shutil.copy(source, gateway.config_dir / target)
+    return cert.read_text()
+
+
+def client_tls(trusted, issuer):
+    cert, key = issuer.issue("probe", dns=client_name_of(NAME))
+    return contexts(TlsFiles(ca=trusted.file, cert=cert, key_file=key))[0]
+
+
+def served(members, authority):
+    """Return the certificate that member 1 presents."""
+    with (
+        socket.create_connection((LOOPBACK, members.places[1].port), patience(5)) as raw,
+        client_tls(authority, authority).wrap_socket(raw, server_hostname=name_of(NAME, 1)) as connection,
+    ):
+        return ssl.DER_cert_to_PEM_cert(connection.getpeercert(binary_form=True))
+
+
+async def read(members, tls, patience_s):
+    async with ClusterClient(
+        NAME, members.places, clock=SystemClock(), tls=tls, patience_s=patience_s
+    ) as client:
+        return (await client.get(b"key")).value
+
+
+@pytest.fixture
+def start(tmp_path):
+    started = []
+
+    def start(count):
+        started.append(Members(tmp_path, count))
+        started[0].begin()
+        return started[0]
+
+    yield start
+    for members in started:
+        members.stop()
+        no_tracebacks(members.gateways.values())
+
+
+def test_a_member_listens_and_connects_with_renewed_files(start, tmp_path):
+    members = start(2)
+    first, second = members.gateways.values()
+    authority = Authority(tmp_path, "renewed")
+    certificate = install(first, authority, name_of(NAME, 1))
+    assert "at_next_start=nothing" in first.reload()
+    assert served(members, authority) == certificate
+
+    second.kill()
+    install(second, authority, name_of(NAME, 2))
+    second.start()
+
+    def is_written():
+        members.cluster(1, "put", "key", "42")
+        return members.cluster(1, "get", "key").startswith("42")
+
+    until(is_written, "a write, which needs both members")
+    assert asyncio.run(read(members, client_tls(authority, authority), patience(20))) == b"42"
+    with pytest.raises(GatewayError):  # the removed CA is no longer trusted
+        asyncio.run(read(members, client_tls(authority, members.authority), 1))
+
+
+def test_unusable_files_are_reported_and_the_old_certificate_stays(start):
+    members = start(1)
+    gateway = members.gateways[1]
+    old = served(members, members.authority)
+    cert, key = members.authority.issue("renewed", dns=name_of(NAME, 1))
+    shutil.copy(cert, gateway.config_dir / "own.pem")
+    gateway.reload()
+    assert "do not work together" in str(gateway.status())
+    assert served(members, members.authority) == old
+
+    shutil.copy(key, gateway.config_dir / "own.key")
+    members.configure(1, heartbeat="50ms")  # a pending restart does not delay the renewal
+    assert "at_next_start=cluster" in gateway.reload()
+    assert served(members, members.authority) == cert.read_text()
+
+
+def test_a_cache_connects_with_renewed_files(start, tmp_path):
+    members = start(1)
+    outside = Gateway(tmp_path / "outside")
+    install(outside, Authority(tmp_path, "unknown"), client_name_of(NAME))
+    (outside.config_dir / "gateway.yaml").write_text(
+        "version: 1\ngateway: {name: outside, site: plant}\nhttp: {listen: '127.0.0.1:0'}\n"
+        f"cache: {{cluster: {NAME}, members: {{1: '{LOOPBACK}:{members.places[1].port}'}},"
+        " ca: ca.pem, cert: own.pem, key_file: own.key}\n"
+    )
+    try:
+        outside.start()
+        assert not outside.status()["services"]["cache"]["is_reached"]
+        install(outside, members.authority, client_name_of(NAME))
+        outside.reload()
+        until(lambda: outside.status()["services"]["cache"]["is_reached"], "a connection to the member")
+    finally:
+        outside.kill()
