@@ -106,8 +106,9 @@ what sites agree on:
   a waiting write is confirmed only if another site stored its content: {status: done, proof: [tests/storage/sites/agreement/test_confirmations.py]}
   keep holds from the write; a site outside the rule refuses writes: {status: done, proof: [tests/storage/sites/agreement/test_write_rules.py]}
   keep and at for signed requests under PBFT: {status: todo, why: "a member cannot amend them: the lock follows in the next transaction, and only the report finds a wrong site"}
-  a write that was in flight during a backup is not repeated after the restore: {status: todo, why: "the restored agent executes the stored request again, which replaces newer writes"}
-  a step that was open during a backup is not undone after the restore: {status: todo, why: "the restored site undoes it, and lacks the write until the stream brings it back"}
+  a write that was in flight during a backup is not repeated after the restore: {status: done, proof: [tests/storage/sites/agreement/test_restored_sites.py]}
+  a step that was open during a backup is not undone after the restore: {status: done, proof: [tests/storage/sites/agreement/test_restored_sites.py]}
+  a confirmed all_or_none write survives a restore of its coordinator before any other site has the decision: {status: todo, why: "if the backup holds it undecided, the restored site aborts it, and the others drop their promises"}
   many kept keys on etcd: {status: todo, why: "each new lock makes the next write read all locks again"}
   a new rule holds from the first write after the start: {status: done, proof: [tests/storage/sites/agreement/test_new_rules.py]}
   10,000 seeds with stores that take time to write: {status: todo, why: "a few hundred have run; the 10,000 had stores that answer at once"}
