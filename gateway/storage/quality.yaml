@@ -69,7 +69,8 @@ engines:
   NATS JetStream, with snapshots, TLS and users: {status: done, proof: &nats [tests/storage/engines/test_nats_engine.py]}
   NATS servers that may forget what they confirmed are refused: {status: done, proof: *nats}
   a restored etcd or NATS is noticed; changes of etcd's users; refused writes show in health: {status: done, proof: [tests/storage/engines/test_engine_recovery.py]}
-  a watch that resumes after a restore of the store is told so: {status: todo, why: "open watches are; a revision from before the restore cannot be told from a new one"}
+  a watch that resumes with a revision from before a restore gets COMPACTED: {status: done, proof: [tests/storage/test_resume_after_restore.py]}
+  the same at once for a reused revision, and at a gateway that started after the restore: {status: todo, why: "a watch names only a revision, not the history that it belongs to"}
   a start with etcd reads only what is stored: {status: todo, why: "it streams up to 20,000 revisions and keeps 8 MB; 200 MB of history leave 126 MB resident, 71 MB when empty"}
   NATS with credentials files (JWT) or keys: {status: todo, why: "users have passwords or certificates"}
   S3 for objects, with SeaweedFS and Garage: {status: done, proof: [tests/storage/engines/test_s3_chunks.py]}
@@ -138,7 +139,7 @@ large stores:
   a million keys that are shared between sites, or with PBFT: {status: todo, why: "their tables hold Python objects for each key; the sizes in the manual are estimates"}
 
 proof that copies agree:
-  verify finds differences that the stream does not know of, and repairs what is missing: {status: done, proof: [tests/storage/sites/test_verification.py, tests/storage/sites/test_site_setup.py]}
+  verify finds differences that the stream does not know of, and repairs what is missing: {status: done, proof: [tests/storage/sites/test_verification.py, tests/storage/sites/test_site_setup.py, tests/console/test_verification_api.py]}
   stuck and stale copies are warnings without an rpo, and objects count against budgets: {status: done, proof: [tests/storage/sites/test_lag_and_budget.py]}
   a command creates and renews the certificates of sites, and a reload uses them: {status: done, proof: [tests/storage/sites/test_site_setup.py]}
   a site's certificate is renewed without closing the connections of programs: {status: todo, why: "the storage platform of that gateway restarts"}
