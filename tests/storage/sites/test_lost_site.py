@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from tests.patience import patience
+from tests.storage.sites.real_recording import RealRecorder
 from tests.storage.sites.site_processes import RealSite, RealSites
 from tests.system.waiting import until
 
@@ -36,7 +37,7 @@ def batches(site: RealSite) -> dict[str, str]:
 
 def test_another_site_goes_on_with_all_that_was_confirmed(tmp_path: Path) -> None:
     with RealSites(tmp_path, ("north", "south", "west"), rules=RULES) as sites:
-        north, south = sites["north"], sites["south"]
+        north, south, recorder = sites["north"], sites["south"], RealRecorder(sites)
         until(lambda: "put is done" in north.cluster("put", "batches/0", "north"), "that north leads")
         until(lambda: "put is done" in south.cluster("put", "batches/0", "south"), "a write by way of north")
         assert batches(north) == {"batches/0": "south"}
@@ -74,3 +75,4 @@ def test_another_site_goes_on_with_all_that_was_confirmed(tmp_path: Path) -> Non
         )
         assert "put is done" in north.cluster("put", "batches/0", "by way of south")
         assert batches(south)["batches/0"] == "by way of south"
+        recorder.check()
