@@ -2,6 +2,9 @@
 
 Whoever wants one leaves it in the store, where the agent finds it, and finds the answer there. So it can be
 asked at any member, and a write that is under way outlasts the member that makes it.
+
+A new agent cannot tell whether the store is from a backup, whose requests may have been executed since. So it
+returns the requests that it finds, and only a writer that is still waiting submits its request again.
 """
 
 from __future__ import annotations
@@ -23,6 +26,14 @@ AGENT_WRITES: Final = "only the agent of this site writes it"  # begins what the
 ANSWER_S: Final = 25.0  # that people and programs wait
 
 
+class PassedWrite(msgspec.Struct, frozen=True, array_like=True):
+    """To which site a write goes, by which name, and since when."""
+
+    site: str
+    name: str
+    since_ms: int
+
+
 class WriteAnswer(msgspec.Struct, frozen=True, array_like=True):
     """What became of it, as in `Outcome`."""
 
@@ -33,19 +44,13 @@ class WriteAnswer(msgspec.Struct, frozen=True, array_like=True):
     revision: int = 0  # 0: that of the key which holds this
     refusal: RefusalKind = RefusalKind.TEMPORARY  # of the error
     awaited: tuple[bytes, ...] = ()  # keys that are written here, and that no other site has confirmed yet
+    is_returned: bool = False  # by a new agent: submit it again. Older releases report the error instead
+    passed: PassedWrite | None = None  # of the returned request
 
     @classmethod
     def refusing(cls, error: GatewayError, prefix: str = "") -> WriteAnswer:
         """Return the answer for a write that changed nothing. `prefix` precedes the error's text."""
         return cls(is_done=False, error=f"{prefix}{error}", refusal=kind_of(error))
-
-
-class PassedWrite(msgspec.Struct, frozen=True, array_like=True):
-    """To which site a write goes, by which name, and since when."""
-
-    site: str
-    name: str
-    since_ms: int
 
 
 class AskedWrite(msgspec.Struct, frozen=True, array_like=True):
@@ -73,10 +78,8 @@ def is_for_agent(error: str) -> bool:
 
 def asking(name: bytes, operation: Put | Delete | Transaction) -> Transaction:
     """Leaves a write for the agent, once: it changes nothing where that was done before."""
-    if not isinstance(operation, Transaction):
-        operation = Transaction((), (operation,))
     unheard = Check(WRITES + name, revision=0), Check(WRITTEN + name, revision=0)
-    return Transaction(unheard, (Put(WRITES + name, encode(AskedWrite(operation))),))
+    return Transaction(unheard, (Put(WRITES + name, encode(AskedWrite(_as_transaction(operation)))),))
 
 
 def resuming(name: bytes, operation: Transaction, answer: WriteAnswer, revision: int) -> Transaction:
@@ -84,6 +87,31 @@ def resuming(name: bytes, operation: Transaction, answer: WriteAnswer, revision:
     written = WriteAnswer(answer.is_done, answer.count, revision=answer.revision, awaited=answer.awaited)
     then = Put(WRITES + name, encode(AskedWrite(operation, written))), Delete(WRITTEN + name)
     return Transaction((Check(WRITTEN + name, revision=revision),), then)
+
+
+def returned(asked: AskedWrite) -> WriteAnswer:
+    """Return the answer of a new agent to a request from before its start."""
+    effect = "nothing was written" if asked.passed is None else f"it may have gone to {asked.passed.site}"
+    return WriteAnswer(
+        is_done=False,
+        error=f"the agent of this site has changed: {effect}",
+        is_sure=asked.passed is None,
+        is_returned=True,
+        passed=asked.passed,
+    )
+
+
+def resubmitting(
+    name: bytes, operation: Put | Delete | Transaction, answer: WriteAnswer, revision: int
+) -> Transaction:
+    """Submit a returned request again, once. `revision` is that of the stored answer."""
+    asked = AskedWrite(_as_transaction(operation), passed=answer.passed)
+    then = Put(WRITES + name, encode(asked)), Delete(WRITTEN + name)
+    return Transaction((Check(WRITTEN + name, revision=revision),), then)
+
+
+def _as_transaction(operation: Put | Delete | Transaction) -> Transaction:
+    return operation if isinstance(operation, Transaction) else Transaction((), (operation,))
 
 
 def taking_back(name: bytes, revision: int) -> Transaction:

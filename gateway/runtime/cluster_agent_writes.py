@@ -6,7 +6,7 @@ import secrets
 from collections.abc import Callable
 from typing import Final
 
-from gateway.cluster.asked_writes import ANSWER_S, WRITTEN, asking, decode_answer, taking_back
+from gateway.cluster.asked_writes import ANSWER_S, WRITTEN, asking, decode_answer, resubmitting, taking_back
 from gateway.cluster.member import Member
 from gateway.cluster.requests import Answer, Answered, Unknown
 from gateway.cluster.watchers import Watchers
@@ -42,6 +42,7 @@ class AgentWrite:
         self._name: Final = secrets.token_hex(8).encode()
         self._until_ns: Final = clock.monotonic_ns() + int(ANSWER_S * 1e9)
         self._left_at = 0  # revision
+        self._is_passed = False  # it may be on its way to another site, so it cannot be withdrawn
         self._course = Course(WRITTEN + self._name, b"", after=0)
 
     def begin(self) -> None:
@@ -55,7 +56,7 @@ class AgentWrite:
 
     def _left(self, answer: Answer) -> None:
         if not isinstance(answer, Outcome) or answer.error:
-            self._answered(answer)
+            self._answered(Unknown(_UNSURE) if self._is_passed else answer)
             return
         self._left_at = answer.revision
         self._course = Course(WRITTEN + self._name, b"", after=answer.revision)
@@ -65,6 +66,8 @@ class AgentWrite:
         now_ns = self._clock.monotonic_ns()
         if now_ns < self._until_ns:
             self._watchers.add(0, self._course.question(), self._hear, self._member.store, now_ns)
+        elif self._is_passed:
+            self._answered(Unknown(_UNSURE))
         else:
             self._ask(taking_back(self._name, self._left_at), self._taken_back)
 
@@ -93,6 +96,10 @@ class AgentWrite:
 
     def _tell(self, value: bytes, revision: int) -> None:
         answer = decode_answer(value)
+        if answer.is_returned:
+            self._is_passed = answer.passed is not None
+            self._ask(resubmitting(self._name, self._operation, answer, revision), self._left)
+            return
         self._ask(Delete(WRITTEN + self._name), _ignore)
         if answer.error and not answer.is_sure:
             self._answered(Unknown(answer.error))

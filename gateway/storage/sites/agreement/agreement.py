@@ -80,7 +80,13 @@ class Agreement:
             lines, store, self._rules, self._waiting, stream, clock=clock, run=run
         )
         self._participant: Final = Participant(
-            lines, store, self._rules, stream, clock=clock, own_state=self._coordinator.state_of
+            lines,
+            store,
+            self._rules,
+            stream,
+            clock=clock,
+            own_state=self._coordinator.state_of,
+            is_committed=self._coordinator.is_committed,
         )
         self._people: Final = PromisesAnswer(self._participant)
         self._passing: Final = PassingOn(

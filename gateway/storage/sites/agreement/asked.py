@@ -5,14 +5,26 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import aclosing, suppress
+from functools import partial
 from typing import Final
 
-from gateway.cluster.asked_writes import WRITES, WRITTEN, AskedWrite, decode_write
+from gateway.cluster.asked_writes import (
+    WRITES,
+    WRITTEN,
+    AskedWrite,
+    WriteAnswer,
+    answering,
+    decode_answer,
+    decode_write,
+    resubmitting,
+    returned,
+)
 from gateway.cluster.wire.changes import end_of
-from gateway.cluster.wire.commands import Delete
+from gateway.cluster.wire.commands import Delete, Put, Transaction
+from gateway.storage.copy import StoreCopy
 from gateway.storage.engine import Compacted
 from gateway.storage.sites.agent_store import AgentStore
-from gateway.storage.sites.agreement.store_steps import persist
+from gateway.storage.sites.agreement.store_steps import persist, unchanged
 
 AT_ONCE: Final = 64
 KEPT_S: Final = 600.0  # that an answer waits for whoever asks again
@@ -27,6 +39,7 @@ class AskedWrites:
         """`write`: takes one a step further, and leaves its answer in the end."""
         self._store: Final = store
         self._write: Final = write
+        self._started_at: Final = store.copy.revision  # earlier requests may be from a backup
         self._under_way: Final[set[bytes]] = set()
         self._answered: Final[dict[bytes, float]] = {}  # answers, and when they were seen first
 
@@ -47,12 +60,18 @@ class AskedWrites:
                         await anext(updates)
 
     async def _make(self, key: bytes) -> None:
+        copy, name = self._store.copy, key[len(WRITES) :]
+
         async def go_on() -> None:
-            while (item := self._store.copy.get(key)) is not None:
-                await self._write(key[len(WRITES) :], decode_write(item.value))
+            while (item := copy.get(key)) is not None:
+                asked = decode_write(item.value)
+                if item.changed <= self._started_at and asked.written is None:
+                    await self._store.change(answering(name, returned(asked)), checks=[unchanged(copy, key)])
+                else:
+                    await self._write(name, asked)
 
         try:
-            await persist(self._store.copy, go_on)
+            await persist(copy, go_on)
         finally:
             self._under_way.discard(key)
 
@@ -69,3 +88,23 @@ class AskedWrites:
             old = [key for key, seen_s in self._answered.items() if now_s() - seen_s > KEPT_S][:DELETED_MAX]
             if old:
                 await persist(copy, lambda: self._store.change([Delete(key) for key in old]))  # noqa: B023
+
+
+async def wait_for_answer(
+    copy: StoreCopy,
+    name: bytes,
+    operation: Put | Delete | Transaction,
+    submit: Callable[[Transaction], Awaitable[object]],
+) -> tuple[WriteAnswer, int]:
+    """Return the answer to a request and its revision. Calls `submit` if a new agent returns the request."""
+    key = WRITTEN + name
+    while True:
+        while (item := copy.get(key)) is None:
+            async with aclosing(copy.subscribe(key, key + b"\x00")) as updates:
+                with suppress(Compacted):
+                    await anext(updates)
+        answer = decode_answer(item.value)
+        if not answer.is_returned:
+            return answer, item.changed
+        await persist(copy, partial(submit, resubmitting(name, operation, answer, item.changed)))
+        await persist(copy, copy.catch_up)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import secrets
 from collections.abc import AsyncGenerator, Callable, Sequence
-from contextlib import aclosing, suppress
+from contextlib import suppress
 from typing import Final
 
 from gateway.aio.clock import SystemClock
@@ -28,9 +28,10 @@ from gateway.config.sites import SiteRule
 from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError
 from gateway.storage.copy import StoreCopy
-from gateway.storage.engine import Compacted, Engine, Found, Gather, NoAnswer, Update, WriteIdentity
+from gateway.storage.engine import Engine, Found, Gather, NoAnswer, Update, WriteIdentity
 from gateway.storage.given_up_copies import GivenUpCopies
 from gateway.storage.new_rules import wait_for_guards
+from gateway.storage.sites.agreement.asked import wait_for_answer
 from gateway.storage.sites.agreement.records import Changes, keys_in
 from gateway.storage.sites.agreement.rules import AgreementRules
 
@@ -113,22 +114,18 @@ class AskingEngine:
                 await self._copy.reach(left.revision)
                 if not left.is_done:
                     await self._resume(name, operation)
-                while (item := self._copy.get(key)) is None:
-                    async with aclosing(self._copy.subscribe(key, key + b"\x00")) as updates:
-                        with suppress(Compacted):
-                            await anext(updates)
+                answer, revision = await wait_for_answer(self._copy, name, operation, self._engine.change)
         except TimeoutError:
             await self._take_back(name)
             raise AssertionError from None
-        answer = decode_answer(item.value)
         if not is_repeated or (answer.error and answer.is_sure):  # what was refused may be tried again
             with suppress(GatewayError):  # the agent takes it away some day
-                await self._engine.change(Transaction((Check(key, revision=item.changed),), (Delete(key),)))
+                await self._engine.change(Transaction((Check(key, revision=revision),), (Delete(key),)))
         if answer.error:
             if not answer.is_sure:
                 raise NoAnswer(answer.error, may_have_happened=True)
             raise error_of(answer.error, answer.refusal)
-        return Outcome(answer.revision or item.changed, is_done=answer.is_done, count=answer.count)
+        return Outcome(answer.revision or revision, is_done=answer.is_done, count=answer.count)
 
     async def _resume(self, name: bytes, operation: Put | Delete | Transaction) -> None:
         """Wait again if the first attempt wrote the keys here, and timed out before another site had them."""

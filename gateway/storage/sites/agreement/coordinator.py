@@ -25,14 +25,17 @@ from gateway.storage.sites.agreement.agreed_keys import after, union
 from gateway.storage.sites.agreement.messages import DecideWrite, DecisionStored, Prepare, Promised, State
 from gateway.storage.sites.agreement.records import (
     BEGUN,
+    COMMITTED,
     OTHER_RULES,
     RUNS,
     Begun,
     Changes,
+    Committed,
     RunRecord,
     Versions,
     content_of,
     decode_begun,
+    decode_committed,
     decode_run,
     encode,
     keys_of,
@@ -84,6 +87,7 @@ class Coordinator:
         self._run: Final = run
         self._number = 0
         self._untold: Final[asyncio.Queue[str]] = asyncio.Queue()
+        self._finishing: Final = asyncio.Lock()  # held while a `Committed` is updated
 
     def state_of(self, name: str) -> State:
         """Of a write that this site coordinates, or did."""
@@ -99,6 +103,15 @@ class Coordinator:
         known = copy.get(RUNS + run.encode())
         is_known = known is not None and number <= decode_run(known.value).last
         return State.OVER if site == self._rules.own and is_known else State.UNKNOWN
+
+    def is_committed(self, name: str) -> bool:
+        """Return whether a write in steps that is `OVER` is known to have succeeded."""
+        _, run, number = split_name(name)
+        return number in self._committed(run)
+
+    def _committed(self, run: str) -> Committed:
+        item = self._store.copy.get(COMMITTED + run.encode())
+        return Committed() if item is None else decode_committed(item.value)
 
     # One write
 
@@ -315,7 +328,20 @@ class Coordinator:
         sites = sorted(begun.shares, reverse=True)  # steps are undone in this order
         for some in [[site] for site in sites] if begun.is_stepwise else [sites]:
             await asyncio.gather(*[self._tell_site(site, write, begun) for site in some])
-        await persist(self._store.copy, lambda: self._store.change([Delete(key)]))
+        await persist(self._store.copy, lambda: self._finish(write, begun))
+
+    async def _finish(self, write: str, begun: Begun) -> None:
+        """Forget a write whose decision all sites have. Only the success of steps is remembered."""
+        forget = Delete(BEGUN + write.encode())
+        if not (begun.is_stepwise and begun.is_done):
+            await self._store.change([forget])
+            return
+        _, run, number = split_name(write)
+        copy, key = self._store.copy, COMMITTED + run.encode()
+        async with self._finishing:
+            while copy.get(forget.key) is not None:
+                note = Put(key, encode(self._committed(run).adding(number)))
+                await self._store.change([forget, note], checks=[unchanged(copy, key)])
 
     async def _tell_site(self, site: str, write: str, begun: Begun) -> None:
         while True:
@@ -323,8 +349,12 @@ class Coordinator:
                 answer: DecisionStored = await self._lines.ask(
                     site, DecideWrite(write, begun.is_done), within_s=TELL_S
                 )
-                if answer.is_known or (begun.is_versioned and self._stream.level(site)):
+                level = self._stream.level(site)
+                if answer.is_known or (begun.is_versioned and level):
                     return
+                if begun.is_versioned and level is None:  # repeating the write could replace a newer one
+                    await asyncio.sleep(AGAIN_S)
+                    continue
                 share = begun.shares[site]
                 again = Prepare(write, tuple(sorted(begun.shares)), share, begun.is_stepwise)
                 # Its store is from before the promise, and the stream does not bring it this write.

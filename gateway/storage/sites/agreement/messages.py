@@ -38,6 +38,7 @@ class States(msgspec.Struct, frozen=True, array_like=True):
     """One for each that was asked for, in order."""
 
     states: tuple[State, ...]
+    committed: tuple[str, ...] = ()  # writes in steps that are OVER, and that are known to have succeeded
 
 
 class Prepare(SiteRequest, frozen=True, array_like=True):

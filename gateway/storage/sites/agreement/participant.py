@@ -81,13 +81,15 @@ class Participant:
         *,
         clock: Clock,
         own_state: Callable[[str], State],
+        is_committed: Callable[[str], bool] = lambda _name: False,
     ) -> None:
-        """`own_state`: of a write that this site coordinates."""
+        """`own_state` and `is_committed`: of a write that this site coordinates."""
         self._lines: Final = lines
         self._store: Final = store
         self._rules: Final = rules
         self._clock: Final = clock
         self._own_state: Final = own_state
+        self._is_committed: Final = is_committed
         self._stream: Final = stream
         stream.register(ALL_OR_NONE, AgreedKeys(store.copy))
 
@@ -184,7 +186,9 @@ class Participant:
 
     async def states(self, _sender: str, request: AskStates) -> States:
         """As far as it is known here."""
-        return States(tuple(map(self._state_of, request.names)))
+        states = tuple(map(self._state_of, request.names))
+        over = [name for name, state in zip(request.names, states, strict=True) if state is State.OVER]
+        return States(states, tuple(filter(self._is_committed, over)))
 
     def _state_of(self, name: str) -> State:
         item = self._store.copy.get(DECISIONS + name.encode())
@@ -293,6 +297,8 @@ class Participant:
             promise = self._store.copy.get(PROMISES + name.encode())
             if state is State.UNKNOWN and promise is not None:
                 state = await self._ask_others(name, decode_promise(promise.value))
+            elif name in found.committed and promise is not None and decode_promise(promise.value).versions:
+                state = State.DONE  # the store is from a backup that was made before the decision arrived
             await persist(self._store.copy, partial(self._hear, name, state))
 
     async def _ask_others(self, name: str, promise: Promise) -> State:
@@ -314,7 +320,7 @@ class Participant:
         if state in {State.DONE, State.DROPPED}:
             while await self._settle(name, is_done=state is State.DONE, by="") is None:
                 pass
-        elif state is State.OVER:  # all have it: a promise that is still here was made by a late question
+        elif state is State.OVER:  # a promise that is still here is from a late request, or from a backup
             item = copy.get(PROMISES + key)
             if item is not None and decode_promise(item.value).undo:
                 await self._settle(name, is_done=False, by="")

@@ -9,7 +9,7 @@ import asyncio
 import logging
 import secrets
 from collections.abc import Callable, Collection
-from contextlib import aclosing, suppress
+from contextlib import suppress
 from typing import ClassVar, Final
 
 import msgspec
@@ -17,13 +17,11 @@ import msgspec
 from gateway.cluster.asked_writes import (
     PASSED,
     WRITES,
-    WRITTEN,
     AskedWrite,
     PassedWrite,
     WriteAnswer,
     answering,
     asking,
-    decode_answer,
     encode,
 )
 from gateway.cluster.refusals import WriteDenied, WriteInvalid, error_of
@@ -31,9 +29,10 @@ from gateway.cluster.wire.commands import Check, Delete, Put, Transaction
 from gateway.config.sites import SiteRule
 from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError
-from gateway.storage.engine import Compacted, NoAnswer
+from gateway.storage.engine import NoAnswer
 from gateway.storage.entries import DETAILS, LOCKS
 from gateway.storage.sites.agent_store import AgentStore, NotAgent
+from gateway.storage.sites.agreement.asked import wait_for_answer
 from gateway.storage.sites.agreement.lead_keeper import LeadKeeper
 from gateway.storage.sites.agreement.lead_records import Cursor
 from gateway.storage.sites.agreement.leads import Leads
@@ -343,17 +342,17 @@ class PassingOn:
     async def _submit(self, sender: str, request_name: str, operation: Transaction) -> WriteAnswer:
         """Have this site's agent make a write, once for each name. Raises `GatewayError`."""
         copy, name = self._store.copy, PASSED + f"{sender}/{request_name}".encode()
-        question = asking(name, operation)
+
+        async def submit(request: Transaction) -> None:
+            await self._store.change(request.then, checks=request.checks)
+
         try:
-            await persist(copy, lambda: self._store.change(question.then, checks=question.checks))
+            await persist(copy, lambda: submit(asking(name, operation)))
             async with asyncio.timeout(LEADER_S):
-                while (item := copy.get(WRITTEN + name)) is None:
-                    async with aclosing(copy.subscribe(WRITTEN + name, WRITTEN + name + b"\x00")) as updates:
-                        with suppress(Compacted):
-                            await anext(updates)
+                answer, _ = await wait_for_answer(copy, name, operation, submit)
         except (NotAgent, TimeoutError):
             raise NoAnswer(f"{self._rules.own} may write it still", may_have_happened=True) from None
-        return decode_answer(item.value)
+        return answer
 
 
 def _unsure(reason: str) -> WriteAnswer:

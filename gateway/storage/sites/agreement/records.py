@@ -23,6 +23,8 @@ PROMISES: Final = AGREEMENT + b"promises/"  # and a name: what this site does if
 DECISIONS: Final = AGREEMENT + b"decisions/"  # and a name: what became of a promise, while others may ask
 CONFLICTS: Final = AGREEMENT + b"conflicts/"  # and a name: somebody decided otherwise than the coordinator
 RUNS: Final = AGREEMENT + b"runs/"  # and a run: the last number that it used
+COMMITTED: Final = AGREEMENT + b"committed/"  # and a run: its `Committed`
+RANGES_KEPT: Final = 64  # in each `Committed`
 OTHER_RULES: Final = "expected the same rules at all sites"  # ends the refusal of a site with other rules
 KEYS_MAX: Final = 120  # at once: each takes up to four places in a transaction
 
@@ -79,11 +81,31 @@ class RunRecord(msgspec.Struct, frozen=True, array_like=True):
     last: int
 
 
+class Committed(msgspec.Struct, frozen=True, array_like=True):
+    """The numbers of a run's latest successful writes in steps, for sites whose backup holds an open step."""
+
+    ranges: tuple[tuple[int, int], ...] = ()  # first and last number, in order
+
+    def __contains__(self, number: int) -> bool:
+        return any(first <= number <= last for first, last in self.ranges)
+
+    def adding(self, number: int) -> Committed:
+        """Return the record with one more number. The oldest ranges are forgotten."""
+        ranges: list[tuple[int, int]] = []
+        for first, last in sorted([*self.ranges, (number, number)]):
+            if ranges and first <= ranges[-1][1] + 1:
+                ranges[-1] = ranges[-1][0], max(last, ranges[-1][1])
+            else:
+                ranges.append((first, last))
+        return Committed(tuple(ranges[-RANGES_KEPT:]))
+
+
 encode: Final = msgspec.msgpack.Encoder().encode
 decode_begun: Final = msgspec.msgpack.Decoder(Begun).decode
 decode_promise: Final = msgspec.msgpack.Decoder(Promise).decode
 decode_decision: Final = msgspec.msgpack.Decoder(Decision).decode
 decode_conflict: Final = msgspec.msgpack.Decoder(Conflict).decode
+decode_committed: Final = msgspec.msgpack.Decoder(Committed).decode
 decode_run: Final = msgspec.msgpack.Decoder(RunRecord).decode
 
 
