@@ -32,7 +32,7 @@ class ChunkStore(Protocol):
         """None where no member that answers has it."""
         ...
 
-    async def keep(self, digest: bytes, data: bytes) -> None:
+    async def keep(self, digest: bytes, data: bytes) -> object:
         """Return once it is durable."""
         ...
 
