@@ -43,7 +43,7 @@ from gateway.storage.sites.agreement.write_plan import check_portable
 from gateway.storage.sites.changes.chunks import locked_until_ms
 from gateway.storage.sites.changes.records import Content, digest_of
 from gateway.storage.sites.changes.stream import ChangeStream
-from gateway.storage.sites.ports import SiteLines, SiteRefused, SiteRequest, SiteSilent, Urgency
+from gateway.storage.sites.ports import SiteLines, SiteRequest, SiteSilent, Urgency
 
 _log = logging.getLogger("gateway.sites")
 
@@ -199,7 +199,7 @@ class PassingOn:
             return (
                 _unsure(text) if is_sent else WriteAnswer(is_done=False, error=f"nothing was written: {text}")
             )
-        passed = await self._ask(site, request, is_sent=is_sent)
+        passed = await self._ask(site, request, values, is_sent=is_sent)
         answer = passed.answer
         if answer.error:
             return WriteAnswer(
@@ -213,19 +213,28 @@ class PassingOn:
             return _unsure(f"it is written at {site}, but the copy of this site does not have it yet")
         return WriteAnswer(answer.is_done, answer.count, revision=self._revision_of(then, after=since))
 
-    async def _ask(self, site: str, request: PassOn | Recover, *, is_sent: bool) -> Passed:
+    async def _ask(
+        self, site: str, request: PassOn | Recover, contents: Collection[Content], *, is_sent: bool
+    ) -> Passed:
         """Again where the line fails: another member may speak for that site in a moment."""
         now_s = asyncio.get_running_loop().time
         until_s, reason = now_s() + LEADER_S, "it does not answer"
+        is_retry = False
         while (left_s := until_s - now_s()) > 0:
             try:
+                if is_retry:  # the site may have been restored, and lost the content of files
+                    async with asyncio.timeout(min(left_s, ATTEMPT_S)):
+                        await self._stream.bring_content(site, contents)
+                is_retry = True
                 passed: Passed = await self._lines.ask(
                     site, request, urgency=Urgency.URGENT, within_s=min(left_s, ATTEMPT_S)
                 )
             except SiteSilent as error:
                 is_sent |= error.may_have_happened
                 await asyncio.sleep(AGAIN_S)
-            except SiteRefused as error:
+            except TimeoutError:
+                continue
+            except GatewayError as error:
                 reason = str(error)
                 break
             else:
@@ -250,7 +259,7 @@ class PassingOn:
             site = self._leads.of(rule).site
             self._check_leader(rule, site)
             await self._stream.bring_content(site, [content])
-            answer = (await self._ask(site, request, is_sent=False)).answer
+            answer = (await self._ask(site, request, [content], is_sent=False)).answer
         if answer.error:
             raise error_of(answer.error, answer.refusal)
         if not answer.is_done:

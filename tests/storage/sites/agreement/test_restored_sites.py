@@ -17,6 +17,7 @@ from gateway.storage.sites.changes.stream import ChangeStream
 from tests.storage.sites.agreement.histories import observe, record
 from tests.storage.sites.agreement.programs import Sites, sites_with
 from tests.storage.sites.agreement.test_gateway_writes import GatewayMember
+from tests.storage.sites.combination_trial import try_seed
 from tests.storage.sites.plant import held
 from tests.virtual_time import run
 
@@ -169,3 +170,8 @@ def test_only_the_latest_ranges_of_committed_writes_are_kept() -> None:
     for number in range(RANGES_KEPT - 1):
         committed = committed.adding(7 + 2 * number)
     assert [number for number in range(9) if number in committed] == [5, 7]
+
+
+@pytest.mark.long
+def test_a_forwarded_file_keeps_its_content_if_the_leader_is_restored_during_the_call() -> None:
+    assert try_seed(2030) is None
