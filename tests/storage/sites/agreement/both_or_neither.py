@@ -1,7 +1,9 @@
 """Both or neither, over a seed: programs write at all sites while lines, agents and stores fail.
 
 The laws: all sites hold the same values of a key one after the other; what was acknowledged is among them,
-what was refused is not; in the end nothing is locked, nobody waits, and no conflict is listed.
+what was refused is not; in the end nothing is locked, nobody waits, and no conflict is listed. All sites
+store the same decision of a write: this is checked by itself, because the stream would repair the values
+after a wrong one.
 """
 
 from __future__ import annotations
@@ -19,10 +21,17 @@ from gateway.core.errors import GatewayError
 from gateway.storage.copy import StoreCopy
 from gateway.storage.engine import NoAnswer
 from gateway.storage.sites.agreement.asking_engine import AskingEngine
-from gateway.storage.sites.agreement.records import AGREEMENT, BEGUN, PROMISES
+from gateway.storage.sites.agreement.records import (
+    AGREEMENT,
+    BEGUN,
+    DECISIONS,
+    PROMISES,
+    decode_begun,
+    decode_decision,
+)
 from gateway.storage.sites.ports import Part
 from tests.storage.sites.agreement.agents import parts_with
-from tests.storage.sites.agreement.histories import record
+from tests.storage.sites.agreement.histories import observe, record
 from tests.storage.sites.agreement.troubles import recover, trouble
 from tests.storage.sites.plant import Plant, PlantSite
 from tests.storage.sites.recording import Recorder
@@ -63,6 +72,7 @@ async def _simulate(
         plant.choose_disks()
         recorder = Recorder(plant, STEPWISE_RULES if is_stepwise else RULES)
         histories = {name: record(site) for name, site in plant.sites.items()}
+        decisions = _record_decisions(plant)
         async with asyncio.TaskGroup() as tasks:
             members = []  # others than the agents: they live on
             for site in plant.sites.values():
@@ -83,9 +93,26 @@ async def _simulate(
         if is_stepwise:
             _judge_steps(plant, histories, done)
         else:
+            split = [name for name, found in decisions.items() if len(found) > 1]
+            assert not split, f"seed {seed}: {split} are committed at one site and aborted at another"
             _judge(plant, histories, done, refused)
         await recorder.check()
     return len(done)
+
+
+def _record_decisions(plant: Plant) -> dict[bytes, set[bool]]:
+    """Return, by the name of a write, the decisions that any site stores from now on."""
+    found: dict[bytes, set[bool]] = {}
+
+    def note(key: bytes, value: bytes | None) -> None:
+        if value is not None and key.startswith(DECISIONS):
+            found.setdefault(key.removeprefix(DECISIONS), set()).add(decode_decision(value).is_done)
+        elif value is not None and key.startswith(BEGUN) and (begun := decode_begun(value)).is_decided:
+            found.setdefault(key.removeprefix(BEGUN), set()).add(begun.is_done)
+
+    for site in plant.sites.values():
+        observe(site, note)
+    return found
 
 
 async def _write(

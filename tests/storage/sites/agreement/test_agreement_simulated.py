@@ -41,6 +41,13 @@ def test_steps_are_undone_over_many_seeds() -> None:
         simulate_steps(seed)
 
 
+def assert_noticed(simulation) -> None:
+    """Require a violated invariant. A mutant that only raises an exception proves nothing."""
+    with pytest.raises(AssertionError) as caught:
+        sum(map(simulation, range(SEEDS_OF_MUTANTS)))
+    assert "Error(" not in str(caught.value)
+
+
 def takes_a_step_over_one_that_may_be_undone(patch) -> None:
     patch.setattr(coordinator, "open_step", lambda *_: "")
     patch.setattr(participant, "open_step", lambda *_: "")
@@ -58,15 +65,14 @@ def forgets_to_undo(patch) -> None:
 )
 def test_a_wrong_step_is_noticed(mutant, monkeypatch: pytest.MonkeyPatch) -> None:
     mutant(monkeypatch)
-    with pytest.raises(AssertionError):
-        sum(map(simulate_steps, range(SEEDS_OF_MUTANTS)))
+    assert_noticed(simulate_steps)
 
 
 def writes_without_all_promises(patch) -> None:
     ask = Coordinator._ask_for_promises
 
-    async def ask_some(self, write, plan):
-        troubles, locks = await ask(self, write, plan)
+    async def ask_some(self, write, plan, seen):
+        troubles, locks = await ask(self, write, plan, seen)
         return [one for one in troubles if "does not answer" not in one], locks
 
     patch.setattr(Coordinator, "_ask_for_promises", ask_some)
@@ -112,7 +118,7 @@ def frees_its_keys_after_a_while(patch) -> None:
 def promises_without_a_lock(patch) -> None:
     async def prepare(self, sender, request):
         key = participant.PROMISES + request.name.encode()
-        promise = participant.Promise(sender, request.sites, request.changes, 0)
+        promise = participant.Promise(sender, request.sites, request.changes, 0, versions=request.versions)
         if self._store.copy.get(participant.DECISIONS + request.name.encode()) is None:
             await self._store.change([Put(key, participant.encode(promise))])
         return Promised()
@@ -149,5 +155,4 @@ def goes_on_with_what_another_agent_had_begun(patch) -> None:
 )
 def test_a_wrong_decision_is_noticed(mutant, monkeypatch: pytest.MonkeyPatch) -> None:
     mutant(monkeypatch)
-    with pytest.raises(AssertionError):
-        sum(map(simulate, range(SEEDS_OF_MUTANTS)))
+    assert_noticed(simulate)
