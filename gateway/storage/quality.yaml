@@ -124,7 +124,7 @@ what changed goes to other sites:
   all sites are equal once people have decided, over 10,000 seeds: {status: done, proof: [tests/storage/sites/test_changes_simulated.py]}
   six invariants for every combination of rule, value kind, merge rule and event: {status: done, proof: [tests/storage/sites/test_combinations.py, tests/storage/sites/test_invariants.py]}
   sites with state of the previous release are upgraded one at a time: {status: done, proof: [tests/storage/sites/test_upgrade.py]}
-  a forwarded file keeps its content if the leader is restored during the call: {status: todo, why: "the retry does not send the content again; seed 2030 of the combinations"}
+  a forwarded file keeps its content if the leader is restored during the call: {status: done, proof: [tests/storage/sites/agreement/test_restored_sites.py]}
   keys that were written apart, and removed at once while no agent ran, go at once elsewhere: {status: todo, why: "one after the other: nobody knows any more that they went together"}
   a key that cannot be applied is retried, listed, and delays no other; files arrive with content: {status: done, proof: [tests/storage/sites/test_stuck_keys.py]}
   private content stays, only a deletion deletes, and a field that lost is listed: {status: done, proof: [tests/storage/sites/test_merging.py]}
