@@ -32,12 +32,12 @@ def test_both_or_neither_over_many_seeds() -> None:
 
 @pytest.mark.long
 def test_steps_are_undone_at_all_sites_whatever_fails() -> None:
-    assert sum(map(simulate_steps, range(2))) > 50
+    assert sum(map(simulate_steps, range(SEEDS))) > 50
 
 
 @pytest.mark.long
 def test_steps_are_undone_over_many_seeds() -> None:
-    for seed in range(2, 40):
+    for seed in range(SEEDS, 40):
         simulate_steps(seed)
 
 
