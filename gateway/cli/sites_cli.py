@@ -37,7 +37,7 @@ def explain(key: str, state: Path | None, *, as_json: bool) -> None:
     write_out("\n".join(ask(key, state, as_json=as_json)))
 
 
-@click.command(short_help="Prove from the stores of all sites that data lies as the rules say.")
+@click.command(short_help="Check that all sites store data as the rules say.")
 @JSON_OPTION
 @_STATE
 def report(state: Path | None, *, as_json: bool) -> None:
