@@ -346,7 +346,12 @@ class Trial:
         for site in self.plant.sites.values():
             answer = site.parts[0].answers["conflicts"]
             for conflict in json.loads((await answer("GET", b"", "test")).body):
-                choice = self.chance.choice(conflict["choices"])["site"]
+                choices = conflict["choices"] or [
+                    choice for field in conflict["fields"] for choice in (field["winner"], *field["losers"])
+                ]
+                if not choices:
+                    raise Violation(f"{site.own} has a stuck key: {conflict}")
+                choice = self.chance.choice(choices)["site"]
                 body = json.dumps({"key": conflict["key"], "site": choice}).encode()
                 told = await answer("POST", body, "test")
                 self.note("decided", conflict["key"], choice, told.fault)
