@@ -21,6 +21,7 @@ if TYPE_CHECKING:
 
 _FIRST: Final = b"\x01"  # keys below this are internal: no rule applies to them
 _AGENT: Final = b"\x00sites/agent"  # every transaction of the site's agent checks this key
+_DETAILS: Final = b"\x00details/"  # and a key: its labels, which programs write with the same lease
 
 Changes: TypeAlias = tuple[Put | Delete, ...]
 
@@ -79,11 +80,17 @@ class WriteRules:
             raise WriteDenied(f"nothing was written: with the locks that `keep` needs, {problem}")
         return Admitted(locked, len(then) - len(whole.then), len(otherwise) - len(whole.otherwise))
 
+    def check_site(self, key: bytes) -> None:
+        """Raise `WriteDenied` if the key may not be stored at this site."""
+        if (rule := self._rule_of(key)) is not None:
+            self._check_site(key, rule)
+
     def with_locks(
         self, changes: Changes, now_ms: int, written_ms: Callable[[bytes], int] | None = None
     ) -> Changes:
         """Return the changes followed by a lock for each kept key that they write.
 
+        A kept key is written without its lease: the end of the lease would have to delete it.
         `written_ms` returns when a key was first written, if that was at another site or earlier than now.
         """
         last = {change.key: change for change in changes}
@@ -97,7 +104,16 @@ class WriteRules:
                 locks[guard_of(key)] = keep_lock(key, rule.match, until_s=until_ms / 1000)
         if not locks:
             return changes
-        return (*[change for change in changes if change.key not in locks], *locks.values())
+        writes = [
+            msgspec.structs.replace(change, lease=0)
+            if isinstance(change, Put)
+            and change.lease
+            and guard_of(change.key.removeprefix(_DETAILS)) in locks
+            else change
+            for change in changes
+            if change.key not in locks
+        ]
+        return (*writes, *locks.values())
 
     def _rule_of(self, key: bytes) -> SiteRule | None:
         at = None if key < _FIRST else self._finder.find(key)

@@ -147,4 +147,6 @@ proof that copies agree:
   a command creates and renews the certificates of sites, and a reload uses them: {status: done, proof: [tests/storage/sites/test_site_setup.py]}
   a site's certificate is renewed without closing the connections of programs: {status: todo, why: "the storage platform of that gateway restarts"}
   verify checks every member's copy of a chunk, and older versions of objects: {status: todo, why: "it reads one good copy of the newest version at each site"}
+  every upload at a site that `at` forbids is refused before its content is stored: {status: todo, why: "the Rust and C clients send the key only with the commit, which discards the chunks; a file from a gateway that is no member reaches the members before its key"}
+  a lease ends while one of its keys is under a rule that waits for another site: {status: todo, why: "the rule's guard refuses the deletion, because only the agent may write these keys"}
   verification in the console: {status: todo, why: "only the command and the API exist"}

@@ -176,6 +176,8 @@ class Retention:
         if item is None:
             return None if since is None or since.removed_ms else self._gone(key, law, since, now_ms)
         checks = [Check(key, revision=item.changed)]
+        if item.lease and (step := self._without_lease(key, item, law, since, now_ms)):
+            return step
         if since is None or since.revision != item.changed:
             since = Since(self._written_ms(key, item, now_ms), item.changed)
             new: list[Put | Delete] = [Put(SINCE + key, _encode(since))]
@@ -196,6 +198,23 @@ class Retention:
             then += [Delete(key), Delete(DETAILS + key), Delete(SINCE + key)]
             then.append(Delete(versions, end_of(versions)))
         return (checks, then) if then else None
+
+    def _without_lease(
+        self, key: bytes, item: Item, law: Law, since: Since | None, now_ms: int
+    ) -> tuple[list[Check], list[Put | Delete]] | None:
+        """Detach a kept key from a lease that it got before the rule, so that the lease can end."""
+        is_known = since is not None and since.revision == item.changed
+        written_ms = since.ms if since is not None and is_known else self._written_ms(key, item, now_ms)
+        if now_ms - written_ms >= 1000 * law.keep_s:
+            return None
+        guard, details = self._store.copy.get(guard_of(key)), self._store.copy.get(DETAILS + key)
+        if guard is not None and not guard.value.startswith(KEPT):
+            return None  # a write of several sites is open; the next look retries
+        then: list[Put | Delete] = [Put(key, item.value)]
+        if details is not None and details.changed == item.changed:
+            then.append(Put(DETAILS + key, details.value))
+        guard_revision = 0 if guard is None else guard.changed
+        return [Check(key, revision=item.changed), Check(guard_of(key), revision=guard_revision)], then
 
     def _gone(
         self, key: bytes, law: Law, since: Since, now_ms: int

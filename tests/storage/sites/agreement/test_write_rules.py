@@ -5,14 +5,16 @@ from __future__ import annotations
 import asyncio
 from pathlib import Path
 
+import msgspec
 import pytest
 
 from gateway.cluster.guards import guard_of
 from gateway.cluster.refusals import WriteDenied, WriteInvalid
-from gateway.cluster.wire.commands import Check, Delete, Grant, Put, Transaction
+from gateway.cluster.wire.commands import Check, Delete, Grant, Put, Revoke, Transaction
 from gateway.core.errors import GatewayError
 from gateway.storage.engine import WriteIdentity
-from tests.storage.sites.agreement.programs import BOTH, labelled, sites_with
+from gateway.storage.entries import DETAILS
+from tests.storage.sites.agreement.programs import BOTH, labelled, rule_of, sites_with
 from tests.storage.sites.plant import held
 from tests.storage.sites.policy_sites import pass_time
 from tests.storage.sites.site_processes import RealSites
@@ -64,6 +66,35 @@ def test_only_the_keys_that_a_transaction_leaves_behind_are_locked() -> None:
             assert (await sites.program("north").change(change)).count == len(otherwise)
             keys = (b"a/1", b"a/2", b"a/3", b"a/free/1")
             assert [key for key in keys if sites["north"].engine.store.get(guard_of(key))] == [b"a/2"]
+
+    run(main())
+
+
+@pytest.mark.parametrize("kind", ["one site", "plain", "wait", "led here"])
+@pytest.mark.parametrize("is_rule_new", [False, True])
+def test_a_lease_ends_without_deleting_a_kept_key(kind: str, *, is_rule_new: bool) -> None:
+    async def main() -> None:
+        free = {"match": "a/*", **KINDS[kind]}
+        kept = {**free, "keep": "1d"}
+        async with sites_with(free if is_rule_new else kept) as sites:
+            program = sites.program("north")
+            lease = (await program.change(Grant(3_600_000))).revision
+            puts = *labelled(b"a/1", b"x", unit="g").then, Put(b"b/1", b"")
+            await program.change(
+                Transaction((), tuple(msgspec.structs.replace(put, lease=lease) for put in puts))
+            )
+            if is_rule_new:
+                for name in BOTH:
+                    await sites.restart(name, rules=[rule_of(**kept)])
+                await asyncio.sleep(20)
+            assert (await sites.program("north").change(Revoke(lease))).is_done
+            await asyncio.sleep(20)
+            for name in rule_of(**kept).at:
+                store = sites[name].engine.store
+                assert held(sites[name]) == {b"a/1": b"x"}
+                assert store.get(DETAILS + b"a/1").changed == store.get(b"a/1").changed
+                assert store.get(guard_of(b"a/1")) is not None
+            assert not sites.troubles()
 
     run(main())
 
