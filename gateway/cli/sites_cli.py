@@ -83,8 +83,15 @@ def verify(keys: str, state: Path | None, *, repair: bool, as_json: bool) -> Non
 
 
 @click.command(short_help="Create or renew the certificates of sites.")
-@click.argument("directory", type=click.Path(path_type=Path, file_okay=False), metavar="DIR")
 @click.argument("names", nargs=-1, required=True, metavar="SITE...")
+@click.option(
+    "--dir",
+    "directory",
+    type=click.Path(path_type=Path, file_okay=False),
+    required=True,
+    metavar="DIR",
+    help="The folder of the CA and the certificates.",
+)
 @click.option(
     "--renew", is_flag=True, help="Replace the certificates of these sites. Their keys stay the same."
 )

@@ -32,7 +32,7 @@ storage: {listen: "127.0.0.1:7410", cert: store.pem, key_file: store.key}
 
 
 def certificates(directory, *words):
-    return gateway("cluster", "certificates", str(directory), *words)
+    return gateway("cluster", "certificates", *words, "--dir", str(directory))
 
 
 def follow_manual(directory):
@@ -94,6 +94,13 @@ def test_a_refused_command_changes_no_file(tmp_path, removed, words, error):
     assert done.returncode == 1
     assert error in done.stderr
     assert files_in(tmp_path) == before
+
+
+def test_a_site_is_never_taken_for_the_folder(tmp_path):
+    done = gateway("cluster", "certificates", str(tmp_path / "north"), "south")
+    assert done.returncode == 2
+    assert "--dir" in done.stderr
+    assert not list(tmp_path.iterdir())
 
 
 def test_a_rule_that_never_applies_is_a_warning(north):
