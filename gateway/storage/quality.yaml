@@ -99,6 +99,8 @@ what sites agree on:
   one site leads, another one takes over, by hand or with a witness: {status: done, proof: [tests/storage/sites/agreement/test_leading.py, tests/storage/sites/test_site_processes.py]}
   writes at a site that does not lead go on to the one that does: {status: done, proof: [tests/storage/sites/agreement/test_passing_on.py]}
   an empty or restored leader gets its keys back; a deposed leader's writes are recovered or dismissed: {status: done, proof: [tests/storage/sites/agreement/test_lead_losses.py, tests/storage/sites/test_set_aside_commands.py]}
+  a restored site that takes over gets confirmed writes back; a changed `lead` takes effect or is a warning: {status: done, proof: [tests/storage/sites/agreement/test_lead_changes.py]}
+  a deposed leader's writes under `keep` are set aside: {status: todo, why: "their lock forbids replacing them, and `dismiss` would discard them early; they stay there, and are listed as stuck"}
   a restored leader holds writes back before its agent has started: {status: todo, why: "without `send: wait` or a witness it accepts them in that moment; they are set aside if a copy has a newer value"}
   leads and set-aside writes on a page of the console: {status: todo, why: "a warning names them; commands and the API list and settle them"}
   objects go on to the site that leads too: {status: todo, why: "they are refused with its name"}
