@@ -74,8 +74,13 @@ class LeadAnswers:
         )
 
     async def _give_back(self, rule: SiteRule) -> None:
-        if self._leads.of(rule).site == rule.lead:
+        leader = self._leads.of(rule).site
+        if leader == rule.lead:
             raise GatewayError(f"{rule.lead} leads {rule.match} already")
+        if leader != self._lines.own:
+            raise GatewayError(
+                f"{leader} leads {rule.match}: run `give-back` at {leader}, or `take-over` at {rule.lead}"
+            )
         await self._keeper.give(rule, rule.lead)
 
     async def _take_over(self, rule: SiteRule, *, is_confirmed: bool) -> str:

@@ -108,9 +108,12 @@ class LeadArbiter(Arbiter):
             return version.last.number > standing.unversioned_upto
         if version.epoch == UNLED or author == self._own or not standing.is_whole:
             return True
-        # A deposed leader wrote it. It counts if a third site had it, and may have confirmed it.
+        # A deposed leader wrote it. It counts if a third site, or this one before a restore, may have
+        # confirmed it.
         if may_wait(rule):
-            return any(not peer.is_caught_up for site, peer in peers.items() if site != author)
+            return version.epoch <= standing.unsure_epoch or any(
+                peer.may_have_confirmed(version.epoch) for site, peer in peers.items() if site != author
+            )
         return sender != author and sender in self._leads.awaited(rule)
 
     def _overruling(self, rule: SiteRule, mine: Side, rejected: Version) -> Side:

@@ -177,9 +177,14 @@ class LeadKeeper:
         return missing, self._now_s() - self._current_s[rule.match]
 
     def troubles(self) -> Iterator[str]:
-        """Yield a warning for each stale copy."""
+        """Yield a warning for each stale copy, and for each changed `lead` that has no effect yet."""
         for rule in self._leads.rules:
             leader, (missing, age_s) = self._leads.of(rule).site, self.lag(rule)
+            if self._leads.is_overridden(rule):
+                yield (
+                    f"{rule.match}: `lead` names {rule.lead}, but {leader} still leads: give all sites the "
+                    f'same rule, then run `gateway cluster give-back "{rule.match}"` at {leader}'
+                )
             if age_s > STALE_S and not self._stream.why_paused(leader, rule.match):
                 why = f"it lacks changes of {missing} keys" if missing else "it may lack changes"
                 yield f"{rule.match}: the copy here is stale: {why} from {leader}"

@@ -30,6 +30,10 @@ class Peer(msgspec.Struct):
     is_silent: bool = False  # the last request timed out
     is_paused: bool = False  # it runs the previous release, or has another rule
 
+    def may_have_confirmed(self, epoch: int) -> bool:
+        """Whether it may have confirmed a write of an earlier epoch that this site has not received."""
+        return not self.is_caught_up or self.progress is None or epoch <= self.progress.standing.unsure_epoch
+
 
 class Peers:
     """Holds no task: `LeadKeeper` fills it in."""
@@ -53,12 +57,13 @@ class Peers:
         now_s = self._now_s()
         is_connecting = now_s < self._begun_s + (CONNECT_S if standing.is_whole else CONNECT_NEW_S)
         is_strict = may_wait(rule) and rule.alone == "refuse"
+        is_complete = standing.is_whole and standing.unsure_epoch < max(1, lead.epoch - 1)
         awaited = []
         for site, peer in self.of(rule, lead).items():
             if peer.is_caught_up or peer.is_paused:
                 continue
             # A silent site could confirm a write a moment later, although it holds a newer value.
-            matters = is_strict and not (standing.is_whole and site == standing.previous)
+            matters = is_strict and not (is_complete and site == standing.previous)
             is_there = self._lines.is_reached(site) and (matters or not peer.is_silent)
             is_counted = peer.progress is not None and peer.progress.missing is not None
             patience_s = STALL_S if is_counted else COMPARE_S

@@ -31,6 +31,9 @@ class Standing(msgspec.Struct, frozen=True, array_like=True):
     previous: str = ""  # the site that led before the present leader
     # The keys that had no versions here reflect the leader's store up to this revision; 0 for a new store.
     unversioned_upto: int = 0
+    # This site may have confirmed writes up to this epoch, and then lost them in a restore.
+    unsure_epoch: int = 0
+    configured: str = ""  # the rule's `lead` when the lead last changed or matched it; empty if unknown
 
 
 class Cursor(msgspec.Struct, frozen=True, array_like=True):
@@ -69,10 +72,24 @@ class AskProgress(SiteRequest, frozen=True, array_like=True):
     is_urgent: bool  # writes wait for the missing keys: send them whatever the policies say
 
 
+class Grant(msgspec.Struct, frozen=True, array_like=True):
+    """The witness's answer. It begins like a `Lead`, which the previous release sends and expects."""
+
+    epoch: int
+    site: str
+    after: int = 0
+    is_taken: bool = False  # this very request took the lead from a silent site
+
+    @property
+    def lead(self) -> Lead:
+        """Who leads."""
+        return Lead(self.epoch, self.site, self.after)
+
+
 class Renew(SiteRequest, frozen=True, array_like=True):
     """To the witness: extend the sender's lead. The answer says who leads; epoch 0 means not yet known."""
 
-    answer: ClassVar = Lead
+    answer: ClassVar = Grant
     match: str
     epoch: int
     is_wanted: bool = False  # the sender does not lead, and the leader is silent

@@ -25,6 +25,7 @@ from gateway.storage.sites.agreement.lead_records import (
     FOLLOWED,
     STANDINGS,
     Announce,
+    Grant,
     Renew,
     Standing,
     decode_cursor,
@@ -88,6 +89,12 @@ class Leads:
     def of(self, rule: SiteRule) -> Lead:
         """Who leads it."""
         return lead_of(rule, self._store.copy.get)
+
+    def is_overridden(self, rule: SiteRule) -> bool:
+        """Whether the rule's `lead` was changed, but another site still leads."""
+        lead = self.of(rule)
+        is_changed = lead.epoch == 1 or self.standing(rule).configured not in {"", rule.lead}
+        return is_changed and lead.site != rule.lead
 
     def is_own(self, rule: SiteRule) -> bool:
         """Whether this site writes these keys now."""
@@ -196,10 +203,13 @@ class Leads:
     async def migrate(self) -> None:
         """Store the first standings, and drop those of former rules. Raises as `AgentStore.change`."""
         copy = self._store.copy
-        wanted = {STANDINGS + match.encode(): first for match, first in self._first_standings.items()}
-        for key, first in wanted.items():
-            if copy.get(key) is None:
-                await self._store.change([Put(key, encode(first))], checks=[unchanged(copy, key)])
+        wanted = {STANDINGS + rule.match.encode() for rule in self.rules}
+        for rule in self.rules:
+            key, standing = STANDINGS + rule.match.encode(), self.standing(rule)
+            if not standing.configured or self.of(rule).site == rule.lead:
+                standing = replace(standing, configured=rule.lead)
+            if copy.get(key) is None or standing != self.standing(rule):
+                await self._store.change([Put(key, encode(standing))], checks=[unchanged(copy, key)])
         old = [key for key, _ in copy.range(STANDINGS, end_of(STANDINGS)) if key not in wanted]
         old += [key for prefix in (FOLLOWED, DEPOSED) for key, _ in copy.range(prefix, end_of(prefix))]
         if self.rules:
@@ -251,21 +261,13 @@ class Leads:
 
         `is_taken`: this site has just taken it from the leader that it followed.
         """
-        copy, match, own = self._store.copy, rule.match.encode(), self._rules.own
+        copy, match = self._store.copy, rule.match.encode()
         if lead.is_newer(self.of(rule)):
             self._end_lease(rule)
             await self._stream.catch_up()  # local changes get the epoch in which they were written
-        while lead.is_newer(before := self.of(rule)):
+        while lead.is_newer(self.of(rule)):
             self._end_lease(rule)
-            standing = replace(self.standing(rule), previous=before.site)
-            if before.site == own:
-                standing = replace(standing, led_epoch=before.epoch)
-            if lead.site == own:
-                # A restored site also learns that it leads, but lacks what was written since its backup.
-                leader = self.peers(rule).get(before.site)
-                has_followed = leader is not None and (is_taken or leader.agreed_s is not None)
-                if not has_followed or lead.epoch > before.epoch + 1:
-                    standing = replace(standing, is_whole=False)
+            standing = self._standing_under(rule, lead, is_taken=is_taken)
             guard, text = guard_of_prefix(prefix_of(rule)), self.guard(rule, lead)
             then: list[Put | Delete] = [
                 Put(LEADS + match, encode(lead)),
@@ -278,6 +280,22 @@ class Leads:
                 self._changed.set()
                 self._changed = asyncio.Event()
                 return
+
+    def _standing_under(self, rule: SiteRule, lead: Lead, *, is_taken: bool) -> Standing:
+        """Return the standing to store with a new lead."""
+        before, own = self.of(rule), self._rules.own
+        leader, has_skipped = self.peers(rule).get(before.site), lead.epoch > before.epoch + 1
+        standing = replace(self.standing(rule), previous=before.site, configured=rule.lead)
+        if before.site == own:
+            standing = replace(standing, led_epoch=before.epoch)
+        # An agent cannot tell a restart from a restore until it has caught up with the leader.
+        if has_skipped or (before.site != own and not (leader is not None and leader.is_caught_up)):
+            standing = replace(standing, unsure_epoch=max(before.epoch, lead.epoch - 1))
+        # A restored site also learns that it leads, but lacks what was written since its backup.
+        has_followed = leader is not None and (is_taken or leader.agreed_s is not None)
+        if lead.site == own and (has_skipped or not has_followed):
+            standing = replace(standing, is_whole=False)
+        return standing
 
     async def wait_for_change(self, rule: SiteRule, lead: Lead, timeout_s: float) -> None:
         """Return when `lead` has been replaced, or after the timeout."""
@@ -298,17 +316,18 @@ class Leads:
         )
         try:
             request = Renew(rule.match, before.epoch, is_wanted, is_undisputed=is_undisputed)
-            found: Lead = await self._lines.ask(rule.witness, request, within_s=ASK_S)
+            grant: Grant = await self._lines.ask(rule.witness, request, within_s=ASK_S)
         except (SiteSilent, SiteRefused):
             return
         if self._turns.get(rule.match, 0) != turn:
             return
+        found = grant.lead
         if found.site != self._rules.own:
             if found.is_newer(before):  # that site knows what it had when it began
                 self._end_lease(rule)
                 await self.announce(rule, found.site)
             return
-        await self.adopt(rule, found, is_taken=is_wanted)
+        await self.adopt(rule, found, is_taken=grant.is_taken)
         if is_same(self.of(rule), found):
             self._until_ns[rule.match] = asked_ns + int(LEASE_S * (1 - DRIFT) * 1e9)
 
@@ -318,10 +337,10 @@ class Leads:
         if rule.take_over == "automatic":
             self._end_lease(rule)  # nobody knows who leads if there is no answer
             request = Renew(rule.match, lead.epoch, to=site)
-            found: Lead = await self._lines.ask(rule.witness, request, within_s=ASK_S)
-            if found.site != site:
-                raise GatewayError(f"{rule.witness} says that {found.site or 'nobody'} leads {rule.match}")
-            lead = found
+            grant: Grant = await self._lines.ask(rule.witness, request, within_s=ASK_S)
+            if grant.site != site:
+                raise GatewayError(f"{rule.witness} says that {grant.site or 'nobody'} leads {rule.match}")
+            lead = grant.lead
         await self.adopt(rule, lead)
         return lead
 

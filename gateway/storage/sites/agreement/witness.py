@@ -9,7 +9,7 @@ from gateway.cluster.rule_guards import Lead, decode_lead
 from gateway.cluster.wire.commands import Put
 from gateway.core.clock import Clock
 from gateway.storage.sites.agent_store import AgentStore
-from gateway.storage.sites.agreement.lead_records import WITNESSED, Renew, encode
+from gateway.storage.sites.agreement.lead_records import WITNESSED, Grant, Renew, encode
 from gateway.storage.sites.agreement.store_steps import unchanged
 
 LEASE_S: Final = 15.0
@@ -26,12 +26,12 @@ class Witness:
         self._renewed_ns: Final[dict[str, int]] = {}
         self._began_ns: Final = clock.monotonic_ns()  # the agent before this one may have lent it until then
 
-    async def renew(self, sender: str, request: Renew) -> Lead:
+    async def renew(self, sender: str, request: Renew) -> Grant:
         """Who leads from now on. Raises as `AgentStore.change`."""
         async with self._asked:
             return await self._renew(sender, request)
 
-    async def _renew(self, sender: str, request: Renew) -> Lead:
+    async def _renew(self, sender: str, request: Renew) -> Grant:
         copy, match = self._store.copy, request.match
         key = WITNESSED + match.encode()
         while True:
@@ -41,7 +41,7 @@ class Witness:
             may_guess = self._is_past(self._began_ns)
             if lead is None or (lead.site == sender and request.epoch > lead.epoch and not request.to):
                 if not (may_guess or request.is_undisputed):
-                    return Lead(0, "")
+                    return Grant(0, "")
                 is_new = request.is_wanted and not request.is_undisputed
                 found = Lead(max(1, request.epoch + is_new), request.to or sender)
             elif lead.site == sender:
@@ -50,12 +50,13 @@ class Witness:
             elif request.is_wanted and self._is_over(match):
                 found = Lead(max(lead.epoch, request.epoch) + 1, sender)
             else:
-                return lead
+                return Grant(lead.epoch, lead.site, lead.after)
             # Also where nothing changes: a change from before, whose answer was lost, must not come after it.
             then = [Put(key, encode(found))]
             if await self._store.change(then, checks=[unchanged(copy, key)]) is not None:
                 self._renewed_ns[match] = self._clock.monotonic_ns()
-                return found
+                is_taken = lead is not None and lead.site != sender
+                return Grant(found.epoch, found.site, found.after, is_taken)
 
     def _is_over(self, match: str) -> bool:
         return self._is_past(self._renewed_ns.get(match, self._began_ns))

@@ -12,7 +12,7 @@ from gateway.cluster.wire.commands import Put
 from gateway.storage.copy import StoreCopy
 from gateway.storage.entries import Details
 from gateway.storage.sites.changes.records import SHARED, Content, Record
-from gateway.storage.sites.changes.rules import PLAIN, KeyRule, KeyRules, RuleSummary
+from gateway.storage.sites.changes.rules import LEAD, PLAIN, KeyRule, KeyRules, RuleSummary
 
 _summaries: Final = msgspec.msgpack.Decoder(tuple[RuleSummary, ...]).decode
 _details: Final = msgspec.msgpack.Decoder(Details).decode
@@ -47,8 +47,11 @@ def gone_unshared(copy: StoreCopy, rules: KeyRules, records: Mapping[bytes, Reco
 
     def was_shared(key: bytes) -> bool:
         at = finder.find(key)
-        # A release that did not store its rules streamed only the plain ones.
-        return at is not None and (before[at].kind == PLAIN if item is None else bool(before[at].kind))
+        if at is None:
+            return False
+        # A release that did not store its rules streamed the plain ones. It copied led keys without updating
+        # their records, and a copy may still have the recorded version of a key that the leader deleted.
+        return before[at].kind in {PLAIN, LEAD} if item is None else bool(before[at].kind)
 
     return [
         key
