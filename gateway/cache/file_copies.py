@@ -9,6 +9,7 @@ from typing import Final
 
 from gateway.aio.threads import Worker
 from gateway.cache.sieve import Sieve
+from gateway.cluster.checked_contents import DAMAGED, CheckedContents
 from gateway.cluster.contents import Contents
 from gateway.cluster.file_exchange import FileExchange
 from gateway.cluster.wire.files import FileReference
@@ -92,7 +93,7 @@ class FileCopies:
     async def have(self, reference: FileReference) -> None:
         """Have a copy here. Raises `NoAnswer`, `StorageError`."""
         entry = self.sieve.get(reference.digest.encode())
-        if entry is None or await self.worker.run(lambda: self.contents.size(reference.digest)) is None:
+        if entry is None or not await self._is_intact(reference):
             task = self._fetching.get(reference.digest)
             if task is None:
                 task = self._fetching[reference.digest] = asyncio.ensure_future(self._fetch(reference))
@@ -102,6 +103,15 @@ class FileCopies:
         if entry is not None:
             entry.is_visited = True
 
+    async def _is_intact(self, reference: FileReference) -> bool:
+        """Return whether the copy exists and matches its digest. A damaged copy is deleted."""
+
+        def delete(digest: str) -> None:
+            with self.contents.told():
+                self.contents.path(digest).with_suffix(DAMAGED).unlink()
+
+        return await self.worker.run(lambda: CheckedContents(self.contents, delete).verify(reference.digest))
+
     async def _fetch(self, reference: FileReference) -> None:
         try:
             beside = self._beside
@@ -110,7 +120,7 @@ class FileCopies:
                 and await self.worker.run(lambda: beside.size(reference.digest)) is not None
             ):
                 await self.worker.run(lambda: beside.link(reference.digest, self.contents))
-            else:
+            if not await self._is_intact(reference):
                 await self.exchange.fetch(reference)
             self._note(reference)
         finally:

@@ -89,7 +89,7 @@ def summary(result: Verification, *, compared: str = "keys and content") -> str:
 
 def _row(rule: RuleResult, copy: SiteCopy) -> tuple[str, ...]:
     if copy.state in _STATES:
-        return rule.match, copy.site, "", "", _STATES[copy.state]
+        return rule.match, copy.site, "", "", copy.reason or _STATES[copy.state]
     note = f"{counted(copy.private, 'more key')} with a `never` label" if copy.private else ""
     return rule.match, copy.site, str(copy.keys), f"{copy.size / 1e6:.1f} MB", note
 

@@ -150,18 +150,26 @@ class ClusterClient:
     async def read_file(self, reference: FileReference, offset: int, count: int) -> bytes:
         """Up to `count` bytes of what a key stands for.
 
-        A member that does not have it gets it from another one. Raises `NoAnswer` where none of them has it.
+        A member without an intact copy fetches one from another member. Raises `NoAnswer` if none has one.
         """
-        until_s = asyncio.get_running_loop().time() + self._patience_s
+        loop = asyncio.get_running_loop()
+        until_s = loop.time() + self._patience_s
+        fetch = GetFromOthers(reference.digest, reference.size, waits=True)
         while True:
             piece = ReadPiece(reference.digest, offset, min(count, PIECE_BYTES_MAX))
             found = (await self._persist(lambda id_: Ask(id_, piece))).found  # noqa: B023 - asked at once
             if found:
-                return found[0].value
-            if asyncio.get_running_loop().time() > until_s:
+                if found[0].value or not count or offset >= reference.size:
+                    return found[0].value
+                raise NoAnswer(f"the content {reference.digest} is shorter than {reference.size} bytes")
+            if loop.time() > until_s:
                 raise NoAnswer(f"no member that is reached has the content {reference.digest} of this file")
-            await self._persist(lambda id_: Ask(id_, GetFromOthers(reference.digest, reference.size)))
-            await asyncio.sleep(_FETCH_S)
+            next_s = loop.time() + _FETCH_S
+            outcome = _result(await self._persist(lambda id_: Ask(id_, fetch)))
+            if isinstance(outcome, GatewayError):
+                raise NoAnswer(f"{outcome} (SHA-256 {reference.digest})")
+            if not outcome.is_done:
+                await asyncio.sleep(next_s - loop.time())
 
     async def keep_file(self, reference: FileReference, offset: int, data: bytes) -> int | None:
         """Append a piece to a content at one member, if it begins where that content ends.

@@ -35,6 +35,10 @@ PATIENCE_S: Final = 15.0  # without a step forward
 AGAIN_S: Final = 0.2
 
 
+class ContentMissing(NoAnswer):
+    """A majority of the members has answered, and none of them has the content: waiting does not help."""
+
+
 class FileExchange:
     """With the members of one cluster."""
 
@@ -125,14 +129,16 @@ class FileExchange:
             while content.size < reference.size:
                 nodes = list(self._nodes())
                 random.shuffle(nodes)
-                before = content.size
+                before, lacking = content.size, set[NodeId]()
                 for node in nodes:
                     while content.size < reference.size and (
-                        data := await self._pull(node, reference, content.size)
+                        data := await self._pull(node, reference, content.size, lacking)
                     ):
                         await self._in_thread(lambda data=data: content.add(data))  # type: ignore[misc]  # as above
                 if content.size > before:
                     since_ns = self._clock.monotonic_ns()
+                elif len(lacking) == len(nodes) or (len(lacking) > len(nodes) // 2 and not content.size):
+                    raise ContentMissing("no member that is reached has the content of this file intact")
                 elif self._clock.monotonic_ns() - since_ns > PATIENCE_S * 1e9:
                     raise NoAnswer(f"no member that is reached has the content of this file: {self.trouble}")
                 else:
@@ -142,10 +148,14 @@ class FileExchange:
             raise
         await self._in_thread(lambda: content.keep(reference.digest))
 
-    async def _pull(self, node: NodeId, reference: FileReference, offset: int) -> bytes:
+    async def _pull(self, node: NodeId, reference: FileReference, offset: int, lacking: set[NodeId]) -> bytes:
+        """Return the next piece, if any. A member that answers without one is added to `lacking`."""
         count = self._piece_bytes.get(node, FIRST_BYTES)
         reply = await self._ask(node, ReadPiece(reference.digest, offset, count))
-        return reply.found[0].value if reply.found else b""
+        data = reply.found[0].value if reply.found else b""
+        if reply.outcome is not None and not data:
+            lacking.add(node)
+        return data
 
     async def _ask(self, node: NodeId, what: FileAsk) -> Reply:
         """One thing at a time of each member, so that pieces suit the line."""

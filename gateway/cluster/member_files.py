@@ -6,13 +6,14 @@ import asyncio
 import logging
 import os
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from pathlib import Path
 from typing import Final
 
 from gateway.aio.threads import Worker
+from gateway.cluster.checked_contents import DAMAGED, CheckedContents
 from gateway.cluster.contents import Contents, NewContent
-from gateway.cluster.file_exchange import AGAIN_S, FileExchange
+from gateway.cluster.file_exchange import AGAIN_S, ContentMissing, FileExchange
 from gateway.cluster.incoming import Identity
 from gateway.cluster.link import NoAnswer, open_link
 from gateway.cluster.peers import MemberAddress
@@ -31,6 +32,7 @@ from gateway.cluster.wire.frames import Held, Reply
 from gateway.consensus.strategy import NodeId
 from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError, StorageError
+from gateway.core.figures import counted
 from gateway.core.tasks import Launch
 from gateway.disk.filesystem import FileSystem
 
@@ -41,6 +43,8 @@ UNUSED_NS: Final = 600_000_000_000  # how long a content stays that no key names
 UNFINISHED_S: Final = 86_400.0  # the same for parts that nobody goes on with
 PUSHED_NS: Final = 5_000_000_000  # after a piece has arrived, no fetch of that content begins
 OPEN_MAX: Final = 8  # contents that come in pieces at the same time; others go on from the disk
+FETCH_WAIT_S: Final = 1.0  # for a transfer, before the client gets a response and polls again
+DAMAGE_WARNING_NS: Final = 600_000_000_000  # how long damage is reported even if the file was replaced
 _Told = Callable[[Reply], None]
 
 
@@ -61,6 +65,9 @@ class MemberFiles:
     ) -> None:
         """`store()`: None while this member takes no part. `wake()`: answers are to be sent."""
         self.contents: Final = Contents(directory, filesystem)
+        self._checked: Final = CheckedContents(self.contents, self._note_damage)  # the thread's
+        self._damage_ns: int | None = None  # when a damaged content was last found
+        self._is_look_due = False  # a content has gone, although the store has not changed
         self._store: Final = store
         self._wake: Final = wake
         self._clock: Final = clock
@@ -90,17 +97,33 @@ class MemberFiles:
             while True:
                 await asyncio.sleep(LOOK_S)
                 store = self._store()
-                if store is not None and (store.revision != self._revision or self._unused or self.missing):
-                    self._revision = store.revision
+                is_due = self._is_look_due or self._unused or self.missing
+                if store is not None and (store.revision != self._revision or is_due):
+                    self._revision, self._is_look_due = store.revision, False
                     await self._tidy(store)
         finally:
             for task in (*self._fetching.values(), *self._spreading.values()):
                 task.cancel()
             self.exchange.close()
 
+    def warnings(self) -> tuple[str, ...]:
+        """Return the health warnings about missing and damaged contents."""
+        found = []
+        if self.trouble and self.missing:
+            found.append(f"this member lacks {counted(self.missing, 'file')} of the store: {self.trouble}")
+        if self._damage_ns is not None and self._clock.monotonic_ns() - self._damage_ns < DAMAGE_WARNING_NS:
+            found.append(f"a damaged file was found in {self.contents.directory}: check the disk")
+        return tuple(found)
+
+    def _note_damage(self, digest: str) -> None:
+        """On the thread."""
+        path = self.contents.path(digest).with_suffix(DAMAGED)
+        _log.warning("a file of the cluster is damaged and was set aside", extra={"file": str(path)})
+        self._damage_ns, self._is_look_due = self._clock.monotonic_ns(), True
+
     async def _tidy(self, store: Store) -> None:
         named = {reference.digest: reference for reference in store.files.values()}
-        here = await self.worker.run(self._list)
+        here = await self.worker.run(lambda: self._list(named))
         now_ns = self._clock.monotonic_ns()
         for digest in here:
             if digest in named:
@@ -125,7 +148,7 @@ class MemberFiles:
             else:
                 self.trouble = ""
 
-    def _list(self) -> set[str]:
+    def _list(self, named: Collection[str]) -> set[str]:
         """On the thread. What nobody went on with goes."""
         if not self.contents.directory.is_dir():
             return set()
@@ -134,6 +157,9 @@ class MemberFiles:
             for path in self.contents.directory.iterdir():
                 if not path.suffix:  # whole
                     here.add(path.name)
+                elif path.suffix == DAMAGED:  # while it is the only copy, somebody may want to rescue it
+                    if path.stem not in named or path.with_suffix("").exists():
+                        path.unlink()
                 elif time.time() - path.stat().st_mtime > UNFINISHED_S and path.stem not in self._open:
                     path.unlink()
         return here
@@ -146,9 +172,9 @@ class MemberFiles:
         await self.exchange.deliver(reference)
 
     async def have(self, reference: FileReference) -> None:
-        """Have a content here, however many ask for it. Raises `NoAnswer`, `StorageError`."""
+        """Have an intact content here, however many ask for it. Raises `NoAnswer`, `StorageError`."""
         digest = reference.digest
-        while await self.worker.run(lambda: self.contents.size(digest)) is None:
+        while not await self.worker.run(lambda: self._checked.verify(digest)):
             if self._is_pushed(digest):
                 await asyncio.sleep(AGAIN_S)
                 continue
@@ -191,18 +217,26 @@ class MemberFiles:
                 _log.error("a file of the cluster cannot be kept or read", exc_info=error)
             done(Reply(id_, None, str(error)))
 
+        def taken(found: Reply) -> None:
+            if found.outcome is not None and found.outcome.is_done:
+                self._pushed.pop(what.digest, None)
+            done(found)
+
         if isinstance(what, ReadPiece):
             self.worker.submit(lambda: self._read(id_, what), done=done, failed=failed)
             return
         self._unused.pop(what.digest, None)
         if isinstance(what, KeepPiece):
             self._before_piece(
-                what, lambda: self.worker.submit(lambda: self._take(id_, what), done=done, failed=failed)
+                what, lambda: self.worker.submit(lambda: self._take(id_, what), done=taken, failed=failed)
             )
             return
         reference = FileReference(what.digest, what.size)
         if isinstance(what, SpreadFile):
             done(self._spread(id_, reference))
+            return
+        if what.waits:
+            self._launch("file for a reader", self._get_for_reader(id_, reference, done))
             return
         if what.digest not in self._fetching:
             self._launch("file from another member", self._get(reference))
@@ -238,19 +272,35 @@ class MemberFiles:
         try:
             await self.have(reference)
         except GatewayError as error:
-            self.trouble = str(error)
+            self.trouble, self._is_look_due = str(error), True
+
+    async def _get_for_reader(self, id_: int, reference: FileReference, reply: _Told) -> None:
+        """Wait briefly for a content. The transfer continues after the response."""
+        outcome = Outcome(0, is_done=False)
+        try:
+            async with asyncio.timeout(FETCH_WAIT_S):
+                await self.have(reference)
+            outcome = Outcome(reference.size)
+        except TimeoutError:
+            pass  # the reader polls
+        except GatewayError as error:
+            self.trouble, self._is_look_due = str(error), True
+            if isinstance(error, ContentMissing):
+                outcome = Outcome(0, is_done=False, error=str(error))
+        finally:
+            reply(Reply(id_, outcome))
 
     def _read(self, id_: int, what: ReadPiece) -> Reply:
+        data = self._checked.read(what.digest, what.offset, min(what.count, PIECE_BYTES_MAX))
         size = self.contents.size(what.digest)
-        if size is None:
+        if data is None or size is None:
             return Reply(id_, Outcome(0, is_done=False))
-        data = self.contents.read(what.digest, what.offset, min(what.count, PIECE_BYTES_MAX))
         return Reply(id_, Outcome(size), found=(Held(what.digest.encode(), data, size),))
 
     def _take(self, id_: int, what: KeepPiece) -> Reply:
         """What is here then; a piece that does not fit is not taken, and the answer says where to go on."""
         size = self.contents.size(what.digest)
-        if size is not None:
+        if size is not None and (size == what.size or self._checked.verify(what.digest)):
             os.utime(self.contents.path(what.digest))
             return Reply(id_, Outcome(size))
         checked_size(what.size)

@@ -16,6 +16,8 @@ files beside the store:
   the whole old or the whole new one on every member, with one killed in the middle; a few MB of memory: {status: done, proof: &files [tests/cluster/test_files.py]}
   a gateway outside, over a line that is cut in the middle: {status: done, proof: *files}
   damaged, unfinished and too large ones leave nothing: {status: done, proof: [tests/cluster/test_contents.py, tests/api/test_cluster_files.py]}
+  one that is damaged on disk is never served, and is replaced: {status: done, proof: [tests/cluster/test_damaged_files.py]}
+  damage is found in files that nobody reads: {status: todo, why: "a member checks its copy only when it is read; there is no periodic scan as for objects"}
   with pbft: {status: exempt, why: "members that do not trust each other keep no files"}
 
 log:

@@ -70,6 +70,7 @@ class SiteCopy(msgspec.Struct, frozen=True, kw_only=True):
     keys: int = 0
     size: int = 0
     private: int = 0  # keys that stay at the site because of a `never` label
+    reason: str = ""  # with no_rule: why a rule with this match, if the site has one, shares nothing
 
 
 class RuleResult(msgspec.Struct, frozen=True, kw_only=True):

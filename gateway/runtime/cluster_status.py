@@ -51,13 +51,8 @@ def member_view(section: ClusterSection, service: ClusterMember, member: Member,
 def member_health(section: ClusterSection, service: ClusterMember | None, view: ClusterView) -> ServiceHealth:
     """`service`: None where it could not be made."""
     reason, warning = _reason_of(view), _warning_of(section, view)
-    files = service.files if service is not None else None
-    missing = (
-        f"{files.missing} files of the store are not here: {files.trouble}" if files and files.trouble else ""
-    )
-    return ServiceHealth(
-        reasons=(reason,) if reason else (), warnings=tuple(filter(None, (warning, missing)))
-    )
+    files = () if service is None else service.files.warnings()
+    return ServiceHealth(reasons=(reason,) if reason else (), warnings=tuple(filter(None, (warning, *files))))
 
 
 def member_components(

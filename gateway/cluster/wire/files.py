@@ -73,10 +73,14 @@ class KeepPiece(msgspec.Struct, frozen=True, array_like=True, tag=68):
 
 
 class GetFromOthers(msgspec.Struct, frozen=True, array_like=True, tag=69):
-    """Have a content sent by another member that has it. Answered at once, as `KeepPiece`."""
+    """Have a content sent by another member that has it. Answered at once, as `KeepPiece`.
+
+    With `waits`, it first waits briefly for the transfer. The outcome has an error if no member has it.
+    """
 
     digest: str
     size: int
+    waits: bool = False
 
 
 class ReadPiece(msgspec.Struct, frozen=True, array_like=True, tag=70):

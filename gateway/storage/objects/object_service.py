@@ -178,6 +178,9 @@ class ObjectService:
             return
         while offset < end:
             data = await self._files.read_file(file, offset, min(PIECE_BYTES_MAX, end - offset))
+            if not data:
+                text = f"the content of this file ends after {offset} of {file.size} bytes"
+                raise Failure(REASON_UNAVAILABLE, text, found=file.digest)
             offset += len(data)
             yield data
 

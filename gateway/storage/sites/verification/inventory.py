@@ -133,7 +133,8 @@ class Inventory:
         for match in scan.request.matches:
             rule = self._rules.by_match.get(match)
             if rule is None or not self._may(caller, rule):
-                results.append(RuleScan(Holding.NO_RULE))
+                reason = self._rules.why_not_shared(match, (self._own, caller))
+                results.append(RuleScan(Holding.NO_RULE, reason=reason))
             elif given_up(self._copy.range(PREFIXES, PREFIXES_END), range_of(match)[0]):
                 results.append(RuleScan(Holding.GIVEN_UP))
             else:

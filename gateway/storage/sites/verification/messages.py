@@ -30,6 +30,7 @@ class RuleScan(msgspec.Struct, frozen=True, array_like=True):
     size: int = 0  # bytes, including the content of objects and files
     private: int = 0
     digest: bytes = b""
+    reason: str = ""  # with NO_RULE: see `SharedRules.why_not_shared`
 
 
 class ScanState(msgspec.Struct, frozen=True, array_like=True):

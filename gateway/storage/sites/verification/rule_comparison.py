@@ -88,7 +88,9 @@ class RuleComparison:
                 detail = f"{left.detail} (not repaired: {errors.get(key, 'it was sent, but still differs')})"
                 self._record(key, msgspec.structs.replace(left, detail=detail))
             else:
-                self._record(key, finding, is_repaired=True)
+                copied = "its content" if finding.cause is Cause.NO_CONTENT else "it"
+                detail = f"{copied} was copied from {finding.source} to {' and '.join(finding.sites)}"
+                self._record(key, msgspec.structs.replace(finding, detail=detail), is_repaired=True)
 
     def _record(self, key: bytes, finding: Finding, *, is_repaired: bool = False) -> None:
         if is_repaired:

@@ -30,6 +30,24 @@ class SharedRules:
         number = self._finder.find(key)
         return number is not None and self._all[number] is rule and key >= FIRST
 
+    def why_not_shared(self, match: str, sites: Sequence[str]) -> str:
+        """Return why the rule with this match shares nothing among `sites`; empty without such a rule."""
+        rule = next((rule for rule in self._all if rule.match == match), None)
+        if rule is None:
+            return ""
+        if absent := [site for site in dict.fromkeys(sites) if site not in rule.at]:
+            return f"its rule does not list {' and '.join(absent)}"
+        return "its rule has `send: never`"
+
+    def local_rule(self, keys: str) -> SiteRule | None:
+        """Return the first rule that matches some of these keys and shares none of them."""
+        first, end = self.select(keys)
+        for rule in self._all:
+            begin, stop = range_of(rule.match)
+            if max(first, begin) < min(end, stop) and not _is_shared(rule):
+                return rule
+        return None
+
     def select(self, keys: str) -> tuple[bytes, bytes]:
         """Return the range of a rule's match, or else of a prefix, with or without `*`."""
         return range_of(keys if keys in self.by_match else keys.removesuffix("*") + "*")

@@ -53,6 +53,7 @@ class VerificationRun:
         self.scanned = 0
         self._options: Final = options
         self._own: Final = lines.own
+        self._shared: Final = rules
         self._participants: Final = participants
         first, end = rules.select(options.keys)
         selected = rules.within(first, end)
@@ -60,6 +61,12 @@ class VerificationRun:
         self._elsewhere: Final = tuple(rule.match for rule in selected if lines.own not in rule.at)
         sites = {lines.own, *lines.others}
         if options.keys != "*":
+            if not self._rules and (local := rules.local_rule(options.keys)) is not None:
+                reason = "has `send: never`" if len(set(local.at)) > 1 else "lists no other site"
+                raise GatewayError(
+                    f"the keys {options.keys} are not shared, so there is nothing to verify:"
+                    f" the rule {local.match} {reason}"
+                )
             if not self._rules:
                 raise GatewayError(
                     f"found {options.keys}, expected keys that {lines.own} shares with another site"
@@ -86,11 +93,8 @@ class VerificationRun:
             for site, state in states.items()
         }
         results = [await self._compare(rule, scans) for rule in self._rules]
-        missing_here = SiteCopy(site=self._own, state="no_rule")
         results += [
-            RuleResult(match=match, copies=(missing_here, SiteCopy(site=site, state="not_verified")))
-            for site, state in states.items()
-            for match in state.unrequested
+            self._unshared_here(match, site) for site, state in states.items() for match in state.unrequested
         ]
         unverified = tuple(site for _, site in sorted(self._participants.failed.items()))
         await asyncio.gather(*map(self._end, states))
@@ -103,6 +107,11 @@ class VerificationRun:
             unverified=unverified,
             elsewhere=self._elsewhere,
         )
+
+    def _unshared_here(self, match: str, site: str) -> RuleResult:
+        reason = self._shared.why_not_shared(match, (self._own, site))
+        here = SiteCopy(site=self._own, state="no_rule", reason=reason)
+        return RuleResult(match=match, copies=(here, SiteCopy(site=site, state="not_verified")))
 
     async def _scan(self) -> dict[str, ScanState]:
         while True:  # sites that have finished are polled too, so that they keep their scans
@@ -151,7 +160,12 @@ def _copy(site: str, scan: RuleScan | None) -> SiteCopy:
     if scan is None:
         return SiteCopy(site=site, state="not_verified")
     return SiteCopy(
-        site=site, state=_STATES[scan.holding], keys=scan.keys, size=scan.size, private=scan.private
+        site=site,
+        state=_STATES[scan.holding],
+        keys=scan.keys,
+        size=scan.size,
+        private=scan.private,
+        reason=scan.reason,
     )
 
 
