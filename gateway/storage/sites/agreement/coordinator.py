@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from contextlib import suppress
-from typing import Final, TypeAlias
+from typing import Final
 
 import msgspec
 
@@ -21,7 +21,7 @@ from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError
 from gateway.storage.engine import Compacted, NoAnswer
 from gateway.storage.sites.agent_store import AgentStore, NotAgent
-from gateway.storage.sites.agreement.agreed_keys import after, union
+from gateway.storage.sites.agreement.agreed_keys import after, recorded, union
 from gateway.storage.sites.agreement.messages import DecideWrite, DecisionStored, Prepare, Promised, State
 from gateway.storage.sites.agreement.records import (
     BEGUN,
@@ -32,6 +32,7 @@ from gateway.storage.sites.agreement.records import (
     Changes,
     Committed,
     RunRecord,
+    Seen,
     Versions,
     content_of,
     decode_begun,
@@ -59,8 +60,7 @@ PAUSE_S_MAX: Final = 1.0
 TELL_S: Final = 15.0  # for an answer that the decision has arrived
 AGAIN_S: Final = 2.0  # until it is told again
 CONTENT_S: Final = 20.0  # for the content of files to reach the other sites
-
-_Seen: TypeAlias = dict[bytes, dict[str, int]]  # by key: changes at other sites that a write replaces
+GREETING_POLL_S: Final = 0.05  # between two checks whether the other sites have greeted this agent
 
 
 class Coordinator:
@@ -121,7 +121,7 @@ class Coordinator:
             await self._waiting.wait(name, asked)
             return
         now_s, copy, operation = asyncio.get_running_loop().time, self._store.copy, asked.operation
-        until_s, pause_s, seen = now_s() + LOCKED_S, PAUSE_S, _Seen()
+        until_s, pause_s, seen = now_s() + LOCKED_S, PAUSE_S, Seen()
         while copy.get(WRITES + name) is not None:
             begun_s = now_s()
             try:
@@ -153,7 +153,7 @@ class Coordinator:
 
         await persist(copy, refuse)
 
-    async def _attempt(self, name: bytes, operation: Transaction, seen: _Seen) -> str:
+    async def _attempt(self, name: bytes, operation: Transaction, seen: Seen) -> str:
         """Why it has to be tried again; empty once it has its answer. Raises `GatewayError` for never."""
         copy = self._store.copy
         plan = plan_write(copy, self._rules, name, operation)
@@ -167,6 +167,7 @@ class Coordinator:
             end = (Put(WRITES + name, encode(written)),) if is_waiting else answering(name, plan.answer())
             then = [*plan.then, *end]
             return "" if await self._store.change(then, checks=plan.checks) else "somebody else was quicker"
+        await self._wait_for_greetings(plan)
         await self._bring_content(plan)
         with suppress(Compacted):  # then the stream reads all keys again by itself
             await self._stream.catch_up()
@@ -195,6 +196,16 @@ class Coordinator:
             return ""
         return locks[0] if locks else "somebody else was quicker"
 
+    async def _wait_for_greetings(self, plan: WritePlan) -> None:
+        """Wait until each site has greeted this agent: only a greeting shows that the store was restored."""
+        now_s = asyncio.get_running_loop().time
+        until_s = now_s() + PROMISE_S
+        while sites := [site for site in sorted(plan.shares) if self._stream.level(site) is None]:
+            if silent := [site for site in sites if now_s() > until_s or not self._lines.is_reached(site)]:
+                troubles = [f"{site} does not answer" for site in silent]
+                raise GatewayError(f"nothing was written: {'; '.join(troubles)}")
+            await asyncio.sleep(GREETING_POLL_S)
+
     async def _bring_content(self, plan: WritePlan) -> None:
         """Send the content of files first: a site that promises a write must be able to apply it."""
 
@@ -212,12 +223,12 @@ class Coordinator:
         if troubles := [trouble for trouble in found if trouble]:
             raise GatewayError(f"nothing was written: {'; '.join(troubles)}")
 
-    def _note_newer(self, plan: WritePlan, newer: Versions, seen: _Seen) -> None:
+    def _note_newer(self, plan: WritePlan, newer: Versions, seen: Seen) -> None:
         """Let the next attempt replace versions of another site that the stream has not brought yet.
 
         A write with a condition on such a key waits for the stream, unless the content is the same.
         """
-        checked = {check.key for check in plan.checks}
+        checked = plan.checked
         for key, version in newer.items():
             digest = digest_of(content_of(self._store.copy, key))
             if key not in checked or all(change.value == digest for change in version.changes):
@@ -241,17 +252,20 @@ class Coordinator:
         checks = [*plan.checks, Check(key, revision=0), *[Check(guard, revision=0) for guard in guards]]
         return await self._store.change(then, checks=checks) is not None
 
-    async def _ask_for_promises(
-        self, write: str, plan: WritePlan, seen: _Seen
-    ) -> tuple[list[str], list[str]]:
+    async def _ask_for_promises(self, write: str, plan: WritePlan, seen: Seen) -> tuple[list[str], list[str]]:
         """Why it cannot be, and why not yet."""
         sites = tuple(sorted(plan.shares))
 
         async def ask(site: str) -> tuple[str, str]:
             share = plan.shares[site]
             versions = {key: plan.versions[key] for key in keys_of(share) if key in plan.versions}
+            known = {
+                key: union(recorded(self._stream, key).seen, seen.get(key, {}))
+                for key in (*versions, *plan.checked)
+                if site in self._rules.others_of(key)
+            }
             try:
-                request = Prepare(write, sites, share, plan.is_stepwise, versions)
+                request = Prepare(write, sites, share, plan.is_stepwise, versions, known)
                 answer: Promised = await self._lines.ask(site, request, within_s=PROMISE_S)
             except SiteSilent:
                 return f"{site} does not answer", ""

@@ -7,7 +7,7 @@ from typing import ClassVar
 
 import msgspec
 
-from gateway.storage.sites.agreement.records import Changes, Versions
+from gateway.storage.sites.agreement.records import Changes, Seen, Versions
 from gateway.storage.sites.ports import SiteRequest
 
 
@@ -21,7 +21,7 @@ class Promised(msgspec.Struct, frozen=True, array_like=True):
     """It is in the store, or cannot be yet: `locked` says by whom."""
 
     locked: str = ""
-    newer: Versions = {}  # of this site, which the versions of the write would not replace
+    newer: Versions = {}  # of this site, which the coordinator has not seen
 
 
 class State(enum.IntEnum):
@@ -50,6 +50,7 @@ class Prepare(SiteRequest, frozen=True, array_like=True):
     changes: Changes
     is_step: bool = False  # make them now, and undo them if you are told so
     versions: Versions = msgspec.field(default_factory=dict)
+    seen: Seen = msgspec.field(default_factory=dict)  # of the written and checked keys, before the write
 
 
 class DecideWrite(SiteRequest, frozen=True, array_like=True):

@@ -55,9 +55,10 @@ from gateway.storage.sites.agreement.records import (
 from gateway.storage.sites.agreement.rules import AgreementRules
 from gateway.storage.sites.agreement.store_steps import persist, unchanged
 from gateway.storage.sites.agreement.write_plan import check_not_kept
-from gateway.storage.sites.changes.records import digest_of
+from gateway.storage.sites.changes.records import Version, digest_of
 from gateway.storage.sites.changes.rules import ALL_OR_NONE
 from gateway.storage.sites.changes.stream import ChangeStream
+from gateway.storage.sites.changes.versions import covers
 from gateway.storage.sites.ports import SiteLines, SiteRefused, SiteSilent
 from gateway.storage.sites.retention import SINCE
 
@@ -150,7 +151,7 @@ class Participant:
             return Promised(locked.value.decode(errors="replace"))
         if step := open_step(copy, keys):
             return Promised(f"{step} may still be undone")
-        if newer := self._newer(request.versions):
+        if newer := self._newer(request):
             return Promised(f"{_names(tuple(newer))} has a version that {sender} has not received yet", newer)
         if request.is_step:
             return await self._take_step(name, msgspec.structs.replace(promise, changes=()), request.changes)
@@ -161,10 +162,21 @@ class Participant:
             return Promised("somebody changed it in the same instant")
         return Promised()
 
-    def _newer(self, versions: Versions) -> Versions:
-        """Return the versions of this site that those of a write would not replace."""
-        mine = {key: recorded(self._stream, key) for key in versions}
-        return {key: version for key, version in mine.items() if not is_after(versions[key], version)}
+    def _newer(self, request: Prepare) -> Versions:
+        """Return the versions of this site that the coordinator has not seen.
+
+        The new versions alone cannot show this: each one covers all earlier changes of its own site, even
+        those that the site has lost in a restore.
+        """
+        newer = {}
+        for key in sorted({*request.versions, *request.seen}):
+            if not self._rules.others_of(key):
+                continue
+            mine = recorded(self._stream, key)
+            is_unseen = key in request.seen and not covers(Version(request.seen[key]), mine)
+            if is_unseen or (key in request.versions and not is_after(request.versions[key], mine)):
+                newer[key] = mine
+        return newer
 
     async def _take_step(self, name: bytes, promise: Promise, changes: Changes) -> Promised:
         """Make the changes now. Raises `GatewayError` where a key is locked."""

@@ -30,6 +30,7 @@ KEYS_MAX: Final = 120  # at once: each takes up to four places in a transaction
 
 Changes: TypeAlias = tuple[Put | Delete, ...]
 Versions: TypeAlias = dict[bytes, Version]  # that all sites store with a write; older releases send none
+Seen: TypeAlias = dict[bytes, dict[str, int]]  # by key, as `Version.seen`
 
 
 class Begun(msgspec.Struct, frozen=True, array_like=True):

@@ -37,6 +37,11 @@ class WritePlan(msgspec.Struct, frozen=True):
         return keys_of(self.shared)
 
     @property
+    def checked(self) -> tuple[bytes, ...]:
+        """The keys that the write has conditions on."""
+        return keys_of(tuple([Delete(check.key) for check in self.checks]))
+
+    @property
     def shared(self) -> Changes:
         """The changes of those keys."""
         subjects = {subject_of(change.key) for share in self.shares.values() for change in share}
