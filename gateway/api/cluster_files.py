@@ -66,7 +66,16 @@ class _Refused(GatewayError):
 class ClusterFiles:
     """The keys are those of a store, the contents are beside it."""
 
-    def __init__(self, source: ClusterSource, files: Files, launch: Launch) -> None:
+    def __init__(
+        self,
+        source: ClusterSource,
+        files: Files,
+        launch: Launch,
+        *,
+        check_key: Callable[[bytes], None] = lambda _key: None,
+    ) -> None:
+        """`check_key` raises `GatewayError` for a key whose content must not reach this disk."""
+        self.check_key: Final = check_key
         self._source: Final = source
         self.files: Final = files
         self.launch: Final = launch
@@ -202,7 +211,12 @@ class FileUpload(Upload):
             checked_size(size or 0)
         except GatewayError as error:
             return refusal(413 if size and size > FILE_BYTES_MAX else 400, str(error))
-        self._submit(lambda: self._open(size), 0)
+        try:
+            self._files.check_key(self._key.encode())
+        except GatewayError as error:
+            self._fault = _Refused(409, str(error))  # the body is read and dropped, so the sender gets this
+        else:
+            self._submit(lambda: self._open(size), 0)
         return None
 
     def _open(self, size: int | None) -> None:

@@ -224,7 +224,11 @@ class EmbeddedMember(Service[ClusterSection]):
         """As `ClusterSource.large_values`."""
         if self._service is None or self._section.algorithm == "pbft":
             return None
-        return ClusterFiles(self, self._service.files, self._supervisor.launch)
+        return ClusterFiles(self, self._service.files, self._supervisor.launch, check_key=self._check_site)
+
+    def _check_site(self, key: bytes) -> None:
+        if (rules := self._write_rules()) is not None:
+            rules.check_site(key)
 
     def status(self) -> ClusterView:
         """For `/v1/status`."""

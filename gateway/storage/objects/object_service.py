@@ -8,6 +8,7 @@ from contextlib import contextmanager
 from functools import partial
 from typing import Final, Protocol
 
+from gateway.cluster.refusals import WriteDenied
 from gateway.cluster.rule_guards import RuleGuards
 from gateway.cluster.wire.changes import Item
 from gateway.cluster.wire.commands import Put
@@ -35,6 +36,7 @@ from gateway.storage.sessions import Sessions
 # Beyond: The call is refused and can be retried.
 STREAMS_MAX: Final = 64  # uploads and downloads at a time: each takes some megabytes of memory
 IDLE_S: Final = 120.0  # until an upload that sends nothing is ended; its receipts still hold
+_KEY_HEADER: Final = "object-key-bin"  # optional metadata of `PutChunks`: the key that will be committed
 _COMMIT: Final = "edgegateway.v1.ObjectService/Commit"
 
 
@@ -84,6 +86,10 @@ class ObjectService:
         self, requests: AsyncIterator[messages.PutChunksRequest], call: Call
     ) -> AsyncIterator[messages.PutChunksResponse]:
         """As in the schema."""
+        if self.guards is not None:
+            for header, key in call.context.invocation_metadata() or ():
+                if header == _KEY_HEADER:
+                    self.guards.writes.check_site(key if isinstance(key, bytes) else key.encode())
         with self._stream(), self._pending.upload(call.application.name) as upload:
             running = self._hashes.begin(call.application.name)
             while (data := await _next_data(requests)) is not None:
@@ -114,6 +120,11 @@ class ObjectService:
         key = key_of(request.key, "key")
         await self._need(key)
         if self.guards is not None:
+            try:  # first, because the commit keeps the chunks for a day
+                self.guards.writes.check_site(key)
+            except WriteDenied:
+                await self._pending.discard(name, [chunk.sha256 for chunk in request.chunks])
+                raise
             await wait_for_guards(self.guards, self._copy, [Put(key, b"")])
         item, details = await self._commits.commit(
             request, call.application, identity, check_quota=partial(call.judge, _COMMIT, request)

@@ -1,6 +1,6 @@
-"""Bounds the disk space of chunks that an application with a quota has uploaded but not committed.
+"""Tracks the chunks that an application has uploaded but not committed, and bounds their disk space.
 
-An application may have as many pending bytes at one member as its quota allows it to store. A new upload
+An application with a quota may have as many pending bytes at one member as it may store. A new upload
 displaces the chunks of uploads that have ended without a commit. If that does not make room, it is refused.
 """
 
@@ -70,14 +70,11 @@ class PendingChunks:
 
     async def keep(self, upload: Upload, digest: bytes, data: bytes, *, quota_bytes: int) -> None:
         """Store a chunk. A quota of 0 is no limit. Raises `Failure`."""
-        if not quota_bytes:
-            await self._replicas.keep(digest, data)
-            return
         account = self._accounts.setdefault(upload.application, _Account())
         chunk = _Chunk(upload, max(len(data), BLOCK_BYTES))
         account.pop(digest)
         # The extra chunk allows for rounding up to blocks.
-        while account.size + chunk.size > quota_bytes + CHUNK_BYTES:
+        while quota_bytes and account.size + chunk.size > quota_bytes + CHUNK_BYTES:
             abandoned = next((old for old, held in account.chunks.items() if not held.upload.is_open), None)
             if abandoned is None:
                 raise await self._refuse(upload, account, account.size + chunk.size, quota_bytes)
@@ -94,6 +91,12 @@ class PendingChunks:
             await self._replicas.discard(digest, account.pop(digest))
         text = f"{upload.application} may store {quota_bytes} bytes, and its uploads in progress have {size}"
         return Failure(REASON_FULL, text, found=size, expected=f"{quota_bytes} at most")
+
+    async def discard(self, application: str, digests: Iterable[bytes]) -> None:
+        """Remove those of these chunks that the application has uploaded here and not committed."""
+        if (account := self._accounts.get(application)) is not None:
+            for digest in digests:
+                await self._replicas.discard(digest, account.pop(digest))
 
     def committed(self, application: str, digests: Iterable[bytes]) -> None:
         """Stop tracking chunks that now belong to an object."""
