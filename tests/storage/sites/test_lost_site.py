@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -41,22 +42,24 @@ def test_another_site_goes_on_with_all_that_was_confirmed(tmp_path: Path) -> Non
         until(lambda: "put is done" in north.cluster("put", "batches/0", "north"), "that north leads")
         until(lambda: "put is done" in south.cluster("put", "batches/0", "south"), "a write by way of north")
         assert batches(north) == {"batches/0": "south"}
-        confirmed = []
+        confirmed, stop = [], threading.Event()
 
         def write() -> None:
             number = 1
-            while "put is done" in north.cluster("put", f"batches/{number}", "north"):
+            while not stop.is_set() and "put is done" in north.cluster("put", f"batches/{number}", "north"):
                 confirmed.append(f"batches/{number}")
                 number += 1
 
         with ThreadPoolExecutor() as threads:
             writing = threads.submit(write)
-            until(lambda: len(confirmed) >= 5, "some batches")
-            for storage in north.storages.values():
-                storage.kill()
-            north.members.stop()
+            try:
+                until(lambda: len(confirmed) >= 5 or writing.done(), "some batches", within_s=90)
+                north.stop()
+            finally:
+                stop.set()  # otherwise, after a failure, the executor waits for the writer forever
             lost_s = time.monotonic()
             writing.result(patience(60))
+        assert len(confirmed) >= 5, "a write failed while north was running"
         until(
             lambda: "put is done" in south.cluster("put", "batches/after", "south"),
             "that south leads",

@@ -7,12 +7,13 @@ gateway that speaks for north is drained, then north is lost.
 from __future__ import annotations
 
 import json
+import math
 import os
 import re
 import subprocess
 import sys
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, closing
 from pathlib import Path
 from typing import Any
@@ -23,7 +24,9 @@ from tests.clients.programs import CLIENTS
 from tests.cluster.networks import SUBNET, Network, network
 from tests.patience import patience
 from tests.storage.engines.etcd_members import EtcdMembers
+from tests.storage.sites import invariants
 from tests.storage.sites.far_line import FarLine
+from tests.storage.sites.invariants import History, Result, Secret, Stored, Transition, Write, rule_of
 from tests.storage.sites.judge import Porcupine
 from tests.storage.sites.load import APPLICATION, REGISTER
 from tests.storage.sites.site_processes import RealSite, RealSites
@@ -44,10 +47,12 @@ RULES = [
     },
 ]  # fmt: skip
 LIST = """
-import sys, edge_gateway as eg
+import json, sys, edge_gateway as eg
 with eg.Client(sys.argv[1], application=sys.argv[2], secret=sys.argv[3]) as client:
-    print(*[entry.key for entry in client.list()])
+    print(json.dumps({entry.key: entry.text for entry in client.list()}))
 """
+PICTURE = "a picture that stays at north"
+RESULTS = {"done": Result.CONFIRMED, "unknown": Result.UNKNOWN}
 
 
 class Program:
@@ -60,6 +65,7 @@ class Program:
         self._python = [*before, sys.executable]
         self._call = [storage.address, APPLICATION, secret]
         self._options = {"cwd": ROOT, "env": {**os.environ, "PYTHONPATH": f"{ROOT}:{CLIENTS / 'python'}"}}
+        self.site = name
         self._file = folder / f"{name}.jsonl"
         with self._file.open("wb") as file:
             command = [*self._python, "-m", "tests.storage.sites.load", name, secret, storage.address]
@@ -82,13 +88,9 @@ class Program:
             within_s=within_s,
         )
 
-    def keys(self) -> set[str]:
-        """All that its site has."""
-        return set(
-            subprocess.check_output(
-                [*self._python, "-c", LIST, *self._call], text=True, **self._options
-            ).split()
-        )
+    def values(self) -> dict[str, str]:
+        """Return all keys and values of its site."""
+        return json.loads(subprocess.check_output([*self._python, "-c", LIST, *self._call], **self._options))
 
     def end(self) -> None:
         """Once the calls that are under way have their answers."""
@@ -97,6 +99,40 @@ class Program:
     def close(self) -> None:
         self._process.kill()
         self._process.communicate()
+
+
+def check_invariants(
+    sites: RealSites, programs: Sequence[Program], before: dict[str, str], final: dict[str, str]
+) -> None:
+    """Check the run as south saw it; north stays lost. `before`: the keys of south just before the loss."""
+    history = History(sites.rules, secrets={Secret(PICTURE.encode(), frozenset({"north"}))})
+    for program in programs:
+        for record in program.writes():
+            key = record["key"].encode()
+            write = Write(
+                program.site,
+                key,
+                record["value"].encode(),
+                rule_of(sites.rules, key),
+                began_s=record["begin"] / 1e9,
+                ended_s=record.get("end", math.inf) / 1e9,
+                result=RESULTS.get(record["outcome"], Result.REFUSED),
+            )
+            if record.get("expected"):
+                write.parent = history.write_with(key, record["expected"].encode())
+            history.writes.append(write)
+    now_s = time.monotonic()
+    for old, new in (({}, before), (before, final)):
+        for name in old.keys() | new.keys():
+            if old.get(name) != new.get(name):
+                values = [held[name].encode() if name in held else None for held in (old, new)]
+                history.transitions.append(Transition("south", name.encode(), *values, now_s))
+    history.final["south"] = {key.encode(): Stored(value.encode()) for key, value in final.items()}
+    for name in ("south", "west"):
+        files = sites[name].members.gateways[1].state.rglob("*")
+        history.disks[name] = [path.read_bytes() for path in files if path.is_file()]
+    history.disks["south"] += [value.encode() for value in final.values()]  # its keys are in etcd
+    invariants.check(history)
 
 
 @pytest.fixture
@@ -144,8 +180,8 @@ def test_a_gateway_is_drained_and_a_site_is_lost_under_load(networks, tmp_path: 
         programs = at_north, at_south
         for program in programs:
             program.await_orders(10)
-        for key in ("released/bread", "pictures/1"):
-            assert "put is done" in north.cluster("put", key, "1")
+        for key, value in (("released/bread", "1"), ("pictures/1", PICTURE)):
+            assert "put is done" in north.cluster("put", key, value)
 
         north.cluster("drain", number=speaker)
         other = speaker % 3 + 1
@@ -157,6 +193,7 @@ def test_a_gateway_is_drained_and_a_site_is_lost_under_load(networks, tmp_path: 
         failed = [one for program in programs for one in program.writes() if "error" in one]
         assert not failed, "a call failed while a gateway was drained"
 
+        before_loss = at_south.values()
         lost_ns = time.monotonic_ns()
         for line, ends in lines.items():
             if "north" in ends:
@@ -166,8 +203,10 @@ def test_a_gateway_is_drained_and_a_site_is_lost_under_load(networks, tmp_path: 
         stopped_ns = time.monotonic_ns()
         at_south.await_orders(5, within_s=3 * RTO_S)
         at_south.end()
-        kept = at_south.keys()
+        final = at_south.values()
 
+    check_invariants(sites, programs, before_loss, final)
+    kept = final.keys()
     recovery_s = (at_south.done("orders/", after_ns=stopped_ns)[0]["end"] - lost_ns) / 1e9
     lacking = [one["end"] for one in at_north.done("notes/") if one["key"] not in kept]
     lacking_s = (lost_ns - min([lost_ns, *lacking])) / 1e9
