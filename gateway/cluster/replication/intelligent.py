@@ -6,6 +6,8 @@ A rule says so for all its keys, or by a label that a key has.
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from functools import lru_cache
 from typing import Final, Protocol
 
 WAIT: Final = "wait"
@@ -31,6 +33,20 @@ def choose(labels: Mapping[str, object], by: SendBy, *, otherwise: str) -> str:
     if by.label not in labels:
         return otherwise
     value = labels[by.label]
-    text = str(value).lower() if isinstance(value, bool) else str(value)
-    choices = {WAIT: by.wait, LATER: by.later, NEVER: by.never}
-    return next((choice for choice, values in choices.items() if text in values), otherwise)
+    choices = {NEVER: by.never, WAIT: by.wait, LATER: by.later}  # the strictest first: 1 and 1.0 both match
+    return next((choice for choice, texts in choices.items() if _is_among(value, texts)), otherwise)
+
+
+def _is_among(value: object, texts: Sequence[str]) -> bool:
+    """Numbers are compared by value, as in queries."""
+    if isinstance(value, bool):
+        return str(value).lower() in texts
+    return str(value) in texts or (isinstance(value, int | float) and value in map(_number, texts))
+
+
+@lru_cache(maxsize=1024)
+def _number(text: str) -> float | None:
+    for parse in (int, float):  # a float would round a large integer
+        with suppress(ValueError):
+            return parse(text)
+    return None
