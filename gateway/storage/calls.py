@@ -51,8 +51,20 @@ class Application(Protocol):
         ...
 
 
+class ProvisionalRefusal(Failure):
+    """A judge's refusal that rests on figures that may be outdated."""
+
+    def __init__(self, refusal: Failure, recheck: Callable[[], Awaitable[Application]]) -> None:
+        """`recheck`: judges again with fresh figures. Returns the caller, or raises the final `Failure`."""
+        super().__init__(refusal.reason, str(refusal))
+        self.recheck: Final = recheck
+
+
 class Judge(Protocol):
-    """Decides about every call, before the service sees it. All methods answer at once, from memory."""
+    """Decides about every call, before the service sees it. All methods answer at once, from memory.
+
+    `admit` and `judge` can raise `ProvisionalRefusal` for a write.
+    """
 
     def admit(self, method: str, request: Any, context: Context) -> Application:
         """Who it is. Raises `Failure` where they may not.
@@ -163,7 +175,10 @@ def _single(
         try:
             request = parse(request, context)
             judged = request if takes_one else None
-            application = admit(name, judged, context)
+            try:
+                application = admit(name, judged, context)
+            except ProvisionalRefusal as refusal:
+                application = await refusal.recheck()
             answer = await behaviour(request, Call(application, context, judge))
             readmit(name, judged, application, answer)
             return answer
@@ -185,7 +200,10 @@ def _streaming(
         try:
             request = parse(request, context)
             judged = request if takes_one else None
-            application = judge.admit(name, judged, context)
+            try:
+                application = judge.admit(name, judged, context)
+            except ProvisionalRefusal as refusal:
+                application = await refusal.recheck()
             async for message in behaviour(request, Call(application, context, judge)):
                 wait_s = judge.readmit(name, judged, application, message)
                 yield message

@@ -39,9 +39,11 @@ clients:
   exact 64-bit integers; a watch after a list misses nothing: {status: done, proof: [tests/clients/test_conformance.py]}
   slow transfers, large labels and revoked leases in Go and Rust; Rust's `Stream`; exact numbers in C: {status: done, proof: [tests/clients/test_compiled_sdks.py, tests/clients/test_c.py]}
   the lease clocks of Go and Rust on other systems than Linux: {status: todo, why: "written, but never built or run there"}
+  a single request or response that takes more than half of the timeout on a slow line: {status: todo, why: "its attempts get 5, 10 and 15 s of the default timeout, so that a stalled gateway is left early"}
   a lease across a real suspend of the machine: {status: todo, why: "tested only with a clock that the test advances"}
 
 the server:
+  a quota bounds the chunks of commits that the store itself refuses: {status: todo, why: "chunks that were claimed before a concurrent write or a site's rule refused the commit stay for a day"}
   health tells reading from writing: {status: done, proof: *server}
   reflection, deadlines, a stop in order: {status: done, proof: *server}
   TLS with a certificate of its own or of the site: {status: done, proof: [tests/storage/test_storage_tls.py]}

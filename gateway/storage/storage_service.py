@@ -9,7 +9,7 @@ from typing import Final, Protocol, TypeAlias
 from gateway.cluster.wire.changes import Item
 from gateway.cluster.wire.commands import Grant, Operation, Outcome, Renew, Revoke
 from gateway.core.clock import Clock
-from gateway.storage.calls import Call, as_failure
+from gateway.storage.calls import Call, ProvisionalRefusal, as_failure
 from gateway.storage.copy import WORD_S, StoreCopy
 from gateway.storage.engine import (
     Compacted,
@@ -311,7 +311,10 @@ class StorageService:
         self, request: messages.WriteRequest, call: Call
     ) -> tuple[WritePlan, WriteIdentity] | Failure:
         try:
-            call.judge(_WRITE, request)
+            try:
+                call.judge(_WRITE, request)
+            except ProvisionalRefusal as refusal:
+                await refusal.recheck()
             if request.write.lease:
                 await self._check_leases([request.write], call)
             plan = self._plans(call)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+from functools import partial
 from typing import Any, Final
 
 import grpc
@@ -15,6 +16,7 @@ from gateway.storage.applications.rare_log import RareLog
 from gateway.storage.applications.rights import READ, READ_TAGS, WRITE
 from gateway.storage.applications.rules import CHANGING, RULES
 from gateway.storage.applications.tokens import WrongToken, check
+from gateway.storage.calls import ProvisionalRefusal
 from gateway.storage.errors import Failure
 from gateway.storage.generated.error_pb2 import REASON_DENIED, REASON_FULL
 
@@ -97,14 +99,28 @@ class ApplicationJudge:
             self._slow_down(application, request)
         self._judge(method, request, application, context)
         if self._quotas is not None and method != COMMIT:  # its service checks, as it can recognise a retry
-            self._quotas.check(application, method, request)
+            self._check_quota(self._quotas, method, request, caller)
         return caller
 
     def judge(self, method: str, request: Any, application: Caller, context: Any) -> None:
         """As `Judge.judge`: rights and quotas."""
         self._judge(method, request, application.known, context)
         if self._quotas is not None:
-            self._quotas.check(application.known, method, request)
+            self._check_quota(self._quotas, method, request, application)
+
+    def _check_quota(self, quotas: Quotas, method: str, request: Any, caller: Caller) -> None:
+        try:
+            quotas.check(caller.known, method, request)
+        except Failure as refusal:
+            raise ProvisionalRefusal(
+                refusal, partial(self._recheck, quotas, method, request, caller)
+            ) from None
+
+    async def _recheck(self, quotas: Quotas, method: str, request: Any, caller: Caller) -> Caller:
+        await quotas.recount(caller.known)
+        self._judge(method, request, caller.known)  # its rights may have changed in the meantime
+        quotas.check(caller.known, method, request)
+        return caller
 
     def readmit(self, method: str, request: Any, application: Caller, answer: Any) -> float:
         """As `Judge.readmit`. Who was revoked during a read gets no answer, also no empty one."""

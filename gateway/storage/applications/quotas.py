@@ -1,7 +1,8 @@
 """How much applications keep in the store: a write above the quota is refused before it is tried.
 
 What all of them have written is counted anew every few seconds, what this process has let through since then
-is added. So several gateways together may let a little more through than the quota says.
+is added. So several gateways together may let a little more through than the quota says. Before a
+write is refused, its application is counted again, because deletions and failed writes may have made room.
 """
 
 from __future__ import annotations
@@ -11,7 +12,9 @@ import logging
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from typing import Any, Final, TypeAlias
 
-from gateway.core.errors import StorageError
+import msgspec
+
+from gateway.core.errors import GatewayError, StorageError
 from gateway.storage.applications.directory import Directory, KnownApplication
 from gateway.storage.copy import StoreCopy
 from gateway.storage.entries import quota_bytes
@@ -22,6 +25,7 @@ from gateway.storage.objects.retention import Retention
 _log = logging.getLogger("gateway.storage")
 
 COUNT_EVERY_S: Final = 5.0
+RECOUNT_S: Final = 2.0  # the longest that a refusal waits for a fresh count
 ADMITTED_MAX: Final = 10_000  # writes remembered since the last count; a retry of a later one counts again
 Written: TypeAlias = Iterable[tuple[str, int]]  # each key, and its size as `quota_bytes` counts it
 Count: TypeAlias = Callable[[], Awaitable[Mapping[str, tuple[int, int]]]]
@@ -57,6 +61,15 @@ WRITTEN: Final[Mapping[str, Callable[[Any], Written]]] = {
 _UPLOAD: Final = "edgegateway.v1.ObjectService/PutChunks"
 
 
+class _Reservation(msgspec.Struct):
+    """What a call in progress may add to the store. A count may not include it yet."""
+
+    application: str
+    keys: int = 0
+    size: int = 0
+    has_recounted: bool = False
+
+
 class Quotas:
     """Asked by the judge for applications that have a quota."""
 
@@ -68,6 +81,9 @@ class Quotas:
         self._count: Final = count
         self._retention: Final = retention
         self._admitted: Final[set[int]] = set()  # hashes of the writes that were added since the last count
+        self._reservations: Final[dict[object, _Reservation]] = {}  # by the task of the call
+        self._overlapping: list[_Reservation] | None = None  # of the calls during the current recount
+        self._counting: Final = asyncio.Lock()
         self.is_counted = False  # until then, the usage of applications is unknown
 
     def check(self, application: KnownApplication, method: str, request: Any) -> None:
@@ -95,9 +111,46 @@ class Quotas:
             raise _full(f"{name} may keep {keys_max} keys", keys, keys_max)
         if bytes_max and size > max(bytes_max, usage.stored_bytes):
             raise _full(f"{name} may store {bytes_max} bytes", size, bytes_max, hint)
+        reservation = self._reservation(name)
+        reservation.keys += keys - usage.keys
+        reservation.size += max(0, size - usage.stored_bytes)
         usage.keys, usage.stored_bytes = keys, size
         if len(self._admitted) < ADMITTED_MAX:
             self._admitted.add(attempt)
+
+    def _reservation(self, application: str) -> _Reservation:
+        """Return the reservation of the current call."""
+        task = asyncio.current_task()
+        assert task is not None
+        reservation = self._reservations.get(task)
+        if reservation is None:
+            reservation = self._reservations[task] = _Reservation(application)
+            task.add_done_callback(self._reservations.pop)
+            if self._overlapping is not None:
+                self._overlapping.append(reservation)
+        return reservation
+
+    async def recount(self, application: KnownApplication) -> None:
+        """Lower an application's usage to what it stores now, plus its writes in progress. Once per call."""
+        name, usage = application.record.id, application.usage
+        own = self._reservation(name)
+        if own.has_recounted:
+            return
+        own.has_recounted = True
+        try:
+            async with asyncio.timeout(RECOUNT_S), self._counting:
+                overlapping = self._overlapping = [*self._reservations.values()]
+                try:
+                    await self._copy.catch_up()
+                    keys, size = (await self._count()).get(name, (0, 0))
+                finally:
+                    self._overlapping = None
+        except (TimeoutError, GatewayError) as error:  # the last count decides
+            _log.debug("a quota was not recounted", extra={"reason": repr(error)})
+            return
+        reserved = [reservation for reservation in overlapping if reservation.application == name]
+        usage.keys = min(usage.keys, keys + sum(reservation.keys for reservation in reserved))
+        usage.stored_bytes = min(usage.stored_bytes, size + sum(reservation.size for reservation in reserved))
 
     def _kept_as_version(self, key: bytes, application: str, current_bytes: int) -> int:
         """Return by how much the older versions grow when the object at a key is replaced by another."""
@@ -128,7 +181,8 @@ class Quotas:
                 revision = self._copy.revision
                 self._admitted.clear()
                 try:
-                    await self._count_anew()
+                    async with self._counting:
+                        await self._count_anew()
                 except StorageError as error:  # the index is made anew: what was counted last holds
                     _log.warning("what applications store is not counted", extra={"reason": str(error)})
                     revision = None

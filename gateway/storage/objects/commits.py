@@ -12,7 +12,7 @@ from gateway.cluster.wire.changes import Item
 from gateway.cluster.wire.commands import Check, Put, Transaction
 from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError
-from gateway.storage.calls import Application
+from gateway.storage.calls import Application, ProvisionalRefusal
 from gateway.storage.copy import StoreCopy
 from gateway.storage.engine import Engine, NoAnswer, SessionEnded, WriteIdentity
 from gateway.storage.entries import CHUNK_BYTES, DETAILS, Details, Manifest, object_line
@@ -75,8 +75,15 @@ class Commits:
         await self._copy.catch_up()
         try:
             await self._check_receipts(request.chunks, application)
-            self._retention.supersede(key, self._copy.get(key))  # a locked one is refused before much is read
-            check_quota()
+            before = self._copy.get(key)
+            self._retention.supersede(key, before)  # a locked one is refused before much is read
+            if request.HasField("if_revision") and request.if_revision != (before.changed if before else 0):
+                # The chunks are not claimed, so a later upload can displace them.
+                return await self._write(key, request, details, identity, only_as_retry=True)
+            try:
+                check_quota()
+            except ProvisionalRefusal as provisional:
+                await provisional.recheck()
             await self._check_content(request, application)
             return await self._write(key, request, details, identity)
         except Failure as refusal:
@@ -178,21 +185,23 @@ class Commits:
 
     async def _check_content(self, request: CommitRequest, application: Application) -> None:
         """All chunks are on enough disks, and together they are what the client says."""
-        missing = await self._replicas.claim([chunk.sha256 for chunk in request.chunks])
-        for number, chunk in enumerate(request.chunks):
-            if chunk.sha256 in missing:
-                text = f"chunks[{number}]: no member that answers has this chunk any more: send it again"
-                raise Failure(REASON_NOT_FOUND, text, field=f"chunks[{number}]")
         digests, size = (
             b"".join(chunk.sha256 for chunk in request.chunks),
             sum(chunk.size for chunk in request.chunks),
         )
         begun, whole = self._hashes.find(application.name, digests, size)
+        if begun == len(request.chunks) and whole.digest() != request.sha256:  # before the chunks are claimed
+            raise _wrong_hash(request, whole.digest())
+        missing = await self._replicas.claim([chunk.sha256 for chunk in request.chunks])
+        for number, chunk in enumerate(request.chunks):
+            if chunk.sha256 in missing:
+                text = f"chunks[{number}]: no member that answers has this chunk any more: send it again"
+                raise Failure(REASON_NOT_FOUND, text, field=f"chunks[{number}]")
         found = await self._digest(request.chunks, whole, begun, is_checked=False)
         if found != request.sha256:  # a damaged chunk, or a wrong request: that takes a second look
             found = await self._digest(request.chunks, hashlib.sha256(), 0, is_checked=True)
         if found != request.sha256:
-            raise invalid("sha256", request.sha256.hex(), f"{found.hex()}, of these chunks in this order")
+            raise _wrong_hash(request, found)
 
     async def _digest(
         self, chunks: Sequence[ChunkReceipt], whole: hashlib._Hash, begun: int, *, is_checked: bool
@@ -207,16 +216,21 @@ class Commits:
     # What the store gets
 
     async def _write(
-        self, key: bytes, request: CommitRequest, details: Details, identity: WriteIdentity | None
+        self,
+        key: bytes,
+        request: CommitRequest,
+        details: Details,
+        identity: WriteIdentity | None,
+        *,
+        only_as_retry: bool = False,
     ) -> tuple[Item, Details]:
+        """`only_as_retry`: store nothing, and succeed only if an attempt with this identity did."""
         assert details.manifest is not None
         before = self._copy.get(key)
         revision = 0 if before is None else before.changed
         checks, operations = self._retention.supersede(key, before)
-        if request.HasField("if_revision") and request.if_revision != revision:
-            checks.append(
-                Check(key, revision=request.if_revision)
-            )  # a repeated one may have been carried out
+        if only_as_retry or (request.HasField("if_revision") and request.if_revision != revision):
+            checks.append(Check(key, revision=_NO_REVISION))  # the engine still recognises a retry
         line = object_line(details.manifest, details.content_type)
         puts = [Put(key, line), Put(DETAILS + key, _encode(details))]
         if details.locked_until_ms:
@@ -233,6 +247,10 @@ class Commits:
         await self._copy.reach(outcome.revision)  # whoever deletes it next hears of its lock
         created = outcome.revision if before is None else before.created
         return self._stored(key, outcome.revision) or (Item(line, created, outcome.revision), details)
+
+
+def _wrong_hash(request: CommitRequest, found: bytes) -> Failure:
+    return invalid("sha256", request.sha256.hex(), f"{found.hex()}, of these chunks in this order")
 
 
 def _changed(request: CommitRequest, item: Item | None) -> Failure:

@@ -154,6 +154,8 @@ async def test_what_is_let_through_during_a_count_counts_once(counted: int) -> N
     written, is_counted = asyncio.Event(), asyncio.Event()
 
     async def count() -> dict[str, tuple[int, int]]:
+        if is_counted.is_set():  # the recount before the refusal
+            return {"mes": (2, 4)}
         await written.wait()
         is_counted.set()
         return {"mes": (counted, counted)}
