@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import hashlib
 import json
+import math
 from collections.abc import Collection, Iterator, Mapping
 from decimal import Decimal
 from typing import Any, Final, Literal, TypeAlias
@@ -41,11 +42,32 @@ def is_gateway(site: str) -> bool:
     return "/" in site
 
 
-def read(replica: Replica, path: str, rule: BothChanged) -> Settled | None:
-    """The value of a path, or None where it is not there."""
+def read(replica: Replica, path: str, rule: BothChanged, *, unites: bool = False) -> Settled | None:
+    """The value of a path, or None where it is not there.
+
+    `unites`: a new object or list does not hide older parts that its writer had not seen, and a sum that
+    overflows is its last share. All sides of a replica must use the same setting.
+    """
     if rule not in IN_PARTS:
         return _settled(replica.changes(path), rule)
-    return _joined({one.removeprefix(path): replica.changes(one) for one in _parts(replica, path)}, rule)
+    leaves = {part.removeprefix(path): replica.changes(part) for part in _parts(replica, path)}
+    if unites and rule == "sum":
+        leaves = {rest: _finite(changes) for rest, changes in leaves.items()}
+    return _joined(leaves, rule, unites=unites)
+
+
+def overflows(changes: Changes) -> bool:
+    """Whether the changes are shares of a sum that is too large for a float."""
+    shares = [change.value for change in changes if not change.is_removed]
+    if len(shares) <= 1 or not all(map(is_number, shares)):
+        return False
+    return not (all(map(math.isfinite, shares)) and math.isfinite(_sum(shares)))
+
+
+def _finite(changes: Changes) -> Changes:
+    return (
+        tuple([change for change in changes if not change.is_removed][-1:]) if overflows(changes) else changes
+    )
 
 
 def read_all(replica: Replica, part: str, rule: BothChanged) -> Iterator[tuple[str, Settled]]:
@@ -70,24 +92,26 @@ def write(
     *,
     site: str = "",
     decides: bool = True,
+    unites: bool = False,
 ) -> None:
     """Give a path a value; None removes it. Parts that stay the same are not changed.
 
     `decides`: it replaces what others said. Without, that stays beside it, for the rule to judge.
+    `unites`: as for `read`.
     """
     if rule not in IN_PARTS:
         new, removed = ({}, [path]) if value is None else ({path: value}, [])
         replica.write(new, now_ms, removed=removed, adds=() if decides else (path,), site=site)
         return
-    shown = read(replica, path, rule)  # without parts that something newer has replaced
+    shown = read(replica, path, rule, unites=unites)  # without parts that something newer has replaced
     new = _paths(path, value, rule)
     counting = {} if shown is None else _paths(path, shown.value, rule)
     before = {
-        one: found.value
+        one: counting.get(one) if unites and rule == "sum" else found.value
         for one in _parts(replica, path)
         if (found := _settled(replica.changes(one), rule)) is not None
     }
-    same = [one for one in before.keys() & counting.keys() & new.keys() if _is_same(before[one], new[one])]
+    same = [one for one in before.keys() & counting.keys() & new.keys() if is_same(before[one], new[one])]
     changed = {one: leaf for one, leaf in new.items() if one not in same}
     anew = [f"{one}/" for one, leaf in changed.items() if leaf in ({}, [])]  # with all that is in them
     if anew:
@@ -96,9 +120,11 @@ def write(
     for one, leaf in changed.items() if rule == "sum" else ():
         others = [other for other in replica.changes(one) if other.site != (site or replica.site)]
         added = [other.value for other in others if not other.is_removed]
-        if all(map(_is_number, (leaf, *added))):
-            changed[one] = _sum([leaf, *[-other for other in added]])
-            sums.append(one)
+        if all(map(is_number, (leaf, *added))) and not overflows(replica.changes(one)):
+            share = _sum([leaf, *[-other for other in added]])
+            if _is_storable(share):  # otherwise the value replaces all shares
+                changed[one] = share
+                sums.append(one)
     gone = [one for one in before if one not in new]
     if changed or gone:
         holders = [path[:place] for path in changed for place, sign in enumerate(path) if sign == "/"]
@@ -132,7 +158,7 @@ def _settled(changes: Changes, rule: BothChanged) -> Settled | None:
         return None
     last = changes[-1]
     if rule == "sum":
-        others = [one for one in there if not _is_number(one.value)]
+        others = [one for one in there if not is_number(one.value)]
         if not others:
             return Settled(_sum([one.value for one in there]), last.number, last.site)
         last = others[-1]  # it replaced a number, of which others know only their share
@@ -144,11 +170,17 @@ def _settled(changes: Changes, rule: BothChanged) -> Settled | None:
     return None if last.is_removed else Settled(last.value, last.number, last.site)
 
 
-def _is_number(value: Any) -> bool:
+def is_number(value: Any) -> bool:
+    """Whether a JSON value is a number."""
     return isinstance(value, int | float) and not isinstance(value, bool)
 
 
-def _is_same(one: Any, other: Any) -> bool:
+def _is_storable(share: float) -> bool:
+    return -(2**63) <= share < 2**64 if isinstance(share, int) else math.isfinite(share)
+
+
+def is_same(one: Any, other: Any) -> bool:
+    """Whether two JSON values are equal: `true` is not `1`."""
     return bool(one == other) and isinstance(one, bool) is isinstance(other, bool)
 
 
@@ -184,7 +216,9 @@ def _split(value: Any, rule: BothChanged, room: int = PATH_CHARACTERS_MAX) -> di
     return found
 
 
-def _joined(leaves: Mapping[str, Changes], rule: BothChanged, since: int = 0) -> Settled | None:
+def _joined(
+    leaves: Mapping[str, Changes], rule: BothChanged, since: int = 0, *, unites: bool = False
+) -> Settled | None:
     """What is older than `since` was replaced by a whole object or list."""
     own = _settled(leaves.get("", ()), rule)
     if own is None or own.at_ms < since:
@@ -197,10 +231,12 @@ def _joined(leaves: Mapping[str, Changes], rule: BothChanged, since: int = 0) ->
         if rest:
             name, slash, inner = rest[1:].partition("/")
             groups.setdefault(name, {})[slash + inner] = changes
+    since = 0 if unites and not own.value else own.at_ms
     found = {
         name: one
         for name, inside in groups.items()
-        if name.startswith(ELEMENT) is is_list and (one := _joined(inside, rule, own.at_ms)) is not None
+        if name.startswith(ELEMENT) is is_list
+        and (one := _joined(inside, rule, since, unites=unites)) is not None
     }
     last = max([own, *found.values()], key=lambda one: (one.at_ms, one.site))
     if is_list:
@@ -218,8 +254,8 @@ def _element(value: Any) -> str:
 
 def _place(value: Any) -> tuple[bool, float, str]:
     """Numbers first, then texts."""
-    is_number = _is_number(value)
-    return not is_number, value if is_number else 0, json.dumps(value, sort_keys=True)
+    is_numeric = is_number(value)
+    return not is_numeric, value if is_numeric else 0, json.dumps(value, sort_keys=True)
 
 
 def _escaped(name: str) -> str:

@@ -284,6 +284,7 @@ class Trial:
                 choice = {"key": conflict["key"], "site": self.chance.choice(conflict["choices"])["site"]}
                 if await ask(site, "conflicts", choice) is not None:
                     self._note(f"{site.own} resolves {choice}")
+                    self.recorder.history.resolved.add(conflict["key"].encode())
                     is_decided = True
             if is_decided:
                 return True

@@ -46,7 +46,6 @@ class Write:
     ended_s: float = math.inf
     result: Result = Result.UNKNOWN
     label: str = ""  # the value of the label that `send_by` names
-    has_time: bool = False  # programs store the time of a write; `gateway cluster put` does not
     parent: Write | None = None  # the write that its site showed when it began
     elsewhere: Mapping[str, Stored | None] | None = None  # the other sites, when it was confirmed
 
@@ -123,6 +122,7 @@ class History:
     final: dict[str, dict[bytes, Stored]] = field(default_factory=dict)  # once the lines are back
     set_aside: set[bytes] = field(default_factory=set)  # keys that `gateway cluster leads` lists
     conflicts: set[bytes] = field(default_factory=set)  # keys that `gateway cluster conflicts` lists
+    resolved: set[bytes] = field(default_factory=set)  # keys whose conflict the operator has resolved
 
     def writes_of(self, key: bytes) -> list[Write]:
         """Return the writes of a key that may have happened."""
@@ -209,12 +209,14 @@ def _may_be_set_aside(history: History, write: Write) -> bool:
 
 
 def _counts_as_new(history: History, write: Write) -> bool:
-    """The manual: "A write from the last moment before the backup counts as a new change after the restore".
+    """The manual: "Under `sum`, an addition from the last moment before the backup may count twice".
 
-    `newest` must still get it right for a write that carries its time, and so must `lead` and `all_or_none`.
+    Under the other rules such a write returns only if the operator chooses it in a conflict.
     """
     rule = write.rule
-    if rule is None or rule.lead or rule.all_or_none or (write.has_time and rule.both_changed == "newest"):
+    if rule is None or rule.lead or rule.all_or_none:
+        return False
+    if rule.both_changed != "sum" and write.key not in history.resolved:
         return False
     stored = [
         change for change in history.transitions if (change.key, change.after) == (write.key, write.value)

@@ -89,7 +89,6 @@ class Recorder:
             value,
             rule,
             now_s(),
-            has_time=details is not None,
             parent=self._shown(site, step.key),
         )
         if details is not None and rule is not None and rule.send_by is not None:

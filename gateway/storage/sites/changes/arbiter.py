@@ -9,6 +9,7 @@ from gateway.core.errors import GatewayError
 from gateway.storage.sites.changes import versions
 from gateway.storage.sites.changes.records import Content, Version
 from gateway.storage.sites.changes.rules import KeyRule
+from gateway.storage.sites.changes.twins import merge_twins
 from gateway.storage.sites.changes.versions import Side
 
 
@@ -69,5 +70,7 @@ class Arbiter:
 
     def merge(self, arrival: Arrival) -> Merged:
         """Combine two versions. All sites must reach the same result in any order. May raise `Postponed`."""
-        rule = arrival.rule.both_changed
-        return Merged(versions.merge(arrival.mine, arrival.theirs, rule, has_time=arrival.has_time))
+        mine, theirs, rule = arrival.mine, arrival.theirs, arrival.rule.both_changed
+        if arrival.rule.keep_ms and rule != "sum" and (side := merge_twins(mine, theirs)) is not None:
+            return Merged(side)
+        return Merged(versions.merge(mine, theirs, rule, has_time=arrival.has_time))

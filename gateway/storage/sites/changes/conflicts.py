@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from datetime import UTC, datetime
 from typing import ClassVar, Final
 
 import msgspec
@@ -17,6 +18,7 @@ from gateway.storage.sites.changes.records import digest_of, site_of
 from gateway.storage.sites.changes.stream import ChangeStream
 from gateway.storage.sites.changes.table import Entry
 from gateway.storage.sites.ports import AgentAnswer, SiteLines, SiteRequest, SiteSilent
+from gateway.sync.both_changed import ELEMENT
 from gateway.sync.replica import Change
 
 TEXT_MAX: Final = 1000  # characters of a value that people see
@@ -86,12 +88,31 @@ class Conflicts:
         sites = sorted({site_of(one.site) for one in entry.record.version.changes})
         if site not in sites:
             raise GatewayError(f"found the site {site}, expected one that changed it: {', '.join(sites)}")
+        self._check_keep(key, entry, site)
         if site == site_of(entry.record.version.shown):
             await self._count_here(key)
         elif site == self._lines.own:
             raise GatewayError(f"{_text(key)}: {site} has the value of another site by now: name that one")
         else:
             await self._decide_there(key, site)
+
+    def _check_keep(self, key: bytes, entry: Entry, site: str) -> None:
+        """Raises `GatewayError` if the value of `site` would replace one that `keep` still protects."""
+        rule = self._keeper.rule(key)
+        losers = [
+            change
+            for change in entry.record.version.changes
+            if site_of(change.site) != site and not change.is_removed
+        ]
+        if rule is None or not rule.keep_ms or not losers:
+            return
+        until_ms = losers[-1].number + rule.keep_ms
+        if until_ms > self._keeper.next_place():
+            until = datetime.fromtimestamp(until_ms // 1000 + 1, UTC).isoformat(" ", "seconds")
+            raise GatewayError(
+                f"{_text(key)}: the value at {site_of(losers[-1].site)} cannot be replaced: the rule "
+                f"{rule.match} keeps it until {until}. Nothing was changed: resolve the key after that time"
+            )
 
     async def _decide_there(self, key: bytes, site: str) -> None:
         """Only the site that has the complete value can record the decision."""
@@ -124,6 +145,8 @@ class Conflicts:
             if entry is None or not entry.record.version.is_open:
                 return  # somebody has decided already
             together = keeper.table.together_with(key, entry, lambda _, other: other.record.version.is_open)
+            for name, other in together.items():
+                self._check_keep(name, other, self._lines.own)
             sets = (keeper.next_place(),) if len(together) > 1 else ()
             decided = {one: self._decided(other, sets) for one, other in together.items()}
             pending = [
@@ -170,11 +193,13 @@ def _view(key: bytes, entry: Entry) -> Conflict:
 
 
 def _field_view(lost: LostField) -> FieldConflict:
-    return FieldConflict(lost.field, _field_choice(lost.winner), tuple(map(_field_choice, lost.losers)))
+    field = lost.field.partition(f"/{ELEMENT}")[0]  # an element of a set is listed under its list
+    return FieldConflict(field, _field_choice(lost.winner), tuple(map(_field_choice, lost.losers)))
 
 
 def _field_choice(change: Change) -> Choice:
-    text = None if change.is_removed else msgspec.json.encode(change.value).decode()[:TEXT_MAX]
+    value = change.value if isinstance(change.value, bytes) else msgspec.json.encode(change.value)
+    text = None if change.is_removed else _text(value)[:TEXT_MAX]
     return Choice(site_of(change.site), change.number, text, change.is_removed)
 
 

@@ -11,8 +11,9 @@ from typing import Final
 
 import msgspec
 
-from gateway.storage.sites.changes.records import RUNS_MAX, Identity, Record
-from gateway.sync.replica import Replica, State
+from gateway.storage.sites.changes.records import RUNS_MAX, UNDATED, Identity, Record
+from gateway.storage.sites.changes.versions import WHOLE
+from gateway.sync.replica import Changes, Replica, State
 
 encode: Final = msgspec.msgpack.Encoder().encode
 decode: Final = msgspec.msgpack.Decoder(Identity).decode
@@ -49,8 +50,19 @@ def renamed(record: Record, old: str, new: str, *, since: int, place: int) -> Re
     version = record.version
     if version.seen.get(old, 0) <= since:
         return None
+    if record.is_undated:
+        new += UNDATED
     replica = Replica(State(site=old, seen=version.seen, paths=version.paths))
     state = replica.as_another_site(new, since=since).state()
     shown = new if version.shown == old else version.shown
-    version = msgspec.structs.replace(version, seen=state.seen, paths=state.paths, shown=shown)
-    return msgspec.structs.replace(record, place=place, source="", version=version)
+    paths = state.paths
+    if record.is_undated and WHOLE in paths:
+        paths = {path: _backdated(changes, new, since + 1) for path, changes in paths.items()}
+    version = msgspec.structs.replace(version, seen=state.seen, paths=paths, shown=shown)
+    return msgspec.structs.replace(record, place=place, source="", version=version, is_undated=False)
+
+
+def _backdated(changes: Changes, origin: str, number: int) -> Changes:
+    """Give the changes of an origin the earliest possible number, so that they lose to their successors."""
+    dated = [msgspec.structs.replace(old, number=number) if old.site == origin else old for old in changes]
+    return tuple(sorted(dated, key=lambda change: (change.number, change.site)))

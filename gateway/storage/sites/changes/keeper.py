@@ -113,6 +113,10 @@ class RecordKeeper:
         is_current = details is not None and details.changed == item.changed
         return Content(item.value, details.value if details and is_current else b""), item.changed
 
+    def rule(self, key: bytes) -> KeyRule | None:
+        """The rule that shares a key."""
+        return self._rules.shared(key)
+
     def record(self, key: bytes) -> Record | None:
         """Of a key, as the store has it."""
         item = self.store.copy.get(RECORDS + key)
@@ -190,7 +194,8 @@ class RecordKeeper:
             for key, record in records.items():
                 for number in record.sets or (record.place,):
                     before.setdefault(number, []).append(key)
-            await self._write_down([*before.values(), *[groups[revision] for revision in sorted(groups)]])
+            written = [groups[revision] for revision in sorted(groups)]
+            await self._write_down([*before.values(), *written], is_loading=True)
 
     def _reach(self, revision: int) -> None:
         """Changes up to a revision are dealt with. The copy keeps later ones for the keeper."""
@@ -309,13 +314,14 @@ class RecordKeeper:
             self._unsure -= unsure
             self._reach(upto)
 
-    async def _write_down(self, groups: Sequence[Sequence[bytes]]) -> None:
+    async def _write_down(self, groups: Sequence[Sequence[bytes]], *, is_loading: bool = False) -> None:
         """Keys that changed at once are groups. All that is new shows up in the table together."""
         pending: dict[bytes, Pending | None] = {}
         for keys in groups:
             for key in keys:
                 if key not in pending:
-                    pending[key] = self._changed(key)
+                    found = self._changed(key)
+                    pending[key] = self._undated(found) if is_loading and found else found
             changed = [one for key in dict.fromkeys(keys) if (one := pending[key]) is not None]
             if len(changed) > 1:
                 number = min(one.record.place for one in changed)
@@ -332,6 +338,18 @@ class RecordKeeper:
             self.look_again(change.key for change in written)
             raise
         self.enter(written)
+
+    def _undated(self, pending: Pending) -> Pending:
+        """Mark a change that was found at the start, unless `newest` knows when it was written."""
+        rule, item = self._rules.shared(pending.key), self.store.copy.get(pending.key)
+        if rule is None or rule.kind != PLAIN or pending.record.source:
+            return pending
+        details = None if item is None else self.store.copy.details(pending.key, item)
+        if rule.both_changed == versions.NEWEST and details is not None and details.written_ms:
+            return pending
+        return msgspec.structs.replace(
+            pending, record=msgspec.structs.replace(pending.record, is_undated=True)
+        )
 
     async def _record(self, part: Sequence[Pending]) -> Sequence[Pending]:
         """Store records. Returns those that the store took; the others are retried later."""

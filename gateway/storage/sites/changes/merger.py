@@ -9,6 +9,8 @@ from typing import Final
 import msgspec
 
 from gateway.cluster.guards import guard_of
+from gateway.cluster.refusals import KEPT
+from gateway.cluster.wire.commands import Check
 from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError
 from gateway.storage.sites.changes import versions
@@ -20,6 +22,7 @@ from gateway.storage.sites.changes.records import Content, Record, Version, dige
 from gateway.storage.sites.changes.rules import PLAIN, KeyRule, KeyRules
 from gateway.storage.sites.changes.stuck import together_with
 from gateway.storage.sites.changes.transactions import Pending
+from gateway.storage.sites.changes.twins import are_twins
 from gateway.storage.sites.changes.versions import Side
 from gateway.storage.sites.ports import SiteLines
 from gateway.sync.both_changed import IN_PARTS
@@ -133,6 +136,8 @@ class Merger:
         if is_same and not (is_new or merged.also or merged.send_back):
             return None
         new = self._record(sent, rule, merged, record, origin)
+        if is_new and rule.keep_ms and are_twins(mine.content, content):
+            merged = self._past_keep(key, merged)
         if is_new:
             self._check_locks(key, mine.content, content, merged)
         return Pending(key, new, content, revision, is_new, merged.also, merged.checks, bool(rule.keep_ms))
@@ -144,6 +149,14 @@ class Merger:
             return False
         record = self._keeper.record(key)
         return record is None or not record.source or record.digest != digest_of(content)
+
+    def _past_keep(self, key: bytes, merged: Merged) -> Merged:
+        """Add the check that lets a write pass the lock of `keep`. The lock itself stays."""
+        guard = self._keeper.store.copy.get(guard_of(key))
+        if guard is None or not guard.value.startswith(KEPT):
+            return merged
+        check = Check(guard_of(key), revision=guard.changed)
+        return msgspec.structs.replace(merged, checks=(*merged.checks, check))
 
     def _check_locks(self, key: bytes, mine: Content, new: Content, merged: Merged) -> None:
         """Raises `Postponed` if the value at this site must not be replaced."""

@@ -17,6 +17,7 @@ GAPS: Final = SITES + b"gaps/"  # and the site: its streams have gone on past st
 SHARED: Final = SITES + b"shared"  # which rules shared their keys when an agent last began
 IDENTITY: Final = SITES + b"identity"
 DIGEST_BYTES: Final = 8
+UNDATED: Final = "?"  # ends the origin of changes that a restored backup may have held without a record
 RUNS_MAX: Final = 64  # remembered of a site
 
 
@@ -85,6 +86,7 @@ class Record(msgspec.Struct, frozen=True, array_like=True, omit_defaults=True):
     beside: dict[str, bytes] = {}  # how the values begin that other sites keep in its place
     is_agreed: bool = False  # all sites wrote it themselves: it is only offered to them
     is_leased: bool = False  # the key had a lease at this site
+    is_undated: bool = False  # the change was found when an agent started: a backup may have held it
 
     @property
     def is_removed(self) -> bool:

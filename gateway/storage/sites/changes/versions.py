@@ -13,7 +13,7 @@ import msgspec
 
 from gateway.core.decoding import DECODE_ERRORS
 from gateway.core.errors import GatewayError
-from gateway.storage.sites.changes.records import Content, Version, digest_of, has_content, site_of
+from gateway.storage.sites.changes.records import UNDATED, Content, Version, digest_of, has_content, site_of
 from gateway.sync import both_changed
 from gateway.sync.both_changed import IN_PARTS, BothChanged
 from gateway.sync.replica import Change, Changes, News, Replica, State
@@ -21,6 +21,7 @@ from gateway.sync.replica import Change, Changes, News, Replica, State
 ASK: Final = "ask"
 NEWEST: Final = "newest"
 WHOLE: Final = "~"  # path of the last change of any part: whose labels count
+UNITED: Final = "~united"  # an entry of `seen` that belongs to no site, see `_marked`
 
 
 class Side(msgspec.Struct, frozen=True):
@@ -147,7 +148,8 @@ def _settled(changes: Changes, rule: str, *, has_time: bool) -> Changes:
     if rule == ASK or (rule == NEWEST and not has_time):
         return changes
     preferred = [one for one in changes if site_of(one.site) == rule]
-    return (preferred[-1] if preferred else changes[-1],)
+    winner = preferred[-1] if preferred else changes[-1]
+    return changes if winner.site.endswith(UNDATED) else (winner,)  # the others may be its successors
 
 
 # Values in parts
@@ -155,20 +157,37 @@ def _settled(changes: Changes, rule: str, *, has_time: bool) -> Changes:
 
 def _write_parts(version: Version, content: Content, rule: str, origin: str, now_ms: int) -> Version:
     replica = Replica(State(site=origin, seen=version.seen, paths=version.paths))
-    both_changed.write(replica, "", _parsed(content.value), cast("BothChanged", rule), now_ms)
+    both_changed.write(replica, "", _parsed(content.value), cast("BothChanged", rule), now_ms, unites=True)
     replica.write({WHOLE: digest_of(content)}, now_ms)
     state = replica.state()
-    return Version(state.seen, state.paths)
+    return Version(_marked(state, rule) if UNITED in state.seen else state.seen, state.paths)
+
+
+def _marked(state: State, rule: str) -> dict[str, int]:
+    """The `seen` of a state, with `UNITED` raised if a site of the previous release reads another value.
+
+    Such a site adopts the content of a version that covers its own. The mark makes this version cover the
+    one that the site computes from the same changes. It depends only on them, so all sites agree on it.
+    """
+    if len({change.site for changes in state.paths.values() for change in changes}) <= 1:
+        return state.seen
+    replica, by = Replica(state), cast("BothChanged", rule)
+    if not (rule == "sum" and any(map(both_changed.overflows, state.paths.values()))):
+        old, new = both_changed.read(replica, "", by), both_changed.read(replica, "", by, unites=True)
+        if old is None or new is None or old.value == new.value:
+            return state.seen
+    total = sum(number for origin, number in state.seen.items() if origin != UNITED)
+    return {**state.seen, UNITED: max(total, state.seen.get(UNITED, 0))}
 
 
 def _join(mine: Side, theirs: Side, merged: State, rule: str) -> Side:
     whole = merged.paths.get(WHOLE) or (*mine.version.paths[WHOLE], *theirs.version.paths[WHOLE])
     last = _ordered(whole)[-1]
-    version = Version(merged.seen, {**merged.paths, WHOLE: (last,)})
+    version = Version(_marked(merged, rule), {**merged.paths, WHOLE: (last,)})
     for side in (mine, theirs):
         if side.version.is_same(version):
             return Side(version, side.content)
-    found = both_changed.read(Replica(merged), "", cast("BothChanged", rule))
+    found = both_changed.read(Replica(merged), "", cast("BothChanged", rule), unites=True)
     if found is None:
         return Side(version, Content())
     value = found.value if isinstance(found.value, bytes) else _worded(found.value)
@@ -189,7 +208,7 @@ def sealed(replica: Replica, before: Content, rule: str, now_ms: int) -> Side:
 
     Raises `GatewayError` for an object or file that this site does not have.
     """
-    found = both_changed.read(replica, "", cast("BothChanged", rule))
+    found = both_changed.read(replica, "", cast("BothChanged", rule), unites=True)
     content = Content()
     if found is not None:
         content = Content(found.value if isinstance(found.value, bytes) else _worded(found.value))
@@ -199,7 +218,7 @@ def sealed(replica: Replica, before: Content, rule: str, now_ms: int) -> Side:
             raise GatewayError("that value is an object or a file whose content was replaced: write it again")
     replica.write({WHOLE: digest_of(content)}, now_ms)
     state = replica.state()
-    return Side(Version(state.seen, state.paths), content)
+    return Side(Version(_marked(state, rule), state.paths), content)
 
 
 def _parsed(value: bytes | None) -> Any:
