@@ -178,7 +178,8 @@ def _may_remove(history: History, change: Transition) -> bool:
     removed = history.write_with(change.key, change.before)
     outdated = [] if removed is None else removed.ancestors
     for write in history.writes_of(change.key):
-        if write.value is None and write.began_s <= change.at_s and write not in outdated:
+        is_deletion = write.value is None and write.began_s <= change.at_s
+        if is_deletion and (write not in outdated or _is_chosen_after_restore(history, write)):
             return True
     rule = rule_of(history.rules, change.key)
     if rule is not None and rule.is_spare_at(change.site):
@@ -186,6 +187,10 @@ def _may_remove(history: History, change: Transition) -> bool:
     if rule is not None and rule.all_or_none == "undo" and _is_step(history, change, removed):
         return True
     return removed is not None and _may_be_set_aside(history, removed)
+
+
+def _is_chosen_after_restore(history: History, deletion: Write) -> bool:
+    return deletion.key in history.resolved and _counts_as_new(history, deletion)
 
 
 def _is_step(history: History, change: Transition, removed: Write | None) -> bool:
