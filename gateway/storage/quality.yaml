@@ -136,7 +136,9 @@ what changed goes to other sites:
   a file whose content is lost delays no other key at all: {status: todo, why: "the first attempt holds its priority class for up to 10 s; retries do not"}
   keys deleted while a site had no section sites: {status: todo, why: "no agent ran, so they count as deletions once the section is back"}
   values near 1 MB under fields, set or sum, and keys near 1,024 bytes: {status: todo, why: "their record exceeds the store's limits: they are stuck and listed"}
-  a backup holds a write without details that has no record yet: {status: todo, why: "it is dated at the restore, so it can beat its successor unless both_changed is ask"}
+  a write that a backup holds without a record does not beat its successor: {status: done, proof: [tests/storage/sites/test_merge_losses.py]}
+  the same under sum: {status: todo, why: "the addition may count twice"}
+  resolve is refused if the losing site has locked its object: {status: todo, why: "only keep is checked: the key is stuck and listed until the lock ends"}
   older versions of objects at other sites: {status: todo, why: "only the newest one is sent"}
 
 large stores:
