@@ -113,7 +113,9 @@ what sites agree on:
   keep and at for signed requests under PBFT: {status: todo, why: "a member cannot amend them: the lock follows in the next transaction, and only the report finds a wrong site"}
   a write that was in flight during a backup is not repeated after the restore: {status: done, proof: [tests/storage/sites/agreement/test_restored_sites.py]}
   a step that was open during a backup is not undone after the restore: {status: done, proof: [tests/storage/sites/agreement/test_restored_sites.py]}
-  a confirmed all_or_none write survives a restore of its coordinator before any other site has the decision: {status: todo, why: "if the backup holds it undecided, the restored site aborts it, and the others drop their promises"}
+  a confirmed all_or_none write survives a restore of its coordinator before any other site has the decision: {status: todo, why: "if the backup holds it undecided, the restored site aborts it, and the others drop their promises; confirming later would leave writes unconfirmed that are confirmed today when a line fails after the promises"}
+  a restored or empty site does not confirm an all_or_none write whose condition its lost write would fail: {status: done, proof: [tests/storage/sites/agreement/test_stale_coordinator.py]}
+  a restored site's write conflicts with its lost write although it first reaches only a third site that lacks both: {status: todo, why: "that site cannot show the restore, and passes on a version under the old origin, which covers the lost write"}
   many kept keys on etcd: {status: todo, why: "each new lock makes the next write read all locks again"}
   a new rule holds from the first write after the start: {status: done, proof: [tests/storage/sites/agreement/test_new_rules.py]}
   10,000 seeds with stores that take time to write: {status: todo, why: "a few hundred have run; the 10,000 had stores that answer at once"}
