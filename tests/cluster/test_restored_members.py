@@ -22,11 +22,14 @@ from tests.cluster.one_process import GROUP, Together
 ALGORITHMS = ["raft", *(pytest.param(name, marks=pytest.mark.long) for name in ("paxos", "zab", "pbft"))]
 
 
-def restore(members: Together, *numbers: int, voters: tuple[int, ...] = ()) -> None:
+def restore(
+    members: Together, *numbers: int, voters: tuple[int, ...] = (), more: dict[str, str] | None = None
+) -> None:
     """Do what `gateway cluster restore` does, always with the same file."""
     store, file, filesystem = Store(), members.folder / "store.snapshot", RealFileSystem()
-    store.apply(1, Request(1, Put(b"recipe", b"saved")))
-    file.write_bytes(encode_snapshot(Snapshot(1, 1, Members(members.numbers)), store.encode()))
+    for index, (key, value) in enumerate({"recipe": "saved", **(more or {})}.items(), 1):
+        store.apply(index, Request(index, Put(key.encode(), value.encode())))
+    file.write_bytes(encode_snapshot(Snapshot(store.applied, 1, Members(members.numbers)), store.encode()))
     for number in numbers:
         home = members.home(number)
         if home.exists():

@@ -76,6 +76,10 @@ class SnapshotTaken(msgspec.Struct, frozen=True):
     """The other end has it, durably."""
 
 
+class PartSent(msgspec.Struct, frozen=True):
+    """A part of a snapshot has been sent, and the next one is ready."""
+
+
 class Asked(msgspec.Struct, frozen=True):
     """What a client wants; `Receiver.reply` answers each."""
 
@@ -88,7 +92,9 @@ class Answered(msgspec.Struct, frozen=True):
     replies: tuple[Reply, ...]
 
 
-Event: TypeAlias = Accepted | Rejected | Received | SnapshotReceived | SnapshotTaken | Asked | Answered
+Event: TypeAlias = (
+    Accepted | Rejected | Received | SnapshotReceived | SnapshotTaken | PartSent | Asked | Answered
+)
 
 
 class PlainSession:
@@ -215,6 +221,10 @@ class SnapshotSender(PlainSession):
         return super().to_send(now_ns)
 
     ignores_sent = False
+
+    def sent(self, now_ns: int) -> list[Event]:  # noqa: ARG002
+        """Report that more parts follow: the pump calls `to_send` again only after an event."""
+        return [PartSent()] if self._is_accepted and self._at < len(self._data) else []
 
     def receive(self, data: bytes, now_ns: int, source: Address | None = None) -> list[Event]:  # noqa: ARG002
         """As `Session.receive`."""

@@ -1,0 +1,80 @@
+"""A member catches up by a snapshot that is sent in several parts."""
+
+from __future__ import annotations
+
+import asyncio
+from pathlib import Path
+
+import pytest
+
+from gateway.cluster.memory_check import begin_runs
+from gateway.cluster.wire.sessions import PART_BYTES
+from gateway.disk.filesystem import RealFileSystem
+from tests.cluster.one_process import GROUP, Together
+from tests.cluster.test_restored_members import join_again, restore, run_cluster, until_led, until_out
+
+LARGE = {f"large/{number}": str(number) * (PART_BYTES // 2) for number in range(8)}
+LONG = [pytest.param(name, marks=pytest.mark.long) for name in ("paxos", "zab")]
+
+
+async def has_large_keys(members: Together, number: int) -> bool:
+    return all([await members.get(number, key) == value for key, value in LARGE.items()])
+
+
+@pytest.mark.parametrize("algorithm", ["raft", *LONG])
+def test_a_second_member_joins_a_restored_one(tmp_path: Path, algorithm: str) -> None:
+    async def run() -> None:
+        async with Together(tmp_path, algorithm, count=2) as members:
+            restore(members, 1, voters=(1,), more=LARGE)
+            members.start(1)
+            await until_led(members, 1)
+            members.home(2).mkdir()
+            begin_runs(RealFileSystem(), members.home(2), origin=None)
+            members.start(2, is_joining=True)
+            await until_led(members, 1, 2)
+            assert await has_large_keys(members, 2)
+            await members.put(2, "recipe", "after")
+
+    asyncio.run(run())
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("algorithm", ["raft", "paxos", "zab"])
+def test_an_old_member_joins_a_restored_majority(tmp_path: Path, algorithm: str) -> None:
+    async def run() -> None:
+        async with Together(tmp_path, algorithm) as members:
+            await run_cluster(members)
+            await members.stop(1, 2)
+            restore(members, 1, 2, more=LARGE)
+            members.start(1, 2)
+            await until_out(members, 3)
+            await until_led(members, 1, 2)
+            await join_again(members, 3)
+            assert await has_large_keys(members, 3)
+            await members.stop(1)
+            await members.put(3, "recipe", "it votes")
+
+    asyncio.run(run())
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("algorithm", ["raft", "paxos", "zab"])
+def test_a_member_that_was_away_catches_up(tmp_path: Path, algorithm: str) -> None:
+    async def run() -> None:
+        async with Together(tmp_path, algorithm) as members:
+            await run_cluster(members)
+            await members.stop(3)
+            for key, value in LARGE.items():
+                await members.put(1, key, value)
+            for number in (1, 2):
+                assert await has_large_keys(members, number)
+                saved = asyncio.Event()
+                assert members.running[number].member(GROUP).take_snapshot(saved.set)
+                await members.until(saved.is_set, "the snapshot is saved")
+            await members.stop(1, 2)  # after a restart, the log begins behind the snapshot
+            members.start()
+            await members.led()
+            assert await has_large_keys(members, 3)
+            assert any(members.home(3).rglob("*.snapshot"))
+
+    asyncio.run(run())
