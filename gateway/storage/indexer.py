@@ -55,14 +55,20 @@ class Indexer:
         self._goal = (-1, 0.0)  # a revision of the copy, and the loop time at which it was seen
 
     @property
+    def is_outdated(self) -> bool:
+        """Whether the index must be rebuilt: it may describe a store that a restore has replaced."""
+        return self._copy.is_stale or self._copy.loads != self._loads
+
+    @property
     def warning(self) -> str:
         """Why queries may lack entries, or "". Read it regularly: it also samples the lag."""
         now_s = asyncio.get_running_loop().time()
         goal, since_s = self._goal
-        if self.revision >= min(goal, self._copy.revision) or not self._copy.is_loaded:
+        built = -1 if self.is_outdated else self.revision
+        if built >= min(goal, self._copy.revision) or not self._copy.is_loaded:
             self._goal = self._copy.revision if self._copy.is_loaded else -1, now_s
         elif now_s - since_s > LAG_S:
-            state = "has been under construction" if self.revision < 0 else "has lagged behind the store"
+            state = "has been under construction" if built < 0 else "has lagged behind the store"
             return f"the index of labels {state} for more than {LAG_S:g} s: queries lack newer writes or wait"
         return self._left_out
 
@@ -174,8 +180,7 @@ class Indexer:
             await self._moved.wait_for(lambda: self._has_reached(revision))
 
     def _has_reached(self, revision: int) -> bool:
-        is_outdated = self._copy.is_stale or self._copy.loads != self._loads  # revisions may repeat
-        return self.revision >= max(0, revision) and not (revision > 0 and is_outdated)
+        return self.revision >= max(0, revision) and not self.is_outdated
 
     async def query(self, query: Query, *, may_read: Callable[[bytes], bool]) -> Page:
         """Raises `Failure`, `StorageError`."""

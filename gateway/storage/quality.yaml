@@ -71,6 +71,8 @@ engines:
   NATS JetStream, with snapshots, TLS and users: {status: done, proof: &nats [tests/storage/engines/test_nats_engine.py]}
   NATS servers that may forget what they confirmed are refused: {status: done, proof: *nats}
   a restored etcd or NATS is noticed; changes of etcd's users; refused writes show in health: {status: done, proof: [tests/storage/engines/test_engine_recovery.py]}
+  a query after a restore waits for the new index: {status: done, proof: [tests/storage/test_query_after_restore.py]}
+  a lease ends while it holds a key that only the agent of the site writes: {status: todo, why: "the guard of the rule refuses the whole revocation. Members of different releases must apply an entry alike, so this needs a new version of the format `store`"}
   a watch that resumes with a revision from before a restore gets COMPACTED: {status: done, proof: [tests/storage/test_resume_after_restore.py]}
   the same at once for a reused revision, and at a gateway that started after the restore: {status: todo, why: "a watch names only a revision, not the history that it belongs to"}
   a start with etcd reads only what is stored: {status: todo, why: "it streams up to 20,000 revisions and keeps 8 MB; 200 MB of history leave 126 MB resident, 71 MB when empty"}

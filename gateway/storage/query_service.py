@@ -42,10 +42,12 @@ class QueryService:
             async with asyncio.timeout(WAIT_S if left_s is None else min(WAIT_S, 0.9 * left_s)):
                 await self._indexer.reach(min_revision)
         except TimeoutError:
-            now = f"the index is at revision {self._indexer.revision}"
-            text = (
-                f"{now}, expected {min_revision}" if self._indexer.revision >= 0 else "there is no index yet"
-            )
+            if self._indexer.revision < 0:
+                text = "there is no index yet"
+            elif self._indexer.is_outdated:
+                text = "the index is being rebuilt, because the store was restored or read again"
+            else:
+                text = f"the index is at revision {self._indexer.revision}, expected {min_revision}"
             raise Failure(
                 REASON_UNAVAILABLE, f"{text}. {self._indexer.trouble}".strip(), field="min_revision"
             ) from None
