@@ -9,6 +9,8 @@ import (
 const (
 	silencesMax = 3           // times that the wait for a response is doubled
 	grace       = time.Second // for the last response, without which a write's outcome is unknown
+
+	keepaliveWithin = 20 * time.Second // keep-alives have ended the connection to a frozen gateway by then
 )
 
 // attempts tries one gateway after another until a call is answered or times out.
@@ -64,12 +66,18 @@ func (tried *attempts) patience(first time.Duration) time.Duration {
 	return tried.expect(min(tried.limited(first<<tried.silences)+tried.work, tried.left()))
 }
 
-// transfer starts the wait for a chunk. With a single gateway, starting again would only lose time.
-func (tried *attempts) transfer(first time.Duration) time.Duration {
-	if len(tried.site.all) > 1 {
-		return tried.patience(first)
+// transfer starts the wait for a chunk, whose progress gRPC does not show. If keep-alives would detect a frozen gateway
+// sooner, each attempt gets the whole timeout, unless the gateways keep failing.
+func (tried *attempts) transfer() time.Duration {
+	if tried.within >= keepaliveWithin && tried.failures <= len(tried.site.all) {
+		return tried.expect(tried.within)
 	}
 	return tried.expect(tried.left())
+}
+
+// needsProbe says whether keep-alives would detect a frozen gateway too late to try another.
+func (tried *attempts) needsProbe() bool {
+	return len(tried.site.all) > 1 && tried.within < keepaliveWithin
 }
 
 // expect starts a wait of this length.

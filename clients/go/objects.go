@@ -13,12 +13,14 @@ import (
 	"edgegateway/schema"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/types/known/durationpb"
 )
 
 const (
 	chunkBytes    = 1 << 20
-	objectSilence = 15 * time.Second   // until a chunk is on the disks, or comes from them
+	objectKeyMax  = 1024
+	objectSilence = 15 * time.Second   // for the entry, with which a download starts
 	commitPerByte = time.Second / 20e6 // a gateway may have to read all of it once more
 )
 
@@ -41,8 +43,13 @@ func upload(ctx context.Context, client *calls, object Object, source io.Reader)
 	if err != nil {
 		return Entry{}, err
 	}
-	sender := &chunkSender{tried: newAttempts(client.site, client.timeout, false)}
+	sender := &chunkSender{key: object.Key, tried: newAttempts(client.site, client.timeout, false)}
 	defer sender.close()
+	if sender.tried.needsProbe() { // a small call leaves a frozen gateway
+		if _, err := read(ctx, client, (*gateway).ReadMany, &schema.ReadManyRequest{}); err != nil {
+			return Entry{}, err
+		}
+	}
 	request := &schema.CommitRequest{
 		Key: &object.Key, ContentType: optional(object.ContentType), Labels: labels, IfRevision: object.IfRevision,
 		KeepFor: durationTo(object.KeepFor), LockFor: durationTo(object.LockFor),
@@ -77,6 +84,7 @@ func upload(ctx context.Context, client *calls, object Object, source io.Reader)
 
 // chunkSender sends one chunk after the other. After a cut, only the one without a receipt goes again.
 type chunkSender struct {
+	key    string
 	tried  *attempts
 	stream grpc.BidiStreamingClient[schema.PutChunksRequest, schema.PutChunksResponse] // nil while there is none
 	asked  *gateway
@@ -91,6 +99,10 @@ func (sender *chunkSender) send(ctx context.Context, data []byte) (*schema.Chunk
 			asked, authorized, err := sender.tried.begin(ctx)
 			if err != nil {
 				return nil, err
+			}
+			// With the key, a site that may not store it refuses the first chunk. The commit refuses a longer one.
+			if len(sender.key) <= objectKeyMax {
+				authorized = metadata.AppendToOutgoingContext(authorized, "object-key-bin", sender.key)
 			}
 			sender.asked = asked
 			sender.ctx, sender.cancel = context.WithCancelCause(authorized)
@@ -108,7 +120,7 @@ func (sender *chunkSender) send(ctx context.Context, data []byte) (*schema.Chunk
 }
 
 func (sender *chunkSender) exchange(data []byte) (_ *schema.ChunkReceipt, err error) {
-	defer cancelAfter(sender.tried.transfer(objectSilence), sender.asked.address, sender.cancel).Stop()
+	defer cancelAfter(sender.tried.transfer(), sender.asked.address, sender.cancel).Stop()
 	if sender.stream == nil {
 		if sender.stream, err = sender.asked.PutChunks(sender.ctx); err != nil {
 			return nil, err
@@ -160,7 +172,13 @@ func (found *contents) next() ([]byte, error) {
 			}
 			found.heard = follow(ctx, asked, found.request, (*gateway).Download)
 		}
-		response, err := found.heard.next(found.tried.transfer(objectSilence))
+		var wait time.Duration
+		if found.entry == nil {
+			wait = found.tried.patience(objectSilence)
+		} else {
+			wait = found.tried.transfer()
+		}
+		response, err := found.heard.next(wait)
 		if err == io.EOF {
 			return nil, err
 		}

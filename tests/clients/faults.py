@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
 import json
 import subprocess
 import threading
@@ -21,6 +23,24 @@ from tests.system.waiting import Background
 FAULTS: Final = CONFORMANCE / "faults.json"
 
 
+class SlowLine(Line):
+    """A line that can pass a limited number of bytes per second in each direction."""
+
+    bytes_per_s = 0.0  # no limit
+
+    async def _copy(
+        self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, *, is_affected: bool
+    ) -> None:
+        with contextlib.suppress(OSError):
+            while (data := await reader.read(1 << 14)) and not writer.is_closing():
+                if self.bytes_per_s:
+                    await asyncio.sleep(len(data) / self.bytes_per_s)
+                if self.fault is not Fault.HANG:
+                    writer.write(data)
+        if self.fault is not Fault.HANG:
+            writer.close()
+
+
 def run_cases(
     command: Sequence[str | Path], cases: Path, carry_out: Callable[[dict[str, Any]], None]
 ) -> None:
@@ -33,7 +53,7 @@ def run_cases(
     ) as process:
         assert process.stdin is not None
         assert process.stdout is not None
-        watchdog = threading.Timer(patience(120), process.kill)
+        watchdog = threading.Timer(patience(180), process.kill)
         watchdog.start()
         try:
             since_s = time.monotonic()
@@ -62,7 +82,7 @@ def run_cases(
 def run_faults(storage: Storage, runner: Sequence[str | Path]) -> None:
     """Run the list through three proxies in front of one gateway."""
     background = Background()
-    lines = [Line(int(storage.address.rpartition(":")[2])) for _ in range(3)]
+    lines = [SlowLine(int(storage.address.rpartition(":")[2])) for _ in range(3)]
 
     def chunks() -> set[Path]:
         return {
@@ -71,6 +91,7 @@ def run_faults(storage: Storage, runner: Sequence[str | Path]) -> None:
 
     def carry_out(request: dict[str, Any]) -> None:
         for number, line in enumerate(lines if "freeze" in request else ()):
+            line.bytes_per_s = request.get("bytes_per_s", 0)
             if number in request["freeze"]:
                 background.call(line.block(Fault.HANG))
             elif line.fault is not None:

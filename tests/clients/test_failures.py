@@ -3,18 +3,22 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import json
 import random
+import socket
 import sys
 import time
 from collections import Counter
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import edge_gateway as eg
 import pytest
-from edge_gateway import objects, watches
-from edge_gateway.gateways import address_of
+from edge_gateway import attempts, liveness, watches
+from edge_gateway.errors import Silent
+from edge_gateway.gateways import Gateway, address_of
 
 from gateway.storage.errors import Failure
 from gateway.storage.generated.error_pb2 import REASON_UNAVAILABLE, REASON_UNKNOWN
@@ -138,11 +142,11 @@ async def test_cut_uploads_and_downloads_go_on_where_they_were(tmp_path: Path) -
 
 
 def test_a_gateway_that_stands_still_is_left(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(objects, "SILENCE_S", 0.5)
+    monkeypatch.setattr(attempts, "KEEPALIVE_S", 0.0)
 
     @in_loop
     async def check() -> None:
-        async with members(tmp_path, 2) as there, client_of(*there, timeout_s=10) as client:
+        async with members(tmp_path, 2) as there, client_of(*there, timeout_s=1) as client:
             keep, asked = there[0].objects.replicas.keep, 0
 
             async def stand_still(digest: bytes, data: bytes) -> None:
@@ -153,10 +157,44 @@ def test_a_gateway_that_stands_still_is_left(tmp_path: Path, monkeypatch: pytest
                 await keep(digest, data)
 
             monkeypatch.setattr(there[0].objects.replicas, "keep", stand_still)
-            assert (await client.upload("o", bytes(3 * MIB))).size == 3 * MIB
+
+            async def content() -> Any:
+                monkeypatch.setattr(client.calls, "timeout_s", patience(30))  # for the commit only
+                yield bytes(3 * MIB)
+
+            assert (await client.upload("o", content())).size == 3 * MIB
             assert asked >= 1
 
     check()
+
+
+@pytest.mark.parametrize(("count", "expected"), [(1, [120]), (2, [30, 60, 120])])
+@in_loop
+async def test_a_chunk_on_a_live_connection_gets_two_minutes(
+    monkeypatch: pytest.MonkeyPatch, count: int, expected: list[int]
+) -> None:
+    clock: Any = SimpleNamespace(now_s=0.0, monotonic=lambda: clock.now_s)
+    monkeypatch.setattr(attempts, "time", clock)
+    async with eg.AsyncClient(*[f"127.0.0.1:{dead_port()}"] * count) as client:
+        tried, waits = attempts.Attempts(client.calls.gateways, 30), []
+        tried._gateway = client.calls.gateways.current
+        with contextlib.suppress(eg.Unavailable):
+            for _ in range(5):
+                waits.append(tried.transfer_s())
+                clock.now_s += waits[-1]
+                await tried.failed(Silent("no receipt"))
+        assert waits == expected
+
+
+@pytest.mark.long
+@in_loop
+async def test_a_long_wait_ends_when_the_gateway_is_frozen(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(liveness, "PROBE_EVERY_S", 0.0)
+    with socket.create_server(("127.0.0.1", 0)) as frozen:
+        gateway = Gateway(f"127.0.0.1:{frozen.getsockname()[1]}", None)
+        with pytest.raises(eg.Unknown, match="did not answer a new connection"):
+            async with liveness.waiting_for(gateway, patience(30)):
+                await asyncio.Event().wait()
 
 
 @in_loop

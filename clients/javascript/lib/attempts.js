@@ -5,6 +5,8 @@ import { CONNECT_MS } from "./gateways.js";
 
 const SILENCES_MAX = 3; // times that the wait for a response is doubled
 const GRACE_MS = 1_000; // for the response to the last attempt, without which a write's outcome is unknown
+const KEEPALIVE_MS = 20_000; // keep-alives have ended the connection to a frozen gateway by then
+const TRANSFER_MAX_MS = 120_000; // for a chunk on a slow line, unless the timeout is longer
 
 /** Tries one gateway after another until a call is answered or times out. */
 export class Attempts {
@@ -18,6 +20,8 @@ export class Attempts {
   #failures;
   #silences;
   #hasNewToken;
+  #transferMs;
+  #isTransfer = false; // whether the current wait is `#transferMs`
   mayHaveHappened = false;
 
   /**
@@ -29,6 +33,7 @@ export class Attempts {
     this.#withinMs = withinMs;
     this.#isChange = isChange;
     this.#workMs = workMs;
+    this.#transferMs = gateways.count > 1 ? withinMs : Math.max(withinMs, TRANSFER_MAX_MS);
     this.succeeded();
     if (beganMs !== undefined) this.#endMs = beganMs + withinMs + workMs;
   }
@@ -53,12 +58,22 @@ export class Attempts {
 
   /** How long to wait for a response. It doubles after each silence, because the line may be slow. */
   patienceMs(firstMs) {
+    this.#isTransfer = false;
     return this.#limited(firstMs * 2 ** this.#silences, this.#workMs);
   }
 
-  /** How long to wait for a chunk. With a single gateway, starting again would only lose time. */
-  transferMs(firstMs) {
-    return this.#gateways.count > 1 ? this.patienceMs(firstMs) : this.leftMs;
+  /**
+   * How long to wait for a large message, whose progress gRPC does not show. A connection that outlasts `KEEPALIVE_MS`
+   * is alive, so the line may be slow. Such a wait can exceed the timeout, unless the gateways keep failing.
+   */
+  transferMs() {
+    this.#isTransfer = this.#withinMs >= KEEPALIVE_MS && this.#failures <= this.#gateways.count;
+    return this.#isTransfer ? this.#transferMs : this.leftMs;
+  }
+
+  /** Whether keep-alives would detect a frozen gateway too late to try another. */
+  get needsProbe() {
+    return this.#gateways.count > 1 && this.#withinMs < KEEPALIVE_MS;
   }
 
   #limited(waitMs, workMs = 0) {
@@ -92,6 +107,10 @@ export class Attempts {
     const isOver = !(error instanceof Unavailable || error instanceof Unknown);
     if (isOver || error.field === "identity.session") throw error;
     if (error instanceof Silent && this.#silences < SILENCES_MAX) this.#silences += 1;
+    if (error instanceof Silent && this.#isTransfer && this.#transferMs < TRANSFER_MAX_MS) {
+      this.#transferMs = Math.min(2 * this.#transferMs, TRANSFER_MAX_MS);
+      this.succeeded({ isSlow: true }); // the next gateway gets twice the time
+    }
     this.mayHaveHappened ||= wasSent && error instanceof Unknown;
     this.#gateways.learn(error);
     this.#gateways.leave(this.#gateway);

@@ -10,19 +10,24 @@ import { entryOf, labelsTo } from "./entries.js";
 import { EdgeGatewayError, Silent, Unknown, errorOf } from "./errors.js";
 import { messagesOf, seconds } from "./gateways.js";
 import { DownloadRequestSchema, ObjectService, PutChunksRequestSchema } from "./generated/object_service_pb.js";
+import { StorageService } from "./generated/storage_service_pb.js";
 import { integerTo, serialize } from "./limits.js";
 import { after } from "./timers.js";
 
 const CHUNK_BYTES = 1 << 20;
-const SILENCE_MS = 15_000; // until a chunk is on the disks, or comes from them
+const KEY_BYTES_MAX = 1024;
+const SILENCE_MS = 15_000; // for the entry, with which a download starts
 const COMMIT_BYTES_PER_MS = 20_000; // a gateway may have to read all of it once more
 
 export async function upload(calls, key, source, options) {
   const labels = labelsTo(options.labels, "labels");
   const ifRevision = integerTo(options.ifRevision, "if_revision");
+  if (new Attempts(calls.gateways, calls.timeoutMs).needsProbe) {
+    await calls.read(StorageService.method.readMany, {}); // a small call leaves a frozen gateway
+  }
   const whole = createHash("sha256");
   const chunks = [];
-  const sender = new ChunkSender(calls);
+  const sender = new ChunkSender(calls, key);
   try {
     for await (const chunk of chunksOf(source)) {
       whole.update(chunk);
@@ -50,9 +55,11 @@ export async function upload(calls, key, source, options) {
 class ChunkSender {
   #attempts;
   #call;
+  #key;
   #receipts;
 
-  constructor(calls) {
+  constructor(calls, key) {
+    this.#key = Buffer.from(String(key));
     this.#attempts = new Attempts(calls.gateways, calls.timeoutMs);
   }
 
@@ -61,7 +68,10 @@ class ChunkSender {
     for (;;) {
       if (!this.#call) {
         const [gateway, metadata] = await this.#attempts.begin();
-        this.#call = gateway.stream(ObjectService.method.putChunks, metadata);
+        // With the key, a site that may not store it refuses the first chunk. The commit refuses a longer one.
+        const headers = metadata.clone();
+        if (this.#key.length <= KEY_BYTES_MAX) headers.set("object-key-bin", this.#key);
+        this.#call = gateway.stream(ObjectService.method.putChunks, headers);
         this.#receipts = this.#call[Symbol.asyncIterator]();
       }
       try {
@@ -74,7 +84,7 @@ class ChunkSender {
   }
 
   async #exchange(data) {
-    const silenceMs = this.#attempts.transferMs(SILENCE_MS);
+    const silenceMs = this.#attempts.transferMs();
     const late = new Silent(`a chunk was not confirmed within ${seconds(silenceMs)} s`);
     const timer = after(silenceMs, () => this.#call.destroy(late));
     try {
@@ -122,11 +132,12 @@ export async function* contents(calls, key, { revision, offset = 0, length } = {
   });
   const attempts = new Attempts(calls.gateways, calls.timeoutMs);
   let isTold = false;
+  const patience = () => (isTold ? attempts.transferMs() : attempts.patienceMs(SILENCE_MS));
   for (;;) {
     const [gateway, metadata] = await attempts.begin();
     try {
       const call = gateway.stream(ObjectService.method.download, metadata, request);
-      for await (const { part } of messagesOf(call, gateway.address, () => attempts.transferMs(SILENCE_MS))) {
+      for await (const { part } of messagesOf(call, gateway.address, patience)) {
         if (part.case === "data") {
           request.offset += BigInt(part.value.length);
           if (length !== undefined) request.length -= BigInt(part.value.length);

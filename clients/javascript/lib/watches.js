@@ -78,8 +78,9 @@ export class Watch {
     // A gateway that has lost the store opens a watch and then fails it. Reopening is no progress then.
     let openingCounts = true;
     let isOpen;
+    let isSlow = false; // the last stream fell silent, so a large message may be due
     const patience = () => {
-      const waitMs = attempts.patienceMs(SILENCE_MS);
+      const waitMs = isOpen && isSlow ? attempts.transferMs() : attempts.patienceMs(SILENCE_MS);
       return isOpen && waitMs < SILENCE_MS ? Math.min(SILENCE_MS, Math.max(waitMs, 1_000) + HEARTBEAT_MS) : waitMs;
     };
     while (!this.#isClosed) {
@@ -90,6 +91,7 @@ export class Watch {
         let parts = []; // of a revision with many changes: it is told whole
         for await (const response of messagesOf(this.#call, gateway.address, patience)) {
           const isProgress = isOpen || openingCounts;
+          isSlow &&= !isOpen || response.isPart;
           isOpen = true;
           if (response.isPart) {
             parts.push(...response.changes);
@@ -103,7 +105,7 @@ export class Watch {
         }
         throw new Unknown(`${gateway.address} ended the watch`);
       } catch (error) {
-        openingCounts = error instanceof Silent;
+        openingCounts = isSlow = error instanceof Silent;
         if (!this.#isClosed) await attempts.failed(error);
       }
     }

@@ -12,6 +12,8 @@ from edge_gateway.shared_writes import Metadata
 
 SILENCES_MAX: Final = 3  # times that the wait for a response is doubled
 GRACE_S: Final = 1.0  # for the response to the last attempt, without which a write's outcome is unknown
+KEEPALIVE_S: Final = 20.0  # a frozen gateway is detected by then: see liveness.py
+TRANSFER_MAX_S: Final = 120.0  # for a chunk on a slow line, unless the timeout is longer
 
 
 class Attempts:
@@ -36,6 +38,8 @@ class Attempts:
         self._is_change: Final = is_change
         self._work_s: Final = work_s
         self._grace_s: Final = min(GRACE_S, within_s)
+        self._transfer_s = within_s if len(gateways) > 1 else max(within_s, TRANSFER_MAX_S)
+        self._is_transfer = False  # whether the current wait is `_transfer_s`
         self.may_have_happened = False
         self.succeeded()
         if began_s is not None:
@@ -59,11 +63,22 @@ class Attempts:
 
     def patience_s(self, first_s: float) -> float:
         """How long to wait for a response. It doubles after each silence, because the line may be slow."""
+        self._is_transfer = False
         return self._limited(first_s * 2**self._silences, self._work_s)
 
-    def transfer_s(self, first_s: float) -> float:
-        """How long to wait for a chunk. With a single gateway, starting again would only lose time."""
-        return self.patience_s(first_s) if len(self._gateways) > 1 else self.left_s
+    def transfer_s(self) -> float:
+        """How long to wait for a large message, whose progress gRPC does not show.
+
+        A connection that outlasts `KEEPALIVE_S` is alive, so the line may be slow. Such a wait can exceed the
+        timeout, unless the gateways keep failing.
+        """
+        self._is_transfer = self._within_s >= KEEPALIVE_S and self._failures <= len(self._gateways)
+        return self._transfer_s if self._is_transfer else self.left_s
+
+    @property
+    def needs_probe(self) -> bool:
+        """Whether a frozen gateway would be detected too late to try another."""
+        return len(self._gateways) > 1 and self._within_s < KEEPALIVE_S
 
     def _limited(self, wait_s: float, work_s: float = 0.0) -> float:
         if len(self._gateways) > 1:  # leave time for another gateway
@@ -94,6 +109,9 @@ class Attempts:
             raise error
         if isinstance(error, Silent) and self._silences < SILENCES_MAX:
             self._silences += 1
+        if isinstance(error, Silent) and self._is_transfer and self._transfer_s < TRANSFER_MAX_S:
+            self._transfer_s = min(2 * self._transfer_s, TRANSFER_MAX_S)
+            self.succeeded(is_slow=True)  # the next gateway gets twice the time
         self.may_have_happened |= was_sent and isinstance(error, Unknown)
         self._gateways.learn(error)
         self._gateways.leave(self._gateway)

@@ -47,11 +47,13 @@ class Gateway:
     def channel(self) -> grpc.aio.Channel:
         """Belongs to the loop that asks first."""
         if self._channel is None:
-            if self._credentials is None:
-                self._channel = grpc.aio.insecure_channel(self.address, _OPTIONS)
-            else:
-                self._channel = grpc.aio.secure_channel(self.address, self._credentials, _OPTIONS)
+            self._channel = self._open(_OPTIONS)
         return self._channel
+
+    def _open(self, options: Sequence[tuple[str, int]]) -> grpc.aio.Channel:
+        if self._credentials is None:
+            return grpc.aio.insecure_channel(self.address, options)
+        return grpc.aio.secure_channel(self.address, self._credentials, options)
 
     async def connect(self, within_s: float) -> None:
         """Return once it answers. Raises `Unavailable`: then nothing was sent."""
@@ -68,6 +70,22 @@ class Gateway:
                     state = channel.get_state(try_to_connect=True)
         except TimeoutError:
             raise Unavailable(f"{self.address} did not answer within {within_s:.1f} s") from None
+
+    async def is_frozen(self, within_s: float) -> bool:
+        """Whether it neither accepts nor refuses a new connection within this time."""
+        # gRPC also uses this option as the time limit of a handshake, which must not end first.
+        options = dict(_OPTIONS) | {"grpc.min_reconnect_backoff_ms": round(2000 * within_s)}
+        second = self._open([*options.items()])
+        settled = (grpc.ChannelConnectivity.READY, grpc.ChannelConnectivity.TRANSIENT_FAILURE)
+        try:
+            async with asyncio.timeout(within_s):
+                while (state := second.get_state(try_to_connect=True)) not in settled:
+                    await second.wait_for_state_change(state)
+        except TimeoutError:
+            return True
+        finally:
+            await second.close(None)
+        return False
 
     async def _trouble(self) -> str:
         """Why it cannot be reached, such as a wrong certificate: only a call that fails says so."""

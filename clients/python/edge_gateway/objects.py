@@ -19,12 +19,15 @@ from edge_gateway.calls import Calls
 from edge_gateway.entries import Entry, Label, entry_of, labels_to
 from edge_gateway.errors import EdgeGatewayError, Silent, Unknown, error_of
 from edge_gateway.generated import object_service_pb2 as schema
+from edge_gateway.generated.storage_service_pb2 import ReadManyRequest
 from edge_gateway.limits import integer
+from edge_gateway.liveness import waiting_for
 from edge_gateway.watches import END, messages_of
 
 CHUNK_BYTES: Final = 1 << 20
-SILENCE_S: Final = 15.0  # until a chunk is on the disks, or comes from them
+SILENCE_S: Final = 15.0  # for the entry, with which a download starts
 COMMIT_BYTES_PER_S: Final = 20e6  # a gateway may have to read all of it once more
+_KEY_BYTES_MAX: Final = 1024
 
 Source: TypeAlias = "str | os.PathLike[str] | bytes | BinaryIO | Iterable[bytes] | AsyncIterable[bytes]"
 """Content: the path of a file, bytes, an open file, or parts of any size."""
@@ -50,9 +53,11 @@ async def upload(
     for field, time in (("keep_for", keep_for), ("lock_for", lock_for)):
         if time is not None:
             getattr(request, field).FromTimedelta(time)
+    if Attempts(calls.gateways, calls.timeout_s).needs_probe:
+        await calls.read("StorageService/ReadMany", ReadManyRequest())  # a small call leaves a frozen gateway
     whole = hashlib.sha256()
     async with aclosing(_chunks_of(source)) as chunks:
-        sender = _ChunkSender(calls)
+        sender = _ChunkSender(calls, key)
         try:
             async for chunk in chunks:
                 whole.update(chunk)
@@ -67,7 +72,10 @@ async def upload(
 class _ChunkSender:
     """Sends one chunk after the other. After a cut, only the one without a receipt goes again."""
 
-    def __init__(self, calls: Calls) -> None:
+    def __init__(self, calls: Calls, key: str) -> None:
+        name = key.encode()
+        # With the key, a site that may not store it refuses the first chunk. The commit refuses a longer one.
+        self._metadata: Final = (("object-key-bin", name),) if len(name) <= _KEY_BYTES_MAX else ()
         self._attempts: Final = Attempts(calls.gateways, calls.timeout_s)
         self._stream: Any = None
 
@@ -77,7 +85,8 @@ class _ChunkSender:
         while True:
             if self._stream is None:
                 gateway, metadata = await self._attempts.begin()
-                self._stream = gateway.call("ObjectService/PutChunks")(metadata=metadata)
+                self._gateway = gateway
+                self._stream = gateway.call("ObjectService/PutChunks")(metadata=(*metadata, *self._metadata))
             try:
                 return await self._exchange(data)
             except EdgeGatewayError as error:
@@ -86,9 +95,9 @@ class _ChunkSender:
                 await self._attempts.failed(error)
 
     async def _exchange(self, data: bytes) -> schema.ChunkReceipt:
-        silence_s = self._attempts.transfer_s(SILENCE_S)
+        silence_s = self._attempts.transfer_s()
         try:
-            async with asyncio.timeout(silence_s):
+            async with waiting_for(self._gateway, silence_s):
                 await self._stream.write(schema.PutChunksRequest(data=data))
                 answer = await self._stream.read()
                 if answer is END:
@@ -157,6 +166,10 @@ async def contents(
     if length is not None:
         request.length = length
     attempts, is_told = Attempts(calls.gateways, calls.timeout_s), False
+
+    def patience() -> float:
+        return attempts.transfer_s() if is_told else attempts.patience_s(SILENCE_S)
+
     while True:
         gateway, metadata = await attempts.begin()
         try:
@@ -165,7 +178,7 @@ async def contents(
                 "ObjectService/Download",
                 request,
                 metadata,
-                patience=lambda: attempts.transfer_s(SILENCE_S),
+                patience=patience,
             )
             async with aclosing(stream) as parts:
                 async for part in parts:

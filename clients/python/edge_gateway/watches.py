@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections import deque
 from collections.abc import AsyncGenerator, Callable, Sequence
 from contextlib import aclosing
@@ -15,6 +14,7 @@ from edge_gateway.entries import Change, entry_of
 from edge_gateway.errors import EdgeGatewayError, Silent, Unknown, error_of
 from edge_gateway.gateways import Gateway, Gateways
 from edge_gateway.generated import storage_service_pb2 as schema
+from edge_gateway.liveness import waiting_for
 
 END: Final[Any] = grpc.aio.EOF  # type: ignore[attr-defined]  # the stubs do not know it
 HEARTBEAT_S: Final = 2.0  # between two messages of an idle watch
@@ -32,7 +32,7 @@ async def messages_of(
     try:
         while True:
             silence_s = patience()
-            async with asyncio.timeout(silence_s):
+            async with waiting_for(gateway, silence_s):
                 message = await call.read()
             if message is END:
                 if await call.code() is not grpc.StatusCode.OK:
@@ -108,9 +108,10 @@ class AsyncWatch:
         attempts = Attempts(self._gateways, self._within_s)
         # A gateway that has lost the store opens a watch and then fails it. Reopening is no progress then.
         opening_counts, is_open = True, False
+        is_slow = False  # the last stream fell silent, so a large message may be due
 
         def patience() -> float:
-            wait_s = attempts.patience_s(SILENCE_S)
+            wait_s = attempts.transfer_s() if is_open and is_slow else attempts.patience_s(SILENCE_S)
             return (
                 min(SILENCE_S, max(wait_s, 1.0) + HEARTBEAT_S) if is_open and wait_s < SILENCE_S else wait_s
             )
@@ -125,6 +126,7 @@ class AsyncWatch:
                 async with aclosing(stream) as responses:
                     parts: list[schema.Change] = []  # of a revision with many changes: it is told whole
                     async for response in responses:
+                        is_slow &= not is_open or response.is_part
                         is_progress, is_open = is_open or opening_counts, True
                         if response.is_part:
                             parts += response.changes
@@ -139,5 +141,5 @@ class AsyncWatch:
                             attempts.succeeded(idle_s=HEARTBEAT_S)
                 raise Unknown(f"{gateway.address} ended the watch")
             except EdgeGatewayError as error:
-                opening_counts = isinstance(error, Silent)
+                opening_counts = is_slow = isinstance(error, Silent)
                 await attempts.failed(error)

@@ -9,6 +9,7 @@ use crate::gateways::{CONNECT, Gateways, Line};
 
 const SILENCES_MAX: u32 = 3; // times that the wait for a response is doubled
 const GRACE: Duration = Duration::from_secs(1); // for the last response, without which a write's outcome is unknown
+const KEEPALIVE: Duration = Duration::from_secs(20); // keep-alives have ended a frozen connection by then
 
 /// Tries one gateway after another until a call is answered or times out.
 pub(crate) struct Attempts {
@@ -72,9 +73,16 @@ impl Attempts {
         self.expect((self.limited(first * (1 << self.silences)) + self.work).min(self.left()))
     }
 
-    /// Starts the wait for a chunk. With a single gateway, starting again would only lose time.
-    pub fn transfer(&mut self, first: Duration) -> Duration {
-        if self.site.count() > 1 { self.patience(first) } else { self.expect(self.left()) }
+    /// Starts the wait for a chunk, whose progress gRPC does not show. If keep-alives would detect a frozen gateway
+    /// sooner, each attempt gets the whole timeout, unless the gateways keep failing.
+    pub fn transfer(&mut self) -> Duration {
+        let is_whole = self.within >= KEEPALIVE && self.failures as usize <= self.site.count();
+        self.expect(if is_whole { self.within } else { self.left() })
+    }
+
+    /// Whether keep-alives would detect a frozen gateway too late to try another.
+    pub fn needs_probe(&self) -> bool {
+        self.site.count() > 1 && self.within < KEEPALIVE
     }
 
     /// Starts a wait of this length.

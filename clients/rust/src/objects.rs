@@ -19,16 +19,21 @@ use crate::entries::{Entry, Object};
 use crate::errors::{Error, Kind, Result};
 use crate::gateways::Line;
 use crate::schema::download_response::Part;
-use crate::schema::{ChunkReceipt, DownloadRequest, PutChunksRequest, PutChunksResponse, StorageAddress};
+use crate::schema::{
+    ChunkReceipt, DownloadRequest, PutChunksRequest, PutChunksResponse, ReadManyRequest, StorageAddress,
+};
 use crate::tasks::{Polled, Source};
 use crate::watches::Follower;
 
 const CHUNK_BYTES: u64 = 1 << 20;
-const SILENCE: Duration = Duration::from_secs(15); // until a chunk is on the disks, or comes from them
+const SILENCE: Duration = Duration::from_secs(15); // for the entry, with which a download starts
 const COMMIT_BYTES_PER_S: f64 = 20e6; // a gateway may have to read all of it once more
 
 pub(crate) async fn upload(calls: &Calls, object: Object, mut source: impl AsyncRead + Unpin) -> Result<Entry> {
     let mut sender = ChunkSender::new(calls);
+    if sender.attempts.needs_probe() {
+        calls.read(ReadManyRequest::default()).await?; // a small call leaves a frozen gateway
+    }
     let mut request = object.0;
     let mut whole = Sha256::new();
     loop {
@@ -72,7 +77,7 @@ impl ChunkSender {
                 Some(open) => open,
                 None => Exchange::new(self.attempts.begin().await?),
             };
-            let wait = self.attempts.transfer(SILENCE);
+            let wait = self.attempts.transfer();
             let sent = timeout(wait, exchange.send(data.clone())).await;
             match sent.unwrap_or_else(|_| Err(exchange.line.silent(wait))) {
                 Ok(receipt) => {
@@ -130,7 +135,8 @@ impl Source for Contents {
                 Some(stream) => stream,
                 None => self.stream.insert(Follower::new(self.attempts.begin().await?, self.request.clone())),
             };
-            match stream.next(self.attempts.transfer(SILENCE)).await {
+            let wait = if self.has_entry { self.attempts.transfer() } else { self.attempts.patience(SILENCE) };
+            match stream.next(wait).await {
                 Ok(response) => {
                     let part = response.and_then(|response| response.part);
                     match &part {
