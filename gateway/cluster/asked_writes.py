@@ -32,6 +32,7 @@ class PassedWrite(msgspec.Struct, frozen=True, array_like=True):
     site: str
     name: str
     since_ms: int
+    origin: str = ""  # of that site's changes at that time; a restore gives it another one
 
 
 class WriteAnswer(msgspec.Struct, frozen=True, array_like=True):

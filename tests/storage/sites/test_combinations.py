@@ -67,6 +67,19 @@ def test_a_covering_sample(seed: int) -> None:
     assert play(Trial(combination_of(seed), seed)) > 0
 
 
+@pytest.mark.parametrize(
+    "seed",
+    [
+        pytest.param(2164, id="a restored leader does not repeat a forwarded write"),
+        pytest.param(2743, id="an empty leader does not repeat a forwarded write"),
+        pytest.param(2332, id="a leader loses a file before the forwarded write arrives"),
+        pytest.param(3808, id="one lost renewal does not end the lease"),
+    ],
+)
+def test_rare_cases(seed: int) -> None:
+    assert play(Trial(combination_of(seed), seed)) > 0
+
+
 @pytest.mark.long
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("shard", range(SHARDS))

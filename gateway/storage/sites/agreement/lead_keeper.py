@@ -202,11 +202,11 @@ class LeadKeeper:
         leads = self._leads
         if leads.is_own(rule):
             self._heard_s[rule.match] = self._now_s()
-        is_missed = self.silent_s(rule) > SILENT_S
+        is_missed, asked_s = self.silent_s(rule) > SILENT_S, self._now_s()
         if is_missed or leads.of(rule).site == self._lines.own:
             await leads.renew(rule, is_wanted=is_missed)
-        if leads.is_own(rule):
-            return EVERY_S
+        if leads.is_own(rule):  # after a timeout, a whole pause would outlast the lease
+            return EVERY_S if self._now_s() < asked_s + ASK_S - SOON_S else SOON_S
         return AGAIN_S / 4 if leads.of(rule).site == self._lines.own and not is_missed else AGAIN_S
 
     async def hand_over(self, sender: str, request: HandOver) -> Lead:

@@ -55,6 +55,7 @@ from gateway.storage.sites.agreement.records import (
 from gateway.storage.sites.agreement.rules import AgreementRules
 from gateway.storage.sites.agreement.store_steps import persist, unchanged
 from gateway.storage.sites.agreement.write_plan import check_not_kept
+from gateway.storage.sites.changes.agreed import contents_of
 from gateway.storage.sites.changes.records import Version, digest_of
 from gateway.storage.sites.changes.rules import ALL_OR_NONE
 from gateway.storage.sites.changes.stream import ChangeStream
@@ -135,6 +136,8 @@ class Participant:
                     f"found {name_of(key)}, which the rules of {self._rules.own} do not share so with "
                     f"{sender}: {OTHER_RULES}"
                 )
+        if request.versions and not await self._stream.has_content(contents_of(request.changes).values()):
+            return Promised(f"{self._rules.own} lacks the content of a file")  # lost since it was sent
         with suppress(Compacted):  # then the stream reads all keys again by itself
             await self._stream.catch_up()
         now_ms = self._clock.wall_ns() // 1_000_000

@@ -37,6 +37,7 @@ from gateway.storage.sites.agreement.lead_keeper import LeadKeeper
 from gateway.storage.sites.agreement.lead_records import Cursor
 from gateway.storage.sites.agreement.leads import Leads
 from gateway.storage.sites.agreement.records import Changes, keys_in, keys_of, subject_of
+from gateway.storage.sites.agreement.repeats import MaybeApplied, RepeatedWrites
 from gateway.storage.sites.agreement.rules import AgreementRules
 from gateway.storage.sites.agreement.store_steps import holds, persist, unchanged
 from gateway.storage.sites.agreement.write_plan import check_portable
@@ -60,6 +61,10 @@ class Passed(msgspec.Struct, frozen=True, array_like=True):
 
     answer: WriteAnswer
     is_copied: bool = False
+    lacks_content: bool = False  # of a file or object: send it, and repeat the request
+
+
+_WITHOUT_CONTENT: Final = Passed(WriteAnswer(is_done=False, error="it lacks the content"), lacks_content=True)
 
 
 class PassOn(SiteRequest, frozen=True, array_like=True):
@@ -73,6 +78,7 @@ class PassOn(SiteRequest, frozen=True, array_like=True):
     operation: Transaction
     digests: dict[bytes, bytes]
     cursor: Cursor | None = None  # only the previous release sends one
+    origin: str = ""  # only if it may have been sent before: the leader's origin at that time
 
 
 class Recover(SiteRequest, frozen=True, array_like=True):
@@ -82,6 +88,7 @@ class Recover(SiteRequest, frozen=True, array_like=True):
     name: str
     key: bytes
     content: Content
+    origin: str = ""  # as in `PassOn`
 
 
 class PassingOn:
@@ -108,6 +115,7 @@ class PassingOn:
         self._stream: Final = stream
         self._clock: Final = clock
         self._run: Final = run
+        self._repeats: Final = RepeatedWrites(rules, leads, stream)
         self._number = 0
 
     def _led_elsewhere(self, key: bytes) -> SiteRule | None:
@@ -131,7 +139,10 @@ class PassingOn:
         try:
             if passed is None:
                 self._number += 1
-                passed = PassedWrite(self._leader_of(operation), f"{self._run}/{self._number}", now_ms)
+                site = self._leader_of(operation)
+                passed = PassedWrite(
+                    site, f"{self._run}/{self._number}", now_ms, self._stream.origin_of(site)
+                )
         except GatewayError as error:
             answer = WriteAnswer.refusing(error, "nothing was written: ")
         else:
@@ -189,9 +200,7 @@ class PassingOn:
 
         there = _with_checks(operation, portable)
         site, request = to.site, PassOn(to.name, there, digests)
-        values = [
-            Content(put.value) for put in (*operation.then, *operation.otherwise) if isinstance(put, Put)
-        ]
+        values = _values_of(operation)
         try:
             await self._stream.bring_content(site, values)  # of files
         except GatewayError as error:
@@ -199,7 +208,7 @@ class PassingOn:
             return (
                 _unsure(text) if is_sent else WriteAnswer(is_done=False, error=f"nothing was written: {text}")
             )
-        passed = await self._ask(site, request, values, is_sent=is_sent)
+        passed = await self._ask(site, request, values, origin=to.origin or site, is_sent=is_sent)
         answer = passed.answer
         if answer.error:
             return WriteAnswer(
@@ -214,7 +223,13 @@ class PassingOn:
         return WriteAnswer(answer.is_done, answer.count, revision=self._revision_of(then, after=since))
 
     async def _ask(
-        self, site: str, request: PassOn | Recover, contents: Collection[Content], *, is_sent: bool
+        self,
+        site: str,
+        request: PassOn | Recover,
+        contents: Collection[Content],
+        *,
+        origin: str,
+        is_sent: bool,
     ) -> Passed:
         """Again where the line fails: another member may speak for that site in a moment."""
         now_s = asyncio.get_running_loop().time
@@ -226,6 +241,8 @@ class PassingOn:
                     async with asyncio.timeout(min(left_s, ATTEMPT_S)):
                         await self._stream.bring_content(site, contents)
                 is_retry = True
+                if is_sent:
+                    request = msgspec.structs.replace(request, origin=origin)
                 passed: Passed = await self._lines.ask(
                     site, request, urgency=Urgency.URGENT, within_s=min(left_s, ATTEMPT_S)
                 )
@@ -238,7 +255,10 @@ class PassingOn:
                 reason = str(error)
                 break
             else:
-                return passed
+                if not passed.lacks_content:
+                    return passed
+                reason = passed.answer.error
+                await asyncio.sleep(AGAIN_S)
         text = f"{reason}, and {'it may be written still' if is_sent else 'nothing was written'}"
         return Passed(WriteAnswer(is_done=False, error=text, is_sure=not is_sent))
 
@@ -254,12 +274,13 @@ class PassingOn:
         """Write content that was set aside, through the site that leads now. Raises `GatewayError`."""
         request, rule = Recover(secrets.token_hex(8), key, content), self._led_elsewhere(key)
         if rule is None:
-            answer = await self._submit(self._rules.own, request.name, self._recovering(request))
+            answer = await self._submit(self._rules.own, request, self._recovering(request))
         else:
             site = self._leads.of(rule).site
             self._check_leader(rule, site)
             await self._stream.bring_content(site, [content])
-            answer = (await self._ask(site, request, [content], is_sent=False)).answer
+            origin = self._stream.origin_of(site)
+            answer = (await self._ask(site, request, [content], origin=origin, is_sent=False)).answer
         if answer.error:
             raise error_of(answer.error, answer.refusal)
         if not answer.is_done:
@@ -286,6 +307,8 @@ class PassingOn:
             raise GatewayError(f"these keys are paused: upgrade {sender} to the release of {self._rules.own}")
         self._check_sender(sender, keys)
         _check_keys(request.operation, keys)
+        if not await self._stream.has_content(_values_of(request.operation)):
+            return _WITHOUT_CONTENT
         await copy.catch_up()
 
         def local(check: Check) -> Check:
@@ -295,13 +318,15 @@ class PassingOn:
             is_same = item is not None and self.digest(check.key) == request.digests.get(check.key)
             return Check(check.key, item.changed, check.value) if item is not None and is_same else _NEVER
 
-        answer = await self._submit(sender, request.name, _with_checks(request.operation, local))
+        answer = await self._submit(sender, request, _with_checks(request.operation, local))
         return Passed(answer, is_copied=not answer.error and await self._copy_to(sender, keys))
 
     async def hear_recovery(self, sender: str, request: Recover) -> Passed:
         """Answer `Recover`. Raises `GatewayError`."""
         self._check_sender(sender, [request.key])
-        answer = await self._submit(sender, request.name, self._recovering(request))
+        if not await self._stream.has_content([request.content]):
+            return _WITHOUT_CONTENT
+        answer = await self._submit(sender, request, self._recovering(request))
         return Passed(answer, is_copied=not answer.error and await self._copy_to(sender, [request.key]))
 
     def _check_sender(self, sender: str, keys: Collection[bytes]) -> None:
@@ -348,17 +373,21 @@ class PassingOn:
                     await asyncio.sleep(AGAIN_S)
         return False
 
-    async def _submit(self, sender: str, request_name: str, operation: Transaction) -> WriteAnswer:
+    async def _submit(self, sender: str, request: PassOn | Recover, operation: Transaction) -> WriteAnswer:
         """Have this site's agent make a write, once for each name. Raises `GatewayError`."""
-        copy, name = self._store.copy, PASSED + f"{sender}/{request_name}".encode()
+        copy, name = self._store.copy, PASSED + f"{sender}/{request.name}".encode()
 
-        async def submit(request: Transaction) -> None:
-            await self._store.change(request.then, checks=request.checks)
+        async def submit(change: Transaction) -> None:
+            if request.origin and all(holds(copy, check) for check in change.checks):
+                await self._repeats.check(sender, request.origin, keys_in(operation))
+            await self._store.change(change.then, checks=change.checks)
 
         try:
-            await persist(copy, lambda: submit(asking(name, operation)))
             async with asyncio.timeout(LEADER_S):
+                await persist(copy, lambda: submit(asking(name, operation)))
                 answer, _ = await wait_for_answer(copy, name, operation, submit)
+        except MaybeApplied as error:
+            return _unsure(str(error))
         except (NotAgent, TimeoutError):
             raise NoAnswer(f"{self._rules.own} may write it still", may_have_happened=True) from None
         return answer
@@ -366,6 +395,10 @@ class PassingOn:
 
 def _unsure(reason: str) -> WriteAnswer:
     return WriteAnswer(is_done=False, error=reason, is_sure=False)
+
+
+def _values_of(operation: Transaction) -> list[Content]:
+    return [Content(put.value) for put in (*operation.then, *operation.otherwise) if isinstance(put, Put)]
 
 
 def _with_checks(operation: Transaction, replace: Callable[[Check], Check]) -> Transaction:

@@ -122,6 +122,13 @@ class ChunkExchange:
             found += [key for (key, _), is_there in zip(some, answers, strict=True) if not is_there]
         return found
 
+    async def is_here(self, contents: Collection[Content]) -> bool:
+        """Whether this site has all chunks and files of these. Raises `GatewayError`."""
+        digests = [digest for content in contents for digest in chunks_of(content)]
+        if digests and await self._chunks.claim(digests):
+            return False
+        return all([await self.files.is_here(file) for file in filter(None, map(file_of, contents))])
+
     async def hear_lacks(self, _site: str, lacks: Lacks) -> Lacking:
         """Answers `Lacks`."""
         digests = list(_split(lacks.digests))

@@ -65,6 +65,10 @@ class FileTransfer:
         except SiteRefused:
             return False
 
+    async def is_here(self, file: FileReference) -> bool:
+        """Whether this site has the whole file. Raises `GatewayError`."""
+        return await self._store().keep_file(file, 0, b"") is None
+
     async def bring(
         self, site: str, file: FileReference, urgency: Urgency, count: Callable[[int], None]
     ) -> None:

@@ -82,6 +82,10 @@ class ChangeStream:
         rule = self._rules.of(key)
         return rule is not None and rule.match == match
 
+    async def has_content(self, contents: Collection[Content]) -> bool:
+        """Whether this site has the chunks and files that these stand for. Raises `GatewayError`."""
+        return self._chunks is None or await self._chunks.is_here(contents)
+
     async def changed(self, timeout_s: float) -> None:
         """Wait until a record changes or a site acknowledges something, at most for `timeout_s`."""
         await self._table.wait_for_progress(timeout_s)
@@ -125,6 +129,10 @@ class ChangeStream:
         """The protocol level of a site: 0 for a release without levels, None before its greeting."""
         sender = self._senders.get(site)
         return None if sender is None else sender.peer.level
+
+    def origin_of(self, site: str) -> str:
+        """The name under which a site numbers its changes, as last heard."""
+        return self._receiver.heard(site).origin or site
 
     def is_compared(self, site: str) -> bool:
         """Whether this agent knows what the current agent of a site lacks."""
