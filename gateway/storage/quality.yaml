@@ -142,6 +142,8 @@ what changed goes to other sites:
   values near 1 MB under fields, set or sum, and keys near 1,024 bytes: {status: todo, why: "their record exceeds the store's limits: they are stuck and listed"}
   a write that a backup holds without a record does not beat its successor: {status: done, proof: [tests/storage/sites/test_merge_losses.py]}
   the same under sum: {status: todo, why: "the addition may count twice"}
+  no field is lost while sites change both_changed one at a time: {status: done, proof: [tests/storage/sites/test_merge_rule_changes.py]}
+  concurrent writes while only some sites have sum: {status: todo, why: "a whole value counts as one addition, so the total can be wrong"}
   resolve is refused if the losing site has locked its object: {status: todo, why: "only keep is checked: the key is stuck and listed until the lock ends"}
   older versions of objects at other sites: {status: todo, why: "only the newest one is sent"}
 

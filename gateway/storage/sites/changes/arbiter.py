@@ -28,6 +28,7 @@ class LocalChange(msgspec.Struct, frozen=True, kw_only=True):
     origin: str  # the name under which this site numbers its changes
     now_ms: int
     is_expiry: bool = False  # it was deleted because its lease or its lifetime ended
+    replaced: Content = Content()  # what `before` describes, if that is known and may leave this site
 
 
 class Arrival(msgspec.Struct, frozen=True, kw_only=True):
@@ -60,7 +61,7 @@ class Arbiter:
 
     def stamp(self, change: LocalChange) -> Version:
         """The version of a local change. It may be called more than once for the same change."""
-        before, rule = Side(change.before, Content()), change.rule.both_changed
+        before, rule = Side(change.before, change.replaced), change.rule.both_changed
         version = versions.write(before, change.content, rule, origin=change.origin, now_ms=change.now_ms)
         return (
             msgspec.structs.replace(version, is_expiry=True)

@@ -129,6 +129,7 @@ class RecordKeeper:
         if digest_of(content) == (b"" if record is None else record.digest):
             return Side(version, content), record, revision
         is_expiry = content.value is None and record is not None and self._has_expired(key, rule, record)
+        entry = self.table.get(key)
         change = LocalChange(
             key=key,
             rule=rule,
@@ -138,6 +139,9 @@ class RecordKeeper:
             origin=self.origin,
             now_ms=self._written_ms(key, revision),
             is_expiry=is_expiry,
+            replaced=entry.content
+            if entry and entry.record == record and not rule.stays(entry.content)
+            else Content(),
         )
         return Side(self.arbiters[rule.kind].stamp(change), content), None, revision
 

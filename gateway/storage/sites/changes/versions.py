@@ -101,15 +101,23 @@ def _rank_beside_baseline(side: Side) -> tuple[bool, bool, bytes]:
 
 
 def _merge(mine: Side, theirs: Side, rule: str, *, has_time: bool) -> Side:
-    mine, theirs = in_form_of(rule, mine), in_form_of(rule, theirs)
     if mine.version.is_same(theirs.version):
         return mine
+    forms = {WHOLE in side.version.paths for side in (mine, theirs) if side.version.paths}
+    successors = [a for a, b in ((mine, theirs), (theirs, mine)) if covers(a.version, b.version)]
+    # Converting renumbers the parts of a value, so only concurrent versions are converted.
+    if successors and forms == {False}:
+        rule = ASK if rule in IN_PARTS else rule
+    elif successors and (len(forms) > 1 or rule not in IN_PARTS):
+        return max(successors, key=lambda side: (WHOLE in side.version.paths, digest_of(side.content)))
+    mine, theirs = in_form_of(rule, mine), in_form_of(rule, theirs)
     replica = Replica(State(site="", seen=mine.version.seen, paths=mine.version.paths))
     news = News(sender="", seen=theirs.version.seen, paths=theirs.version.paths, is_everything=True)
     replica.merge(news)
     merged = replica.state()
     if rule in IN_PARTS:
-        return _join(mine, theirs, merged, rule)
+        paths = {**merged.paths, **_unreplaced(mine.version, theirs.version)}
+        return _join(mine, theirs, msgspec.structs.replace(merged, paths=paths), rule)
     changes = merged.paths.get("", ())
     if not changes:  # each replaced the other's: sites had different rules
         changes = _ordered([*mine.version.changes, *theirs.version.changes])[-1:]
@@ -178,6 +186,28 @@ def _marked(state: State, rule: str) -> dict[str, int]:
             return state.seen
     total = sum(number for origin, number in state.seen.items() if origin != UNITED)
     return {**state.seen, UNITED: max(total, state.seen.get(UNITED, 0))}
+
+
+def _unreplaced(first: Version, second: Version) -> dict[str, Changes]:
+    """Return the parts that only seem to be replaced, because `in_form_of` has renumbered them at one site.
+
+    A replica drops a change that the other side has seen and does not hold. That is right only if the other
+    side has something new there: a change of that part or, if it lacks the part, of the whole value.
+    """
+
+    def has_news(version: Version, other: Version, path: str) -> bool:
+        changes = version.paths.get(path) or version.changes
+        return any(not change.is_in(other.seen) for change in changes)
+
+    kept = {}
+    for path in sorted({*first.paths, *second.paths} - {WHOLE}):
+        if first.paths.get(path) == second.paths.get(path):
+            continue
+        pairs = ((first, second), (second, first))
+        found = [a.paths[path] for a, b in pairs if path in a.paths and not has_news(b, a, path)]
+        if found:
+            kept[path] = max(found, key=lambda changes: [(c.number, c.site, repr(c.value)) for c in changes])
+    return kept
 
 
 def _join(mine: Side, theirs: Side, merged: State, rule: str) -> Side:
