@@ -25,7 +25,15 @@ from gateway.storage.sites.parts import AgentPorts, parts_of
 from gateway.storage.sites.ports import Part
 from tests.storage.sites import workload
 from tests.storage.sites.combinations import MATCH, Combination, Event, Kind, combination_of, section_of
-from tests.storage.sites.invariants import Probe, Result, Secret, Violation, rule_of, sites_converge
+from tests.storage.sites.invariants import (
+    Probe,
+    Resolution,
+    Result,
+    Secret,
+    Violation,
+    rule_of,
+    sites_converge,
+)
 from tests.storage.sites.plant import Plant, PlantSite
 from tests.storage.sites.recording import Recorder, ask, now_s
 from tests.virtual_time import run
@@ -41,6 +49,10 @@ def agent_of(site: PlantSite, section: SitesSection) -> Sequence[Part]:
     assert site.store is not None
     objects: Any = SimpleNamespace(replicas=site.contents)  # all that agents use of `ObjectStorage`
     return parts_of(AgentPorts(section, site, site.store, site.clock, objects, files=site.contents))
+
+
+def _value_of(choice: Mapping[str, Any]) -> bytes | None:
+    return None if choice.get("value") is None else str(choice["value"]).encode()
 
 
 class Trial:
@@ -281,10 +293,13 @@ class Trial:
             for conflict in await ask(site, "conflicts") or ():
                 if not conflict["choices"]:
                     continue
-                choice = {"key": conflict["key"], "site": self.chance.choice(conflict["choices"])["site"]}
+                chosen = self.chance.choice(conflict["choices"])
+                choice = {"key": conflict["key"], "site": chosen["site"]}
                 if await ask(site, "conflicts", choice) is not None:
                     self._note(f"{site.own} resolves {choice}")
-                    self.recorder.history.resolved.add(conflict["key"].encode())
+                    key, listed = conflict["key"].encode(), tuple(map(_value_of, conflict["choices"]))
+                    self.recorder.history.resolved.add(key)
+                    self.recorder.history.resolutions.append(Resolution(key, _value_of(chosen), listed))
                     is_decided = True
             if is_decided:
                 return True

@@ -108,6 +108,14 @@ class Probe(NamedTuple):
     waited_s: float
 
 
+class Resolution(NamedTuple):
+    """The operator chose one of the values that `gateway cluster conflicts` listed. None: a deletion."""
+
+    key: bytes
+    chosen: bytes | None
+    listed: tuple[bytes | None, ...]
+
+
 @dataclass
 class History:
     """Everything that the invariants need to know of a run."""
@@ -123,6 +131,7 @@ class History:
     set_aside: set[bytes] = field(default_factory=set)  # keys that `gateway cluster leads` lists
     conflicts: set[bytes] = field(default_factory=set)  # keys that `gateway cluster conflicts` lists
     resolved: set[bytes] = field(default_factory=set)  # keys whose conflict the operator has resolved
+    resolutions: list[Resolution] = field(default_factory=list)
 
     def writes_of(self, key: bytes) -> list[Write]:
         """Return the writes of a key that may have happened."""
@@ -169,7 +178,9 @@ def only_deletions_delete(history: History) -> Iterator[str]:
             if stored is None or stored.is_private or site not in rule.at:
                 continue
             older = history.write_with(write.key, stored.value)
-            if older is not None and older in write.ancestors and not _counts_as_new(history, older):
+            if older is None or older not in write.ancestors:
+                continue
+            if not (_counts_as_new(history, older) or _is_chosen_unaware(history, older, write)):
                 yield f"{site} ends with {stored.value[:70]!r}, which the {write} replaced"
 
 
@@ -189,6 +200,18 @@ def _may_remove(history: History, change: Transition) -> bool:
     return removed is not None and _may_be_set_aside(history, removed)
 
 
+def _is_chosen_unaware(history: History, older: Write, write: Write) -> bool:
+    """The manual: under `ask`, "the value that a person chooses" wins.
+
+    This counts only in a conflict with a third value, at a site that had not received `write`. A conflict
+    between a write and the value that it replaced is still a violation.
+    """
+    return any(
+        (choice.key, choice.chosen) == (older.key, older.value) and write.value not in choice.listed
+        for choice in history.resolutions
+    )
+
+
 def _is_chosen_after_restore(history: History, deletion: Write) -> bool:
     return deletion.key in history.resolved and _counts_as_new(history, deletion)
 
@@ -197,6 +220,11 @@ def _is_step(history: History, change: Transition, removed: Write | None) -> boo
     """The manual: a write "is undone in reverse order if a later site refuses it or does not answer"."""
     if removed is not None and removed.result is not Result.CONFIRMED:
         return True
+    if history.is_lost(change.site, change.at_s) and any(
+        write.key == change.key and write.value is None and write.began_s <= change.at_s <= write.ended_s
+        for write in history.writes
+    ):
+        return True  # the step of a deletion, whose disk was lost before it could be undone
     # A write that is undone and retried, or a deletion that is undone.
     return any(
         (later.site, later.key, later.after) == (change.site, change.key, change.before)
@@ -332,6 +360,9 @@ def keep_holds_from_the_write(history: History) -> Iterator[str]:
         write = history.write_with(change.key, change.before)
         if write is None or write.rule is None or not write.rule.keep_ns:
             continue  # written before the rule had `keep`
+        new = None if change.after is None else history.write_with(change.key, change.after)
+        if new is not None and new.site == change.site and not (new.rule and new.rule.keep_ns):
+            continue  # "A gateway enforces `at` and `keep` for the writes that it accepts", by its own rule
         if change.at_s < write.began_s + rule.keep_ns / 1e9:
             yield f"{change.site} changed the {write} to {change.after!r} at {change.at_s:.2f} s"
 

@@ -15,6 +15,7 @@ from tests.storage.sites.invariants import (
     History,
     Loss,
     Probe,
+    Resolution,
     Result,
     Secret,
     Stored,
@@ -198,3 +199,22 @@ def test_the_simulator_notices_a_faulty_agent(faulty, rule: str, kind: Kind, inv
             if invariant in str(violation):
                 return
     pytest.fail(f"no seed violated {invariant}")
+
+
+def test_an_operator_may_choose_a_replaced_value_only_where_its_successor_is_unknown() -> None:
+    history = history_of()
+    write(history, b"b", at_s=2)
+    history.final = {site: {KEY: Stored(b"a")} for site in BOTH}
+    history.resolutions = [Resolution(KEY, b"a", (b"a", b"b"))]
+    assert violations(history).keys() == {"only_deletions_delete"}
+    history.resolutions = [Resolution(KEY, b"a", (b"a", b"c"))]
+    assert not violations(history)
+
+
+def test_the_step_of_a_refused_deletion_must_be_undone_unless_its_disk_is_lost() -> None:
+    history = history_of(all_or_none="undo")
+    history.writes.append(Write("north", KEY, None, history.rules[0], 2, 9, Result.REFUSED))
+    history.transitions.append(Transition("south", KEY, b"a", None, 3))
+    assert violations(history).keys() == {"only_deletions_delete"}
+    history.losses.append(Loss("south", 1.5, 4))
+    assert not violations(history)
