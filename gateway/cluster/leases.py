@@ -5,8 +5,23 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Final
 
-from gateway.cluster.store import Lease
-from gateway.cluster.wire.commands import Revoke
+from gateway.cluster.asked_writes import is_for_agent
+from gateway.cluster.store import Lease, Store
+from gateway.cluster.wire.commands import Put, Revoke
+
+# And a lease's number. It goes with that lease, and its value is empty once the site's agent has answered.
+ENDING: Final = b"\x00sites/ending/"
+RETRY_NS: Final = 250_000_000  # until a lease that waits for the agent is checked again
+
+
+def ending_key(lease: int) -> bytes:
+    """Return the key that exists from the first `request_detach` until the lease ends."""
+    return ENDING + b"%d" % lease
+
+
+def request_detach(lease: int) -> Put:
+    """Ask the site's agent to detach the guarded keys of a lease, and to delete them when it has ended."""
+    return Put(ending_key(lease), b"detach", lease)
 
 
 class Leases:
@@ -31,3 +46,15 @@ class Leases:
                 again_ns = now_ns + granted.ttl_ms * 1_000_000  # in case this one is lost
                 self._known[number] = (renewals, again_ns)
                 yield Revoke(number, renewals)
+
+    def due(self, store: Store, now_ns: int) -> Iterator[Revoke | Put]:
+        """Yield what `ended` does, but first ask the site's agent for keys that only it may delete."""
+        for revoke in self.ended(store.leases(), now_ns):
+            number = revoke.lease
+            if not is_for_agent(store.revoke_refusal(number)):
+                yield revoke
+                continue
+            self._known[number] = (store.leases()[number].renewals, now_ns + RETRY_NS)
+            request = store.get(ending_key(number))
+            if request is None or not request.value:
+                yield request_detach(number)

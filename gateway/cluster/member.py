@@ -296,7 +296,7 @@ class Member:
         if self.leader != self.node and self.doubts is None:  # else the one that leads may never do it
             self._leases.forget()
             return
-        for ended in self._leases.ended(self.store.leases(), now_ns):
+        for ended in self._leases.due(self.store, now_ns):
             self.strategy.propose(encode_request(Request(0, ended)), 0, now_ns)
 
     # Joining

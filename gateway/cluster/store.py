@@ -150,6 +150,13 @@ class Store:
         """All there are: whoever leads looks when they run out."""
         return self._state.leases
 
+    def revoke_refusal(self, lease: int) -> str:
+        """Return why a guard would refuse to revoke a lease; empty if none would."""
+        keys = self._state.leases[lease].keys if self._guards else ()
+        refused = self._guards.refused_by([Delete(key) for key in sorted(keys)], ())
+        guard = None if refused is None else self._items.get(refused[1])
+        return "" if refused is None or guard is None else refusal(refused[0], guard.value)
+
     # Changing
 
     def skip(self, index: int) -> None:

@@ -157,7 +157,7 @@ class NatsEngine:
         """Every gateway does, by its own clock: the first one to say so ends a lease."""
         leases, now_s = Leases(), asyncio.get_running_loop().time
         while True:
-            ended = list(leases.ended(self._replica.store.leases(), int(now_s() * 1e9)))
+            ended = list(leases.due(self._replica.store, int(now_s() * 1e9)))
             for fault in await asyncio.gather(*map(self._write, ended), return_exceptions=True):
                 if isinstance(fault, BaseException) and not isinstance(fault, GatewayError):
                     raise fault

@@ -17,6 +17,7 @@ from gateway.core.clock import Clock
 from gateway.storage.sites.agent_store import AgentStore
 from gateway.storage.sites.agreement.asked import AskedWrites
 from gateway.storage.sites.agreement.coordinator import Coordinator
+from gateway.storage.sites.agreement.ended_leases import EndedLeases
 from gateway.storage.sites.agreement.lead_answers import LeadAnswers
 from gateway.storage.sites.agreement.lead_arbiter import LeadArbiter
 from gateway.storage.sites.agreement.lead_keeper import LeadKeeper
@@ -95,6 +96,7 @@ class Agreement:
         self._set_aside: Final = SetAsideWrites(store, self._passing, own=lines.own)
         self._lead_answers: Final = LeadAnswers(lines, self.leads, self._keeper, self._set_aside)
         self._asked: Final = AskedWrites(store, self._write)
+        self._leases: Final = EndedLeases(store, self._rules, self.leads, stream)
 
     @property
     def handlers(self) -> Mapping[type[SiteRequest], Handler]:
@@ -143,6 +145,7 @@ class Agreement:
             tasks.create_task(self._participant.run())
             tasks.create_task(self._asked.run())
             tasks.create_task(self._keeper.run())
+            tasks.create_task(self._leases.run())
 
     def lead_of(self, match: str) -> str:
         """The site that writes the keys of a rule."""

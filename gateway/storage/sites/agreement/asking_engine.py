@@ -23,7 +23,7 @@ from gateway.cluster.asked_writes import (
 from gateway.cluster.queries import FOUND_MAX
 from gateway.cluster.refusals import RefusalKind, WriteDenied, error_of, kind_of
 from gateway.cluster.rule_guards import ReadKey, RuleGuards
-from gateway.cluster.wire.commands import Check, Delete, Operation, Outcome, Put, Transaction
+from gateway.cluster.wire.commands import Check, Delete, Operation, Outcome, Put, Revoke, Transaction
 from gateway.config.sites import SiteRule
 from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError
@@ -32,6 +32,7 @@ from gateway.storage.engine import Engine, Found, Gather, NoAnswer, Update, Writ
 from gateway.storage.given_up_copies import GivenUpCopies
 from gateway.storage.new_rules import wait_for_guards
 from gateway.storage.sites.agreement.asked import wait_for_answer
+from gateway.storage.sites.agreement.ended_leases import revoke
 from gateway.storage.sites.agreement.records import Changes, keys_in
 from gateway.storage.sites.agreement.rules import AgreementRules
 
@@ -70,6 +71,8 @@ class AskingEngine:
         """As `Engine.change`. Also raises `WriteDenied` and `WriteInvalid`."""
         if isinstance(operation, Put | Delete | Transaction):
             return await self._write(operation, identity)
+        if isinstance(operation, Revoke) and identity is None:  # a session would remember the refusal
+            return await revoke(self._engine, self._copy, operation, timeout_s=self._patience_s)
         return await self._engine.change(operation, identity)
 
     async def _write(self, operation: Put | Delete | Transaction, identity: WriteIdentity | None) -> Outcome:

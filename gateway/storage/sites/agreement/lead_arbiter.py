@@ -145,7 +145,10 @@ class LeadArbiter(Arbiter):
         return mine.version.last.number > progress.standing.unversioned_upto
 
 
-def _rank(side: Side) -> tuple[int, int, str, bytes]:
-    """Order versions that have not seen each other, in the same way at every site."""
+def _rank(side: Side) -> tuple[int, bool, int, str, bytes]:
+    """Order versions that have not seen each other, in the same way at every site.
+
+    Within an epoch an expiry loses: a restored leader ends the leases of its backup after the lost writes.
+    """
     last = side.version.last
-    return side.version.epoch, last.number, last.site, digest_of(side.content)
+    return side.version.epoch, not side.version.is_expiry, last.number, last.site, digest_of(side.content)
