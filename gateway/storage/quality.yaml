@@ -72,7 +72,7 @@ engines:
   NATS servers that may forget what they confirmed are refused: {status: done, proof: *nats}
   a restored etcd or NATS is noticed; changes of etcd's users; refused writes show in health: {status: done, proof: [tests/storage/engines/test_engine_recovery.py]}
   a query after a restore waits for the new index: {status: done, proof: [tests/storage/test_query_after_restore.py]}
-  a lease ends while it holds a key that only the agent of the site writes: {status: todo, why: "the guard of the rule refuses the whole revocation. Members of different releases must apply an entry alike, so this needs a new version of the format `store`"}
+  a lease ends while it holds a key that only the agent of the site writes: {status: done, proof: [tests/storage/sites/agreement/test_ended_leases.py]}
   a watch that resumes with a revision from before a restore gets COMPACTED: {status: done, proof: [tests/storage/test_resume_after_restore.py]}
   the same at once for a reused revision, and at a gateway that started after the restore: {status: todo, why: "a watch names only a revision, not the history that it belongs to"}
   a start with etcd reads only what is stored: {status: todo, why: "it streams up to 20,000 revisions and keeps 8 MB; 200 MB of history leave 126 MB resident, 71 MB when empty"}
@@ -160,5 +160,4 @@ proof that copies agree:
   a site's certificate is renewed without closing the connections of programs: {status: todo, why: "the storage platform of that gateway restarts"}
   verify checks every member's copy of a chunk, and older versions of objects: {status: todo, why: "it reads one good copy of the newest version at each site"}
   every upload at a site that `at` forbids is refused before its content is stored: {status: todo, why: "the Rust and C clients send the key only with the commit, which discards the chunks; a file from a gateway that is no member reaches the members before its key"}
-  a lease ends while one of its keys is under a rule that waits for another site: {status: todo, why: "the rule's guard refuses the deletion, because only the agent may write these keys"}
   verification in the console: {status: todo, why: "only the command and the API exist"}
