@@ -79,7 +79,7 @@ def listed(state: Path | None, *, as_json: bool) -> Iterator[str]:
 def _row(one: ApplicationView) -> tuple[str, ...]:
     if not one.is_counted:
         return one.id, one.state, "unknown", "unknown", "; ".join(one.may)
-    return one.id, one.state, str(one.keys), f"{one.stored_bytes / 1e6:.1f} MB", "; ".join(one.may)
+    return one.id, one.state, str(one.keys), f"{one.quota_used_bytes / 1e6:.1f} MB", "; ".join(one.may)
 
 
 def _secret_of(view: ApplicationView) -> Iterator[str]:

@@ -28,9 +28,10 @@ class ApplicationView(msgspec.Struct, frozen=True, kw_only=True):
     state: str  # active, revoked, ended
     made_ms: int
     made_by: str
-    stored_bytes: int  # in keys, labels, values and objects
+    stored_bytes: int  # in values and objects that it wrote
+    quota_used_bytes: int = 0  # also in keys and labels: what counts against `stored_bytes_max`
     keys: int
-    is_counted: bool = True  # False until the first count after a start: both figures are unknown
+    is_counted: bool = True  # False until the first count after a start: its usage is unknown
     calls: int
     denied: int
     used_ms: int | None  # last call

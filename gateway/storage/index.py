@@ -40,7 +40,7 @@ TEXT, NUMBER, TRUTH, TIME, NO_NUMBER = range(1, 6)
 """Kinds of label values: those of one kind are compared, and sorted in this order."""
 _INTEGER_MAX: Final = (1 << 63) - 1
 _BATCH_BYTES: Final = 1 << 20  # of the rows that are inserted together
-_FORMAT: Final = 3  # of the tables: another one is made anew
+_FORMAT: Final = 4  # of the tables: another one is made anew
 _TABLES: Final = """
 CREATE TABLE IF NOT EXISTS state (revision INTEGER NOT NULL);
 CREATE TABLE IF NOT EXISTS entries (
@@ -61,15 +61,18 @@ CREATE TABLE IF NOT EXISTS entries (
 );
 CREATE UNIQUE INDEX IF NOT EXISTS entries_by_key ON entries (is_old, key, revision);
 CREATE TABLE IF NOT EXISTS usages (
-    application TEXT PRIMARY KEY, entries INTEGER NOT NULL, keys INTEGER NOT NULL, bytes INTEGER NOT NULL
+    application TEXT PRIMARY KEY, entries INTEGER NOT NULL, keys INTEGER NOT NULL, bytes INTEGER NOT NULL,
+    content INTEGER NOT NULL
 ) WITHOUT ROWID;
 CREATE TRIGGER IF NOT EXISTS entry_added AFTER INSERT ON entries BEGIN
-    INSERT INTO usages VALUES (new.application, 1, 1 - new.is_old, new.quota_bytes)
+    INSERT INTO usages VALUES (new.application, 1, 1 - new.is_old, new.quota_bytes, new.size)
     ON CONFLICT (application) DO UPDATE
-    SET entries=entries + 1, keys=keys + excluded.keys, bytes=bytes + excluded.bytes;
+    SET entries=entries + 1, keys=keys + excluded.keys, bytes=bytes + excluded.bytes,
+        content=content + excluded.content;
 END;
 CREATE TRIGGER IF NOT EXISTS entry_removed AFTER DELETE ON entries BEGIN
-    UPDATE usages SET entries=entries - 1, keys=keys - 1 + old.is_old, bytes=bytes - old.quota_bytes
+    UPDATE usages SET entries=entries - 1, keys=keys - 1 + old.is_old, bytes=bytes - old.quota_bytes,
+        content=content - old.size
     WHERE application=old.application;
 END;
 CREATE INDEX IF NOT EXISTS entries_by_end ON entries (delete_at_ms) WHERE delete_at_ms IS NOT NULL;
@@ -226,11 +229,13 @@ class EntryIndex:
             )
             return [key.decode() for (key,) in found]
 
-    def usages(self) -> dict[str, tuple[int, int]]:
-        """Keys that each application has written, and bytes with those of older versions."""
+    def usages(self) -> dict[str, tuple[int, int, int]]:
+        """Return each application's keys, the bytes that count against its quota, and those of content."""
         with storage_faults(self.path):
-            found = self._database.execute("SELECT application, keys, bytes FROM usages WHERE entries>0")
-            return {application: (count, size) for application, count, size in found}
+            found = self._database.execute(
+                "SELECT application, keys, bytes, content FROM usages WHERE entries>0"
+            )
+            return {application: (count, size, content) for application, count, size, content in found}
 
     def ended(self, now_ms: int) -> list[tuple[bytes, int]]:
         """Keys that were to be kept until now, with their revision."""

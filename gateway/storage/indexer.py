@@ -203,7 +203,7 @@ class Indexer:
         await self.reach(0)
         return await self._on_index(question)
 
-    async def usages(self) -> dict[str, tuple[int, int]]:
+    async def usages(self) -> dict[str, tuple[int, int, int]]:
         """Keys and bytes that each application has written by now. Raises `StorageError`."""
         await self.reach(self._copy.revision)
         return await self._on_index(EntryIndex.usages)

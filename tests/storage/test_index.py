@@ -73,7 +73,7 @@ def test_knows_which_chunks_objects_have_and_their_older_versions(tmp_path: Path
     index.apply(store.updates_after(0))
     assert index.used(range(4)) == {one, two, three}
     assert index.used(range(1, 2)) == {one}
-    assert index.usages() == {"camera": (1, 12)}
+    assert index.usages() == {"camera": (1, 12, 10)}
     assert index.keys_with(one) == ["a"]
     store.write(Put(b"a", b"by hand"))
     index.apply(store.updates_after(index.revision))

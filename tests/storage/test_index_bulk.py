@@ -63,8 +63,8 @@ def test_usage_and_labels_follow_bulk_writes_and_deletions(tmp_path: Path) -> No
     index, size = EntryIndex(tmp_path / "labels"), 3 + 1 + 2 * 9
     index.apply([update(1, range(700), "mes")])
     index.apply([update(2, range(300), "press"), update(3, range(650, 700), None)])
-    assert index.usages() == {"mes": (350, 350 * size), "press": (300, 300 * size)}
+    assert index.usages() == {"mes": (350, 350 * size, 350), "press": (300, 300 * size, 300)}
     index.apply([update(4, range(300), None)])
-    assert index.usages() == {"mes": (350, 350 * size)}
+    assert index.usages() == {"mes": (350, 350 * size, 350)}
     assert index._database.execute("SELECT count(*) FROM labels").fetchone() == (700,)
     index.close()

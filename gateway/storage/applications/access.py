@@ -73,7 +73,7 @@ class ApplicationAccess:
         return tuple(
             [
                 ApplicationState(
-                    one.record.id, one.calls, one.denied, one.usage.stored_bytes, self._quotas.is_counted
+                    one.record.id, one.calls, one.denied, one.usage.content_bytes, self._quotas.is_counted
                 )
                 for one in self.directory
             ]

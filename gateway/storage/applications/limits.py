@@ -45,8 +45,9 @@ class UseRate:
 class Usage:
     """What it keeps in the store."""
 
-    __slots__ = ("keys", "stored_bytes")
+    __slots__ = ("content_bytes", "keys", "stored_bytes")
 
     def __init__(self) -> None:
         self.keys = 0
-        self.stored_bytes = 0
+        self.stored_bytes = 0  # what counts against its quota
+        self.content_bytes = 0  # of values and objects alone, at the last count

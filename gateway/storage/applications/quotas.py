@@ -28,8 +28,8 @@ COUNT_EVERY_S: Final = 5.0
 RECOUNT_S: Final = 2.0  # the longest that a refusal waits for a fresh count
 ADMITTED_MAX: Final = 10_000  # writes remembered since the last count; a retry of a later one counts again
 Written: TypeAlias = Iterable[tuple[str, int]]  # each key, and its size as `quota_bytes` counts it
-Count: TypeAlias = Callable[[], Awaitable[Mapping[str, tuple[int, int]]]]
-"""Keys that each application has written, and bytes with those of older versions of objects."""
+Count: TypeAlias = Callable[[], Awaitable[Mapping[str, tuple[int, int, int]]]]
+"""As `EntryIndex.usages`."""
 
 
 def _of_write(write: Any) -> tuple[str, int]:
@@ -142,7 +142,7 @@ class Quotas:
                 overlapping = self._overlapping = [*self._reservations.values()]
                 try:
                     await self._copy.catch_up()
-                    keys, size = (await self._count()).get(name, (0, 0))
+                    keys, size, _ = (await self._count()).get(name, (0, 0, 0))
                 finally:
                     self._overlapping = None
         except (TimeoutError, GatewayError) as error:  # the last count decides
@@ -193,7 +193,8 @@ class Quotas:
         found = await self._count()
         for application in self._directory:
             name, usage = application.record.id, application.usage
-            (keys, size), (keys_before, size_before) = found.get(name, (0, 0)), before.get(name, (0, 0))
+            keys, size, usage.content_bytes = found.get(name, (0, 0, 0))
+            keys_before, size_before = before.get(name, (0, 0))
             usage.keys = _corrected(usage.keys, counted=keys, before=keys_before)
             usage.stored_bytes = _corrected(usage.stored_bytes, counted=size, before=size_before)
         self.is_counted = True

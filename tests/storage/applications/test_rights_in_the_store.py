@@ -153,12 +153,12 @@ async def test_a_lease_belongs_to_who_got_it() -> None:
 async def test_what_is_let_through_during_a_count_counts_once(counted: int) -> None:
     written, is_counted = asyncio.Event(), asyncio.Event()
 
-    async def count() -> dict[str, tuple[int, int]]:
+    async def count() -> dict[str, tuple[int, int, int]]:
         if is_counted.is_set():  # the recount before the refusal
-            return {"mes": (2, 4)}
+            return {"mes": (2, 4, 2)}
         await written.wait()
         is_counted.set()
-        return {"mes": (counted, counted)}
+        return {"mes": (counted, counted, counted)}
 
     async with site() as it:
         it.judge._quotas = quotas = Quotas(it.directory, it.copy, count)
@@ -189,7 +189,7 @@ async def test_quotas_count_what_is_there_and_let_it_be_replaced(tmp_path: Path)
 
         await write("a", 10)
         await write("b", 10)
-        assert (await indexer.usages())["mes"] == (2, 22)
+        assert (await indexer.usages())["mes"][:2] == (2, 22)
         counting = asyncio.create_task(quotas.run())  # the same: what was let through is counted once
         await write("c", 10)
         for _ in range(5):

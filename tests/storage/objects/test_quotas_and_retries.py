@@ -132,7 +132,7 @@ async def test_keys_and_labels_count_and_reading_and_deleting_go_on(tmp_path: Pa
             m.WriteRequest(write={"key": "k", "value": b"x", "labels": {"n": {"integer": 1}}})
         )
         await storage.Read(m.ReadRequest(key="k"))
-        assert (await member.indexer.usages())["app"] == (1, 11)
+        assert (await member.indexer.usages())["app"][:2] == (1, 11)
         assert (await storage.Delete(m.DeleteRequest(key="k"))).was_there
 
 
@@ -182,9 +182,9 @@ async def test_chunks_that_arrive_before_the_store_is_loaded(
 async def test_usage_is_unknown_until_it_is_counted() -> None:
     may_count = asyncio.Event()
 
-    async def count() -> dict[str, tuple[int, int]]:
+    async def count() -> dict[str, tuple[int, int, int]]:
         await may_count.wait()
-        return {"app": (3, 2_000_000)}
+        return {"app": (3, 2_000_000, 1_000_000)}
 
     async def listed() -> tuple[str, ...]:
         answer = await judge.access.administration.answer("GET", PATH, b"", "")
@@ -200,5 +200,6 @@ async def test_usage_is_unknown_until_it_is_counted() -> None:
         may_count.set()
         await until(lambda: judge.access.status()[0].is_counted)
         assert await listed() == ("3", "2.0 MB")
+        assert judge.access.status()[0].stored_bytes == 1_000_000, "as released, without keys and labels"
         running.cancel()
         await asyncio.wait([running])
