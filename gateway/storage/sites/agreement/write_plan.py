@@ -105,4 +105,7 @@ def check_portable(change: Put | Delete) -> None:
     if change.lease:
         raise WriteInvalid("found a key with a lease, which other sites do not know")
     if change.key.startswith(DETAILS) and _decode_details(change.value).manifest is not None:
-        raise WriteInvalid("found an object, expected a value: objects reach other sites later than that")
+        raise WriteInvalid(
+            "found an object, expected a value or a file (`gateway cluster put --file`): "
+            "`all_or_none` takes no objects, and under `lead` only the leading site takes them"
+        )
