@@ -160,4 +160,7 @@ proof that copies agree:
   a site's certificate is renewed without closing the connections of programs: {status: todo, why: "the storage platform of that gateway restarts"}
   verify checks every member's copy of a chunk, and older versions of objects: {status: todo, why: "it reads one good copy of the newest version at each site"}
   every upload at a site that `at` forbids is refused before its content is stored: {status: todo, why: "the Rust and C clients send the key only with the commit, which discards the chunks; a file from a gateway that is no member reaches the members before its key"}
+  health names a member that an earlier release's snapshot never reaches: {status: todo, why: "it only warns that the storage platform does not answer"}
+  health names an object at once when its last good chunk is damaged: {status: todo, why: "the download fails, but the warning comes with the hourly sweep"}
+  health and `leads` say that writes are refused for lack of a second site: {status: todo, why: "only the refused write says so"}
   verification in the console: {status: todo, why: "only the command and the API exist"}

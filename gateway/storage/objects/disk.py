@@ -31,7 +31,8 @@ class ChunkDisk:
         self.damaged: Final[set[bytes]] = set()  # found so, and not mended yet
         self.damaged_count = 0
         self.is_full = False
-        self._discardable: Final[dict[bytes, None]] = {}  # stored once and not accessed since, oldest first
+        # New chunks that have not been accessed, oldest first, with the number of `keep` calls not undone.
+        self._discardable: Final[dict[bytes, int]] = {}
         self._discarding: Final = threading.Lock()
 
     async def begin(self) -> None:
@@ -50,21 +51,23 @@ class ChunkDisk:
 
     def _keep(self, digest: bytes, data: bytes) -> None:
         with self._discarding:
-            self._discardable.pop(digest, None)
+            if digest in self._discardable:
+                self._discardable[digest] += 1
             # Other members use the chunks in an S3 store without this member's knowledge.
-            if isinstance(self.files, ChunkFiles) and not self.files.has(digest):
+            elif isinstance(self.files, ChunkFiles) and not self.files.has(digest):
                 if len(self._discardable) >= DISCARDABLE_MAX:
                     del self._discardable[next(iter(self._discardable))]
-                self._discardable[digest] = None
+                self._discardable[digest] = 1
         self.files.keep(digest, data)
 
     async def discard(self, digest: bytes) -> None:
-        """Undo the caller's `keep`, unless the chunk was here before or has been accessed since."""
+        """Undo the caller's `keep`, unless the chunk was here before, was accessed, or is kept by another."""
 
         def discard() -> None:
             with self._discarding:
-                if digest in self._discardable:
-                    del self._discardable[digest]
+                if self._discardable.get(digest, 0) > 1:
+                    self._discardable[digest] -= 1
+                elif self._discardable.pop(digest, 0):
                     self.files.remove(digest)
 
         await self.writer.run(discard)

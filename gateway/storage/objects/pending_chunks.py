@@ -72,7 +72,8 @@ class PendingChunks:
         """Store a chunk. A quota of 0 is no limit. Raises `Failure`."""
         account = self._accounts.setdefault(upload.application, _Account())
         chunk = _Chunk(upload, max(len(data), BLOCK_BYTES))
-        account.pop(digest)
+        is_retry = digest in account.chunks and not account.chunks[digest].upload.is_open
+        earlier_holders = account.pop(digest)
         # The extra chunk allows for rounding up to blocks.
         while quota_bytes and account.size + chunk.size > quota_bytes + CHUNK_BYTES:
             abandoned = next((old for old, held in account.chunks.items() if not held.upload.is_open), None)
@@ -84,6 +85,8 @@ class PendingChunks:
             account.pop(next(iter(account.chunks)))  # left to the sweep
         account.add(digest, chunk)
         chunk.holders = await self._replicas.keep(digest, data)
+        if is_retry:  # otherwise the earlier attempt would keep the chunk on disk
+            await self._replicas.discard(digest, earlier_holders)
 
     async def _refuse(self, upload: Upload, account: _Account, size: int, quota_bytes: int) -> Failure:
         upload.is_open = False

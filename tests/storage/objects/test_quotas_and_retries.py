@@ -109,6 +109,18 @@ async def test_abandoned_uploads_make_room_for_new_ones(tmp_path: Path) -> None:
             assert hashlib.sha256(content).hexdigest() in names
 
 
+@in_loop
+async def test_chunks_that_were_sent_twice_make_room_too(tmp_path: Path) -> None:
+    async with with_quota(tmp_path, CHUNK_BYTES, count=2) as (first, second):
+        for _ in range(4):
+            content = os.urandom(CHUNK_BYTES - 100)
+            await first.put([content])
+            chunks = await first.put([content])
+        assert [len(member.chunk_files()) for member in (first, second)] == [2, 2]
+        await first.commit("last", content, chunks)
+        assert (await second.download("last"))[1] == content
+
+
 @pytest.mark.parametrize(("versions", "accepted"), [(10, 2), (1, 4), (0, 4)])
 @in_loop
 async def test_older_versions_count(tmp_path: Path, versions: int, accepted: int) -> None:
