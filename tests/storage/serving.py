@@ -29,7 +29,7 @@ async def serving(
     judge: Any = None, *, make_replacing: Any = lambda _copy: None, engine: Any = None
 ) -> AsyncIterator[SimpleNamespace]:
     """`engine`, `copy`, `channel`, `storage` (a stub), `server`, `port`, `service`."""
-    engine = engine or StoreEngine()
+    owns_engine, engine = engine is None, engine or StoreEngine()
     copy = StoreCopy(engine)
     following = asyncio.create_task(copy.run())
     service = StorageService(engine, copy, clock=SystemClock(), replacing=make_replacing(copy))
@@ -51,7 +51,7 @@ async def serving(
     finally:
         await server.stop()
         following.cancel()
-        if isinstance(engine, StoreEngine):  # another engine is closed by its owner
+        if owns_engine:
             await engine.close()
 
 
