@@ -130,7 +130,7 @@ class Case:
         return self.sdk.write(**fields, labels=labels_of(labels))
 
     def write_many(self, writes: Any) -> int:
-        return self.sdk.write_many([write_of(one) for one in writes])
+        return self.sdk.write_many([write_of(write) for write in writes])
 
     def write_each(self, writes: Any) -> Any:
         def result(fields: Any) -> str:
@@ -158,7 +158,7 @@ class Case:
         parts = [
             [one if isinstance(one, str) else write_of(one) for one in part] for part in (then, otherwise)
         ]
-        return self.sdk.transact([eg.Condition(**one) for one in conditions], *parts)
+        return self.sdk.transact([eg.Condition(**condition) for condition in conditions], *parts)
 
     def add(self, key: str, times: int) -> int:
         """Count up by compare-and-set; the last number."""

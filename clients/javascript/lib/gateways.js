@@ -203,12 +203,12 @@ export class Gateways {
   }
 }
 
-/** Messages of a stream. `patience` returns the milliseconds to wait for the next one. */
-export async function* messagesOf(call, address, patience) {
+/** Messages of a stream. `nextTimeoutMs` returns the milliseconds to wait for the next one. */
+export async function* messagesOf(call, address, nextTimeoutMs) {
   const messages = call[Symbol.asyncIterator]();
   try {
     for (;;) {
-      const silenceMs = patience();
+      const silenceMs = nextTimeoutMs();
       const fail = () => call.destroy(new Silent(`${address} said nothing for ${seconds(silenceMs)} s`));
       const timer = silenceMs === Infinity ? undefined : after(silenceMs, fail);
       const next = await messages.next().finally(() => clearTimeout(timer));

@@ -132,12 +132,12 @@ export async function* contents(calls, key, { revision, offset = 0, length } = {
   });
   const attempts = new Attempts(calls.gateways, calls.timeoutMs);
   let isTold = false;
-  const patience = () => (isTold ? attempts.transferMs() : attempts.patienceMs(SILENCE_MS));
+  const nextTimeoutMs = () => (isTold ? attempts.transferMs() : attempts.patienceMs(SILENCE_MS));
   for (;;) {
     const [gateway, metadata] = await attempts.begin();
     try {
       const call = gateway.stream(ObjectService.method.download, metadata, request);
-      for await (const { part } of messagesOf(call, gateway.address, patience)) {
+      for await (const { part } of messagesOf(call, gateway.address, nextTimeoutMs)) {
         if (part.case === "data") {
           request.offset += BigInt(part.value.length);
           if (length !== undefined) request.length -= BigInt(part.value.length);

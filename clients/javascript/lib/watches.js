@@ -79,7 +79,7 @@ export class Watch {
     let openingCounts = true;
     let isOpen;
     let isSlow = false; // the last stream fell silent, so a large message may be due
-    const patience = () => {
+    const nextTimeoutMs = () => {
       const waitMs = isOpen && isSlow ? attempts.transferMs() : attempts.patienceMs(SILENCE_MS);
       return isOpen && waitMs < SILENCE_MS ? Math.min(SILENCE_MS, Math.max(waitMs, 1_000) + HEARTBEAT_MS) : waitMs;
     };
@@ -89,7 +89,7 @@ export class Watch {
       try {
         this.#call = gateway.stream(StorageService.method.watch, metadata, this.#request);
         let parts = []; // of a revision with many changes: it is told whole
-        for await (const response of messagesOf(this.#call, gateway.address, patience)) {
+        for await (const response of messagesOf(this.#call, gateway.address, nextTimeoutMs)) {
           const isProgress = isOpen || openingCounts;
           isSlow &&= !isOpen || response.isPart;
           isOpen = true;

@@ -308,7 +308,7 @@ class AsyncClient:
         wait_s: float | None = attempts.left_s
         try:
             async with aclosing(
-                messages_of(gateway, name, request, metadata, patience=lambda: wait_s)
+                messages_of(gateway, name, request, metadata, next_timeout_s=lambda: wait_s)
             ) as messages:
                 async for message in messages:
                     yield message

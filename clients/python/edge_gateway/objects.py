@@ -167,7 +167,7 @@ async def contents(
         request.length = length
     attempts, is_told = Attempts(calls.gateways, calls.timeout_s), False
 
-    def patience() -> float:
+    def next_timeout_s() -> float:
         return attempts.transfer_s() if is_told else attempts.patience_s(SILENCE_S)
 
     while True:
@@ -178,7 +178,7 @@ async def contents(
                 "ObjectService/Download",
                 request,
                 metadata,
-                patience=patience,
+                next_timeout_s=next_timeout_s,
             )
             async with aclosing(stream) as parts:
                 async for part in parts:

@@ -22,16 +22,16 @@ SILENCE_S: Final = 6.0  # until another gateway is asked
 
 
 async def messages_of(
-    gateway: Gateway, name: str, request: Any, metadata: Any, *, patience: Callable[[], float | None]
+    gateway: Gateway, name: str, request: Any, metadata: Any, *, next_timeout_s: Callable[[], float | None]
 ) -> AsyncGenerator[Any, None]:
     """One stream, until it ends. Raises `EdgeGatewayError`.
 
-    `patience` returns the seconds to wait for the next message, or None for no limit.
+    `next_timeout_s` returns the seconds to wait for the next message, or None for no limit.
     """
     call = gateway.call(name)(request, metadata=metadata)
     try:
         while True:
-            silence_s = patience()
+            silence_s = next_timeout_s()
             async with waiting_for(gateway, silence_s):
                 message = await call.read()
             if message is END:
@@ -110,7 +110,7 @@ class AsyncWatch:
         opening_counts, is_open = True, False
         is_slow = False  # the last stream fell silent, so a large message may be due
 
-        def patience() -> float:
+        def next_timeout_s() -> float:
             wait_s = attempts.transfer_s() if is_open and is_slow else attempts.patience_s(SILENCE_S)
             return (
                 min(SILENCE_S, max(wait_s, 1.0) + HEARTBEAT_S) if is_open and wait_s < SILENCE_S else wait_s
@@ -121,7 +121,7 @@ class AsyncWatch:
             is_open = False
             try:
                 stream = messages_of(
-                    gateway, "StorageService/Watch", self._request, metadata, patience=patience
+                    gateway, "StorageService/Watch", self._request, metadata, next_timeout_s=next_timeout_s
                 )
                 async with aclosing(stream) as responses:
                     parts: list[schema.Change] = []  # of a revision with many changes: it is told whole

@@ -19,7 +19,6 @@ FILE_BYTES_MAX: Final = 100_000_000
 PIECE_BYTES_MAX: Final = 1 << 18
 ANY_TYPE: Final = "application/octet-stream"
 _TYPE: Final = re.compile(r"[A-Za-z0-9!#$&^_.+-]{1,100}/[A-Za-z0-9!#$&^_.+-]{1,100}(?:; ?[ -~]{1,100})?")
-LINE_PREFIX: Final = b"file of "  # begins every value that stands for a file
 _LINE: Final = re.compile(rb"file of (\d{1,12}) bytes, sha256 ([0-9a-f]{64}), (.+)")
 
 

@@ -37,12 +37,12 @@ async def refused_by_the_store(north, south):
             raise GatewayError("the quota is used up")
         return await change(operation, identity)
 
-    async def mend():
+    async def release():
         south.engine.change = change
 
     south.engine.change = refuse
     await write(north, Put(b"stuck", b"a"))
-    return mend
+    return release
 
 
 async def _without_content(north, changes, shelf):
@@ -50,10 +50,10 @@ async def _without_content(north, changes, shelf):
     shelf.clear()
     await write(north, *changes)
 
-    async def mend():
+    async def release():
         shelf.update(lost)
 
-    return mend
+    return release
 
 
 async def lost_chunk(north, _south):
@@ -69,7 +69,7 @@ async def lost_file(north, _south):
 def test_one_key_delays_no_other(cause, restarts) -> None:
     async def story(plant, north, south):
         await sleep(5)
-        mend = await cause(north, south)
+        release = await cause(north, south)
         await write(north, Put(b"beside", b"b"))
         await sleep(1)
         await write(north, Put(b"later", b"c"))
@@ -83,7 +83,7 @@ def test_one_key_delays_no_other(cause, restarts) -> None:
         assert [backlog.keys for backlog in north.stream.backlogs()] == [1]
         assert "stuck does not reach south" in warnings(north)
         assert list(await conflicts(north)) == ["stuck"]
-        await mend()
+        await release()
         await sleep(70)
         assert held(south) == held(north)
         assert north.stream.is_elsewhere(b"stuck")

@@ -19,7 +19,7 @@ from gateway.storage.sites.changes.copies import LocalCopies
 from gateway.storage.sites.changes.copy_source import CopySource, Fetch, Holds
 from gateway.storage.sites.changes.files import FileStore, KeepFilePiece
 from gateway.storage.sites.changes.keeper import RecordKeeper
-from gateway.storage.sites.changes.messages import Changed, CountMissing, Greet
+from gateway.storage.sites.changes.messages import Changed, Greet
 from gateway.storage.sites.changes.receiver import Receiver
 from gateway.storage.sites.changes.rules import KeyRules, Rule
 from gateway.storage.sites.changes.sender import SiteSender
@@ -99,7 +99,6 @@ class Changes:
             Greet: self._receiver.greet,
             Changed: self._receiver.take,
             Compare: self._receiver.compare,
-            CountMissing: self.stream.hear_count,
             PreferYours: self._conflicts.hear,
             Holds: self._source.holds,
             Fetch: self._source.fetch,

@@ -94,21 +94,6 @@ class Changed(SiteRequest, frozen=True, array_like=True):
     level: int = 0  # a sender of level 0 does not know `Taken.PARTLY`
 
 
-class Missing(msgspec.Struct, frozen=True, array_like=True):
-    """`count` is None until the site has compared itself with the agent that asks."""
-
-    count: int | None
-
-
-class CountMissing(SiteRequest, frozen=True, array_like=True):
-    """How many keys of a rule the asking site has yet to receive."""
-
-    answer: ClassVar = Missing
-    match: str
-    origin: str
-    run: str
-
-
 _units: Final = msgspec.msgpack.Decoder(tuple[Unit, ...]).decode
 
 

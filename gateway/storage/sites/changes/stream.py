@@ -13,11 +13,10 @@ from gateway.storage.sites.changes.arbiter import Arbiter, Merged
 from gateway.storage.sites.changes.chunks import ChunkExchange
 from gateway.storage.sites.changes.fields import LostField
 from gateway.storage.sites.changes.keeper import RecordKeeper
-from gateway.storage.sites.changes.messages import CountMissing, Missing
 from gateway.storage.sites.changes.receiver import TRIES_MAX, Receiver
 from gateway.storage.sites.changes.records import Content, Record, Version, digest_of, site_of
 from gateway.storage.sites.changes.rules import KeyRules
-from gateway.storage.sites.changes.sender import WITHIN_S, SiteSender
+from gateway.storage.sites.changes.sender import SiteSender
 from gateway.storage.sites.changes.stuck import StuckKey
 from gateway.storage.sites.changes.table import Entry
 from gateway.storage.sites.changes.transactions import Pending
@@ -179,24 +178,6 @@ class ChangeStream:
             return None
         lacking = [key for key, entry in sender.lacking() if entry.record.place <= place]
         return sum(self._is_of(key, match) for key in (*lacking, *self._keeper.unrecorded))
-
-    async def missing_from(self, site: str, match: str) -> int | None:
-        """Ask a site how many of its keys of a rule this one lacks; None until both have compared.
-
-        Raises `SiteSilent` and `SiteRefused`.
-        """
-        if not self.is_compared(site) or not self.level(site):
-            return None
-        request = CountMissing(match, self.origin, self._keeper.run)
-        missing: Missing = await self._lines.ask(site, request, within_s=WITHIN_S)
-        return missing.count
-
-    async def hear_count(self, site: str, request: CountMissing) -> Missing:
-        """Answer `CountMissing`."""
-        place, sender = await self.catch_up(), self._senders.get(site)
-        if sender is None or sender.origin != request.origin or self._receiver.run_of(site) != request.run:
-            return Missing(None)
-        return Missing(self._count_lacking(site, request.match, place))
 
     def backlogs(self) -> Sequence[Backlog]:
         """What each other site lacks, by rule."""
