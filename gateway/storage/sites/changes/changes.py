@@ -71,7 +71,7 @@ class Changes:
         self._senders: Final[dict[str, SiteSender]] = {}
         self._chunks: Final = None if chunks is None else ChunkExchange(chunks, lines, files)
         self.stream: Final = ChangeStream(
-            lines, self._keeper, self._receiver, self._rules, self._senders, chunks=self._chunks
+            self._keeper, self._receiver, self._rules, self._senders, chunks=self._chunks
         )
         self._conflicts: Final = Conflicts(
             self._keeper, lines, bring=self.stream.send_now, stream=self.stream

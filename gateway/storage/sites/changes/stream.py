@@ -21,7 +21,7 @@ from gateway.storage.sites.changes.stuck import StuckKey
 from gateway.storage.sites.changes.table import Entry
 from gateway.storage.sites.changes.transactions import Pending
 from gateway.storage.sites.changes.versions import Side
-from gateway.storage.sites.ports import Backlog, SiteLines, Urgency
+from gateway.storage.sites.ports import Backlog, Urgency
 
 
 class ChangeStream:
@@ -29,7 +29,6 @@ class ChangeStream:
 
     def __init__(
         self,
-        lines: SiteLines,
         keeper: RecordKeeper,
         receiver: Receiver,
         rules: KeyRules,
@@ -38,7 +37,6 @@ class ChangeStream:
         chunks: ChunkExchange | None,
     ) -> None:
         self._chunks: Final = chunks
-        self._lines: Final = lines
         self._keeper: Final = keeper
         self._table: Final = keeper.table
         self._receiver: Final = receiver
