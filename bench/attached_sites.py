@@ -12,7 +12,7 @@ from typing import Final
 
 from bench.rows import Figures, Plan
 from gateway.aio.loop import run
-from tests.storage.sites.site_processes import RealSite, RealSites
+from tests.cluster.storage.sites.site_processes import RealSite, RealSites
 from tests.system.waiting import until
 
 ROUNDS: Final = 6  # each measures both, one after the other

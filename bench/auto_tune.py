@@ -25,8 +25,8 @@ from gateway.aio.loop import run
 from gateway.cluster.client import ClusterClient
 from gateway.cluster.wire.changes import end_of
 from gateway.cluster.wire.commands import Put, Transaction
-from tests.storage.sites.far_line import FarLine
-from tests.storage.sites.site_processes import RealSites
+from tests.cluster.storage.sites.far_line import FarLine
+from tests.cluster.storage.sites.site_processes import RealSites
 from tests.system.waiting import Background
 
 PREFIX: Final = b"readings/"

@@ -10,8 +10,12 @@ from typing import Any
 import grpc
 
 from gateway.aio.loop import run
-from gateway.storage.generated.object_service_pb2 import ChunkReceipt, PutChunksRequest, PutChunksResponse
-from gateway.storage.generated.object_service_pb2_grpc import (
+from gateway.cluster.storage.generated.object_service_pb2 import (
+    ChunkReceipt,
+    PutChunksRequest,
+    PutChunksResponse,
+)
+from gateway.cluster.storage.generated.object_service_pb2_grpc import (
     ObjectServiceServicer,
     add_ObjectServiceServicer_to_server,
 )

@@ -21,7 +21,7 @@ from bench.can_bus import counters, free_port, lost_frames
 from bench.can_signals import FIRST, MESSAGES
 from bench.rig import RigError, broker, running
 from bench.rows import Figures, Plan, percentiles
-from gateway.demo.mqtt_client import MqttClient
+from gateway.features.demo.mqtt_client import MqttClient
 
 BACKGROUND: Final = 4  # other frames in each millisecond
 EACH_MS: Final = 20  # a frame with the clock

@@ -32,7 +32,7 @@ from bench.rig import ROOT, Proc, RigError, running, usage_of
 from gateway.aio.loop import run
 from gateway.aio.tls import TlsFiles, client_context
 from gateway.cluster.client import ClusterClient
-from gateway.demo.ports import free_port
+from gateway.features.demo.ports import free_port
 from tests.cluster.doubters import Doubters
 from tests.cluster.members import NAME, Members
 from tests.peers import PEERS

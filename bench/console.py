@@ -23,7 +23,7 @@ from bench.formula import Mode
 from bench.rig import Plant, Proc, Programs, RigError, broker, checker, plant, running, wait_for
 from bench.rows import GATEWAY, Figures, Plan, _records, percentiles
 from bench.sites import SiteSpec, Topics, write_site
-from gateway.users.store import Role, UserStore
+from gateway.api.users.store import Role, UserStore
 
 DEVICES = 10  # of 100 tags that all change each second
 BROWSERS = 50

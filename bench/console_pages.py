@@ -14,7 +14,7 @@ from bench.console import PASSWORD, log_in, said
 from bench.formula import Mode
 from bench.rig import Programs, plant, running, wait_for
 from bench.rows import GATEWAY, Figures
-from gateway.users.store import Role, UserStore
+from gateway.api.users.store import Role, UserStore
 
 SMALL = (1, 28)  # devices, and tags of each
 LARGE = (100, 100)

@@ -24,7 +24,7 @@ from bench.rig import ROOT, Proc, RigError, broker, running, wait_for
 from bench.rows import GATEWAY, Figures, Plan
 from gateway.config.load import load
 from gateway.core.errors import LinkError
-from gateway.plan.kinds import kinds
+from gateway.pipeline.plan.kinds import kinds
 from gateway.terminal.watch import GatewayClient
 from tests.peers import free_port
 

@@ -23,7 +23,7 @@ from bench.iec104_server import REGISTERS, site_of
 from bench.rig import ROOT, Proc, Programs, RigError, plant, running, wait_for
 from bench.rows import GATEWAY, Figures, Plan
 from bench.scan_periods import Span, scan_periods
-from gateway.demo.ports import free_port
+from gateway.features.demo.ports import free_port
 
 SILENT: Final = 60
 SILENT_S: Final = 6.0  # they are dropped after 10 s

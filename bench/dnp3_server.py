@@ -11,7 +11,7 @@ from bench.formula import Mode
 from bench.iec104_server import POINTS, REGISTERS, site_of, told
 from bench.rig import Programs, plant, running
 from bench.rows import GATEWAY, Figures, Plan
-from gateway.demo.ports import free_port
+from gateway.features.demo.ports import free_port
 
 CENTRE: Final = "bench.dnp3_centre"
 SITE: Final = """

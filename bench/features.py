@@ -8,7 +8,7 @@ from pathlib import Path
 
 from bench.sites import SiteSpec, Topics, write_site
 from gateway.config.load import load
-from gateway.plan.kinds import kinds
+from gateway.pipeline.plan.kinds import kinds
 from gateway.uplink.mqtt.config import MqttUplink
 
 

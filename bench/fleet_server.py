@@ -21,7 +21,7 @@ import msgspec
 from bench.rig import Proc, RigError, running, wait_for
 from bench.rows import Figures
 from gateway.api import certificates
-from gateway.demo.ports import free_port
+from gateway.features.demo.ports import free_port
 from gateway.fleet.locations import Locations
 from gateway.fleet.manifest import KINDS
 from gateway.fleet.pairing.renewal import client_context

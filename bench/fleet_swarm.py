@@ -12,7 +12,7 @@ import time
 from pathlib import Path
 
 from bench.rows import Figures
-from gateway.demo.ports import free_port
+from gateway.features.demo.ports import free_port
 from gateway.fleet.rollout import Policy, Rollout
 from gateway.fleet.server.fleet_state import ASK_AGAIN_S_MAX
 from gateway.fleet.server.views import FleetView

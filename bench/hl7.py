@@ -25,7 +25,7 @@ from bench.rig import READY_S, Proc, Programs, RigError, plant, running, wait_fo
 from bench.rows import GATEWAY, Figures, Plan
 from bench.scan_periods import Span, scan_periods
 from drivers.hl7.documents import KIND
-from gateway.demo.ports import free_port
+from gateway.features.demo.ports import free_port
 from tests.drivers.hl7.peer_programs import PEER
 from tests.peers import PEERS
 

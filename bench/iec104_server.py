@@ -13,7 +13,7 @@ from typing import Final
 from bench.formula import Mode
 from bench.rig import Proc, Programs, plant, running, wait_for
 from bench.rows import GATEWAY, Figures, Plan
-from gateway.demo.ports import free_port
+from gateway.features.demo.ports import free_port
 
 REGISTERS: Final = 100  # of one device, all of them changing all the time
 POINTS: Final = 10_000

@@ -26,18 +26,18 @@ from gateway.aio.clock import SystemClock
 from gateway.config.load import load
 from gateway.core.batch import Batch
 from gateway.core.point import Layout, Priority
-from gateway.delivery.deliveries import missing
 from gateway.disk.filesystem import RealFileSystem
 from gateway.disk.record import Entry
-from gateway.flow.outbox import Outbox, Replay
-from gateway.journal import codec
-from gateway.journal.cursor import Cursor, OverflowPolicy
-from gateway.journal.journal import Journal
-from gateway.journal.settings import JournalSettings
-from gateway.plan.compiled import Compiled, compile_site
-from gateway.plan.kinds import kinds
-from gateway.plan.rules import RuleCompiler
-from gateway.plan.subscriptions import LANES, buffer_bytes, stream_name
+from gateway.pipeline.delivery.deliveries import missing
+from gateway.pipeline.flow.outbox import Outbox, Replay
+from gateway.pipeline.journal import codec
+from gateway.pipeline.journal.cursor import Cursor, OverflowPolicy
+from gateway.pipeline.journal.journal import Journal
+from gateway.pipeline.journal.settings import JournalSettings
+from gateway.pipeline.plan.compiled import Compiled, compile_site
+from gateway.pipeline.plan.kinds import kinds
+from gateway.pipeline.plan.rules import RuleCompiler
+from gateway.pipeline.plan.subscriptions import LANES, buffer_bytes, stream_name
 from gateway.runtime.store import Store
 
 N = Priority.NORMAL

@@ -30,8 +30,8 @@ from drivers.modbus.wire import rtu
 from drivers.modbus.wire.client import Counters
 from drivers.modbus.wire.pdu import Table
 from gateway.core.point import Layout, Point, ValueType
-from gateway.demo.ports import free_port
-from gateway.flow.report import Reporter, ReportPolicy
+from gateway.features.demo.ports import free_port
+from gateway.pipeline.flow.report import Reporter, ReportPolicy
 
 REGISTERS: Final = 120
 CLIENTS: Final = 16

@@ -28,8 +28,8 @@ from gateway.aio.clock import SystemClock
 from gateway.aio.loop import loop_factory
 from gateway.config.load import load
 from gateway.core.batch import Batch
-from gateway.plan.compiled import compile_site
-from gateway.plan.kinds import kinds
+from gateway.pipeline.plan.compiled import compile_site
+from gateway.pipeline.plan.kinds import kinds
 
 UNIT: Final = 1
 WARM_UP: Final = 200  # reads before those that count

@@ -15,11 +15,11 @@ import time
 
 import grpc
 
-from gateway.storage.entries import CHUNK_BYTES
-from gateway.storage.generated.application_service_pb2 import GetTokenRequest
-from gateway.storage.generated.application_service_pb2_grpc import ApplicationServiceStub
-from gateway.storage.generated.object_service_pb2 import CommitRequest, PutChunksRequest
-from gateway.storage.generated.object_service_pb2_grpc import ObjectServiceStub
+from gateway.cluster.storage.entries import CHUNK_BYTES
+from gateway.cluster.storage.generated.application_service_pb2 import GetTokenRequest
+from gateway.cluster.storage.generated.application_service_pb2_grpc import ApplicationServiceStub
+from gateway.cluster.storage.generated.object_service_pb2 import CommitRequest, PutChunksRequest
+from gateway.cluster.storage.generated.object_service_pb2_grpc import ObjectServiceStub
 
 
 async def log_in(channel: grpc.aio.Channel, secret: str) -> tuple[tuple[str, str], ...]:

@@ -19,10 +19,10 @@ from bench.iec104_server import site_of
 from bench.rig import Proc, Programs, plant, running, wait_for
 from bench.rows import GATEWAY, Figures, Plan
 from bench.scan_periods import Span, scan_periods
-from gateway.demo.ports import free_port
+from gateway.cluster.storage.entries import CHUNK_BYTES
+from gateway.cluster.storage.objects.chunk_files import ChunkFiles, digest_of
 from gateway.disk.filesystem import RealFileSystem
-from gateway.storage.entries import CHUNK_BYTES
-from gateway.storage.objects.chunk_files import ChunkFiles, digest_of
+from gateway.features.demo.ports import free_port
 
 TURNS: Final = 5
 DEVICES: Final = 10

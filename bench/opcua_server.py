@@ -18,7 +18,7 @@ from typing import Final, NamedTuple
 from bench.formula import Mode
 from bench.rig import Plant, Proc, Programs, plant, running, wait_for
 from bench.rows import GATEWAY, Figures, Plan
-from gateway.demo.ports import free_port
+from gateway.features.demo.ports import free_port
 from tests.drivers.opcua.costs import ConnectedClient, Subscriber
 
 TAGS: Final = 10_000

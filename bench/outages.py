@@ -18,18 +18,18 @@ from bench.rows import Figures
 from gateway.aio.clock import SystemClock
 from gateway.aio.listener import Listener, Medium
 from gateway.aio.tls import TlsFiles, client_context, server_context
+from gateway.cluster.storage.copy import StoreCopy
+from gateway.cluster.storage.sites.agent_store import AgentStore
+from gateway.cluster.storage.sites.changes.changes import Changes
+from gateway.cluster.storage.sites.changes.records import HEARD
+from gateway.cluster.storage.sites.config import SiteRule
+from gateway.cluster.storage.sites.lines import Lines, Way, site_name
+from gateway.cluster.storage.sites.ports import AGENT
 from gateway.cluster.wire.commands import Put, Transaction
-from gateway.config.sites import SiteRule
-from gateway.demo.ports import free_port
-from gateway.storage.copy import StoreCopy
-from gateway.storage.sites.agent_store import AgentStore
-from gateway.storage.sites.changes.changes import Changes
-from gateway.storage.sites.changes.records import HEARD
-from gateway.storage.sites.lines import Lines, Way, site_name
-from gateway.storage.sites.ports import AGENT
+from gateway.features.demo.ports import free_port
 from tests.certificates import Authority
-from tests.storage.sites.far_line import FarLine
-from tests.storage.store_engine import StoreEngine
+from tests.cluster.storage.sites.far_line import FarLine
+from tests.cluster.storage.store_engine import StoreEngine
 from tests.system.waiting import LOOPBACK, Background
 
 KEYS: Final = 10_000

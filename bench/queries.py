@@ -12,11 +12,11 @@ from typing import Final
 import msgspec
 
 from bench.rows import Figures
+from gateway.cluster.storage.entries import DETAILS, Details, Manifest
+from gateway.cluster.storage.generated import storage_service_pb2 as schema
+from gateway.cluster.storage.index import EntryIndex
+from gateway.cluster.storage.queries import Query
 from gateway.cluster.wire.changes import Item
-from gateway.storage.entries import DETAILS, Details, Manifest
-from gateway.storage.generated import storage_service_pb2 as schema
-from gateway.storage.index import EntryIndex
-from gateway.storage.queries import Query
 
 COUNT: Final = 100_000  # pictures, one a second
 ROUNDS: Final = 5  # of which the quickest counts

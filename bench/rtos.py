@@ -30,7 +30,7 @@ from firmware_bridge.wire.message import READ, Message, write_message
 from gateway.aio.clock import SystemClock
 from gateway.aio.loop import run as run_loop
 from gateway.aio.udp import UdpOpener
-from gateway.demo.ports import free_port
+from gateway.features.demo.ports import free_port
 from tests.firmware_bridge.emulated_board import agent_size, missed_deadlines
 from tests.peers import LOOPBACK, PEERS
 

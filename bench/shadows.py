@@ -10,9 +10,9 @@ from pathlib import Path
 from typing import Final
 
 from bench.rows import Figures, Plan
-from gateway.sync.messages import encode_news
-from gateway.sync.other_side import OtherSide, SavedSide
-from gateway.sync.replica import State
+from gateway.core.replica import State
+from gateway.features.shadows.messages import encode_news
+from gateway.features.shadows.other_side import OtherSide, SavedSide
 
 CHANGES: Final = 1_000
 PATHS: Final = 50

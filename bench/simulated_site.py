@@ -13,13 +13,13 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from gateway.aio.clock import SystemClock
+from gateway.client.simulate.site import SimulatedSite
 from gateway.config.load import load
 from gateway.core.clock import TrustedClock
 from gateway.core.point import Value
-from gateway.demo.whole_plant.run import IMAGE_EVERY_NS, MESSAGE_EVERY_NS, STEP_NS
-from gateway.demo.whole_plant.simulators import simulators_of
-from gateway.plan.kinds import kinds
-from gateway.simulate.site import SimulatedSite
+from gateway.features.demo.whole_plant.run import IMAGE_EVERY_NS, MESSAGE_EVERY_NS, STEP_NS
+from gateway.features.demo.whole_plant.simulators import simulators_of
+from gateway.pipeline.plan.kinds import kinds
 
 
 class DocumentCount:

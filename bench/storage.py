@@ -18,9 +18,9 @@ from edge_gateway import AsyncClient
 from bench.rig import ROOT
 from bench.rows import Figures, Plan
 from gateway.aio.loop import run
-from gateway.storage.generated import storage_service_pb2 as messages
+from gateway.cluster.storage.generated import storage_service_pb2 as messages
 from tests.cluster.members import Members
-from tests.storage.storage_process import Metadata, Storage
+from tests.cluster.storage.storage_process import Metadata, Storage
 
 ROUNDS: Final = 5  # each measures both, one after the other: the machine may have other work
 CLIENTS: Final = 64

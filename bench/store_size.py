@@ -27,10 +27,10 @@ from bench.cluster import Etcd, etcd_program
 from bench.etcd import fields, varint
 from bench.rig import RigError, Usage, usage_of
 from gateway.aio.loop import run
-from gateway.storage.generated import storage_service_pb2 as messages
-from gateway.storage.generated.storage_service_pb2_grpc import StorageServiceStub
+from gateway.cluster.storage.generated import storage_service_pb2 as messages
+from gateway.cluster.storage.generated.storage_service_pb2_grpc import StorageServiceStub
 from tests.cluster.members import Members
-from tests.storage.storage_process import Storage
+from tests.cluster.storage.storage_process import Storage
 
 CALL_KEYS: Final = 100
 VALUE_BYTES: Final = 100

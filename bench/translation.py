@@ -17,12 +17,12 @@ from bench.rows import Figures, Plan
 from gateway.config.load import load
 from gateway.core.batch import Batch
 from gateway.core.point import Layout
-from gateway.flow.report import Reporter
-from gateway.flow.uplink import Route
-from gateway.plan.compiled import Compiled, compile_site
-from gateway.plan.kinds import kinds
-from gateway.plan.rules import RuleCompiler
-from gateway.plan.subscriptions import policy_of, stream_name
+from gateway.pipeline.flow.report import Reporter
+from gateway.pipeline.flow.uplink import Route
+from gateway.pipeline.plan.compiled import Compiled, compile_site
+from gateway.pipeline.plan.kinds import kinds
+from gateway.pipeline.plan.rules import RuleCompiler
+from gateway.pipeline.plan.subscriptions import policy_of, stream_name
 
 POINTS: Final = 100
 BATCHES: Final = 50  # different ones

@@ -17,8 +17,8 @@ from bench.sites import SiteSpec
 from gateway.core.batch import Batch
 from gateway.core.point import Layout, Point, Value, ValueType
 from gateway.core.time_spans import Every
-from gateway.windows.engine import TimeWindows
-from gateway.windows.plan import WindowGroup, WindowPlan, WindowTag
+from gateway.pipeline.windows.engine import TimeWindows
+from gateway.pipeline.windows.plan import WindowGroup, WindowPlan, WindowTag
 
 FUNCTIONS: Final = ("mean", "min", "max", "count", "total")
 ON_SITES: Final = (*FUNCTIONS, "std", "delta", "slope", "first", "last")

@@ -16,10 +16,10 @@ from drivers.opcua import structures
 from drivers.opcua.client_channel import Security
 from drivers.opcua.one_shot_client import Login, connected, logged_in
 from drivers.opcua.wire.values import NodeId
-from gateway.api.source import rfc3339
 from gateway.config.load import load
 from gateway.core.command import Outcome
-from gateway.plan.kinds import kinds
+from gateway.pipeline.plan.kinds import kinds
+from gateway.pipeline.views.source import rfc3339
 from gateway.runtime.runtime import Gateway
 
 LINK: Final = "link"

@@ -9,12 +9,12 @@ from pathlib import Path
 
 import drivers
 import gateway
-from gateway.api.document_metrics import document_families
-from gateway.api.documents import DocumentQueueView, DocumentSourceView, DocumentsView
 from gateway.api.metrics import families_of
-from gateway.api.source import ClusterView, HistoryStatus, JournalStatus, ServerStatus
 from gateway.core.bounded import Bound
-from gateway.edge.status import BridgeStatus
+from gateway.features.documents.api import DocumentQueueView, DocumentSourceView, DocumentsView
+from gateway.features.documents.metrics import document_families
+from gateway.pipeline.bridges.status import BridgeStatus
+from gateway.pipeline.views.source import ClusterView, HistoryStatus, JournalStatus, ServerStatus
 from tests import declared_limits
 from tests.api.fake_source import TIME, plant_status
 

@@ -26,7 +26,7 @@ from typing import Final
 import msgspec
 import pytest
 
-from gateway.demo.ports import free_port
+from gateway.features.demo.ports import free_port
 from tests.patience import Limit, patience
 
 ROOT: Final = Path(__file__).resolve().parent.parent
@@ -143,7 +143,7 @@ PEERS: Final[Mapping[str, Peer]] = MappingProxyType(
             "tests/drivers/fhir/repository_peer", Source.NPM_LONG, "@medplum/fhir-router"
         ),
         "fhirpath": Peer("tests/drivers/fhir/fhirpath/peer", Source.NPM_LONG, "fhirpath"),
-        "jose": Peer("tests/storage/applications/peer", Source.NPM, "jose and oauth4webapi"),
+        "jose": Peer("tests/cluster/storage/applications/peer", Source.NPM, "jose and oauth4webapi"),
         "axe-core": Peer("tests/console/peer", Source.NPM, "axe-core"),
         "grpcurl": Peer("grpcurl", Source.CONDA, "grpcurl"),
         "garage": Peer("garage", Source.BUILT, "garage"),

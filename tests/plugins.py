@@ -5,7 +5,7 @@ from contextlib import contextmanager
 from importlib.metadata import EntryPoint
 from unittest.mock import patch
 
-from gateway.plan import plugins
+from gateway.pipeline.plan import plugins
 
 
 @contextmanager

@@ -6,7 +6,7 @@ import re
 from pathlib import Path
 
 import gateway
-from gateway.demo.child import _python_path
+from gateway.features.demo.child import _python_path
 
 ROOT = Path(gateway.__file__).parents[1]
 # `python -m` and `python -c` put the current directory first on sys.path, unless -P or -I comes before.

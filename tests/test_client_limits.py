@@ -19,6 +19,10 @@ from drivers.s7.iso import IsoConnection
 from gateway.aio.clock import SystemClock
 from gateway.aio.exchange import ResponseTooLarge
 from gateway.aio.tls import TlsFiles, trusting
+from gateway.api.management import openid
+from gateway.api.management.wire import S3Settings
+from gateway.cluster.storage.objects import s3_bucket
+from gateway.cluster.storage.sites.wire import frames
 from gateway.config.console import ConsoleOpenId
 from gateway.config.values import HostPort
 from gateway.core.errors import GatewayError, LinkError, RemoteProtocolError
@@ -26,10 +30,6 @@ from gateway.fleet.agent.web import HEADER_BYTES_MAX, StallLimits, WebClient
 from gateway.fleet.errors import SourceUnavailable
 from gateway.fleet.locations import Locations
 from gateway.fleet.pairing import connection as pairing
-from gateway.management import openid
-from gateway.management.wire import S3Settings
-from gateway.storage.objects import s3_bucket
-from gateway.storage.sites.wire import frames
 from gateway.terminal.watch import GatewayClient
 from tests.declared_limits import reaches
 from tests.misbehaving_server import endless, serving
@@ -157,7 +157,10 @@ def test_a_download_with_libcurl_gives_up_endless_headers() -> None:
             client.download("file", lambda *_: None, offset=0, bytes_max=10**9)
 
 
-@reaches("gateway.storage.objects.s3_bucket.TIMEOUT_S", "gateway.storage.objects.s3_bucket.ANSWER_BYTES_MAX")
+@reaches(
+    "gateway.cluster.storage.objects.s3_bucket.TIMEOUT_S",
+    "gateway.cluster.storage.objects.s3_bucket.ANSWER_BYTES_MAX",
+)
 def test_s3_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(s3_bucket, "TRIES", 1)
     for script, timeout_s, reason in (
@@ -173,7 +176,7 @@ def test_s3_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
                 s3_bucket.S3Bucket(settings, SystemClock()).get("name")
 
 
-@reaches("gateway.management.openid.TIMEOUT_S")
+@reaches("gateway.api.management.openid.TIMEOUT_S")
 def test_a_trickling_openid_provider_fails_the_login(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(openid, "TIMEOUT_S", SHORT_S)
     with serving(TRICKLE) as port:
@@ -184,7 +187,10 @@ def test_a_trickling_openid_provider_fails_the_login(monkeypatch: pytest.MonkeyP
             openid.OpenId(settings, clock=SystemClock()).begin()
 
 
-@reaches("gateway.storage.sites.wire.frames.MESSAGE_BYTES_MAX", "gateway.storage.sites.wire.frames.OPEN_MAX")
+@reaches(
+    "gateway.cluster.storage.sites.wire.frames.MESSAGE_BYTES_MAX",
+    "gateway.cluster.storage.sites.wire.frames.OPEN_MAX",
+)
 def test_another_site_cannot_send_unfinished_messages_without_end() -> None:
     kind, data = next(iter(frames.Kind)), bytes(frames.SLICE_BYTES_MAX)
     one_long = [0] * (frames.MESSAGE_BYTES_MAX // len(data) + 1)

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from gateway.demo.ports import free_port
+from gateway.features.demo.ports import free_port
 from tests import peers
 from tests.patience import patience
 from tests.peers import PEERS, Peer, Source, mosquitto, require
@@ -80,5 +80,5 @@ def test_a_free_port_is_given_to_nobody_else_though_nobody_listens_yet(
         another_process.bind(("127.0.0.1", 0))
         taken = another_process.getsockname()[1]
         offered = iter([first, taken, 0])
-        monkeypatch.setattr("gateway.demo.ports.random.choice", lambda _ports: next(offered))
+        monkeypatch.setattr("gateway.features.demo.ports.random.choice", lambda _ports: next(offered))
         assert free_port() == 0

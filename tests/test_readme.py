@@ -11,10 +11,10 @@ import pytest
 from gateway.cli.main import cli
 from gateway.config.load import check
 from gateway.core.batch import Batch
-from gateway.plan.compiled import compile_site
-from gateway.plan.costs import link_costs
-from gateway.plan.kinds import kinds
-from gateway.plan.rules import RuleCompiler, stream_name
+from gateway.pipeline.plan.compiled import compile_site
+from gateway.pipeline.plan.costs import link_costs
+from gateway.pipeline.plan.kinds import kinds
+from gateway.pipeline.plan.rules import RuleCompiler, stream_name
 
 ROOT = Path(__file__).parent.parent
 README = (ROOT / "README.md").read_text()

@@ -4,30 +4,30 @@ protocol: CAN 2.0 A and B, CAN FD, J1939, CANopen
 stack: {status: done, how: "own decoding, own sans-IO stacks in wire/; cantools reads databases, python-can opens adapters"}
 
 bus:
-  network interfaces of Linux, with filters, time stamps and the count of drops of the kernel: {status: done, how: "with a UDP socket in ordinary tests, and with Debian's kernel and emulated controllers in qemu", proof: [tests/drivers/can/test_linux_guest.py, tests/drivers/can/test_bus_socketcan.py, tests/drivers/can/test_can_driver.py]}
-  state and bit rate of an interface, with the command that mends it: {status: done, proof: [tests/drivers/can/test_bus_interface_state.py]}
+  network interfaces of Linux, with filters, time stamps and the count of drops of the kernel: {status: done, how: "with a UDP socket in ordinary tests, and with Debian's kernel and emulated controllers in qemu", proof: [tests/drivers/can/test_linux_guest.py, tests/drivers/can/bus/test_bus_socketcan.py, tests/drivers/can/test_can_driver.py]}
+  state and bit rate of an interface, with the command that mends it: {status: done, proof: [tests/drivers/can/bus/test_bus_interface_state.py]}
   a unit that sets up interfaces as root: {status: done, how: "checked by systemd's own tools; its commands run on a real kernel, with and without restart after bus-off", proof: [tests/drivers/can/test_linux_guest.py, tests/systemd/test_unit.py]}
-  adapters of python-can, by a thread that hands over blocks of frames: {status: done, proof: [tests/drivers/can/test_bus_library.py, tests/drivers/can/test_bus_multicast.py]}
-  damaged frames cost only themselves, and are counted: {status: done, proof: [tests/drivers/can/test_bus_adapter_readers.py]}
-  adapters that are pulled out, fall silent or leave the bus are opened again: {status: done, proof: [tests/drivers/can/test_bus_library.py, tests/drivers/can/test_can_driver.py]}
-  remote frames, CAN FD with its bit rate switch, identifiers of 11 and 29 bits apart: {status: done, proof: [tests/drivers/can/test_bus_socketcan.py, tests/drivers/can/test_bus_library.py]}
-  more frames than can be taken, full transmit queues: {status: done, proof: [tests/drivers/can/test_bus_queues.py]}
+  adapters of python-can, by a thread that hands over blocks of frames: {status: done, proof: [tests/drivers/can/bus/test_bus_library.py, tests/drivers/can/bus/test_bus_multicast.py]}
+  damaged frames cost only themselves, and are counted: {status: done, proof: [tests/drivers/can/bus/test_bus_adapter_readers.py]}
+  adapters that are pulled out, fall silent or leave the bus are opened again: {status: done, proof: [tests/drivers/can/bus/test_bus_library.py, tests/drivers/can/test_can_driver.py]}
+  remote frames, CAN FD with its bit rate switch, identifiers of 11 and 29 bits apart: {status: done, proof: [tests/drivers/can/bus/test_bus_socketcan.py, tests/drivers/can/bus/test_bus_library.py]}
+  more frames than can be taken, full transmit queues: {status: done, proof: [tests/drivers/can/bus/test_bus_queues.py]}
   a reload that leaves other buses alone: {status: done, proof: [tests/drivers/can/test_can_reload.py]}
   any frames at all, for plain messages, J1939 and CANopen on one bus: {status: done, how: "a hundred thousand random frames each time, a million in script/torture", proof: [tests/drivers/can/test_can_random.py]}
-  a command is sent only once its frame was on the bus, and nothing is queued behind a stuck frame: {status: done, proof: [tests/drivers/can/test_bus_confirmations.py, tests/drivers/can/test_linux_guest.py]}
+  a command is sent only once its frame was on the bus, and nothing is queued behind a stuck frame: {status: done, proof: [tests/drivers/can/bus/test_bus_confirmations.py, tests/drivers/can/test_linux_guest.py]}
   confirmation from the bus with adapters of python-can and Linux's slcan: {status: todo, why: "they report only that a frame was accepted, so an adapter's own buffer can hold frames that count as sent"}
   a value that did not arrive again keeps its timestamp: {status: done, proof: [tests/drivers/can/test_can_timestamps.py]}
   real adapters: {status: todo, why: "no hardware on build machines"}
 
 signals:
-  DBC files as people have them, faulty ones without their faulty parts: {status: done, how: "each fault with file and line; what cantools reads is read the same way", proof: [tests/drivers/can/test_database_dbc.py, tests/drivers/can/test_signals_torture.py]}
-  KCD, SYM and ARXML files, faulty ones without their faulty messages: {status: done, how: "read by cantools", proof: [tests/drivers/can/test_database_sym.py, tests/drivers/can/test_signals_cantools.py, tests/drivers/can/test_database_arxml.py, "tests/drivers/can/test_database_dbc.py::test_a_faulty_message_of_a_kcd_file_is_left_out"]}
+  DBC files as people have them, faulty ones without their faulty parts: {status: done, how: "each fault with file and line; what cantools reads is read the same way", proof: [tests/drivers/can/database/test_database_dbc.py, tests/drivers/can/signals/test_signals_torture.py]}
+  KCD, SYM and ARXML files, faulty ones without their faulty messages: {status: done, how: "read by cantools", proof: [tests/drivers/can/database/test_database_sym.py, tests/drivers/can/signals/test_signals_cantools.py, tests/drivers/can/database/test_database_arxml.py, "tests/drivers/can/database/test_database_dbc.py::test_a_faulty_message_of_a_kcd_file_is_left_out"]}
   containers of AUTOSAR: {status: todo, why: "several messages in one frame; they are left out"}
-  values and frames equal to those of cantools: {status: done, how: "each message of 36 public databases, random payloads, both ways", proof: [tests/drivers/can/test_signals_cantools.py]}
-  multiplexers, nested, several, with ranges; reserved values; short frames: {status: done, proof: [tests/drivers/can/test_signals_decoding.py]}
-  missing messages, repeated frames, bits without a database: {status: done, proof: [tests/drivers/can/test_signals_protocol.py]}
-  commands in whole frames, once or repeated until they have aged: {status: done, proof: [tests/drivers/can/test_signals_encoding.py, tests/drivers/can/test_signals_protocol.py]}
-  counters and checksums, SAE J1850 and AUTOSAR E2E 1 and 2: {status: done, how: "with frames of another implementation", proof: [tests/drivers/can/test_signals_protection.py]}
+  values and frames equal to those of cantools: {status: done, how: "each message of 36 public databases, random payloads, both ways", proof: [tests/drivers/can/signals/test_signals_cantools.py]}
+  multiplexers, nested, several, with ranges; reserved values; short frames: {status: done, proof: [tests/drivers/can/signals/test_signals_decoding.py]}
+  missing messages, repeated frames, bits without a database: {status: done, proof: [tests/drivers/can/signals/test_signals_protocol.py]}
+  commands in whole frames, once or repeated until they have aged: {status: done, proof: [tests/drivers/can/signals/test_signals_encoding.py, tests/drivers/can/signals/test_signals_protocol.py]}
+  counters and checksums, SAE J1850 and AUTOSAR E2E 1 and 2: {status: done, how: "with frames of another implementation", proof: [tests/drivers/can/signals/test_signals_protection.py]}
   messages without a stated cycle are missed if periodic, and stay good if sent on change: {status: done, proof: [tests/drivers/can/test_can_freshness.py]}
   a message that stops before its cycle is learned: {status: todo, why: "it looks like one that is sent on change, and stays good with its old timestamp; cycle: closes the gap"}
   commands repeat no expired, stale or doubtful neighbour: {status: done, proof: [tests/drivers/can/test_can_set_points.py]}
@@ -35,17 +35,17 @@ signals:
   single-frame responses to another OBD-II or UDS tester: {status: done, proof: ["tests/drivers/can/test_can_meanings.py::test_responses_to_another_tester"]}
   polling by OBD-II and UDS, and ISO-TP: {status: todo, why: "the gateway sends no diagnostic requests; responses of several frames are dropped"}
   imported maps give the database's values, and each guess is reported: {status: done, how: "compared with cantools over public databases", proof: [tests/drivers/can/test_import_values.py]}
-  device maps of databases, cases of device maps, explained values: {status: done, proof: [tests/drivers/can/test_can_import.py, tests/drivers/can/test_can_cases.py]}
+  device maps of databases, cases of device maps, explained values: {status: done, proof: [tests/drivers/can/tools/test_can_import.py, tests/drivers/can/test_can_cases.py]}
 
 canopen:
-  objects by SDO, expedited and segmented, read and written: {status: done, proof: [tests/drivers/can/test_canopen_sdo.py, tests/drivers/can/test_canopen_peers.py]}
-  objects by PDO, with the mapping of the node or of its data sheet: {status: done, proof: [tests/drivers/can/test_canopen_nodes.py, tests/drivers/can/test_canopen_eds.py]}
-  writing by PDO, the other objects as they are: {status: done, proof: ["tests/drivers/can/test_canopen_nodes.py::test_a_pdo_takes_the_other_objects_as_they_are"]}
-  heartbeat with its consumer time, states, commands of NMT: {status: done, proof: [tests/drivers/can/test_canopen_nodes.py, tests/drivers/can/test_canopen_peers.py]}
-  emergency messages as events and as alarms: {status: done, proof: [tests/drivers/can/test_canopen_nodes.py, tests/drivers/can/test_can_faults.py]}
-  data sheets (EDS, DCF) as vendors save them, and device maps made of them: {status: done, proof: [tests/drivers/can/test_canopen_eds.py, tests/drivers/can/test_canopen_import.py]}
-  a node asked at once, whatever its scan says, also one that is gone: {status: done, proof: [tests/drivers/can/test_canopen_nodes.py, tests/console/test_reading_now.py]}
-  frames judged by Wireshark: {status: done, proof: [tests/drivers/can/test_canopen_frames.py]}
+  objects by SDO, expedited and segmented, read and written: {status: done, proof: [tests/drivers/can/canopen/test_canopen_sdo.py, tests/drivers/can/test_canopen_peers.py]}
+  objects by PDO, with the mapping of the node or of its data sheet: {status: done, proof: [tests/drivers/can/canopen/test_canopen_nodes.py, tests/drivers/can/canopen/test_canopen_eds.py]}
+  writing by PDO, the other objects as they are: {status: done, proof: ["tests/drivers/can/canopen/test_canopen_nodes.py::test_a_pdo_takes_the_other_objects_as_they_are"]}
+  heartbeat with its consumer time, states, commands of NMT: {status: done, proof: [tests/drivers/can/canopen/test_canopen_nodes.py, tests/drivers/can/test_canopen_peers.py]}
+  emergency messages as events and as alarms: {status: done, proof: [tests/drivers/can/canopen/test_canopen_nodes.py, tests/drivers/can/test_can_faults.py]}
+  data sheets (EDS, DCF) as vendors save them, and device maps made of them: {status: done, proof: [tests/drivers/can/canopen/test_canopen_eds.py, tests/drivers/can/canopen/test_canopen_import.py]}
+  a node asked at once, whatever its scan says, also one that is gone: {status: done, proof: [tests/drivers/can/canopen/test_canopen_nodes.py, tests/console/test_reading_now.py]}
+  frames judged by Wireshark: {status: done, proof: [tests/drivers/can/canopen/test_canopen_frames.py]}
   periodic PDOs that stop, with and without heartbeats: {status: done, proof: [tests/drivers/can/test_can_freshness.py]}
   block transfer of SDO: {status: todo, why: "values of devices are short; nodes must take segmented transfers too"}
   SYNC producer: {status: todo, why: "objects of synchronous PDOs are read by SDO where nobody sends SYNC"}
@@ -53,18 +53,18 @@ canopen:
   LSS, which gives nodes their numbers: {status: exempt, why: "a task for the tool that sets up the network"}
 
 j1939:
-  devices by source address, and by NAME at whatever address they have: {status: done, proof: [tests/drivers/can/test_j1939_protocol.py, tests/drivers/can/test_j1939_nodes.py]}
-  signals of databases, and common parameters without one: {status: done, how: "each line of the table agrees with the public sources that it names", proof: [tests/drivers/can/test_j1939_protocol.py, tests/drivers/can/test_j1939_recording.py]}
-  long messages (BAM, RTS/CTS) in both directions: {status: done, how: "with can-j1939 in a process of its own, and in the recording of a tractor", proof: [tests/drivers/can/test_j1939_transport.py, tests/drivers/can/test_j1939_peers.py, tests/drivers/can/test_j1939_recording.py]}
-  messages above 1785 bytes (ETP) in both directions: {status: done, how: "up to 60,000 bytes with AgIsoStack++, of which a recording is a test", proof: [tests/drivers/can/test_j1939_extended.py, tests/drivers/can/test_j1939_transport.py]}
-  lost, repeated and disordered packets, aborts, senders that stop, clear-to-send twice or for nothing: {status: done, proof: [tests/drivers/can/test_j1939_transport.py]}
-  any frames at all: {status: done, how: "a hundred thousand random frames each time, a million in script/torture", proof: [tests/drivers/can/test_j1939_random.py]}
-  the gateway's address, with arbitration and commanded address, also on a bus that echoes: {status: done, proof: [tests/drivers/can/test_j1939_nodes.py, tests/drivers/can/test_j1939_peers.py]}
-  faults (DM1, DM2) as values, events and alarms: {status: done, proof: [tests/drivers/can/test_j1939_protocol.py, tests/drivers/can/test_j1939_trouble_codes.py, tests/drivers/can/test_j1939_peers.py]}
-  SPNs of the versions 1 to 3: {status: done, how: "byte orders as two manuals of generator controllers have them; no recording of such a device", proof: ["tests/drivers/can/test_j1939_trouble_codes.py::test_spns_of_old_devices"]}
-  clearing faults (DM3, DM11), identification, other messages on request: {status: done, proof: [tests/drivers/can/test_j1939_protocol.py]}
-  commands as messages, once or repeated until they have aged: {status: done, proof: [tests/drivers/can/test_j1939_protocol.py, tests/drivers/can/test_j1939_peers.py]}
-  frames judged by Wireshark: {status: done, proof: [tests/drivers/can/test_j1939_wireshark.py]}
+  devices by source address, and by NAME at whatever address they have: {status: done, proof: [tests/drivers/can/j1939/test_j1939_protocol.py, tests/drivers/can/j1939/test_j1939_nodes.py]}
+  signals of databases, and common parameters without one: {status: done, how: "each line of the table agrees with the public sources that it names", proof: [tests/drivers/can/j1939/test_j1939_protocol.py, tests/drivers/can/wire/test_j1939_recording.py]}
+  long messages (BAM, RTS/CTS) in both directions: {status: done, how: "with can-j1939 in a process of its own, and in the recording of a tractor", proof: [tests/drivers/can/j1939/test_j1939_transport.py, tests/drivers/can/test_j1939_peers.py, tests/drivers/can/wire/test_j1939_recording.py]}
+  messages above 1785 bytes (ETP) in both directions: {status: done, how: "up to 60,000 bytes with AgIsoStack++, of which a recording is a test", proof: [tests/drivers/can/test_j1939_extended.py, tests/drivers/can/j1939/test_j1939_transport.py]}
+  lost, repeated and disordered packets, aborts, senders that stop, clear-to-send twice or for nothing: {status: done, proof: [tests/drivers/can/j1939/test_j1939_transport.py]}
+  any frames at all: {status: done, how: "a hundred thousand random frames each time, a million in script/torture", proof: [tests/drivers/can/j1939/test_j1939_random.py]}
+  the gateway's address, with arbitration and commanded address, also on a bus that echoes: {status: done, proof: [tests/drivers/can/j1939/test_j1939_nodes.py, tests/drivers/can/test_j1939_peers.py]}
+  faults (DM1, DM2) as values, events and alarms: {status: done, proof: [tests/drivers/can/j1939/test_j1939_protocol.py, tests/drivers/can/j1939/test_j1939_trouble_codes.py, tests/drivers/can/test_j1939_peers.py]}
+  SPNs of the versions 1 to 3: {status: done, how: "byte orders as two manuals of generator controllers have them; no recording of such a device", proof: ["tests/drivers/can/j1939/test_j1939_trouble_codes.py::test_spns_of_old_devices"]}
+  clearing faults (DM3, DM11), identification, other messages on request: {status: done, proof: [tests/drivers/can/j1939/test_j1939_protocol.py]}
+  commands as messages, once or repeated until they have aged: {status: done, proof: [tests/drivers/can/j1939/test_j1939_protocol.py, tests/drivers/can/test_j1939_peers.py]}
+  frames judged by Wireshark: {status: done, proof: [tests/drivers/can/j1939/test_j1939_wireshark.py]}
   requests in each period, and values whose requests go unanswered: {status: done, proof: [tests/drivers/can/test_can_freshness.py]}
   one PGN to several destinations: {status: done, proof: [tests/drivers/can/test_can_meanings.py]}
   TSC1 with priority, counter and checksum: {status: done, how: "by the formulas in public implementations; not tried with an engine", proof: [tests/drivers/can/test_can_set_points.py]}
@@ -74,15 +74,15 @@ j1939:
   J1939-22 on CAN FD: {status: todo, why: "several messages in one frame; no device with it is known here"}
 
 recordings:
-  log of candump, asc, blf and trc, as people and programs save them: {status: done, how: "read and written, also with python-can at the other end", proof: [tests/drivers/can/test_recording.py]}
-  the time zone of recordings: {status: done, proof: ["tests/drivers/can/test_recording.py::test_local_times_need_the_zone_in_which_they_were_written"]}
+  log of candump, asc, blf and trc, as people and programs save them: {status: done, how: "read and written, also with python-can at the other end", proof: [tests/drivers/can/recording/test_recording.py]}
+  the time zone of recordings: {status: done, proof: ["tests/drivers/can/recording/test_recording.py::test_local_times_need_the_zone_in_which_they_were_written"]}
   a recording, through a bus and the gateway, to the journal and MQTT: {status: done, proof: ["tests/system/test_can.py::test_a_tractor_gives_the_same_values_from_each_recording"]}
   MDF4: {status: todo, why: "its readers need numpy; loggers that write it come with a converter to asc"}
 
 tools:
-  sniff, record, replay, convert, probe: {status: done, proof: [tests/drivers/can/test_can_tools.py, tests/drivers/can/test_traffic.py]}
+  sniff, record, replay, convert, probe: {status: done, proof: [tests/drivers/can/tools/test_can_tools.py, tests/drivers/can/tools/test_traffic.py]}
   a simulated engine and transmission: {status: done, proof: [tests/drivers/can/test_control_unit.py, "tests/system/test_can.py::test_a_set_point_reaches_the_engine_and_a_dead_engine_is_not_believed"]}
-  ten device maps: {status: done, how: "by their own cases; not tried with devices", proof: [tests/maps/test_device_maps.py]}
+  ten device maps: {status: done, how: "by their own cases; not tried with devices", proof: [tests/pipeline/maps/test_device_maps.py]}
 
 # Exemptions from the conformance suite. tests/conformance/test_laws.py checks all other laws.
 conformance of raw CAN: &exemptions

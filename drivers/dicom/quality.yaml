@@ -10,7 +10,7 @@ as a server:
   nothing acknowledged is lost by kill -9 of the gateway or of its process: {status: done, proof: *peers}
   a full disk is told to senders (A700), and what waits still leaves: {status: done, proof: *peers}
   C-FIND, C-MOVE and C-GET by patient, study, series and image, for callers of their own: {status: done, proof: *peers}
-  worklist from orders in HL7 v2, in the character set that a modality asks for: {status: done, proof: &worklist [tests/drivers/dicom/test_dicom_worklist.py]}
+  worklist from orders in HL7 v2, in the character set that a modality asks for: {status: done, proof: &worklist [tests/drivers/dicom/worklist/test_dicom_worklist.py]}
   performed procedure steps, which move the worklist on: {status: done, proof: *worklist}
   idle associations without a thread: {status: done, proof: *peers}
   storage commitment to modalities, once an archive has committed: {status: done, proof: *peers}
@@ -23,10 +23,10 @@ as a caller:
   a procedure step that alone is answered with 0213, or times out: {status: todo, why: "procedure steps stay in order: one that keeps timing out or getting 0213 blocks its queue until it is skipped"}
   an object whose converted or de-identified copy does not fit on the disk: {status: todo, why: "if the disk has no room for a converted or de-identified copy, the queue waits until there is room or the object is skipped"}
   decompression: {status: todo, why: "compressed objects are not decompressed: they are set aside if the archive does not accept their transfer syntax"}
-  an archive that trickles, or never finishes a message or a search: {status: done, proof: [tests/drivers/dicom/test_dicom_endless_archive.py]}
-  an archive that reads an object too slowly, or reports a retrieval as pending for ever: {status: done, proof: [tests/drivers/dicom/test_dicom_transfer_deadline.py]}
+  an archive that trickles, or never finishes a message or a search: {status: done, proof: [tests/drivers/dicom/tools/test_dicom_endless_archive.py]}
+  an archive that reads an object too slowly, or reports a retrieval as pending for ever: {status: done, proof: [tests/drivers/dicom/child/test_dicom_transfer_deadline.py]}
   a cap on the objects of one retrieval: {status: todo, why: "each object has `timeout`, but an archive that keeps sending objects for one C-GET is not cut off"}
-  large objects to an archive that reads slowly, or no more: {status: done, proof: [tests/drivers/dicom/test_dicom_slow_archive.py]}
+  large objects to an archive that reads slowly, or no more: {status: done, proof: [tests/drivers/dicom/child/test_dicom_slow_archive.py]}
   storage commitment, reported on the same association or a new one: {status: done, proof: *peers}
   storage commitment hours later, while the next objects are sent: {status: done, proof: *peers}
   C-MOVE and C-GET with C-CANCEL, for orders, requests and by hand: {status: done, proof: *peers}
@@ -45,12 +45,12 @@ attributes:
   the same as pydicom, of every file that it ships: {status: done, proof: [tests/drivers/dicom/test_dicom_dataset.py]}
   all of them with their names, also within sequences, for people: {status: done, proof: [tests/drivers/dicom/test_dicom_description.py]}
   as messages of maps, also of large objects: {status: done, proof: [tests/drivers/dicom/test_dicom_maps.py]}
-  study-to-fhir carries or lists every top-level attribute: {status: done, proof: [tests/maps/test_nothing_dropped_from_fhir.py]}
+  study-to-fhir carries or lists every top-level attribute: {status: done, proof: [tests/pipeline/maps/test_nothing_dropped_from_fhir.py]}
   text with ISO 2022 escape sequences, and queries for names in any script: {status: done, proof: [tests/drivers/dicom/test_dicom_names.py]}
   within sequences: {status: todo, why: "routes and maps cannot name attributes within sequences"}
 
 security:
   TLS with certificates of both ends: {status: done, proof: *peers}
   no patient's data in logs, status, metrics and lists, whatever peers say: {status: done, proof: [tests/system/test_privacy.py, tests/system/test_dicom_privacy.py]}
-  de-identification by the basic profile: {status: done, proof: [tests/drivers/dicom/test_dicom_deidentification.py, tests/drivers/dicom/test_dicom_interop.py]}
+  de-identification by the basic profile: {status: done, proof: [tests/drivers/dicom/child/test_dicom_deidentification.py, tests/drivers/dicom/test_dicom_interop.py]}
   removing text from pixels: {status: todo, why: "text is not removed from pixels: objects that show some are refused"}

@@ -58,7 +58,7 @@ from gateway.core.figures import counted
 from gateway.core.limit import Limit
 from gateway.core.point import Layout, ValueType
 from gateway.core.ports import Sink
-from gateway.flow.report import deadband_of
+from gateway.pipeline.flow.report import deadband_of
 
 POLL_NS: Final = 5_000_000_000  # of each class where nothing else is said
 QUIET_POLL_NS: Final = 60_000_000_000  # of the others where some are reported unsolicited

@@ -19,7 +19,7 @@ from drivers.dnp3.wire.objects import Objects, ranged, single
 from drivers.dnp3.wire.points import static_objects
 from drivers.dnp3.wire.terms import Flag, Indications, Qualifier
 from gateway.core.point import Layout
-from gateway.flow.point_in_time import Look, PointInTimeView
+from gateway.pipeline.flow.point_in_time import Look, PointInTimeView
 
 COUNTER: Final = 20
 FROZEN_COUNTER: Final = 21

@@ -24,7 +24,7 @@ from gateway.core.point import Value
 from gateway.core.ports import Frozen, ServerEventLog
 from gateway.core.quality import Quality
 from gateway.core.single import shortest_singles
-from gateway.flow.resettable_counters import BEGAN_ANEW
+from gateway.pipeline.flow.resettable_counters import BEGAN_ANEW
 
 _SINGLE: Final = 3  # g41v3
 

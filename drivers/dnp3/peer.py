@@ -42,7 +42,7 @@ from gateway.core.bounded import Level
 from gateway.core.clock import Clock
 from gateway.core.ports import CommandService
 from gateway.core.tasks import Launch
-from gateway.flow.delivery_queue import DeliveryQueue
+from gateway.pipeline.flow.delivery_queue import DeliveryQueue
 
 if TYPE_CHECKING:
     from drivers.dnp3.line import Line

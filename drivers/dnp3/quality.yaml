@@ -13,19 +13,19 @@ protocol: DNP3 (IEEE 1815)
 stack: {status: done, how: "own sans-IO stack in wire/"}
 
 link:
-  frames in any segmentation, after noise and missing octets: {status: done, proof: &link [tests/drivers/dnp3/test_dnp3_link.py, tests/drivers/dnp3/test_dnp3_wireshark.py]}
-  confirmed data, reset, frame count, test, status, keep-alive: {status: done, how: "between two stations of the gateway over a line that loses frames; with dnp3py, which confirms the master's frames", proof: [tests/drivers/dnp3/test_dnp3_link.py, tests/drivers/dnp3/test_dnp3_dnp3py.py]}
-  broadcasts, self-address, several stations on one shared line: {status: done, proof: &channel [tests/drivers/dnp3/test_dnp3_channel.py]}
+  frames in any segmentation, after noise and missing octets: {status: done, proof: &link [tests/drivers/dnp3/wire/test_dnp3_link.py, tests/drivers/dnp3/wire/test_dnp3_wireshark.py]}
+  confirmed data, reset, frame count, test, status, keep-alive: {status: done, how: "between two stations of the gateway over a line that loses frames; with dnp3py, which confirms the master's frames", proof: [tests/drivers/dnp3/wire/test_dnp3_link.py, tests/drivers/dnp3/test_dnp3_dnp3py.py]}
+  broadcasts, self-address, several stations on one shared line: {status: done, proof: &channel [tests/drivers/dnp3/wire/test_dnp3_channel.py]}
   broadcasts with a peer: {status: done, how: "py1815 sends them, and gives the three addresses the same meaning", proof: &broken [tests/drivers/dnp3/test_dnp3_py1815.py]}
   self-address with a peer: {status: todo, why: "not tried with any peer"}
   RS-485 lines: {status: todo, why: "never tried on a real one; collisions of unsolicited responses are not avoided"}
 
 transport:
-  segments, repetitions, gaps, fragments above the limit: {status: done, proof: [tests/drivers/dnp3/test_dnp3_transport.py]}
+  segments, repetitions, gaps, fragments above the limit: {status: done, proof: [tests/drivers/dnp3/wire/test_dnp3_transport.py]}
   a gap ends the fragment: {status: todo, why: "opendnp3 ignores the segment and waits for the right one; no source shows what the standard says"}
 
 objects:
-  qualifiers 00 01 02 06 07 08 09 17 28 39 5B, and others of the same form: {status: done, proof: &objects [tests/drivers/dnp3/test_dnp3_objects.py, tests/drivers/dnp3/test_dnp3_wireshark.py]}
+  qualifiers 00 01 02 06 07 08 09 17 28 39 5B, and others of the same form: {status: done, proof: &objects [tests/drivers/dnp3/wire/test_dnp3_objects.py, tests/drivers/dnp3/wire/test_dnp3_wireshark.py]}
   groups 1 2 3 4 10 11 12 13 20 21 22 23 30 32 34 40 41 42 50 51 52 60 80 110 111: {status: done, how: "Wireshark reads the same values", proof: *objects}
   group 43: {status: done, how: "except the second object of variations 1 and 3, which Wireshark 4.0 misplaces", proof: *objects}
   groups 31 and 33 as floating point: {status: done, how: "Wireshark reads the same values", proof: *objects}
@@ -33,7 +33,7 @@ objects:
   groups 81, 83, 101 and 102, and unknown groups that state their size: {status: todo, why: "the master skips them and reads what follows; layouts as in Zeek's analyzer, no peer sends them"}
   group 0, device attributes: {status: done, how: "opendnp3 reads those of the gateway", proof: &interop [tests/drivers/dnp3/test_dnp3_interop.py]}
   attribute lists, private sets of attributes, writing attributes: {status: todo, why: "kept as octets; no peer has them"}
-  group 70, files: {status: done, how: "variations 3 to 6 equal to a captured device octet by octet; all variations with opendnp3", proof: [tests/drivers/dnp3/test_dnp3_files.py, tests/drivers/dnp3/test_dnp3_interop.py]}
+  group 70, files: {status: done, how: "variations 3 to 6 equal to a captured device octet by octet; all variations with opendnp3", proof: [tests/drivers/dnp3/wire/test_dnp3_files.py, tests/drivers/dnp3/test_dnp3_interop.py]}
   # Searched for the layout of data sets: Wireshark's dissector, opendnp3, the stacks of Step Function and otfabric,
   # Suricata's table of objects, Rockwell's manuals of MicroLogix 1400 and Micro800, and Zeek's analyzer
   # (dnp3-objects.pac). Only Zeek's has the octets of groups 85 and 86. No capture contains any.
@@ -41,18 +41,18 @@ objects:
   groups 87 and 88, values of data sets: {status: todo, why: "shown as octets, because no public source has their layout"}
   groups 112 and 113, virtual terminals: {status: todo, why: "read and written as octets; nothing uses them"}
   common time of occurrence, synchronised or not: {status: done, how: "calculated as by Wireshark and opendnp3", proof: *objects}
-  values that do not fit their variation are flagged, points that are not online are sent with flags: {status: done, proof: &outstation [tests/drivers/dnp3/test_dnp3_outstation.py]}
-  wrong lengths, counts and ranges, unknown objects, incomplete headers: {status: done, how: "answered with IIN2.1 or IIN2.2; time and memory grow only with the number of octets", proof: [tests/drivers/dnp3/test_dnp3_objects.py, tests/drivers/dnp3/test_dnp3_fuzz.py]}
+  values that do not fit their variation are flagged, points that are not online are sent with flags: {status: done, proof: &outstation [tests/drivers/dnp3/wire/test_dnp3_outstation.py]}
+  wrong lengths, counts and ranges, unknown objects, incomplete headers: {status: done, how: "answered with IIN2.1 or IIN2.2; time and memory grow only with the number of octets", proof: [tests/drivers/dnp3/wire/test_dnp3_objects.py, tests/drivers/dnp3/wire/test_dnp3_fuzz.py]}
 
 master session:
-  start-up, integrity and class polls, ranges, unsolicited responses: {status: done, proof: &master [tests/drivers/dnp3/test_dnp3_master.py, tests/drivers/dnp3/test_dnp3_interop.py]}
+  start-up, integrity and class polls, ranges, unsolicited responses: {status: done, proof: &master [tests/drivers/dnp3/wire/test_dnp3_master.py, tests/drivers/dnp3/test_dnp3_interop.py]}
   select before operate, direct operate with and without acknowledgement, every kind of output: {status: done, proof: *master}
   freeze, restart, assigning classes, both ways to set a clock: {status: done, proof: *master}
   freeze at a time, deadbands: {status: todo, why: "the gateway's own outstation accepts them; opendnp3's refuses both"}
-  reading, writing, listing and deleting files, authentication keys for files: {status: done, proof: [tests/drivers/dnp3/test_dnp3_files.py, tests/drivers/dnp3/test_dnp3_interop.py]}
+  reading, writing, listing and deleting files, authentication keys for files: {status: done, proof: [tests/drivers/dnp3/wire/test_dnp3_files.py, tests/drivers/dnp3/test_dnp3_interop.py]}
   writing files to a peer: {status: todo, why: "yadnp3's outstation accepts none from Python. Its master writes files to the gateway, and the answers of the captured device are understood"}
   a response is confirmed only after its owner has stored it: {status: done, how: "the owner is warned in time if it takes too long", proof: *master}
-  a flood of unsolicited responses, a restart during a poll, late or malformed responses: {status: done, proof: [tests/drivers/dnp3/test_dnp3_master.py]}
+  a flood of unsolicited responses, a restart during a poll, late or malformed responses: {status: done, proof: [tests/drivers/dnp3/wire/test_dnp3_master.py]}
 
 master as a driver:
   start-up, integrity and class polls, unsolicited responses, assigned classes, time, restart, lost events: {status: done, how: "with opendnp3's outstation", proof: &driver [tests/drivers/dnp3/test_dnp3_driver_interop.py, tests/drivers/dnp3/test_dnp3_driver.py]}
@@ -78,7 +78,7 @@ master as a driver:
   device attributes in the status: {status: done, how: "with the gateway's own outstation; opendnp3's refuses the request", proof: [tests/drivers/dnp3/test_dnp3_driver.py]}
 
 outstation session:
-  static data, three event classes, responses in several fragments: {status: done, proof: &ours [tests/drivers/dnp3/test_dnp3_outstation.py, tests/drivers/dnp3/test_dnp3_interop.py]}
+  static data, three event classes, responses in several fragments: {status: done, proof: &ours [tests/drivers/dnp3/wire/test_dnp3_outstation.py, tests/drivers/dnp3/test_dnp3_interop.py]}
   only confirmed events leave the buffer; an overflow is reported to the master and to the owner: {status: done, proof: *ours}
   unsolicited responses with hold time and count, repeated unchanged: {status: done, proof: *ours}
   OPERATE must match its SELECT; a repeated request is answered and not carried out again; results can follow later: {status: done, proof: *ours}
@@ -90,7 +90,7 @@ outstation as a server:
   class, variations, deadband and event mode for every kind of point: {status: done, how: "Wireshark reads everything that is sent, with correct checksums", proof: &served [tests/drivers/dnp3/test_dnp3_served.py, &functions tests/drivers/dnp3/test_dnp3_served_functions.py, tests/drivers/dnp3/test_dnp3_served_wireshark.py]}
   start-up, integrity, all classes, unsolicited responses, attributes: {status: done, how: "with opendnp3 as the master", proof: &system [tests/system/test_dnp3_outstation.py]}
   events come from the journal, survive SIGKILL, and reach each of several masters once: {status: done, how: "two masters of opendnp3; 10,000 events as fast as possible", proof: *system}
-  masters whose connections are cut, silent, late or replaced: {status: done, how: "many seeds in virtual time", proof: [tests/drivers/dnp3/test_dnp3_served_storms.py]}
+  masters whose connections are cut, silent, late or replaced: {status: done, how: "many seeds in virtual time", proof: [tests/drivers/dnp3/wire/test_dnp3_served_storms.py]}
   a class that nobody reads does not delay the others; events dropped on disk are reported: {status: done, proof: *served}
   select before operate and direct operate, a status for every refusal, selections confirmed after the device's own: {status: done, proof: [tests/system/test_bridges_dnp3.py, tests/system/test_dnp3_outstation.py]}
   late or wrong selections, repeated operations, missing confirmations: {status: done, proof: *served}
@@ -104,7 +104,7 @@ outstation as a server:
   writing deadbands: {status: done, how: "with `deadbands: accept`, until a restart; opendnp3 writes them", proof: [*functions, tests/system/test_dnp3_outstation.py]}
   ASSIGN_CLASS: {status: done, how: "with `classes: accept`, for each master separately, until a restart; opendnp3 assigns them", proof: [*functions, tests/system/test_dnp3_outstation.py]}
   reassigned events are independent of their old class: {status: todo, why: "on disk, events are sorted by their configured class. If a master does not read this class, reassigned events behind it wait"}
-  FREEZE_CLEAR: {status: done, how: "with `clear: accept` of a counter, over restarts and resets of the device; opendnp3 clears one before a SIGKILL", proof: [tests/drivers/dnp3/test_dnp3_clearing.py, tests/flow/test_tallies.py, tests/system/test_dnp3_outstation.py]}
+  FREEZE_CLEAR: {status: done, how: "with `clear: accept` of a counter, over restarts and resets of the device; opendnp3 clears one before a SIGKILL", proof: [tests/drivers/dnp3/test_dnp3_clearing.py, tests/pipeline/flow/test_tallies.py, tests/system/test_dnp3_outstation.py]}
   meaning of DISCONTINUITY: {status: todo, why: "named as in opendnp3; no source shows that it is meant for a counter that starts again"}
   freeze at a time: {status: done, how: "times and intervals as CODESYS documents them for its master; tested with the gateway's own master, because no peer sends the request", proof: [*functions]}
   writing files: {status: exempt, why: "refused, because the files belong to the configuration"}
@@ -114,7 +114,7 @@ outstation as a server:
   events of security statistics: {status: todo, why: "not written yet"}
   the list of device attributes (g0v255): {status: todo, why: "its type is named as in opendnp3; no peer requests it"}
   doubtful times of analog events: {status: todo, why: "sent without a mark, because an absolute time has none; binary events use g51v2"}
-  several outstations on one link: {status: done, how: "two masters of opendnp3 with a connection each; the gateway's own master with one connection for both", proof: [tests/drivers/dnp3/test_dnp3_several.py, tests/system/test_dnp3_outstation.py]}
+  several outstations on one link: {status: done, how: "two masters of opendnp3 with a connection each; the gateway's own master with one connection for both", proof: [tests/drivers/dnp3/wire/test_dnp3_several.py, tests/system/test_dnp3_outstation.py]}
 
 master and outstation together:
   every event arrives and no control is carried out twice, over links that lose, delay and cut: {status: done, how: "200 seeds in virtual time; only events without a CONFIRM are repeated", proof: [tests/drivers/dnp3/test_dnp3_line.py]}
@@ -132,14 +132,14 @@ security:
   adding and deleting users, roles, public keys, other methods, checking a key without changing it: {status: todo, why: "refused: the file defines the users, and each of them has all rights"}
   an authority apart from the master: {status: todo, why: "the master itself has the authority's key"}
   changed update keys at a second gateway: {status: todo, why: "only one gateway writes the file; copy it to the other"}
-  statistics as group 121: {status: done, how: "read by the gateway's own master; not part of class 0", proof: [tests/drivers/dnp3/test_dnp3_statistics.py]}
+  statistics as group 121: {status: done, how: "read by the gateway's own master; not part of class 0", proof: [tests/drivers/dnp3/wire/test_dnp3_statistics.py]}
   statistics as events (group 122): {status: todo, why: "counted, but not reported"}
   an outstation of somebody else with Secure Authentication: {status: todo, why: "none is available for tests"}
   TLS, lists of allowed addresses: {status: done, proof: *wiring}
 
 diagnosis:
   "`gateway explain` for values and commands": {status: done, proof: [tests/drivers/dnp3/test_dnp3_explain.py]}
-  frames, fragments and objects in words: {status: done, proof: [tests/drivers/dnp3/test_dnp3_objects.py, tests/drivers/dnp3/test_dnp3_channel.py]}
+  frames, fragments and objects in words: {status: done, proof: [tests/drivers/dnp3/wire/test_dnp3_objects.py, tests/drivers/dnp3/wire/test_dnp3_channel.py]}
   points that an outstation reports and no tag has are named in the log: {status: done, proof: [tests/drivers/dnp3/test_dnp3_driver.py]}
   link frames in a file, checked by `gateway validate`: {status: done, proof: [tests/drivers/test_frame_validation.py]}
   simulated outstations of a configuration: {status: done, proof: [tests/system/test_simulated_dnp3.py]}

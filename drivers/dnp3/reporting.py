@@ -25,8 +25,8 @@ from gateway.core.batch import Batch, Kind
 from gateway.core.bounded import Bound, Level
 from gateway.core.point import Layout
 from gateway.core.quality import Quality
-from gateway.flow.delivery_queue import DeliveryQueue
-from gateway.flow.outbox import Entry
+from gateway.pipeline.flow.delivery_queue import DeliveryQueue
+from gateway.pipeline.flow.outbox import Entry
 
 WINDOW: Final = 1000  # events of one class in memory, for one master; the others are in the journal
 EVENTS: Final = Bound(

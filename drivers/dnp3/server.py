@@ -25,8 +25,8 @@ from gateway.core.command import Command, CommandResult
 from gateway.core.driver import LinkReport
 from gateway.core.frames import FrameLog
 from gateway.core.ports import ServerEventLog
-from gateway.flow.delivery_queue import DeliveryQueue
-from gateway.flow.point_in_time import Look
+from gateway.pipeline.flow.delivery_queue import DeliveryQueue
+from gateway.pipeline.flow.point_in_time import Look
 
 _log = logging.getLogger("gateway.dnp3")
 

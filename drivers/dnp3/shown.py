@@ -14,7 +14,7 @@ from drivers.dnp3.wire.terms import DOUBLE_SHIFT, STATE, DoubleBit, Flag
 from gateway.core import quality as q
 from gateway.core.point import Layout, Point, Value, ValueType
 from gateway.core.quality import Quality
-from gateway.flow.resettable_counters import BEGAN_ANEW
+from gateway.pipeline.flow.resettable_counters import BEGAN_ANEW
 
 _all_flags: Final = lru_cache(maxsize=4096)(flags_of)  # a plant has few qualities, and many values
 _ONLINE: Final = int(Flag.ONLINE)

@@ -16,8 +16,8 @@ from drivers.fhir.resource_types import RESOURCE_TYPES
 from drivers.fhir.transactions import without_repetitions
 from gateway.core.document import ABSENT, Absent, Leaf, Select
 from gateway.core.document_values import PopulatedValue
-from gateway.translate.json_document import JsonDocuments
-from gateway.translate.json_nodes import Find, Node
+from gateway.pipeline.translate.json_document import JsonDocuments
+from gateway.pipeline.translate.json_nodes import Find, Node
 
 TYPE: Final = "resourceType"
 _TIME: Final = re.compile(r"([\d-]+)T\d\d(:\d\d)?(:[\d.]+)?(Z|[+-].*)?", re.ASCII)

@@ -15,8 +15,8 @@ if TYPE_CHECKING:
 
     import click
 
+    from gateway.client.simulate.site import SiteSimulator
     from gateway.config.kinds import DocumentModels
-    from gateway.simulate.site import SiteSimulator
 
 _NAMESPACE: Final = b"http://hl7.org/fhir"  # of resources in XML
 

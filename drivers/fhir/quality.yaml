@@ -1,13 +1,13 @@
 # What the gateway can do with FHIR, and what proves it. done: proven by the tests named; exempt: left out on purpose.
 protocol: FHIR R4
-stack: {status: done, how: "JSON by gateway/translate/json_document.py, places for routes and maps in documents.py"}
+stack: {status: done, how: "JSON by gateway/pipeline/translate/json_document.py, places for routes and maps in documents.py"}
 
 resources:
-  element paths such as code.coding[0].system, read and written: {status: done, proof: [tests/translate/test_document.py, tests/drivers/fhir/test_fhir_documents.py]}
+  element paths such as code.coding[0].system, read and written: {status: done, proof: [tests/pipeline/translate/test_document.py, tests/drivers/fhir/test_fhir_documents.py]}
   a written Observation is valid by the definitions of R4: {status: done, proof: [tests/drivers/fhir/test_fhir_documents.py]}
   codes of value sets that the peer does not have (LOINC, UCUM): {status: exempt, why: "reported as not checked: codes of LOINC are not part of the gateway. Units are judged by their form"}
   dateTime with seconds and a zone, otherwise a date: {status: done, proof: [tests/drivers/fhir/test_fhir_documents.py]}
-  decimals with all their digits: {status: done, proof: [tests/translate/test_document.py]}
+  decimals with all their digits: {status: done, proof: [tests/pipeline/translate/test_document.py]}
   "XML there and back: all 400 official examples the same, digits and narrative too": {status: done, proof: [tests/drivers/fhir/xml/test_fhir_xml.py]}
 
 fhirpath: # of invariants
@@ -22,7 +22,7 @@ packages: # of profiles, value sets and code systems
   snapshots where they are missing say the same as the official ones of US Core and R4: {status: done, proof: [tests/drivers/fhir/packages/test_fhir_snapshots.py]}
 
 validation: # gateway validate, JSON and XML
-  all 400 official examples have no errors: {status: done, proof: [tests/drivers/fhir/test_fhir_validation.py]}
+  all 400 official examples have no errors: {status: done, proof: [tests/drivers/fhir/validation/test_fhir_validation.py]}
   "elements, cardinality, types, choices, codes, invariants, extensions, references, contained resources, Bundles, narrative: a planted fault for each is found at its place and by its rule, in copies of official examples, in JSON and XML": {status: done, proof: [tests/drivers/fhir/validation/test_fhir_planted.py, tests/drivers/fhir/validation/test_fhir_faults.py]}
   slices by value, pattern, exists, type and profile, nested and of slices; users' packages and profiles: {status: done, proof: [tests/drivers/fhir/validation/test_fhir_profiles.py]}
   profiles, rules and bounds that cannot be decided here: {status: done, how: "reported as not checked", proof: [tests/drivers/fhir/validation/test_fhir_unchecked.py]}
@@ -35,7 +35,7 @@ validation: # gateway validate, JSON and XML
 
 maps: # translation_maps/documents
   "each row of HL7's published tables for ADT, ORU and ORM to Patient, Encounter, ServiceRequest, DiagnosticReport, Observation and Specimen is covered, or listed with the reason; those of data types and codes, too": {status: done, proof: [tests/drivers/fhir/test_fhir_v2_tables.py]}
-  "59 messages of vendors become Bundles that are valid, refer to nothing outside, and add nothing when sent again": {status: done, proof: &maps [tests/drivers/fhir/test_fhir_maps.py]}
+  "59 messages of vendors become Bundles that are valid, refer to nothing outside, and add nothing when sent again": {status: done, proof: &maps [tests/drivers/fhir/validation/test_fhir_maps.py]}
   "a patient is number and authority; merges; times without a zone; units without a code": {status: done, proof: *maps}
   FHIR to HL7 v2 and to JSON for MQTT: {status: done, proof: [translation_maps/documents/fhir/bundle-to-oru.yaml, translation_maps/documents/fhir/bundle-to-orm.yaml, translation_maps/documents/fhir/bundle-to-adt.yaml, translation_maps/documents/fhir/bundle-to-json.yaml]}
   DICOM studies, and values of devices: {status: done, proof: [translation_maps/documents/dicom/study-to-fhir.yaml, translation_maps/documents/devices/value-to-fhir.yaml]}
@@ -44,8 +44,8 @@ maps: # translation_maps/documents
   "one ImagingStudy for each study, with its series and instances, which grows as objects come": {status: done, proof: [tests/drivers/fhir/test_fhir_studies.py]}
   JSON of megabytes of tiny values never holds the event loop for 50 ms: {status: todo, why: "it is decoded in slices, but encoding it and a garbage collection are single calls"}
   allergies, diagnoses, procedures, medication and insurance: {status: exempt, why: "the maps are for admissions, orders and results. The segments are listed in translation_maps/documents/hl7/shapes/hl7-ignored.yaml"}
-  "every value of real HL7 messages is carried over, listed in the map as ignored, or refused": {status: done, proof: [tests/maps/test_hl7_coverage.py]}
-  "members of results, retracted reports, subjects that are not patients, pending discharges, former numbers and doctors": {status: done, proof: [tests/maps/test_context_is_kept.py]}
+  "every value of real HL7 messages is carried over, listed in the map as ignored, or refused": {status: done, proof: [tests/pipeline/maps/test_hl7_coverage.py]}
+  "members of results, retracted reports, subjects that are not patients, pending discharges, former numbers and doctors": {status: done, proof: [tests/pipeline/maps/test_context_is_kept.py]}
   "an unescaped & in order, specimen, visit and staff numbers (EI.1, CX.1, XCN.1)": {status: todo, why: "the number is cut at the &. The maps refuse only such patient numbers. Device assignments and the DICOM worklist have no test for them"}
   "a discharge time later on the day of an update": {status: todo, why: "only days are compared, so PV1-45 finishes the visit"}
   "the text of a name that has a family name, or of an address that has a street": {status: todo, why: "only the parts are written to HL7 v2, also if the text says more"}
@@ -55,7 +55,7 @@ maps: # translation_maps/documents
   "a message whose alternative fields disagree, such as ORC-2 and OBR-2, is reported": {status: todo, why: "the first one is used, and the other is listed as ignored for every message"}
 
 routing:
-  by any element of a resource: {status: done, proof: [tests/documents/test_fields.py]}
+  by any element of a resource: {status: done, proof: [tests/features/documents/test_fields.py]}
 
 client: # destinations and `gateway probe fhir`
   "resources and bundles are there once, however often an answer is lost, also at servers that ignore conditions": {status: done, proof: &client [tests/drivers/fhir/rest/test_fhir_destination.py]}

@@ -12,7 +12,7 @@ from typing import Any, Final
 from drivers.hl7.units import UNIT_CONVERSIONS
 from drivers.hl7.wire.message import DEFAULT, DELIMITER_FIELDS, END, codec_of, escape
 from gateway.core.document import Conversion
-from gateway.translate.steps import plain_text
+from gateway.pipeline.translate.steps import plain_text
 
 _NAME: Final = re.compile(r"[A-Z][A-Z0-9]{2}")
 _NUMBER_MAX: Final = 999  # of a field or a component

@@ -12,8 +12,8 @@ from gateway.core.validation import Validate
 if TYPE_CHECKING:
     import click
 
+    from gateway.client.simulate.site import SiteSimulator
     from gateway.config.kinds import DocumentModels
-    from gateway.simulate.site import SiteSimulator
 
 
 class Hl7Plugin(DriverPlugin):

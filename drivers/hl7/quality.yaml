@@ -24,7 +24,7 @@ messages:
   written messages with several segments of one name: {status: done, proof: &groups [tests/drivers/hl7/test_hl7_groups.py]}
   for maps, a segment counts with its patient and its order alone: {status: done, proof: *groups}
   missing segments and fields, as warnings: {status: done, how: "the package hl7apy, which does not understand all messages", proof: [tests/drivers/hl7/test_hl7_structure.py]}
-  segments and fields with their names, for people: {status: done, proof: [tests/drivers/hl7/test_hl7_field_names.py, tests/documents/test_readable.py]}
+  segments and fields with their names, for people: {status: done, proof: [tests/drivers/hl7/wire/test_hl7_field_names.py, tests/features/documents/test_readable.py]}
   order of segments: {status: todo, why: "not checked"}
 
 validation: # gateway validate hl7
@@ -36,31 +36,31 @@ validation: # gateway validate hl7
   other data types, codes of other tables, lengths other than that of MSH-10: {status: todo, why: "not checked"}
 
 routing:
-  by type, control id, sender and any place of a message, however it was saved (MLLP frame, byte order mark, line ends, other character sets): {status: done, proof: [tests/documents/test_fields.py, tests/system/test_documents.py]}
-  several messages in one file, also as a batch: {status: done, how: "taken apart if the source says `split`", proof: [tests/documents/test_several.py]}
+  by type, control id, sender and any place of a message, however it was saved (MLLP frame, byte order mark, line ends, other character sets): {status: done, proof: [tests/features/documents/test_fields.py, tests/system/test_documents.py]}
+  several messages in one file, also as a batch: {status: done, how: "taken apart if the source says `split`", proof: [tests/features/documents/test_several.py]}
 
 transport:
-  frames of MLLP, however they are cut, with noise between them and without the last byte: {status: done, proof: &mllp [tests/drivers/hl7/test_mllp.py]}
-  what is too long, no MLLP or stops in the middle is closed, with a line in the log: {status: done, proof: [tests/drivers/hl7/test_mllp.py, tests/system/test_mllp.py]}
+  frames of MLLP, however they are cut, with noise between them and without the last byte: {status: done, proof: &mllp [tests/drivers/hl7/wire/test_mllp.py]}
+  what is too long, no MLLP or stops in the middle is closed, with a line in the log: {status: done, proof: [tests/drivers/hl7/wire/test_mllp.py, tests/system/test_mllp.py]}
   large batches do not stop scans, and read-ahead has a byte budget: {status: done, proof: [tests/drivers/hl7/test_hl7_large_input.py]}
-  a message with attachments is translated up to 64 MiB, or refused at the source: {status: done, proof: [tests/documents/test_large_documents.py]}
+  a message with attachments is translated up to 64 MiB, or refused at the source: {status: done, proof: [tests/features/documents/test_large_documents.py]}
   translating or sending a message above 20 MB never holds the event loop for 50 ms: {status: todo, why: "copying and JSON encoding of an attachment are single calls, about 2 ms for each MB"}
   answers in original and enhanced mode, ERR of all versions: {status: done, proof: &answers [tests/drivers/hl7/test_hl7_answers.py]}
   acknowledgement modes, commit-only receivers, late refusals, an empty MSA-2: {status: done, proof: *modes}
   queries are refused unless they ask for a deferred response: {status: done, proof: *modes}
   the response to a query is returned to its sender: {status: todo, why: "the gateway only stores and forwards"}
-  application acknowledgements that arrive at a source are matched with sent messages: {status: done, proof: &late [tests/runtime/test_document_acknowledgements.py]}
-  reused control ids, receivers that close without an answer, a stop during the wait after CA: {status: done, proof: [tests/drivers/hl7/test_hl7_reconnects.py, tests/runtime/test_document_acknowledgements.py]}
+  application acknowledgements that arrive at a source are matched with sent messages: {status: done, proof: &late [tests/features/documents/test_document_acknowledgements.py]}
+  reused control ids, receivers that close without an answer, a stop during the wait after CA: {status: done, proof: [tests/drivers/hl7/test_hl7_reconnects.py, tests/features/documents/test_document_acknowledgements.py]}
   an acknowledgement settles only a written message, and a constant control id does not stall after CA: {status: done, proof: [tests/drivers/hl7/test_hl7_reused_ids.py]}
   a repeated AA at a source is recognised if its control id has been reused: {status: todo, why: "it counts for the next written message with that id"}
   a constant control id with errors only and no CA: {status: todo, why: "each message waits `timeout` for the one before it"}
   a reload of `keep` or `max` does not lose a late refusal: {status: done, proof: *late}
   application acknowledgements at a source are matched after a restart: {status: todo, why: "sent control ids are kept in memory only"}
-  a message with CA is not sent again after a stop or reload: {status: done, proof: [tests/system/test_mllp_commit_only.py, tests/documents/test_stop_with_open_confirmations.py]}
+  a message with CA is not sent again after a stop or reload: {status: done, proof: [tests/system/test_mllp_commit_only.py, tests/features/documents/test_stop_with_open_confirmations.py]}
   a message that is open to a late refusal is not sent again after a crash: {status: todo, why: "the queue does not store CA"}
   merges of a patient or an account with itself are refused: {status: done, proof: *answers}
   messages to receivers that are slow, silent, cut off or answer for another message: {status: done, proof: [tests/drivers/hl7/test_hl7_destination.py]}
-  "what a receiver refuses is put aside, or holds the queue": {status: done, proof: [tests/runtime/test_document_refusals.py]}
+  "what a receiver refuses is put aside, or holds the queue": {status: done, proof: [tests/features/documents/test_document_refusals.py]}
   nothing acknowledged is lost or repeated by kill -9, with the client and the server of the package hl7: {status: done, proof: [tests/system/test_mllp.py]}
   "senders and receivers hl7, hl7apy, @medplum/hl7 (original and enhanced mode), node-hl7-client and node-hl7-server": {status: done, proof: &peers [tests/system/test_mllp_peers.py]}
   "HAPI HL7v2 as sender and receiver, also with `ack_mode`, late refusals, an empty MSA-2 and queries": {status: done, proof: [tests/system/test_mllp_hapi.py]}
@@ -68,7 +68,7 @@ transport:
   messages of ninety vendors leave byte for byte as they came; Wireshark reads them and all answers: {status: done, proof: &whole [tests/system/test_mllp_messages.py]}
   a message is sent again with `gateway journal replay`: {status: done, proof: *whole}
   a batch that a stop interrupts arrives whole when it is sent again: {status: done, proof: [tests/system/test_mllp.py]}
-  probe, simulated monitor and receiver: {status: done, proof: [tests/drivers/hl7/test_hl7_tools.py]}
+  probe, simulated monitor and receiver: {status: done, proof: [tests/drivers/hl7/tools/test_hl7_tools.py]}
   TLS with certificates of both ends: {status: done, proof: [tests/drivers/hl7/test_hl7_tls.py]}
   no patient's data in logs, status, metrics and lists, whatever messages and answers say: {status: done, proof: [tests/system/test_privacy.py]}
-  several connections to one destination, each with a message under way: {status: done, proof: [tests/documents/test_sender_at_once.py, tests/drivers/hl7/test_hl7_destination.py]}
+  several connections to one destination, each with a message under way: {status: done, proof: [tests/features/documents/test_sender_at_once.py, tests/drivers/hl7/test_hl7_destination.py]}

@@ -8,7 +8,7 @@ import msgspec
 
 from drivers.iec104.served import Chunk, tells
 from drivers.iec104.wire.asdu import Asdu
-from gateway.flow.point_in_time import PointInTimeView
+from gateway.pipeline.flow.point_in_time import PointInTimeView
 
 
 class Answer(msgspec.Struct, eq=False):

@@ -34,7 +34,7 @@ from gateway.core.figures import counted
 from gateway.core.frames import FrameLog
 from gateway.core.point import Layout
 from gateway.core.ports import Sink
-from gateway.flow.report import deadband_of
+from gateway.pipeline.flow.report import deadband_of
 
 _FREEZES: Final = {
     "none": Freeze.READ,

@@ -31,7 +31,7 @@ from drivers.iec104.wire.terms import TypeId
 from gateway.aio.listener import Connection, Network, is_in
 from gateway.core.admission import Phase
 from gateway.core.bounded import Bound
-from gateway.flow.delivery_queue import DeliveryQueue
+from gateway.pipeline.flow.delivery_queue import DeliveryQueue
 
 if TYPE_CHECKING:
     from drivers.iec104.server import Iec104Server

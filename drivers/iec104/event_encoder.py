@@ -25,7 +25,7 @@ from gateway.core import quality as q
 from gateway.core.batch import Batch, Kind
 from gateway.core.point import Layout, Value
 from gateway.core.quality import Quality
-from gateway.flow.outbox import Entry
+from gateway.pipeline.flow.outbox import Entry
 
 Objects: TypeAlias = Mapping[int, tuple[ServedObject, ...]]
 """Column of a layout → where the point shows."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from gateway.flow.image import stale_after_ns
+from gateway.pipeline.flow.image import stale_after_ns
 
 CHECK_EVERY_NS: Final = 1_000_000_000
 _PERIOD_MIN_NS: Final = 100_000_000  # values closer together are one burst, and show no period

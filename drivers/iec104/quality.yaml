@@ -12,13 +12,13 @@ protocol: IEC 60870-5-104 (with the application layer of IEC 60870-5-101)
 stack: {status: done, how: "own sans-IO stack in wire/"}
 
 frames:
-  I, S and U frames in any segmentation, several ASDUs in one segment: {status: done, proof: &apci [tests/drivers/iec104/test_iec104_apci.py, tests/drivers/iec104/test_iec104_wireshark.py]}
+  I, S and U frames in any segmentation, several ASDUs in one segment: {status: done, proof: &apci [tests/drivers/iec104/wire/test_iec104_apci.py, tests/drivers/iec104/test_iec104_wireshark.py]}
   a wrong start octet or a length below 4 ends the connection: {status: done, proof: *apci}
-  U frames with no function or with two are logged and ignored: {status: done, proof: [tests/drivers/iec104/test_iec104_session.py]}
+  U frames with no function or with two are logged and ignored: {status: done, proof: [tests/drivers/iec104/wire/test_iec104_session.py]}
   unused octets and bits of S and U frames are ignored: {status: done, proof: *apci}
 
 connection:
-  STARTDT and STOPDT as both stations, with the unconfirmed states: {status: done, proof: &session [tests/drivers/iec104/test_iec104_session.py, tests/drivers/iec104/test_iec104_interop.py]}
+  STARTDT and STOPDT as both stations, with the unconfirmed states: {status: done, proof: &session [tests/drivers/iec104/wire/test_iec104_session.py, tests/drivers/iec104/test_iec104_interop.py]}
   state diagrams of clause 5.3: {status: todo, why: "not seen. States, and the reasons to end a connection, follow lib60870-C: an S frame to a stopped station ends it, an I frame to a controlling station that waits for STARTDT con is accepted"}
   k and w, acknowledgement in I and S frames, wrap-around of sequence numbers: {status: done, proof: *session}
   t1, t2, t3 and test frames: {status: done, proof: *session}
@@ -26,7 +26,7 @@ connection:
   t1 with a peer that falls silent: {status: done, proof: [tests/drivers/iec104/test_iec104_interop.py]}
   the owner decides when frames are acknowledged, and is warned when t2 runs out: {status: done, proof: *session}
   ASDUs in front of invalid data are still delivered: {status: done, proof: *session}
-  nothing is lost or reordered by cuts and delays, and only unacknowledged data are repeated: {status: done, proof: [tests/drivers/iec104/test_iec104_link.py]}
+  nothing is lost or reordered by cuts and delays, and only unacknowledged data are repeated: {status: done, proof: [tests/drivers/iec104/wire/test_iec104_link.py]}
   TLS with certificates on both sides: {status: done, how: "with c104 as the station, which refuses clients without a certificate", proof: &probe [tests/drivers/iec104/test_iec104_probe.py]}
   rules of IEC 62351-3 on renegotiation, revocation and cipher suites: {status: todo, why: "its text is not free and was not read. TLS 1.2 or later, with the cipher suites of the system's OpenSSL"}
 
@@ -40,7 +40,7 @@ asdu:
   value of types 51 and 64 from c104: {status: todo, why: "c104 2.2.1 always sends 0; it accepts the gateway's with their values"}
   types 100, 101, 102, 103, 107: {status: done, proof: *peers}
   types 70, 105, 110, 111, 112: {status: done, how: "Wireshark reads them; 70 is also in a capture", proof: &wireshark [tests/drivers/iec104/test_iec104_wireshark.py, tests/drivers/iec104/test_iec104_asdu.py]}
-  types 120 to 125 of file transfer: {status: done, how: "equal to the octets of a published trace", proof: &files [tests/drivers/iec104/test_iec104_files.py]}
+  types 120 to 125 of file transfer: {status: done, how: "equal to the octets of a published trace", proof: &files [tests/drivers/iec104/wire/test_iec104_files.py]}
   types 113, 126 and 127: {status: done, how: "scapy reads them, whose authors had the text of the standard", proof: &scapy [tests/drivers/iec104/test_iec104_scapy.py]}
   types 2 to 16 with CP24Time2a: {status: done, how: "104 does not use them; Wireshark reads them", proof: *wireshark}
   types 17 to 19, 104, 106: {status: done, how: "104 does not use them; scapy reads them", proof: *scapy}
@@ -48,13 +48,13 @@ asdu:
   all causes of transmission: {status: done, how: "names as in Wireshark 4.0; every number from 0 to 63 is kept", proof: *asdu}
   cause and number of objects that a request may have: {status: done, how: "the codec reads and writes every combination; the server answers wrong ones with the right negative cause", proof: [tests/drivers/iec104/test_iec104_controlled.py, tests/drivers/iec104/test_iec104_requests.py]}
   an ASDU with a wrong length is logged and acknowledged, and affects nothing else: {status: done, how: "as client and as server", proof: [tests/drivers/iec104/test_iec104_asdu.py, &doubtful tests/drivers/iec104/test_iec104_doubtful.py, tests/drivers/iec104/test_iec104_controlled.py]}
-  any octets at all: {status: done, how: "in bounded time and memory", proof: [tests/drivers/iec104/test_iec104_fuzz.py, tests/drivers/iec104/test_iec104_any.py]}
+  any octets at all: {status: done, how: "in bounded time and memory", proof: [tests/drivers/iec104/wire/test_iec104_fuzz.py, tests/drivers/iec104/test_iec104_any.py]}
   NaN with a payload: {status: todo, why: "a signalling NaN is read as a quiet one, which changes its octets"}
 
 time:
-  CP56Time2a and CP24Time2a with IV, SU, substituted and reserved bits: {status: done, proof: [tests/drivers/iec104/test_iec104_timetag.py, tests/drivers/iec104/test_iec104_wireshark.py]}
+  CP56Time2a and CP24Time2a with IV, SU, substituted and reserved bits: {status: done, proof: [tests/drivers/iec104/wire/test_iec104_timetag.py, tests/drivers/iec104/test_iec104_wireshark.py]}
   the century of the two-digit year: {status: todo, why: "read as 2000 to 2099; no source confirms this for years from 70 on"}
-  a year above 99, as one captured device sends it: {status: done, how: "shown as it is, without a calendar time", proof: [tests/drivers/iec104/test_iec104_timetag.py]}
+  a year above 99, as one captured device sends it: {status: done, how: "shown as it is, without a calendar time", proof: [tests/drivers/iec104/wire/test_iec104_timetag.py]}
 
 controlling station:
   value, quality and time of every type: {status: done, how: "a driver with a journal, connected to c104", proof: [tests/drivers/iec104/test_iec104_information.py, tests/drivers/iec104/test_iec104_zone.py, &c104driver tests/drivers/iec104/test_iec104_driver_interop.py]}
@@ -75,7 +75,7 @@ controlling station:
   one more interrogation after delayed data: {status: done, proof: *driver}
   periodic values within the deadband are not repeated: {status: done, proof: *driver}
   test, reset process, read, parameters by `gateway probe iec104`: {status: done, how: "parameters only as frames, because c104 accepts none", proof: *probe}
-  fetching files by `gateway probe iec104`: {status: done, how: "from the gateway's own server, with the octets of a published trace", proof: [tests/drivers/iec104/test_iec104_files.py, tests/drivers/iec104/test_iec104_probe.py]}
+  fetching files by `gateway probe iec104`: {status: done, how: "from the gateway's own server, with the octets of a published trace", proof: [tests/drivers/iec104/wire/test_iec104_files.py, tests/drivers/iec104/test_iec104_probe.py]}
   sending files by `gateway probe iec104`: {status: done, how: "to the gateway's own server, in the sequence of lib60870-C", proof: *probe}
   sending files to a station of somebody else: {status: todo, why: "c104 accepts none"}
   query log by `gateway probe iec104`: {status: done, how: "to the gateway's own server; the transfer that follows is that of any file", proof: *files}
@@ -115,7 +115,7 @@ controlled station:
   thresholds of measured values (110 to 113): {status: done, how: "a deadband for one group, until the gateway restarts; kinds and qualifiers as in lib60870-C, Wireshark reads the answers", proof: [tests/drivers/iec104/test_iec104_controlled.py, tests/drivers/iec104/test_iec104_telling.py]}
   smoothing factor, low and high limit (110 to 112): {status: todo, why: "stored and confirmed as not in operation (POP), without an effect"}
   parameters with addresses of their own, in interrogations, for periodic transmission (113): {status: todo, why: "a parameter has the address of its measured value, because no peer was seen with others; periodic transmission is refused, because the configuration defines it"}
-  files that clients fetch (120 to 125): {status: done, how: "by the gateway's own client, with the octets of a published trace", proof: [tests/drivers/iec104/test_iec104_filing.py, &served_files tests/drivers/iec104/test_iec104_controlled_files.py]}
+  files that clients fetch (120 to 125): {status: done, how: "by the gateway's own client, with the octets of a published trace", proof: [tests/drivers/iec104/wire/test_iec104_filing.py, &served_files tests/drivers/iec104/test_iec104_controlled_files.py]}
   directory (126): {status: done, how: "requested and answered with cause 5, the last file marked, as by stations based on lib60870-C; Wireshark reads only its header", proof: [*served_files]}
   files that clients send: {status: done, how: "into one folder with a limit, confirmed after they are on disk; from the gateway's own client, in the sequence of lib60870-C", proof: [*served_files]}
   query log (127): {status: done, how: "what was changed in a folder in a given time; from the gateway's own client, because no peer sends it", proof: [*served_files]}

@@ -32,8 +32,8 @@ from drivers.iec104.wire.terms import Cause, TypeId
 from gateway.core import quality as q
 from gateway.core.clock import UNSYNCHRONISED, Clock
 from gateway.core.point import Layout
-from gateway.flow.judgement import seconds
-from gateway.flow.point_in_time import Look, PointInTimeView
+from gateway.pipeline.commands.judgement import seconds
+from gateway.pipeline.flow.point_in_time import Look, PointInTimeView
 
 _log = logging.getLogger("gateway.iec104")
 

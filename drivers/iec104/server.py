@@ -35,8 +35,8 @@ from gateway.core.point import Layout
 from gateway.core.ports import CommandService
 from gateway.core.tasks import Launch
 from gateway.disk.exchange import read_or_log, write_whole
-from gateway.flow.delivery_queue import DeliveryQueue
-from gateway.flow.point_in_time import Look
+from gateway.pipeline.flow.delivery_queue import DeliveryQueue
+from gateway.pipeline.flow.point_in_time import Look
 
 LOOK_NS: Final = 1_000_000_000  # how often selections are looked at
 

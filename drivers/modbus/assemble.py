@@ -35,7 +35,7 @@ from gateway.core.driver import ScanCost
 from gateway.core.errors import Problem
 from gateway.core.point import Layout, Value
 from gateway.core.ports import Sink
-from gateway.flow.schedule import staggered
+from gateway.pipeline.flow.schedule import staggered
 
 TOGETHER_NS: Final = 200_000_000  # scans of a class that would begin within this time may begin together
 SECOND_HALF_NS: Final = (

@@ -12,9 +12,9 @@ from gateway.core.way import Explainer
 if TYPE_CHECKING:
     import click
 
+    from gateway.client.plant import Plant
+    from gateway.client.simulate.site import SiteSimulator
     from gateway.config.kinds import DriverModels
-    from gateway.demo.plant import Plant
-    from gateway.simulate.site import SiteSimulator
 
 
 class ModbusPlugin(DriverPlugin):

@@ -27,8 +27,8 @@ from gateway.core.quality import (
     of_value,
     worst,
 )
-from gateway.flow.image import Snapshot
-from gateway.flow.point_in_time import Look
+from gateway.pipeline.flow.image import Snapshot
+from gateway.pipeline.flow.point_in_time import Look
 
 _PAGE_SHIFT: Final = 7  # a page of 128 items: a request looks at few
 _SHOWN: Final = 1  # anything above is an exception code, shifted

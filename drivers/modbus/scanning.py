@@ -18,7 +18,7 @@ from gateway.core.batch import Batch
 from gateway.core.clock import Clock
 from gateway.core.point import Layout
 from gateway.core.ports import Sink
-from gateway.flow.schedule import ScanSchedule, on_grid
+from gateway.pipeline.flow.schedule import ScanSchedule, on_grid
 
 _LOST_WAIT_NS: Final = 1_000_000_000  # how soon a device is asked again that is lost and not yet demoted
 _DOWN_WAIT_NS: Final = 500_000_000  # how soon a scan looks again whether its link is known to be down

@@ -27,8 +27,8 @@ from gateway.core.driver import LinkReport
 from gateway.core.point import Value
 from gateway.core.ports import CommandService
 from gateway.core.tasks import Launch
-from gateway.flow.delivery_queue import DeliveryQueue
-from gateway.flow.point_in_time import Look
+from gateway.pipeline.flow.delivery_queue import DeliveryQueue
+from gateway.pipeline.flow.point_in_time import Look
 
 # Limit (Listeners): Points that one request to the Modbus server writes.
 # Beyond: Exception 3; nothing is written.

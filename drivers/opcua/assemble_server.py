@@ -35,7 +35,7 @@ from gateway.core.point import INNER, Layout, ValueType
 from gateway.core.ports import CommandService
 from gateway.core.role import Role
 from gateway.core.tasks import Launch
-from gateway.translate.match import Match
+from gateway.pipeline.translate.match import Match
 
 _MODES: Final[dict[SecurityName, SecurityMode]] = {
     "sign_encrypt": SecurityMode.SIGN_AND_ENCRYPT,

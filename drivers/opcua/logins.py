@@ -16,14 +16,14 @@ from drivers.opcua.services import ServiceError
 from drivers.opcua.wire.chunks import ChannelError
 from drivers.opcua.wire.security import SecurityMode
 from drivers.opcua.wire.status_codes import StatusCode
-from gateway.users.store import Role, plain_name
+from gateway.api.users.store import Role, plain_name
 
 PASSWORD_SIZE_MAX: Final = 1024
 SECRET_SIZE_MAX: Final = 4096  # encrypted octets of it: each block costs a millisecond
 
 
 class Users(Protocol):
-    """Who may log in: as `gateway.users.store.UserStore` has it."""
+    """Who may log in: as `gateway.api.users.store.UserStore` has it."""
 
     def roles(self) -> Mapping[str, Role]: ...
 

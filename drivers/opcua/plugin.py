@@ -12,8 +12,8 @@ from gateway.core.way import Explainer
 if TYPE_CHECKING:
     import click
 
+    from gateway.client.simulate.site import SiteSimulator
     from gateway.config.kinds import DriverModels
-    from gateway.simulate.site import SiteSimulator
 
 
 class OpcUaPlugin(DriverPlugin):

@@ -44,7 +44,7 @@ from gateway.core.clock import Clock
 from gateway.core.driver import CompiledServer, PastValues
 from gateway.core.ports import CommandService
 from gateway.core.tasks import Launch
-from gateway.flow.point_in_time import Look
+from gateway.pipeline.flow.point_in_time import Look
 
 SUBSCRIPTION_IDS: Final = 1 << 31
 """The first one follows the clock, so that no client takes a new subscription for one of before a restart."""

@@ -17,8 +17,8 @@ from gateway.core import quality as q
 from gateway.core.command import Command, CommandResult, Outcome
 from gateway.core.driver import DeviceReader
 from gateway.core.point import Layout, Value
-from gateway.flow.image import stale_after_ns
-from gateway.flow.point_in_time import Look
+from gateway.pipeline.flow.image import stale_after_ns
+from gateway.pipeline.flow.point_in_time import Look
 
 WAIT_S: Final = 2.0
 """Longest time that a Read waits for devices."""

@@ -28,6 +28,7 @@ from gateway.aio.deadline_timer import DeadlineTimer
 from gateway.aio.link_report import server_report
 from gateway.aio.listener import Connection, Listener
 from gateway.aio.threads import Worker
+from gateway.api.users.store import Role, UsersError, UserStore
 from gateway.core.alarms import Alarms, ReportedAlarms
 from gateway.core.bounded import Bound, Level
 from gateway.core.clock import Clock
@@ -38,9 +39,8 @@ from gateway.core.frames import FrameLog
 from gateway.core.fullness import TableLoad, with_tables
 from gateway.core.ports import ServerEventLog
 from gateway.core.tasks import Launch
-from gateway.flow.delivery_queue import DeliveryQueue
-from gateway.flow.point_in_time import Look
-from gateway.users.store import Role, UsersError, UserStore
+from gateway.pipeline.flow.delivery_queue import DeliveryQueue
+from gateway.pipeline.flow.point_in_time import Look
 
 # Limit (OPC UA): One request to the server.
 # Beyond: The connection is closed with `BadTcpMessageTooLarge`.

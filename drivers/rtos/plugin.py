@@ -10,8 +10,8 @@ from gateway.core.plugin import DriverPlugin
 if TYPE_CHECKING:
     import click
 
+    from gateway.client.simulate.site import SiteSimulator
     from gateway.config.kinds import DriverModels
-    from gateway.simulate.site import SiteSimulator
 
 
 class RtosPlugin(DriverPlugin):

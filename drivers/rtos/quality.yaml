@@ -30,7 +30,7 @@ reading:
   a point whose task has stopped setting it: {status: todo, why: "firmware declares no period for a point, so it stays good while the board answers; job:NAME.missed shows a task that hangs"}
 
 control:
-  by hand: {status: done, how: "gateway probe rtos", proof: &hand [tests/drivers/rtos/test_rtos_by_hand.py]}
+  by hand: {status: done, how: "gateway probe rtos", proof: &hand [tests/drivers/rtos/tools/test_rtos_by_hand.py]}
   restart: {status: done, how: "gateway probe rtos … reset", proof: *zephyr}
   writing values, signed and once only: {status: done, proof: *agent}
   priorities and masked interrupts that return by themselves: {status: done, proof: [tests/drivers/rtos/test_rtos_agent.py, tests/firmware_bridge/test_agent_on_a_microcontroller.py]}

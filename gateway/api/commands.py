@@ -14,7 +14,7 @@ import msgspec
 
 from gateway.api.answers import Pending, Response, refusal
 from gateway.core.command import CommandResult, Outcome
-from gateway.translate.command import PAYLOAD_BYTES_MAX, build_reply
+from gateway.pipeline.translate.command import PAYLOAD_BYTES_MAX, build_reply
 
 PATH: Final = "/v1/commands"
 BODY_BYTES_MAX: Final = PAYLOAD_BYTES_MAX

@@ -9,19 +9,19 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
+from gateway.aio.control_socket import open_control_socket
 from gateway.aio.threads import Worker
 from gateway.api.commands import CommandRoute, CommandSource
-from gateway.api.control_socket import open_control_socket
-from gateway.api.explain import ExplainSource
-from gateway.api.history import HistorySource
 from gateway.api.hosts import is_loopback
 from gateway.api.http_connection import CONNECTIONS_MAX, HttpConnection
 from gateway.api.operators import OperatorSource
 from gateway.api.routes import Others, Routes, nobody
-from gateway.api.source import StatusSource
 from gateway.core.admission import ConnectionTable
 from gateway.core.bounded import Bound, Level
 from gateway.core.components import ListenerLoad
+from gateway.features.explain.api import ExplainSource
+from gateway.pipeline.views.history import HistorySource
+from gateway.pipeline.views.source import StatusSource
 
 _log = logging.getLogger("gateway.api")
 

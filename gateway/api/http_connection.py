@@ -14,17 +14,17 @@ from typing import Final
 
 import h11
 
+from gateway.aio.control_socket import user_behind
 from gateway.aio.pacing import SLICE_NS
 from gateway.aio.threads import Worker
 from gateway.api.answers import Pending, Response, Upload, refusal
-from gateway.api.cluster import takes_upload
 from gateway.api.commands import BODY_BYTES_MAX as COMMAND_BYTES_MAX
 from gateway.api.commands import CommandRequest, CommandRoute, is_for_commands
-from gateway.api.control_socket import user_behind
 from gateway.api.file_sender import FileSender
 from gateway.api.hosts import is_local_name, is_loopback
 from gateway.api.request_body import RequestBody
 from gateway.api.routes import Routes
+from gateway.cluster.api import takes_upload
 from gateway.core.admission import ConnectionTable, Phase
 
 # Limit (Status API): Connections, and as many again on the control socket.

@@ -13,9 +13,9 @@ from urllib.parse import parse_qs, unquote
 import msgspec
 from pydantic_core import PydanticCustomError
 
-from gateway.api.source import Frames, StatusSource
 from gateway.config.values import duration_ns
 from gateway.core.frames import WATCH_MAX_NS
+from gateway.pipeline.views.source import Frames, StatusSource
 
 _PATH: Final = re.compile(r"/v1/links/([^/]+)/frames")
 _DEFAULT: Final = "60s"

@@ -8,7 +8,7 @@ from typing import Final
 import msgspec
 
 from gateway.api.answers import Response, refusal
-from gateway.api.source import BudgetStatus, LineQuality
+from gateway.pipeline.views.source import BudgetStatus, LineQuality
 
 PATH: Final = "/v1/uplinks"
 

@@ -13,7 +13,9 @@ from prometheus_client.exposition import choose_encoder
 from prometheus_client.metrics_core import Metric
 from prometheus_client.registry import Collector
 
-from gateway.api.source import (
+from gateway.core.metrics import Family, Sample
+from gateway.pipeline.bridges.status import BridgeStatus
+from gateway.pipeline.views.source import (
     ClusterView,
     ComponentStatus,
     HistoryStatus,
@@ -24,8 +26,6 @@ from gateway.api.source import (
     StatusSource,
     UplinkStatus,
 )
-from gateway.core.metrics import Family, Sample
-from gateway.edge.status import BridgeStatus
 
 _Rows: TypeAlias = tuple[LinkStatus, ...] | tuple[ServerStatus, ...] | tuple[UplinkStatus, ...]
 

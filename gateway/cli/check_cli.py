@@ -6,10 +6,10 @@ from pathlib import Path
 
 import click
 
-from gateway.cli.parameters import EXIT_CONFIG, config_argument
 from gateway.disk.state_directory import (
     usual_state,
 )
+from gateway.terminal.parameters import EXIT_CONFIG, config_argument
 from gateway.terminal.text import echo
 
 
@@ -25,14 +25,14 @@ def check(config: Path) -> None:
     from gateway.config.load import ConfigErrors
     from gateway.config.load import check as check_config
     from gateway.core.driver import DoubtfulLink
-    from gateway.flow.uplink import HasRemark
-    from gateway.plan.compiled import compile_site
-    from gateway.plan.dead_ends import dead_ends
-    from gateway.plan.document_disk import unencrypted_documents
-    from gateway.plan.kinds import kinds
-    from gateway.plan.open_doors import open_doors
-    from gateway.plan.plugins import plugin_faults
-    from gateway.plan.uplink_plugins import uplink_faults
+    from gateway.features.documents.disk_warning import unencrypted_documents
+    from gateway.pipeline.flow.uplink import HasRemark
+    from gateway.pipeline.plan.compiled import compile_site
+    from gateway.pipeline.plan.dead_ends import dead_ends
+    from gateway.pipeline.plan.kinds import kinds
+    from gateway.pipeline.plan.open_doors import open_doors
+    from gateway.pipeline.plan.plugins import plugin_faults
+    from gateway.pipeline.plan.uplink_plugins import uplink_faults
 
     report = check_config(config, kinds())
     errors = list(report.errors)

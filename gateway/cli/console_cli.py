@@ -27,7 +27,7 @@ def console(context: click.Context, listen: str, state: Path | None) -> None:
         return
     from gateway.aio.loop import run as run_loop
     from gateway.console.server import ConsoleServer
-    from gateway.status.logs import set_up_logs
+    from gateway.pipeline.status.logs import set_up_logs
 
     set_up_logs(level="INFO")
     logging.getLogger("uvicorn").setLevel("WARNING")
@@ -41,9 +41,9 @@ def console(context: click.Context, listen: str, state: Path | None) -> None:
 @click.pass_context
 def code(context: click.Context, state: Path | None) -> None:
     """Print a code with which the first administrator comes in. It holds for a quarter of an hour, once."""
+    from gateway.api.users.first_code import MINUTES, FirstCode
+    from gateway.api.users.store import UserStore, is_administrator
     from gateway.terminal.http_client import usual_state
-    from gateway.users.first_code import MINUTES, FirstCode
-    from gateway.users.store import UserStore, is_administrator
 
     above = context.parent.params["state"] if context.parent is not None else None
     found = state or above or usual_state()

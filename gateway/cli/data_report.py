@@ -5,9 +5,9 @@ from __future__ import annotations
 from rich.table import Table
 
 from gateway.core.figures import size
-from gateway.plan.compiled import Compiled
-from gateway.plan.costs import LinkCost
-from gateway.plan.data import RuleData, by_uplink, data_of
+from gateway.pipeline.plan.compiled import Compiled
+from gateway.pipeline.plan.costs import LinkCost
+from gateway.pipeline.plan.data import RuleData, by_uplink, data_of
 from gateway.terminal.console import Console
 from gateway.terminal.text import echo
 

@@ -11,10 +11,10 @@ from gateway.config.documents import is_document_map, load_document_map
 from gateway.config.files import MAIN_FILE
 from gateway.config.load import load
 from gateway.core.errors import GatewayError
-from gateway.maps.coverage import MapCoverage, Outcome
-from gateway.plan.kinds import kinds
+from gateway.pipeline.maps.coverage import MapCoverage, Outcome
+from gateway.pipeline.plan.kinds import kinds
+from gateway.pipeline.translate.faults import nearest
 from gateway.terminal.text import echo
-from gateway.translate.faults import nearest
 
 
 def find_document_map(name: str, config: Path) -> Path | None:

@@ -37,7 +37,7 @@ class Commands(MutableMapping[str, click.Command]):
         del self._own[name]
 
     def __iter__(self) -> Iterator[str]:
-        from gateway.plan.plugins import drivers_with
+        from gateway.pipeline.plan.plugins import drivers_with
 
         return iter(dict.fromkeys([*self._own, *self._made, *drivers_with(self._part)]))
 
@@ -48,8 +48,8 @@ class Commands(MutableMapping[str, click.Command]):
 def _command_of(kind: str, part: str) -> click.Command:
     """A driver's command. Raises KeyError where it has none."""
     from drivers.kinds import SHIPPED_DRIVERS
-    from gateway.plan.packages import PluginFault
-    from gateway.plan.plugins import driver_names, part_of
+    from gateway.pipeline.plan.packages import PluginFault
+    from gateway.pipeline.plan.plugins import driver_names, part_of
 
     if kind not in {*SHIPPED_DRIVERS, *driver_names()}:
         raise KeyError(kind)
@@ -91,7 +91,7 @@ class CommandByKind(click.Command):
         self, info_name: str | None, args: list[str], parent: click.Context | None = None, **extra: Any
     ) -> click.Context:
         """As click does for the command that is meant."""
-        from gateway.plan.plugins import driver_names
+        from gateway.pipeline.plan.plugins import driver_names
 
         kind = args[0] if args else ""
         is_driver = kind in driver_names()

@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 from typing import Final
 
-from gateway.api.source import Frames, FrameView
+from gateway.pipeline.views.source import Frames, FrameView
 from gateway.terminal.text import echo
 from gateway.terminal.watch import GatewayClient, interrupted_by_sigterm
 

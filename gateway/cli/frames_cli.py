@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import click
 
-from gateway.cli.parameters import parse_duration_ns
+from gateway.terminal.parameters import parse_duration_ns
 from gateway.terminal.url_option import url_option
 
 

@@ -15,21 +15,21 @@ from urllib.parse import urlencode
 import msgspec
 
 from gateway.api.answers import Refusal
-from gateway.api.history import GapRow, HistoryAnswer, answer_of, make_question, zone_for
 from gateway.cli.history_output import write_csv, write_jsonl, write_table
 from gateway.config.scalars import did_you_mean, shown
 from gateway.core.errors import GatewayError, LinkError
 from gateway.disk.filesystem import RealFileSystem
 from gateway.disk.record import Damage
-from gateway.journal.historian import LIMIT_MAX, Historian, Page, Pages, Question, RunningEpoch
-from gateway.journal.inspection import journal_directory, look
-from gateway.journal.lane_index import LaneIndex
-from gateway.journal.lane_scan import HistoryLane
+from gateway.pipeline.journal.historian import LIMIT_MAX, Historian, Page, Pages, Question, RunningEpoch
+from gateway.pipeline.journal.inspection import journal_directory, look
+from gateway.pipeline.journal.lane_index import LaneIndex
+from gateway.pipeline.journal.lane_scan import HistoryLane
+from gateway.pipeline.translate.match import Match
+from gateway.pipeline.views.history import GapRow, HistoryAnswer, answer_of, make_question, zone_for
 from gateway.terminal.console import Console
 from gateway.terminal.http_client import open_connection
 from gateway.terminal.text import echo
 from gateway.terminal.watch import GatewayClient
-from gateway.translate.match import Match
 
 ANSWER_TIMEOUT_S: Final = 40.0  # longer than the gateway takes at most for a page
 TABLE_ROWS_MAX: Final = 1000

@@ -12,11 +12,11 @@ import msgspec
 from rich.console import Console
 from rich.text import Text
 
-from gateway.api.history import GapRow, HistoryAnswer, Row, SpanRow, ValueRow
-from gateway.api.source import PlainValue
 from gateway.core.figures import duration
 from gateway.core.quality import REASON_NAMES, SPAN_START
-from gateway.plan.spreadsheet import csv_cell
+from gateway.pipeline.plan.spreadsheet import csv_cell
+from gateway.pipeline.views.history import GapRow, HistoryAnswer, Row, SpanRow, ValueRow
+from gateway.pipeline.views.source import PlainValue
 
 _VALUE_COLUMNS: Final = (
     "kind", "name", "time", "time_origin", "time_quality", "value", "text", "unit", "quality", "received",

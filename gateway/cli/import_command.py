@@ -24,7 +24,7 @@ class Format(click.Choice):  # type: ignore[type-arg]  # generic from click 8.2 
 
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> str:
         """As `click.Choice` does."""
-        from gateway.plan.plugins import plugin_faults
+        from gateway.pipeline.plan.plugins import plugin_faults
 
         try:
             chosen: str = super().convert(value, param, ctx)
@@ -56,8 +56,8 @@ class Importer(NamedTuple):
 def importers() -> dict[str, Importer]:
     """Name → format; of two with one name the gateway's own, else the first."""
     from gateway.core.plugin import ImportFormat
-    from gateway.plan.packages import PluginFault
-    from gateway.plan.plugins import drivers_with, part_of
+    from gateway.pipeline.plan.packages import PluginFault
+    from gateway.pipeline.plan.plugins import drivers_with, part_of
 
     found: dict[str, Importer] = {}
     for kind in drivers_with("import_formats"):

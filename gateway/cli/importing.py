@@ -16,9 +16,9 @@ from gateway.config.load import ConfigErrors, check
 from gateway.config.maps import load_map
 from gateway.config.whole_file import TABLE_BYTES_MAX, read_whole
 from gateway.core.errors import ConfigError, GatewayError
-from gateway.maps.trial import try_map
-from gateway.plan.compiled import compile_site
-from gateway.plan.kinds import kinds
+from gateway.pipeline.maps.trial import try_map
+from gateway.pipeline.plan.compiled import compile_site
+from gateway.pipeline.plan.kinds import kinds
 from gateway.terminal.text import echo
 
 GATEWAY: Final = "imported"

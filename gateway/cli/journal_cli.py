@@ -6,7 +6,7 @@ from pathlib import Path
 
 import click
 
-from gateway.cli.documents_cli import replay
+from gateway.features.documents.cli import replay
 
 
 @click.group(short_help="Show what a journal contains.", commands={"replay": replay})

@@ -9,15 +9,15 @@ from typing import Any, Final
 
 import msgspec
 
-from gateway.api.source import rfc3339
 from gateway.core.quality import describe
 from gateway.disk.filesystem import FileSystem, RealFileSystem
 from gateway.disk.record import Position
 from gateway.disk.state_directory import DOCUMENTS
-from gateway.documents.inspection import DocumentsView, look_at_documents
-from gateway.documents.records import StoredDocument, id_text
-from gateway.journal.inspection import LaneView, journal_directory, look
-from gateway.journal.reader import Record
+from gateway.features.documents.inspection import DocumentsView, look_at_documents
+from gateway.features.documents.records import StoredDocument, id_text
+from gateway.pipeline.journal.inspection import LaneView, journal_directory, look
+from gateway.pipeline.journal.reader import Record
+from gateway.pipeline.views.source import rfc3339
 from gateway.terminal.text import echo
 
 EXIT_DAMAGED: Final = 1

@@ -13,56 +13,56 @@ import click
 
 from gateway.cli.driver_commands import Commands, probe
 from gateway.cli.import_command import import_command
-from gateway.cli.parameters import EXIT_CONFIG
 from gateway.cli.validate import validate_command
 from gateway.core.errors import ConfigError, GatewayError
+from gateway.terminal.parameters import EXIT_CONFIG
 from gateway.terminal.text import echo
 
-# Each is MODULE:NAME below gateway.cli, imported on demand: a running gateway loads no other command.
+# Each is MODULE:NAME below gateway, imported on demand: a running gateway loads no other command.
 _COMMANDS: Final = {
-    "alarms": "alarms_cli:alarms",
-    "app": "app_cli:app",
-    "backup": "backup_cli:backup",
-    "block": "operators_cli:block",
-    "check": "check_cli:check",
-    "cluster": "cluster_cli:cluster",
-    "console": "console_cli:console",
-    "demo": "demo_cli:demo",
-    "documents": "documents_cli:documents",
-    "explain": "explain_cli:explain",
-    "fleet": "fleet.group:fleet",
-    "forecast": "forecast_cli:forecast",
-    "frames": "frames_cli:frames",
-    "history": "history_cli:history",
-    "inhibit": "operators_cli:inhibit",
-    "journal": "journal_cli:journal",
-    "maps": "maps_cli:maps_",
-    "patients": "patients_cli:patients",
-    "plan": "plan_cli:plan",
-    "points": "points_cli:points",
-    "release": "operators_cli:release",
-    "restore": "backup_cli:restore",
-    "run": "run_cli:run",
-    "scan": "driver_commands:scan",
-    "schema": "schema_cli:schema",
-    "service": "service_cli:service",
-    "shadow": "shadow_cli:shadow",
-    "simulate": "driver_commands:simulate",
-    "status": "status_cli:status",
-    "storage": "storage_cli:storage",
-    "substitute": "operators_cli:substitute",
-    "support": "support_cli:support",
-    "test-maps": "maps_cli:test_maps",
-    "uplinks": "uplinks_cli:uplinks",
-    "user": "users_cli:user",
-    "watch": "watch_cli:watch",
-    "what-if": "what_if_cli:what_if",
+    "alarms": "features.alarms.cli:alarms",
+    "app": "cluster.cli.app_cli:app",
+    "backup": "features.backup.cli:backup",
+    "block": "cli.operators_cli:block",
+    "check": "cli.check_cli:check",
+    "cluster": "cluster.cli.group:cluster",
+    "console": "cli.console_cli:console",
+    "demo": "features.demo.cli:demo",
+    "documents": "features.documents.cli:documents",
+    "explain": "features.explain.cli:explain",
+    "fleet": "fleet.cli.group:fleet",
+    "forecast": "features.forecasts.cli:forecast",
+    "frames": "cli.frames_cli:frames",
+    "history": "cli.history_cli:history",
+    "inhibit": "cli.operators_cli:inhibit",
+    "journal": "cli.journal_cli:journal",
+    "maps": "cli.maps_cli:maps_",
+    "patients": "features.documents.patients.cli:patients",
+    "plan": "cli.plan_cli:plan",
+    "points": "cli.points_cli:points",
+    "release": "cli.operators_cli:release",
+    "restore": "features.backup.cli:restore",
+    "run": "cli.run_cli:run",
+    "scan": "cli.driver_commands:scan",
+    "schema": "cli.schema_cli:schema",
+    "service": "cli.service_cli:service",
+    "shadow": "features.shadows.cli:shadow",
+    "simulate": "cli.driver_commands:simulate",
+    "status": "cli.status_cli:status",
+    "storage": "cluster.cli.storage_cli:storage",
+    "substitute": "cli.operators_cli:substitute",
+    "support": "cli.support_cli:support",
+    "test-maps": "cli.maps_cli:test_maps",
+    "uplinks": "cli.uplinks_cli:uplinks",
+    "user": "cli.users_cli:user",
+    "watch": "cli.watch_cli:watch",
+    "what-if": "features.explain.cli_what_if:what_if",
 }
 
 
 def _load(where: str) -> click.Command:
     module, _, name = where.partition(":")
-    command: click.Command = getattr(importlib.import_module(f"gateway.cli.{module}"), name)
+    command: click.Command = getattr(importlib.import_module(f"gateway.{module}"), name)
     return command
 
 
@@ -117,7 +117,7 @@ def main() -> None:
 
 
 def _complain(text: str) -> None:
-    from gateway.status.journald import is_journal
+    from gateway.pipeline.status.journald import is_journal
 
     level = "<3>" if is_journal(2) else ""  # sd-daemon(3): an error, in red and found by `journalctl -p err`
     echo("\n".join(f"{level}{line}" for line in text.splitlines()), err=True)

@@ -15,11 +15,11 @@ from gateway.config.files import MAIN_FILE
 from gateway.config.maps import OWN_DIRECTORY, MapFile, Maps, load_map
 from gateway.config.site import TagSpec
 from gateway.core.errors import ConfigError, GatewayError
-from gateway.maps.difference import summary_line
-from gateway.maps.document_cases import check_document_map
-from gateway.maps.site_cases import check_site
-from gateway.maps.trial import Trial, run_cases, try_map, untested
-from gateway.plan.kinds import kinds
+from gateway.pipeline.maps.difference import summary_line
+from gateway.pipeline.maps.document_cases import check_document_map
+from gateway.pipeline.maps.site_cases import check_site
+from gateway.pipeline.maps.trial import Trial, run_cases, try_map, untested
+from gateway.pipeline.plan.kinds import kinds
 from gateway.terminal.console import Console
 from gateway.terminal.text import echo
 

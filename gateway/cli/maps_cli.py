@@ -25,9 +25,9 @@ def maps_(name: str | None, files: tuple[Path, ...], config: Path | None) -> Non
     With FILEs, list the places in these documents that the map NAME does not carry over. The exit code is 1
     if it drops a place that it does not list as ignored, or refuses a document.
     """
-    from gateway.cli.backup import configuration
     from gateway.cli.document_maps import find_document_map, print_coverage, print_document_map
     from gateway.cli.maps import is_device_map, print_map, print_maps
+    from gateway.features.backup.cli_output import configuration
 
     where = configuration(config)
     if name is None:
@@ -48,7 +48,7 @@ def test_maps(names: tuple[str, ...], config: Path | None) -> None:
 
     Default: all maps, and the configuration in this directory. The exit code is 1 if a case fails.
     """
-    from gateway.cli.backup import configuration
     from gateway.cli.maps import check_cases
+    from gateway.features.backup.cli_output import configuration
 
     raise SystemExit(check_cases(names, configuration(config)))

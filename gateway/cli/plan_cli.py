@@ -6,7 +6,7 @@ from pathlib import Path
 
 import click
 
-from gateway.cli.parameters import config_argument, parse_duration_ns
+from gateway.terminal.parameters import config_argument, parse_duration_ns
 
 
 @click.command(short_help="Show the load on links, lines and disk, and how long buffers last.")
@@ -27,9 +27,9 @@ def plan(config: Path, answer_time: str, share: str, card: str, endurance: str |
     from gateway.cli.data_report import print_data
     from gateway.cli.wear_report import StorageMedium, print_wear
     from gateway.config.load import load
-    from gateway.plan.compiled import compile_site
-    from gateway.plan.costs import link_costs, print_plan
-    from gateway.plan.kinds import kinds
+    from gateway.pipeline.plan.compiled import compile_site
+    from gateway.pipeline.plan.costs import link_costs, print_plan
+    from gateway.pipeline.plan.kinds import kinds
 
     compiled, answer_ns = compile_site(load(config, kinds())), parse_duration_ns(answer_time)
     life = None if endurance is None else _size(endurance.upper().removesuffix("W"))

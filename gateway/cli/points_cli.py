@@ -6,7 +6,7 @@ from pathlib import Path
 
 import click
 
-from gateway.cli.parameters import config_argument
+from gateway.terminal.parameters import config_argument
 
 
 @click.command(short_help="Write the signal list of a configuration.")
@@ -25,6 +25,6 @@ from gateway.cli.parameters import config_argument
 def points(config: Path, form: str, out: Path | None) -> None:
     """Write the signal list of the configuration in DIR: each tag with its description, its source, and its
     address on each server."""
-    from gateway.plan.signal_list import write_signal_list
+    from gateway.pipeline.plan.signal_list import write_signal_list
 
     write_signal_list(config, form=form, out=out)

@@ -10,13 +10,13 @@ from pathlib import Path
 
 import click
 
-from gateway.cli.parameters import config_argument
 from gateway.disk.state_directory import (
     INTENT,
     RESTORE_REQUEST,
     configuration_change,
     state_directory,
 )
+from gateway.terminal.parameters import config_argument
 
 
 @click.command(short_help="Run the gateway.")
@@ -42,21 +42,21 @@ def run(config: Path, state: Path | None, log_level: str) -> None:
     from gateway.aio.clock import SystemClock
     from gateway.aio.loop import run as run_loop
     from gateway.config.load import load
-    from gateway.plan.kinds import kinds
-    from gateway.plan.plugins import missing_drivers
+    from gateway.pipeline.plan.kinds import kinds
+    from gateway.pipeline.plan.plugins import missing_drivers
+    from gateway.pipeline.status.logs import set_up_logs
     from gateway.runtime.runtime import EXIT_RESTART, Gateway
-    from gateway.status.logs import set_up_logs
 
     set_up_logs(level=log_level.upper())
     faulthandler.enable(2)  # the watchdog ends us with SIGABRT: the log then shows where each thread was
     home = state or state_directory()
     if (home / INTENT).exists():
-        from gateway.backup.swap import finish_if_begun
+        from gateway.features.backup.swap import finish_if_begun
 
         if (intent := finish_if_begun(home)) is not None:
             logging.getLogger("gateway").warning("a restore is finished", extra={"backup": intent.backup})
     if (home / RESTORE_REQUEST).exists():
-        from gateway.management.restore_at_start import restore_at_start
+        from gateway.features.backup.restore_at_start import restore_at_start
 
         restore_at_start(config, home)
     startup = None

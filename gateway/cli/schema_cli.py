@@ -19,7 +19,7 @@ _SCHEMA: Final = Path("configs/gateway.schema.json")
 def schema(file: Path, is_check: bool) -> None:  # noqa: FBT001 - click hands flags over as they are
     """Write the JSON Schema of the configuration, for editors."""
     from gateway.config.schema import schema_text
-    from gateway.plan.kinds import kinds
+    from gateway.pipeline.plan.kinds import kinds
 
     if not file.parent.is_dir() and file == _SCHEMA:  # not in a checkout: into the directory where one is
         file = Path(file.name)

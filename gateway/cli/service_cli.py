@@ -29,8 +29,8 @@ def install(config: Path, is_dry: bool) -> None:  # noqa: FBT001 - click hands f
     """Install and start a systemd service with the configuration in DIR. Run it again after an update."""
     from gateway.cli.service import execute, install_steps, problems, this_program
     from gateway.config.load import load
-    from gateway.plan.compiled import compile_site
-    from gateway.plan.kinds import kinds
+    from gateway.pipeline.plan.compiled import compile_site
+    from gateway.pipeline.plan.kinds import kinds
 
     host = _host()
     config = config.absolute()

@@ -11,7 +11,7 @@ from typing import Final
 
 import msgspec
 
-from gateway.api.control_socket import SOCKET
+from gateway.aio.control_socket import SOCKET
 from gateway.api.reload import RELOAD_PATH, ReloadResult
 from gateway.core.errors import ConfigError, GatewayError
 from gateway.terminal.http_client import SocketConnection

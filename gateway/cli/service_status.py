@@ -8,7 +8,6 @@ from typing import Final
 
 import msgspec
 
-from gateway.cli.parameters import EXIT_CONFIG
 from gateway.cli.service import (
     CONSOLE_STATE,
     CONSOLE_UNIT,
@@ -26,6 +25,7 @@ from gateway.cli.service import (
 from gateway.disk.state_directory import CONSOLE, INSTALLED_CONFIG, INSTALLED_RUNTIME
 from gateway.fleet.locations import INSTALLED_PROGRAMS as PROGRAMS
 from gateway.fleet.locations import Locations
+from gateway.terminal.parameters import EXIT_CONFIG
 
 # The package's postinst creates it, and systemd removes it when the service stops.
 OUTDATED: Final = INSTALLED_RUNTIME / "outdated"

@@ -21,7 +21,7 @@ def status(url: str, state: Path | None, *, as_json: bool) -> None:
     The exit code is 0 if all components work, 1 if one is degraded or down, and 3 if the gateway is
     unreachable.
     """
-    from gateway.api.control_socket import SOCKET
+    from gateway.aio.control_socket import SOCKET
     from gateway.cli.status_client import show_status
 
     if state is not None:

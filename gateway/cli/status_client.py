@@ -10,9 +10,9 @@ from rich.console import RenderableType
 from rich.padding import Padding
 from rich.text import Text
 
-from gateway.api.source import ComponentStatus, Status
 from gateway.core.errors import GatewayError
 from gateway.core.figures import count, counted, duration
+from gateway.pipeline.views.source import ComponentStatus, Status
 from gateway.terminal.console import Console
 from gateway.terminal.text import echo, table, write_out
 from gateway.terminal.watch import GatewayClient

@@ -18,7 +18,6 @@ from importlib.metadata import distributions
 from pathlib import Path
 from typing import Final
 
-from gateway.cli.backup import configuration
 from gateway.config.credentials import FOLDER, PREFIX, SERVICE_CREDENTIALS
 from gateway.config.files import main_file
 from gateway.config.hidden_secrets import STARS
@@ -27,10 +26,11 @@ from gateway.config.inventory import Inventory, read_inventory
 from gateway.config.known_secrets import hide_known, secret_values
 from gateway.config.whole_file import SECRET_BYTES_MAX, read_regular, read_whole
 from gateway.core.errors import ConfigError, GatewayError
+from gateway.disk.gateway_user import GatewayUser
+from gateway.disk.root_reads import DENIED, RootReads
 from gateway.disk.state_directory import INSTALLED_CONFIG, usual_state
-from gateway.fleet.gateway_user import GatewayUser
-from gateway.fleet.root_reads import DENIED, RootReads
-from gateway.plan.kinds import kinds
+from gateway.features.backup.cli_output import configuration
+from gateway.pipeline.plan.kinds import kinds
 from gateway.terminal.http_client import open_connection
 from gateway.terminal.text import echo
 

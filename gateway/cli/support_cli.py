@@ -6,7 +6,7 @@ from pathlib import Path
 
 import click
 
-from gateway.cli.parameters import config_option
+from gateway.terminal.parameters import config_option
 from gateway.terminal.url_option import url_option
 
 

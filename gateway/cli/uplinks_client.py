@@ -8,8 +8,8 @@ from typing import Final
 import msgspec
 
 from gateway.api.lines import LineInterval, LineView
-from gateway.api.source import BudgetStatus
 from gateway.core.figures import size
+from gateway.pipeline.views.source import BudgetStatus
 from gateway.terminal.console import Console
 from gateway.terminal.table import glyphs_for
 from gateway.terminal.text import table, write_out

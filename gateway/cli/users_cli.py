@@ -14,7 +14,7 @@ from gateway.terminal.password import ask_password
 from gateway.terminal.text import echo
 
 if TYPE_CHECKING:
-    from gateway.users.store import Role, UserStore
+    from gateway.api.users.store import Role, UserStore
 
 
 _ROLES: Final = click.Choice(["viewer", "operator", "engineer", "administrator"])
@@ -37,7 +37,7 @@ def user() -> None:
 @_STATE
 def add(name: str, role: str, is_without: bool, state: Path | None) -> None:  # noqa: FBT001 - click
     """Add the user NAME. The password is asked for, or read from standard input."""
-    from gateway.users.store import Role
+    from gateway.api.users.store import Role
 
     store = _store(state, may_be_new=state is not None)
     password = None if is_without else ask_password(name, is_new=True)
@@ -66,7 +66,7 @@ def password(name: str, state: Path | None) -> None:
 @_STATE
 def role(name: str, role: str, state: Path | None) -> None:
     """Give NAME another ROLE. It holds within seconds, for who is logged in to a server within a minute."""
-    from gateway.users.store import Role
+    from gateway.api.users.store import Role
 
     store = _store(state)
     with _written_down(store, "change-role", f"{name} to {role}"):
@@ -138,10 +138,10 @@ def _revoke_tokens(store: UserStore, name: str, role: Role | None) -> None:
     import asyncio
 
     from gateway.aio.clock import SystemClock
-    from gateway.management.token_revocation import revoke_fleet_tokens
-    from gateway.management.tokens import Tokens
+    from gateway.api.management.token_revocation import revoke_fleet_tokens
+    from gateway.api.management.tokens import Tokens
+    from gateway.api.users.store import plain_name
     from gateway.terminal.access_audit import who
-    from gateway.users.store import plain_name
 
     state, name = store.path.parent, plain_name(name)
     revoked = Tokens(SystemClock(), state).revoke(name, role)
@@ -175,8 +175,8 @@ def _written_down(store: UserStore, did: str, whom: str) -> AbstractContextManag
 
 def _store(state: Path | None, *, may_be_new: bool = False) -> UserStore:
     """`may_be_new`: the gateway has not run with this directory yet."""
+    from gateway.api.users.store import UserStore
     from gateway.terminal.http_client import usual_state
-    from gateway.users.store import UserStore
 
     state = state or usual_state()
     if not state.is_dir() and not may_be_new:

@@ -20,7 +20,7 @@ _STDIN: Final = "-"
 
 def validate_command() -> click.Command:
     """The command, with the drivers that can judge files."""
-    from gateway.plan.plugins import drivers_with
+    from gateway.pipeline.plan.plugins import drivers_with
 
     kinds = drivers_with("validate")
     return click.Command(
@@ -52,7 +52,7 @@ is shown: it can be personal data.""",
 
 
 def _validate(words: Sequence[str], packages: Sequence[Path], profiles: Sequence[str]) -> None:
-    from gateway.plan.plugins import drivers_with, part_of
+    from gateway.pipeline.plan.plugins import drivers_with, part_of
 
     kinds = drivers_with("validate")
     kind, files = (words[0], words[1:]) if words[0] in kinds else ("", words)
@@ -80,7 +80,7 @@ def _validate(words: Sequence[str], packages: Sequence[Path], profiles: Sequence
 
 def _kind_of(kinds: Sequence[str], data: bytes) -> str | None:
     """The only kind there is, or the one that recognises it."""
-    from gateway.plan.plugins import part_of
+    from gateway.pipeline.plan.plugins import part_of
 
     start = data[:START_BYTES]
     found = (

@@ -8,9 +8,9 @@ import msgspec
 from rich.table import Table
 
 from gateway.core.point import Priority
-from gateway.plan.compiled import Compiled
-from gateway.plan.costs import LinkCost
-from gateway.plan.wear import DAY_S, PAGE_BYTES, StreamCost, Wear, wear
+from gateway.pipeline.plan.compiled import Compiled
+from gateway.pipeline.plan.costs import LinkCost
+from gateway.pipeline.plan.wear import DAY_S, PAGE_BYTES, StreamCost, Wear, wear
 from gateway.terminal.console import Console
 from gateway.terminal.text import echo
 

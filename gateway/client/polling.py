@@ -24,7 +24,7 @@ from gateway.core.point import Layout, Value
 from gateway.core.ports import Sink
 from gateway.core.quality import Quality
 from gateway.core.wire_counts import WireCounts
-from gateway.flow.schedule import ScanSchedule, on_grid
+from gateway.pipeline.flow.schedule import ScanSchedule, on_grid
 
 CONTINUOUS_NS: Final = 1_000_000_000  # from one scan to the next where the configuration names no period
 NO_COUNTS: Final = WireCounts()

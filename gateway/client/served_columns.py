@@ -7,7 +7,7 @@ from typing import TypeVar
 
 from gateway.config.site import Site
 from gateway.core.point import Layout
-from gateway.flow.image import stale_after_ns
+from gateway.pipeline.flow.image import stale_after_ns
 
 T = TypeVar("T")
 

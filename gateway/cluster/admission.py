@@ -14,9 +14,9 @@ from typing import Final
 
 import msgspec
 
+from gateway.cluster.consensus.strategy import NodeId
 from gateway.cluster.memory_check import MemoryLost
 from gateway.cluster.wire.origins import is_foreign_refusal
-from gateway.consensus.strategy import NodeId
 
 NEW_S: Final = 10.0  # that a member waits for others before it takes part for the first time
 BACK_S: Final = 1.0  # … and after a start: it knows itself what it promised, as far as can be seen here

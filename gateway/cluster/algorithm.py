@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any, Protocol
 
-from gateway.consensus.pbft.keys import Keys
-from gateway.consensus.strategy import Members, NodeId, Record, Snapshot, Strategy
+from gateway.cluster.consensus.pbft.keys import Keys
+from gateway.cluster.consensus.strategy import Members, NodeId, Record, Snapshot, Strategy
 
 
 class Fold(Protocol):

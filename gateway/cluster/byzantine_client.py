@@ -14,6 +14,12 @@ import msgspec
 from gateway.aio.supervisor import Supervisor
 from gateway.cluster.byzantine_member import Told, Wanted
 from gateway.cluster.byzantine_watch import ByzantineWatch
+from gateway.cluster.consensus.pbft import sizes
+from gateway.cluster.consensus.pbft.keys import Keys, is_true
+from gateway.cluster.consensus.pbft.keys import signed as sign
+from gateway.cluster.consensus.pbft.messages import ENCODER, Reply, Request
+from gateway.cluster.consensus.pbft.replies import agreed
+from gateway.cluster.consensus.strategy import NodeId
 from gateway.cluster.link import Link, open_link
 from gateway.cluster.peers import MemberAddress
 from gateway.cluster.quorum_reader import QuorumReader
@@ -21,12 +27,6 @@ from gateway.cluster.watch import SILENCE_S
 from gateway.cluster.wire.commands import Delete, Put
 from gateway.cluster.wire.frames import Ask, Held, Look, Signed, Vouch
 from gateway.cluster.wire.watch import Update
-from gateway.consensus.pbft import sizes
-from gateway.consensus.pbft.keys import Keys, is_true
-from gateway.consensus.pbft.keys import signed as sign
-from gateway.consensus.pbft.messages import ENCODER, Reply, Request
-from gateway.consensus.pbft.replies import agreed
-from gateway.consensus.strategy import NodeId
 from gateway.core.clock import Clock
 from gateway.core.decoding import DECODE_ERRORS
 from gateway.core.errors import GatewayError

@@ -12,6 +12,9 @@ from typing import Final, Protocol, TypeAlias, cast
 
 import msgspec
 
+from gateway.cluster.consensus.pbft.messages import Request, decode_batch
+from gateway.cluster.consensus.pbft.messages import decode_request as decode_signed
+from gateway.cluster.consensus.strategy import ByzantineStrategy, NodeId, Record, Replied, Strategy
 from gateway.cluster.parts import PART_BYTES, cut
 from gateway.cluster.queries import look_up
 from gateway.cluster.snapshots import encode_snapshot
@@ -27,9 +30,6 @@ from gateway.cluster.wire.commands import (
 )
 from gateway.cluster.wire.commands import Request as Ordered
 from gateway.cluster.wire.frames import Held, Look
-from gateway.consensus.pbft.messages import Request, decode_batch
-from gateway.consensus.pbft.messages import decode_request as decode_signed
-from gateway.consensus.strategy import ByzantineStrategy, NodeId, Record, Replied, Strategy
 from gateway.core.decoding import DECODE_ERRORS
 
 WAITING_MAX: Final = 1_000  # clients that wait for a signed answer

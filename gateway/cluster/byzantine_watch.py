@@ -6,6 +6,8 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Final
 
+from gateway.cluster.consensus.pbft.keys import Keys
+from gateway.cluster.consensus.strategy import NodeId
 from gateway.cluster.link import Link
 from gateway.cluster.quorum_reader import QuorumReader
 from gateway.cluster.vouching import is_vouched
@@ -13,8 +15,6 @@ from gateway.cluster.watch import SILENCE_S
 from gateway.cluster.wire.changes import Follow
 from gateway.cluster.wire.frames import Ask, Vouch
 from gateway.cluster.wire.watch import Compacted, Update
-from gateway.consensus.pbft.keys import Keys
-from gateway.consensus.strategy import NodeId
 from gateway.core.errors import RemoteProtocolError
 
 BEGUN_BYTES_MAX: Final = 64 << 20  # of one revision, from a member that may go on for ever

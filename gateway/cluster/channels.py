@@ -14,10 +14,10 @@ from typing import Final, Generic, TypeVar
 
 import msgspec
 
+from gateway.cluster.consensus.strategy import Event, NodeId
 from gateway.cluster.log import GroupId
 from gateway.cluster.member import Member
 from gateway.cluster.wire.changes import Change
-from gateway.consensus.strategy import Event, NodeId
 from gateway.core.bounded import Bound, Level
 
 # Limit (Cluster): Events of a channel that one subscriber has not read.

@@ -13,6 +13,7 @@ from typing import Final, Self, TypeAlias
 
 import msgspec
 
+from gateway.cluster.consensus.strategy import NOBODY, NodeId
 from gateway.cluster.lease import Lease
 from gateway.cluster.link import SILENCE_NS, Link, MakeAsk, NoAnswer, open_link
 from gateway.cluster.peers import MemberAddress
@@ -30,7 +31,6 @@ from gateway.cluster.wire.files import (
 )
 from gateway.cluster.wire.frames import Ask, Held, Look, Reply
 from gateway.cluster.wire.watch import Compacted, Course, Update
-from gateway.consensus.strategy import NOBODY, NodeId
 from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError
 

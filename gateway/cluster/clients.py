@@ -6,6 +6,8 @@ from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
+from gateway.cluster.consensus.pbft.keys import Keys
+from gateway.cluster.consensus.strategy import NOBODY
 from gateway.cluster.member import Member
 from gateway.cluster.queries import look_up
 from gateway.cluster.requests import Answer, Answered, Refusal, Unknown
@@ -15,8 +17,6 @@ from gateway.cluster.wire.changes import Follow
 from gateway.cluster.wire.commands import Operation, Outcome
 from gateway.cluster.wire.files import FileAsk
 from gateway.cluster.wire.frames import Ask, Look, Reply, Signed, Vouch
-from gateway.consensus.pbft.keys import Keys
-from gateway.consensus.strategy import NOBODY
 from gateway.core.errors import GatewayError
 
 if TYPE_CHECKING:

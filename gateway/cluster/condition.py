@@ -6,13 +6,13 @@ from collections import deque
 from collections.abc import Collection
 from typing import Final
 
+from gateway.cluster.consensus import quorum
+from gateway.cluster.consensus.strategy import NOBODY, Members, NodeId
 from gateway.cluster.log import GroupId
 from gateway.cluster.memory_check import MemoryCheck
 from gateway.cluster.node import Node
 from gateway.cluster.peers import Peers
 from gateway.cluster.wire.frames import Condition
-from gateway.consensus import quorum
-from gateway.consensus.strategy import NOBODY, Members, NodeId
 from gateway.core.errors import GatewayError
 from gateway.disk.writer import Writer
 

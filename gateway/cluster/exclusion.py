@@ -13,8 +13,8 @@ from collections.abc import Set as AbstractSet
 from typing import Final
 
 from gateway.cluster.admission import Advice
+from gateway.cluster.consensus.strategy import NodeId
 from gateway.cluster.wire.origins import NUMBER_IN_USE, is_foreign_refusal
-from gateway.consensus.strategy import NodeId
 
 _log = logging.getLogger("gateway.cluster")
 

@@ -11,6 +11,7 @@ from collections.abc import Awaitable, Callable, Collection
 from typing import Final, TypeVar
 
 from gateway.aio.threads import Worker
+from gateway.cluster.consensus.strategy import NodeId
 from gateway.cluster.contents import Contents
 from gateway.cluster.link import Link, NoAnswer
 from gateway.cluster.wire.files import (
@@ -22,7 +23,6 @@ from gateway.cluster.wire.files import (
     ReadPiece,
 )
 from gateway.cluster.wire.frames import Ask, Reply
-from gateway.consensus.strategy import NodeId
 from gateway.core.clock import Clock
 from gateway.core.errors import StorageError
 

@@ -14,10 +14,10 @@ from gateway.aio.listener import Connection, EvictionPolicy, Limits, Listener, M
 from gateway.aio.pump import Pump
 from gateway.aio.tls import TlsFiles, client_context, server_context
 from gateway.cluster.admission import FORGOTTEN
+from gateway.cluster.consensus.strategy import NodeId
 from gateway.cluster.memory_check import MemoryCheck
 from gateway.cluster.wire.frames import Ask, Condition, Greeting, Hello, Reply
 from gateway.cluster.wire.sessions import Asked, Event, Received, Receiver, SnapshotReceived
-from gateway.consensus.strategy import NodeId
 from gateway.core.admission import Phase
 from gateway.core.clock import Clock
 from gateway.core.errors import RemoteProtocolError

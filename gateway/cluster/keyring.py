@@ -28,8 +28,8 @@ from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey, X
 from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
+from gateway.cluster.consensus.strategy import NodeId
 from gateway.config.whole_file import SECRET_BYTES_MAX, read_whole
-from gateway.consensus.strategy import NodeId
 from gateway.core.errors import ConfigError
 
 CODE_BYTES: Final = 16

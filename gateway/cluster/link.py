@@ -11,12 +11,12 @@ from gateway.aio.deadline_timer import DeadlineTimer
 from gateway.aio.pump import Pump, Traffic, explain
 from gateway.aio.tcp import TcpOpener
 from gateway.cluster.ask_batch import AskBatch
+from gateway.cluster.consensus.strategy import NOBODY, NodeId
 from gateway.cluster.incoming import name_of
 from gateway.cluster.peers import MemberAddress
 from gateway.cluster.wire.client import ClientSession
 from gateway.cluster.wire.frames import Ask, Reply
 from gateway.cluster.wire.sessions import Accepted, Answered, Event, Rejected
-from gateway.consensus.strategy import NOBODY, NodeId
 from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError
 

@@ -16,7 +16,7 @@ from zlib import crc32
 
 import msgspec
 
-from gateway.consensus.strategy import ENTRY_KIND_MAX, Kind, Record
+from gateway.cluster.consensus.strategy import ENTRY_KIND_MAX, Kind, Record
 from gateway.core.errors import StorageError
 from gateway.disk.filesystem import FileSystem
 from gateway.disk.log import Log, random_salt

@@ -12,23 +12,7 @@ from typing import Any, Final
 import msgspec
 
 from gateway.cluster.byzantine_member import ByzantineMember, doubter
-from gateway.cluster.leases import Leases
-from gateway.cluster.log import GroupId, MemberLog
-from gateway.cluster.member_io import Forward, Forwarded, Join, MemberIO, SnapshotPolicy
-from gateway.cluster.parts import GotPart, Outline, Parts, WantParts
-from gateway.cluster.requests import Answer, Answered, Refusal, Requests, Unknown
-from gateway.cluster.snapshots import NewSnapshot, check_snapshot, state_of
-from gateway.cluster.store import Store
-from gateway.cluster.wire.commands import (
-    Operation,
-    Outcome,
-    Request,
-    decode_request,
-    encode_request,
-    problem_of,
-    version_of,
-)
-from gateway.consensus.strategy import (
+from gateway.cluster.consensus.strategy import (
     NOBODY,
     ByzantineStrategy,
     Checkpointing,
@@ -46,6 +30,22 @@ from gateway.consensus.strategy import (
     Strategy,
     Transfer,
     WantsSnapshot,
+)
+from gateway.cluster.leases import Leases
+from gateway.cluster.log import GroupId, MemberLog
+from gateway.cluster.member_io import Forward, Forwarded, Join, MemberIO, SnapshotPolicy
+from gateway.cluster.parts import GotPart, Outline, Parts, WantParts
+from gateway.cluster.requests import Answer, Answered, Refusal, Requests, Unknown
+from gateway.cluster.snapshots import NewSnapshot, check_snapshot, state_of
+from gateway.cluster.store import Store
+from gateway.cluster.wire.commands import (
+    Operation,
+    Outcome,
+    Request,
+    decode_request,
+    encode_request,
+    problem_of,
+    version_of,
 )
 from gateway.core.bounded import Level
 from gateway.core.decoding import DECODE_ERRORS

@@ -12,6 +12,7 @@ from typing import Final
 
 from gateway.aio.threads import Worker
 from gateway.cluster.checked_contents import DAMAGED, CheckedContents
+from gateway.cluster.consensus.strategy import NodeId
 from gateway.cluster.contents import Contents, NewContent
 from gateway.cluster.file_exchange import AGAIN_S, ContentMissing, FileExchange
 from gateway.cluster.incoming import Identity
@@ -29,7 +30,6 @@ from gateway.cluster.wire.files import (
     checked_size,
 )
 from gateway.cluster.wire.frames import Held, Reply
-from gateway.consensus.strategy import NodeId
 from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError, StorageError
 from gateway.core.figures import counted

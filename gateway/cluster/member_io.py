@@ -7,11 +7,11 @@ from typing import Any, Protocol, TypeAlias
 
 import msgspec
 
+from gateway.cluster.consensus.strategy import NodeId, Record
 from gateway.cluster.log import GroupId
 from gateway.cluster.parts import PART_BYTES, GotPart, Outline, WantParts
 from gateway.cluster.snapshots import NewSnapshot
 from gateway.cluster.wire.commands import Outcome
-from gateway.consensus.strategy import NodeId, Record
 
 
 class SnapshotPolicy(msgspec.Struct, frozen=True, kw_only=True):

@@ -12,10 +12,10 @@ from typing import Final
 
 import msgspec
 
+from gateway.cluster.consensus.strategy import NodeId
 from gateway.cluster.wire.frames import Hello
 from gateway.cluster.wire.origins import foreign_refusal, is_foreign
 from gateway.cluster.wire.runs import RUNS_MAX, Run, Seen, what_is_forgotten
-from gateway.consensus.strategy import NodeId
 from gateway.core.errors import StorageError
 from gateway.disk.filesystem import FileSystem
 from gateway.disk.whole import WholeFile

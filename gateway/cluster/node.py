@@ -14,14 +14,14 @@ import msgspec
 
 from gateway.cluster.algorithm import Algorithm, Fold
 from gateway.cluster.byzantine_member import doubter
+from gateway.cluster.consensus.splitmix import SplitMix64
+from gateway.cluster.consensus.strategy import Kind, Members, NodeId, Record
 from gateway.cluster.log import Found, GroupId, Loss, MemberLog
 from gateway.cluster.member import Member, store_from
 from gateway.cluster.member_io import MemberIO, SnapshotPolicy
 from gateway.cluster.memory_check import MemoryLost
 from gateway.cluster.snapshots import Snapshots, read_header
 from gateway.cluster.store import Store
-from gateway.consensus.splitmix import SplitMix64
-from gateway.consensus.strategy import Kind, Members, NodeId, Record
 from gateway.core.errors import InvariantError, StorageError
 from gateway.disk.filesystem import FileSystem
 from gateway.disk.log import random_salt

@@ -14,8 +14,8 @@ from typing import Final, TypeAlias
 
 import msgspec
 
+from gateway.cluster.consensus.strategy import NodeId
 from gateway.cluster.snapshots import read_header
-from gateway.consensus.strategy import NodeId
 
 PART_BYTES: Final = 128 << 10  # the same on every member: what they sign depends on it
 ASKED_MAX: Final = 16  # parts at once

@@ -12,6 +12,7 @@ import msgspec
 from gateway.aio.endpoint import Backoff, Endpoint, RestoredWhen
 from gateway.aio.pump import Pump, Traffic
 from gateway.aio.tcp import TcpOpener
+from gateway.cluster.consensus.strategy import NodeId
 from gateway.cluster.incoming import Identity, name_of
 from gateway.cluster.memory_check import MemoryCheck
 from gateway.cluster.wire.frames import VERSION, Condition, Hello
@@ -24,7 +25,6 @@ from gateway.cluster.wire.sessions import (
     SnapshotSender,
     SnapshotTaken,
 )
-from gateway.consensus.strategy import NodeId
 from gateway.core.bounded import Bound, Level
 from gateway.core.clock import Clock
 from gateway.core.tasks import Launch

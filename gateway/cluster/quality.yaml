@@ -1,5 +1,5 @@
 # What a gateway can do as a member of a cluster, and what proves it. done: proven by the tests named; todo: missing,
-# or not confirmed; exempt: left out on purpose, with the reason. The algorithms have sheets of their own in gateway/consensus.
+# or not confirmed; exempt: left out on purpose, with the reason. The algorithms have sheets of their own in gateway/cluster/consensus.
 protocol: replicated key-value store of 1 to 7 gateways; Raft after Ongaro and Ousterhout, extended version
 stack: {status: done, how: "own cores, log, store and transport, see docs/development/cluster.md"}
 
@@ -15,13 +15,13 @@ store:
 files beside the store:
   the whole old or the whole new one on every member, with one killed in the middle; a few MB of memory: {status: done, proof: &files [tests/cluster/test_files.py]}
   a gateway outside, over a line that is cut in the middle: {status: done, proof: *files}
-  damaged, unfinished and too large ones leave nothing: {status: done, proof: [tests/cluster/test_contents.py, tests/api/test_cluster_files.py]}
+  damaged, unfinished and too large ones leave nothing: {status: done, proof: [tests/cluster/test_contents.py, tests/cluster/test_cluster_files.py]}
   one that is damaged on disk is never served, and is replaced: {status: done, proof: [tests/cluster/test_damaged_files.py]}
   damage is found in files that nobody reads: {status: todo, why: "a member checks its copy only when it is read; there is no periodic scan as for objects"}
   with pbft: {status: exempt, why: "members that do not trust each other keep no files"}
 
 log:
-  after a restart it has everything that was acknowledged, or says what it lost: {status: done, proof: [tests/cluster/test_member_log.py, tests/consensus/test_log_model.py, tests/simulation/test_power_cuts.py]}
+  after a restart it has everything that was acknowledged, or says what it lost: {status: done, proof: [tests/cluster/test_member_log.py, tests/cluster/consensus/test_log_model.py, tests/simulation/test_power_cuts.py]}
   all mutants of the code were tried: {status: todo, why: "a part was; none that survived is left unjudged, see docs/development/testing.md"}
 
 real processes:
@@ -37,7 +37,7 @@ real processes:
 refused, and nothing changed:
   wrong cluster, unknown member, expired or foreign certificate: {status: done, proof: &refused [tests/cluster/test_refusals.py]}
   replayed and oversized frames, invalid data, damaged and older snapshots: {status: done, proof: [tests/cluster/test_refusals.py, tests/cluster/test_cluster_frames.py]}
-  state of another member: {status: done, proof: [tests/runtime/test_cluster_begin.py]}
+  state of another member: {status: done, proof: [tests/cluster/embedded/test_cluster_begin.py]}
   a second gateway that runs as a member, by all others: {status: todo, why: "a member that has not seen what the copy lacks may accept it, and then refuses the original"}
   revoked certificates: {status: todo, why: "revocation lists are not read; remove the member from `members`"}
 

@@ -7,8 +7,8 @@ from typing import Final
 
 import msgspec
 
+from gateway.cluster.consensus.strategy import NodeId
 from gateway.cluster.wire.watch import Course, Update
-from gateway.consensus.strategy import NodeId
 
 
 class _MemberUpdates(msgspec.Struct):

@@ -7,8 +7,8 @@ from typing import Final, TypeAlias
 
 import msgspec
 
+from gateway.cluster.consensus.strategy import NOBODY, NodeId
 from gateway.cluster.wire.commands import Outcome
-from gateway.consensus.strategy import NOBODY, NodeId
 from gateway.core.bounded import Bound, Level
 
 # Limit (Cluster): Pending requests of one kind at a member.

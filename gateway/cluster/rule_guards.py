@@ -18,7 +18,7 @@ from gateway.cluster.wire.commands import Delete, Put
 from gateway.cluster.write_rules import WriteRules
 
 if TYPE_CHECKING:
-    from gateway.config.sites import SiteRule
+    from gateway.cluster.storage.sites.config import SiteRule
 
 LEADS: Final = b"\x00sites/agreement/leads/"  # and what a rule matches: who leads it
 COMPARING: Final = f"{AGENT_WRITES}, once this site has compared itself with the others".encode()

@@ -22,6 +22,8 @@ from gateway.cluster.admission import BACK_S, NEW_S, Admission, Advice
 from gateway.cluster.channels import Channels
 from gateway.cluster.clients import deafness, execute
 from gateway.cluster.condition import Removed, Standing
+from gateway.cluster.consensus import quorum
+from gateway.cluster.consensus.strategy import NOBODY, NodeId, Record, Transfer
 from gateway.cluster.exclusion import Exclusion
 from gateway.cluster.incoming import Identity, IncomingConnections
 from gateway.cluster.log import GroupId
@@ -38,8 +40,6 @@ from gateway.cluster.wire.files import FileAsk
 from gateway.cluster.wire.frames import Ask, Condition, Reply
 from gateway.cluster.wire.sessions import SnapshotReceived
 from gateway.cluster.write_rules import WriteRules
-from gateway.consensus import quorum
-from gateway.consensus.strategy import NOBODY, NodeId, Record, Transfer
 from gateway.core.bounded import Level
 from gateway.core.clock import Clock
 from gateway.core.decoding import DECODE_ERRORS

@@ -15,8 +15,8 @@ from typing import Final
 
 import msgspec
 
+from gateway.cluster.consensus.strategy import Snapshot
 from gateway.cluster.log import GroupId
-from gateway.consensus.strategy import Snapshot
 from gateway.core.decoding import DECODE_ERRORS
 from gateway.core.errors import RemoteProtocolError, StorageError
 from gateway.disk.filesystem import FileSystem

@@ -6,9 +6,9 @@ from typing import Final
 
 import msgspec
 
+from gateway.cluster.consensus.pbft.keys import Keys
+from gateway.cluster.consensus.strategy import NodeId
 from gateway.cluster.wire.frames import Reply, Vouch
-from gateway.consensus.pbft.keys import Keys
-from gateway.consensus.strategy import NodeId
 
 _ENCODER: Final = msgspec.msgpack.Encoder()
 

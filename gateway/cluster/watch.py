@@ -6,10 +6,10 @@ import asyncio
 from collections.abc import Awaitable, Callable, Iterable
 from typing import Final
 
+from gateway.cluster.consensus.strategy import NodeId
 from gateway.cluster.link import Link, NoAnswer
 from gateway.cluster.wire.frames import Ask
 from gateway.cluster.wire.watch import Compacted, Course, Update
-from gateway.consensus.strategy import NodeId
 from gateway.core.errors import RemoteProtocolError
 
 SILENCE_S: Final = 5.0  # a member that lives says a word after two

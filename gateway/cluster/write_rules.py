@@ -17,7 +17,7 @@ from gateway.cluster.replication.rules import RuleFinder
 from gateway.cluster.wire.commands import Delete, Operation, Outcome, Put, Transaction, problem_of
 
 if TYPE_CHECKING:
-    from gateway.config.sites import SiteRule
+    from gateway.cluster.storage.sites.config import SiteRule
 
 _FIRST: Final = b"\x01"  # keys below this are internal: no rule applies to them
 _AGENT: Final = b"\x00sites/agent"  # every transaction of the site's agent checks this key

@@ -13,12 +13,11 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
+from gateway.cluster.config import ClusterSection
 from gateway.config.alarms import AlarmsSection
-from gateway.config.analyze import AnalyzeSection
 from gateway.config.bridges import Bridges
 from gateway.config.calculated import Calculated
 from gateway.config.callers import callers
-from gateway.config.cluster import ClusterSection
 from gateway.config.console import ConsoleSection
 from gateway.config.credentials import FOLDER
 from gateway.config.device_tags import tags_with
@@ -52,9 +51,10 @@ from gateway.config.tree import Mapping, place_of, plain, without
 from gateway.config.version import version_of
 from gateway.config.virtual import is_over_time
 from gateway.core.errors import ConfigError, Problem
+from gateway.features.forecasts.config import AnalyzeSection
 
 if TYPE_CHECKING:
-    from gateway.config.sync import ShadowSpec
+    from gateway.features.shadows.config import ShadowSpec
 
 FORMAT_VERSION: Final = 1
 
@@ -165,7 +165,7 @@ def _assemble(
     documents = None
     if "documents" in root.items:
         from gateway.config.document_maps import DocumentMaps  # for sites that have them
-        from gateway.config.document_section import documents_section
+        from gateway.features.documents.config import documents_section
 
         document_maps = DocumentMaps(file.parent, kinds.maps, sources)
         whose = ("", "") if gateway is None else (gateway.name, gateway.site or "")
@@ -186,7 +186,9 @@ def _assemble(
     )
     publish = rules.publish(root.items.get("publish"))
     if documents is not None:
-        from gateway.config.document_quality import warn_of_missing_quality  # for sites that have them
+        from gateway.features.documents.quality_warnings import (
+            warn_of_missing_quality,  # for sites that have them
+        )
 
         warn_of_missing_quality(documents, publish, root.items.get("publish"), faults)
     http_callers = (
@@ -222,7 +224,7 @@ def _assemble(
         rules.alarm_commands(alarms, root.items.get("alarms"))
     shadows: tuple[ShadowSpec, ...] = ()
     if "sync" in root.items:
-        from gateway.config.sync import SyncRules  # for sites that have it
+        from gateway.features.shadows.config import SyncRules  # for sites that have it
 
         shadows = SyncRules(
             rules,

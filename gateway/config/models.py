@@ -165,7 +165,7 @@ class EventServerLink(ServerLink):
     """The keys that server links share if their protocol has events, of which no client may miss one.
 
     Each of `takers()` has its own position in the journal, like a publish rule: see
-    `gateway.plan.subscriptions`.
+    `gateway.pipeline.plan.subscriptions`.
     """
 
     report: Report = Field(
@@ -295,7 +295,7 @@ class Uplink(Model):
     """The keys that uplinks of all kinds share."""
 
     takes_documents: ClassVar[bool] = False
-    """Whether routes of documents can name it: see `gateway.flow.uplink.TakesDocuments`."""
+    """Whether routes of documents can name it: see `gateway.pipeline.flow.uplink.TakesDocuments`."""
 
     makes_documents: ClassVar[str] = ""
     """The type of the documents that its messages become; empty: none."""

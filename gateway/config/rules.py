@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from gateway.config.alarms import PLACEHOLDERS as ALARM_PLACEHOLDERS
 from gateway.config.alarms import AlarmPublish, AlarmsSection, topic_of
-from gateway.config.analyze import AnalyzeSection
 from gateway.config.faults import Collector, locate, missing_key, validate
 from gateway.config.journal import HistorySection
 from gateway.config.model import PLACEHOLDERS
@@ -20,10 +19,11 @@ from gateway.config.site import AlarmRule, CommandRule, DeviceSpec, PublishRule,
 from gateway.config.subscriptions import Subscriptions
 from gateway.config.tree import FilePosition, Mapping, Node, Sequence, plain, walk
 from gateway.core.errors import PathPart
+from gateway.features.forecasts.config import AnalyzeSection
 
 if TYPE_CHECKING:  # a site without shadows or messages does not load their models
-    from gateway.config.notify import MessageTopic
-    from gateway.config.sync import Sync
+    from gateway.features.alarms.config import MessageTopic
+    from gateway.features.shadows.config import Sync
 
 TOPIC_BYTES_MAX: Final = 65_535  # MQTT 5.0 §1.5.4: the length of a string is two bytes
 _SHORT: Final = TOPIC_BYTES_MAX // 4  # so many characters always fit in UTF-8

@@ -13,26 +13,26 @@ from typing import Any, Final
 
 from pydantic.json_schema import GenerateJsonSchema, models_json_schema
 
+from gateway.cluster.cache.config import CacheSection
+from gateway.cluster.config import ClusterSection
+from gateway.cluster.storage.config import StorageSection
+from gateway.cluster.storage.sites.config import SitesSection
 from gateway.config.alarms import AlarmsSection
-from gateway.config.analyze import AnalyzeSection
 from gateway.config.bridges import DeviceBridge, ServerBridge
-from gateway.config.cache import CacheSection
-from gateway.config.cluster import ClusterSection
 from gateway.config.console import ConsoleSection
 from gateway.config.document_models import DocumentsSection
-from gateway.config.fleet import FleetSection
 from gateway.config.journal import JournalSection
 from gateway.config.kinds import DriverModels, Kinds, ServerModels
 from gateway.config.model import Model
 from gateway.config.models import Commands, GatewaySection, HttpSection, ScanSection
-from gateway.config.notify import NotifySection
 from gateway.config.publish import Publish
 from gateway.config.repeat import REPEAT_SCHEMA
-from gateway.config.sites import SitesSection
-from gateway.config.storage import StorageSection
-from gateway.config.sync import Sync
 from gateway.config.values import DURATION_SCHEMA, NAME
 from gateway.config.virtual import VirtualDevice, VirtualTag
+from gateway.features.alarms.config import NotifySection
+from gateway.features.forecasts.config import AnalyzeSection
+from gateway.features.shadows.config import Sync
+from gateway.fleet.config import FleetSection
 
 Schema = dict[str, Any]
 DIALECT: Final = GenerateJsonSchema.schema_dialect  # https://json-schema.org/draft/2020-12/schema

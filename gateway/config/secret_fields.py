@@ -10,23 +10,23 @@ from typing import Annotated, Any, Final, Literal, get_args, get_origin
 import msgspec
 from pydantic import BaseModel
 
+from gateway.cluster.cache.config import CacheSection
+from gateway.cluster.config import ClusterSection
+from gateway.cluster.storage.config import StorageSection
+from gateway.cluster.storage.sites.config import SitesSection
 from gateway.config.alarms import AlarmsSection
-from gateway.config.analyze import AnalyzeSection
-from gateway.config.cache import CacheSection
-from gateway.config.cluster import ClusterSection
 from gateway.config.console import ConsoleSection
 from gateway.config.document_models import DocumentsSection
-from gateway.config.fleet import FleetSection
 from gateway.config.journal import JournalSection
 from gateway.config.kinds import Kinds
 from gateway.config.models import Commands, GatewaySection, HttpSection, ScanSection
-from gateway.config.notify import NotifySection
 from gateway.config.publish import Publish
 from gateway.config.secret_marks import NotSecret, Secret, SecretMark
-from gateway.config.sites import SitesSection
-from gateway.config.storage import StorageSection
-from gateway.config.sync import Sync
 from gateway.config.values import FileRef
+from gateway.features.alarms.config import NotifySection
+from gateway.features.forecasts.config import AnalyzeSection
+from gateway.features.shadows.config import Sync
+from gateway.fleet.config import FleetSection
 
 SECRET_NAME: Final = re.compile(
     r"(?i).*(password|passwd|passphrase|secret|token|(api|private|access)[_-]?key|authorization)"

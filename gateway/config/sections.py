@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
-from gateway.config.cache import CacheSection
-from gateway.config.cluster import ClusterSection
+from gateway.cluster.cache.config import CacheSection
+from gateway.cluster.config import ClusterSection
 from gateway.config.faults import Collector, locate, validate
 from gateway.config.links import with_files
 from gateway.config.model import Model
@@ -19,10 +19,10 @@ from gateway.config.tree import FilePosition, Mapping, Sequence, is_null, plain
 from gateway.config.values import NAME_EXPECTED, is_name
 
 if TYPE_CHECKING:
-    from gateway.config.fleet import FleetSpec
-    from gateway.config.notify import NotifySpec
-    from gateway.config.sites import SitesSpec
-    from gateway.config.storage import StorageSection
+    from gateway.cluster.storage.config import StorageSection
+    from gateway.cluster.storage.sites.config import SitesSpec
+    from gateway.features.alarms.config import NotifySpec
+    from gateway.fleet.config import FleetSpec
 
 DEFAULT_SCAN: Final = ScanClass(name="normal", every_ns=1_000_000_000)
 """The scan class of tags that name none, where the section `scan` does not define it."""
@@ -44,7 +44,7 @@ def read_cache(root: Mapping, cluster: ClusterSection | None, faults: Collector)
 
 def read_storage(root: Mapping, cluster: ClusterSection | None, faults: Collector) -> StorageSection | None:
     """`storage`, with the files that it names."""
-    from gateway.config.storage import StorageSection  # for sites that have it
+    from gateway.cluster.storage.config import StorageSection  # for sites that have it
 
     section: StorageSection | None = read_section(StorageSection, "storage", root, faults)
     place = root.places.get("storage", root.place)
@@ -72,7 +72,7 @@ def read_sites(
     root: Mapping, gateway: GatewaySection | None, storage: StorageSection | None, faults: Collector
 ) -> SitesSpec | None:
     """`sites`, as they are seen from the site of this gateway."""
-    from gateway.config.sites import SitesSection, SitesSpec  # for sites that have others
+    from gateway.cluster.storage.sites.config import SitesSection, SitesSpec  # for sites that have others
 
     section: SitesSection | None = read_section(SitesSection, "sites", root, faults)
     node, place = root.items["sites"], root.places.get("sites", root.place)
@@ -118,7 +118,7 @@ def read_section(model: type[Model], key: str, root: Mapping, faults: Collector)
 
 def read_notify(root: Mapping, rules: Rules, faults: Collector) -> NotifySpec | None:
     """`notify`: who is told of alarms."""
-    from gateway.config.notify import NotifySection, notify_spec  # for sites where somebody is told
+    from gateway.features.alarms.config import NotifySection, notify_spec  # for sites where somebody is told
 
     section = read_section(NotifySection, "notify", root, faults)
     return None if section is None else notify_spec(section, root.items["notify"], faults, rules.notify)
@@ -132,7 +132,7 @@ def read_fleet(
     faults: Collector,
 ) -> FleetSpec | None:
     """`fleet`: where updates come from."""
-    from gateway.config.fleet import FleetSection, fleet_spec  # for gateways of a fleet
+    from gateway.fleet.config import FleetSection, fleet_spec  # for gateways of a fleet
 
     section = read_section(FleetSection, "fleet", root, faults)
     if section is None or gateway is None:

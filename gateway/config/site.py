@@ -8,10 +8,9 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
+from gateway.cluster.cache.config import CacheSection
+from gateway.cluster.config import ClusterSection
 from gateway.config.alarms import AlarmPublish, AlarmsSection
-from gateway.config.analyze import AnalyzeSection
-from gateway.config.cache import CacheSection
-from gateway.config.cluster import ClusterSection
 from gateway.config.console import ConsoleSection
 from gateway.config.device_tags import tags_with
 from gateway.config.device_texts import DeviceTexts
@@ -34,14 +33,15 @@ from gateway.config.values import HostPort
 from gateway.config.virtual import is_read
 from gateway.core.errors import InvariantError, PathPart, Problem
 from gateway.core.point import Point, of_device
+from gateway.features.forecasts.config import AnalyzeSection
 
 if TYPE_CHECKING:  # a site without documents does not load their models
+    from gateway.cluster.storage.config import StorageSection
+    from gateway.cluster.storage.sites.config import SitesSpec
     from gateway.config.document_models import DocumentsSpec
-    from gateway.config.fleet import FleetSpec
-    from gateway.config.notify import NotifySpec
-    from gateway.config.sites import SitesSpec
-    from gateway.config.storage import StorageSection
-    from gateway.config.sync import ShadowSpec
+    from gateway.features.alarms.config import NotifySpec
+    from gateway.features.shadows.config import ShadowSpec
+    from gateway.fleet.config import FleetSpec
 
 Path_ = tuple[PathPart, ...]
 CONTINUOUS = 0

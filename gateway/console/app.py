@@ -17,6 +17,12 @@ from starlette.routing import BaseRoute, Route, WebSocketRoute
 from starlette.types import ASGIApp
 from starlette.websockets import WebSocket
 
+from gateway.api.management.attention import ChangeSubscription
+from gateway.api.management.gateway_link import ANSWER_S, BACKUP_S, GatewayGone, GatewayLink
+from gateway.api.management.openapi import merged
+from gateway.api.management.request import Refused
+from gateway.api.management.tag_image import TagImage
+from gateway.api.management.wire import NEXT, AlarmTally, Catalogue, Changes, Reply, Settings, Tags
 from gateway.api.server_tls import NoCertificate, ServerTls
 from gateway.api.web_connection import connected_ns
 from gateway.console.answers import problem, response_of
@@ -33,12 +39,6 @@ from gateway.console.request_bodies import RequestBodies
 from gateway.console.static_files import StaticFiles
 from gateway.console.tag_routes import TagRoutes
 from gateway.console.visitors import Visitors, api_path, check_csrf, is_own_page, peer_of, proxy_user_of
-from gateway.management.attention import ChangeSubscription
-from gateway.management.gateway_link import ANSWER_S, BACKUP_S, GatewayGone, GatewayLink
-from gateway.management.openapi import merged
-from gateway.management.request import Refused
-from gateway.management.tag_image import TagImage
-from gateway.management.wire import NEXT, AlarmTally, Catalogue, Changes, Reply, Settings, Tags
 
 LOOK_AT_SESSION_S: Final = 5.0
 LOGGED_OUT: Final = 1008  # RFC 6455 §7.4.1, policy violation: the page asks for the password

@@ -10,12 +10,12 @@ from starlette.responses import Response
 from starlette.routing import Route
 
 from gateway.api.certificates import CertificateInfo
+from gateway.api.management.gateway_link import GatewayLink
+from gateway.api.management.request import Refused
 from gateway.api.server_tls import NoCertificate, ServerTls
 from gateway.console.answers import response_of
 from gateway.console.request_bodies import read_body
 from gateway.console.visitors import Visitors, check_csrf, peer_of, proxy_user_of
-from gateway.management.gateway_link import GatewayLink
-from gateway.management.request import Refused
 
 BYTES_MAX: Final = 1 << 18
 

@@ -15,7 +15,7 @@ from starlette.responses import Response, StreamingResponse
 
 from gateway.console.answers import response_of
 from gateway.console.page import PageRequest
-from gateway.plan.spreadsheet import csv_cell
+from gateway.pipeline.plan.spreadsheet import csv_cell
 
 ROWS: Final = 5000  # asked for at once
 _VALUES: Final = ("time", "tag", "value", "text", "unit", "quality")

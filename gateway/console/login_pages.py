@@ -11,14 +11,14 @@ from starlette.requests import Request
 from starlette.responses import RedirectResponse, Response
 from starlette.routing import Route
 
+from gateway.api.management.gateway_link import GatewayGone, GatewayLink
+from gateway.api.management.request import Refused
+from gateway.api.management.wire import Reply
 from gateway.console.answers import response_of
 from gateway.console.page import Frame, later_of
 from gateway.console.visitors import Visitors, is_own_page, peer_of
-from gateway.management.gateway_link import GatewayGone, GatewayLink
-from gateway.management.request import Refused
-from gateway.management.wire import Reply
 
-RETURN: Final = "openid-return"  # as in `gateway.management.openid`
+RETURN: Final = "openid-return"  # as in `gateway.api.management.openid`
 _STATE: Final = "gateway-openid"  # cookie: who comes back is who went
 _STATE_S: Final = 600
 FORM_BYTES_MAX: Final = 20_000

@@ -5,10 +5,10 @@ from __future__ import annotations
 from typing import Final
 
 from gateway.api.certificates import CertificateInfo
+from gateway.api.management.questions import HistoryRowsQuery
+from gateway.api.management.request import Answer, Request, Route
 from gateway.console.certificate_pages import Upload
 from gateway.core.errors import InvariantError
-from gateway.management.questions import HistoryRowsQuery
-from gateway.management.request import Answer, Request, Route
 
 
 async def _elsewhere(request: Request) -> Answer:

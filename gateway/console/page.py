@@ -19,15 +19,15 @@ from msgspec.structs import replace
 from starlette.requests import Request
 from starlette.responses import Response
 
+from gateway.api.management.gateway_link import GatewayGone, GatewayLink
+from gateway.api.management.request import Refused
+from gateway.api.management.tag_image import TagImage, shown
+from gateway.api.management.wire import Reply
 from gateway.console.answers import COMPRESSED_ABOVE
 from gateway.console.policy import content_policy
 from gateway.console.static_files import StaticFiles
 from gateway.console.visitors import Visitor, peer_of
 from gateway.core.figures import exact
-from gateway.management.gateway_link import GatewayGone, GatewayLink
-from gateway.management.request import Refused
-from gateway.management.tag_image import TagImage, shown
-from gateway.management.wire import Reply
 
 TEMPLATES: Final = Path(__file__).parent / "templates"
 GLANCE_S: Final = 1.5  # how old an answer may be that several pages share

@@ -4,13 +4,9 @@ from __future__ import annotations
 
 from typing import Final
 
+from gateway.cluster.pages import show_applications
 from gateway.console.page import Page
-from gateway.console.pages.alarms import show_alarm_history, show_alarms
-from gateway.console.pages.applications import show_applications
 from gateway.console.pages.configuration import show_configuration
-from gateway.console.pages.documents import show_document, show_documents
-from gateway.console.pages.fleet import show_fleet, show_fleet_audit, show_updates
-from gateway.console.pages.fleet_tokens import show_fleet_tokens
 from gateway.console.pages.link import show_link
 from gateway.console.pages.overview import show_overview
 from gateway.console.pages.people import show_users, show_you
@@ -28,6 +24,10 @@ from gateway.console.pages.tag import show_tag
 from gateway.console.pages.tags import show_tags
 from gateway.console.pages.translation import show_translation
 from gateway.console.pages.trends import show_trends
+from gateway.features.alarms.pages import show_alarm_history, show_alarms
+from gateway.features.documents.pages import show_document, show_documents
+from gateway.fleet.pages import show_fleet, show_fleet_audit, show_updates
+from gateway.fleet.token_pages import show_fleet_tokens
 
 PAGES: Final = (
     Page(path="/", template="overview.html", show=show_overview, menu="Overview"),

@@ -11,9 +11,9 @@ from typing import Final
 import msgspec
 from starlette.requests import ClientDisconnect, Request
 
+from gateway.api.management.request import NESTED_TOO_DEEPLY, Refused
+from gateway.api.management.rights import ANYBODY, RIGHTS
 from gateway.console.visitors import api_path
-from gateway.management.request import NESTED_TOO_DEEPLY, Refused
-from gateway.management.rights import ANYBODY, RIGHTS
 
 # Limit (Console): Body of an API request without a login.
 # Beyond: 413 on the routes that need no login (400 if it starts with JSON nested too deeply), 401 on

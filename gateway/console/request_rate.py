@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from gateway.management.attempts import network_of
+from gateway.api.management.attempts import network_of
 
 PER_S: Final = 200.0
 AT_ONCE: Final = 2000.0  # after a while without any

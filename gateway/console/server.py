@@ -17,11 +17,11 @@ import msgspec
 
 from gateway.aio.memory import keep_blocks
 from gateway.aio.waiting import wait_at_most
+from gateway.api.management.wire import ConsoleState, Settings
 from gateway.api.server_tls import NoCertificate, ServerTls
 from gateway.api.web_server import BACKLOG, WebLimits, WebServer
 from gateway.console.app import ConsoleApp
 from gateway.core.errors import GatewayError
-from gateway.management.wire import ConsoleState, Settings
 
 _log = logging.getLogger("gateway.console")
 

@@ -7,7 +7,7 @@ from typing import Annotated, Any, Final, Literal
 
 import msgspec
 
-from gateway.management.tag_image import Row, TagImage
+from gateway.api.management.tag_image import Row, TagImage
 
 ROWS_MAX: Final = 200  # in one answer, unless more are wanted
 _LEVELS: Final = {"bad": 0, "uncertain": 1, "good": 2}

@@ -8,13 +8,13 @@ import msgspec
 from starlette.requests import HTTPConnection
 from starlette.responses import Response
 
+from gateway.api.management.request import Answer, Caller, Refused, Request, Route, answer
+from gateway.api.management.router import Router
+from gateway.api.management.tag_image import Row, TagImage
 from gateway.console.live import TabSubscription, TabUpdate
 from gateway.console.tag_list import TagQuery, find_tags
 from gateway.console.visitors import Visitor, api_path
 from gateway.core.role import Role
-from gateway.management.request import Answer, Caller, Refused, Request, Route, answer
-from gateway.management.router import Router
-from gateway.management.tag_image import Row, TagImage
 
 
 class TagView(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):

@@ -11,10 +11,10 @@ from typing import Final
 import msgspec
 from starlette.requests import HTTPConnection
 
+from gateway.api.management.gateway_link import GatewayLink
+from gateway.api.management.request import Refused
 from gateway.api.web_connection import mark_authenticated
 from gateway.core.role import Role
-from gateway.management.gateway_link import GatewayLink
-from gateway.management.request import Refused
 
 AGE_S: Final = 2.0  # for how long the gateway's word about a session is believed
 KNOWN_MAX: Final = 1000

@@ -2,8 +2,8 @@
 
 A component is one thing that can fail by itself: a link, a server, an uplink, a recipient, an index. A part
 returns its components from `Part.components()`, from memory and only when called. It reports facts, and
-`gateway.status.model` draws the conclusions: pending work without progress, repeated crashes of a task and a
-full listener make a component degraded, whatever state it reports.
+`gateway.pipeline.status.model` draws the conclusions: pending work without progress, repeated crashes of a
+task and a full listener make a component degraded, whatever state it reports.
 """
 
 from __future__ import annotations

@@ -28,9 +28,9 @@ if TYPE_CHECKING:  # for annotations only
     from pathlib import Path
 
     from gateway.config.site import DeviceSpec, LinkSpec, ScanClass, Site
-    from gateway.flow.delivery_queue import DeliveryQueue
-    from gateway.flow.image import Snapshot
-    from gateway.journal.historian import Page, Question
+    from gateway.pipeline.flow.delivery_queue import DeliveryQueue
+    from gateway.pipeline.flow.image import Snapshot
+    from gateway.pipeline.journal.historian import Page, Question
 
 DeviceState: TypeAlias = Literal["ok", "degraded", "demoted", "unknown"]
 """`degraded`: some of its data is missing. `demoted`: it does not answer and is asked less often."""

@@ -47,11 +47,11 @@ if TYPE_CHECKING:  # only named here, as in `driver`
 
     import click
 
+    from gateway.client.plant import Noise, Plant
+    from gateway.client.simulate.site import SiteSimulator
     from gateway.config.draft import Draft
     from gateway.config.kinds import DocumentModels, DriverModels
     from gateway.config.maps import Given, Reading
-    from gateway.demo.plant import Noise, Plant
-    from gateway.simulate.site import SiteSimulator
 
 CONTRACT: Final = 1
 """Version of the interfaces in `gateway.core.driver` and in this module."""

@@ -18,9 +18,9 @@ import msgspec
 
 from gateway.core.decoding import DECODE_ERRORS
 from gateway.disk.filesystem import RealFileSystem
+from gateway.disk.gateway_user import GatewayUser
 from gateway.disk.whole import replace_file
 from gateway.fleet.errors import FleetError
-from gateway.fleet.gateway_user import GatewayUser
 from gateway.fleet.identity import Identity, Member
 from gateway.fleet.installer.record import RecordFile
 from gateway.fleet.locations import Locations

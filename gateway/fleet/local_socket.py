@@ -14,7 +14,7 @@ from typing import Final, TypeAlias, TypeVar
 
 import msgspec
 
-from gateway.api.control_socket import address_of, open_control_socket
+from gateway.aio.control_socket import address_of, open_control_socket
 from gateway.core.errors import GatewayError
 from gateway.fleet.errors import FleetError
 from gateway.fleet.locations import Locations

@@ -7,12 +7,12 @@ from functools import partial
 from typing import Final
 
 from gateway.aio.threads import Worker
+from gateway.api.management.configuration_kept import record_kept
 from gateway.change.snapshot import GatewaySnapshot, Probing
 from gateway.change.transaction import Transaction, TransactionPorts
 from gateway.change.trial_record import TrialRecord
 from gateway.disk.state_directory import journal_home
-from gateway.management.configuration_kept import record_kept
-from gateway.runtime.change_requests import ChangeRequests
+from gateway.features.shadows.change_requests import ChangeRequests
 from gateway.runtime.ports import Ports
 
 

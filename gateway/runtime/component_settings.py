@@ -12,10 +12,10 @@ from urllib.parse import urlsplit
 
 from gateway.change.snapshot import FLEET_PROXY, FLEET_SERVER
 from gateway.config.document_models import DocumentsSpec, ProbeTarget
-from gateway.config.notify import NotifySpec, port_fault
 from gateway.config.site import Site
 from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError
+from gateway.features.alarms.config import NotifySpec, port_fault
 from gateway.fleet.locations import Locations
 from gateway.runtime.probes import Check, check_target
 
@@ -58,7 +58,9 @@ def _documents(documents: DocumentsSpec) -> Iterator[tuple[str, Settings]]:
 
 
 def _recipients(notify: NotifySpec) -> Iterator[tuple[str, Settings]]:
-    from gateway.notifications.mail import check_server  # only sites with recipients need SMTP
+    from gateway.features.alarms.notifications.mail import (
+        check_server,  # only sites with recipients need SMTP
+    )
 
     for name, recipient in notify.to.items():
         digest, way, server = _digest(dict(recipient)), recipient.ways[0], notify.server
@@ -93,9 +95,9 @@ def _check_fleet_server(site: Site, locations: Locations, clock: Clock) -> None:
     from gateway.fleet.agent.upstream import Upstream
     from gateway.fleet.errors import NotPublished
     from gateway.fleet.joining import read_identity
+    from gateway.fleet.service import agent_settings
     from gateway.fleet.settings import FleetSettings
     from gateway.fleet.trust.layout import TIMESTAMP_BYTES_MAX, TIMESTAMP_PATH
-    from gateway.runtime.fleet import agent_settings
 
     identity = read_identity(locations)
     if identity is None or not identity.url:

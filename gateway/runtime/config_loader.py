@@ -10,11 +10,11 @@ from typing import Final
 from gateway.aio.threads import Worker
 from gateway.config.files import main_file
 from gateway.config.load import load
-from gateway.flow.hub import Hub
-from gateway.plan.compiled import Compiled, compile_site
-from gateway.plan.kinds import kinds
-from gateway.plan.trial import RunningSite, TrialResult, try_out
-from gateway.plan.trial_apart import TAGS_MIN, try_out_apart
+from gateway.pipeline.flow.hub import Hub
+from gateway.pipeline.plan.compiled import Compiled, compile_site
+from gateway.pipeline.plan.kinds import kinds
+from gateway.pipeline.plan.trial import RunningSite, TrialResult, try_out
+from gateway.pipeline.plan.trial_apart import TAGS_MIN, try_out_apart
 from gateway.runtime.links import Links
 
 TAG_BYTES: Final = 100  # approximate size of a tag in a file

@@ -9,19 +9,19 @@ from typing import TYPE_CHECKING, Final
 from gateway.aio.threads import Worker
 from gateway.api.answers import Pending, Response
 from gateway.api.reload import RELOAD_PATH, answer_reload
-from gateway.api.shadow_configuration import PATH as CHANGE_PATH
-from gateway.api.updates import PATH as UPDATES_PATH
 from gateway.change.snapshot import SNAPSHOT_PATH
+from gateway.features.shadows.configuration_api import PATH as CHANGE_PATH
+from gateway.fleet.update_api import PATH as UPDATES_PATH
+from gateway.pipeline.status.status import Status
 from gateway.runtime.config_loader import ActiveConfiguration
 from gateway.runtime.core import Core
 from gateway.runtime.ports import Ports
 from gateway.runtime.reloader import Reloader
 from gateway.runtime.services import Services
-from gateway.status.status import Status
 
 if TYPE_CHECKING:
+    from gateway.fleet.installer_requests import InstallerRequests
     from gateway.runtime.changes import Changes
-    from gateway.runtime.installer_requests import InstallerRequests
     from gateway.runtime.snapshots import Snapshots
 
 
@@ -92,7 +92,7 @@ class ControlRoutes:
 
     @cached_property
     def _installer_requests(self) -> InstallerRequests:
-        from gateway.runtime.installer_requests import InstallerRequests  # for gateways of a fleet
+        from gateway.fleet.installer_requests import InstallerRequests  # for gateways of a fleet
 
         return InstallerRequests(
             site=self._ports.site,

@@ -14,33 +14,33 @@ from gateway.aio.deadline_timer import DeadlineTimer
 from gateway.aio.supervisor import Supervisor
 from gateway.aio.threads import Worker
 from gateway.client.served_columns import stale_after
-from gateway.commands.dispatcher import CommandDispatcher
-from gateway.commands.overrides import ManualOverrides
 from gateway.core.clock import Clock
 from gateway.core.command import Command, CommandResult
 from gateway.core.service import Part
 from gateway.core.tasks import RunInThread
-from gateway.delivery.counters import CounterKeeper
-from gateway.delivery.deliveries import Deliveries
-from gateway.delivery.renamed import RenamedStreams
-from gateway.delivery.server_event_log import ServerEventLog
 from gateway.disk.state_directory import RENAMED_UPLINKS
 from gateway.disk.whole import WholeFile
-from gateway.flow.audit import Audit
-from gateway.flow.counters import SPANS, Count, CounterFile
-from gateway.flow.gatekeeper import Gatekeeper
-from gateway.flow.hub import Hub
-from gateway.flow.image import Image, Reading
-from gateway.flow.interventions import InterventionFile
-from gateway.flow.service import Subscription
-from gateway.flow.staleness import Staleness
-from gateway.plan.compiled import Compiled
-from gateway.plan.subscriptions import LANES
+from gateway.pipeline.commands.dispatcher import CommandDispatcher
+from gateway.pipeline.commands.gatekeeper import Gatekeeper
+from gateway.pipeline.commands.interventions import InterventionFile
+from gateway.pipeline.commands.overrides import ManualOverrides
+from gateway.pipeline.delivery.counters import CounterKeeper
+from gateway.pipeline.delivery.deliveries import Deliveries
+from gateway.pipeline.delivery.renamed import RenamedStreams
+from gateway.pipeline.delivery.server_event_log import ServerEventLog
+from gateway.pipeline.flow.audit import Audit
+from gateway.pipeline.flow.counters import SPANS, Count, CounterFile
+from gateway.pipeline.flow.hub import Hub
+from gateway.pipeline.flow.image import Image, Reading
+from gateway.pipeline.flow.service import Subscription
+from gateway.pipeline.flow.staleness import Staleness
+from gateway.pipeline.plan.compiled import Compiled
+from gateway.pipeline.plan.subscriptions import LANES
 from gateway.runtime.links import Links
 from gateway.runtime.store import Store
 
 if TYPE_CHECKING:
-    from gateway.windows.engine import TimeWindows
+    from gateway.pipeline.windows.engine import TimeWindows
 
 _log = logging.getLogger("gateway")
 
@@ -178,7 +178,7 @@ class Core:
     def _windows(self, compiled: Compiled, counts: Iterable[Count], stopped_ns: int) -> TimeWindows | None:
         if compiled.windows is None:
             return None
-        from gateway.windows.engine import TimeWindows
+        from gateway.pipeline.windows.engine import TimeWindows
 
         clock = self._clock
         now_ns = clock.monotonic_ns()

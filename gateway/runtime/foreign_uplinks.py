@@ -10,7 +10,7 @@ from gateway.config.site import UplinkSpec
 from gateway.core.bounded import Level
 from gateway.core.driver import LinkState
 from gateway.core.errors import LinkError
-from gateway.flow.uplink import TakesDocuments, Uplink, UplinkFeed, UplinkReport
+from gateway.pipeline.flow.uplink import TakesDocuments, Uplink, UplinkFeed, UplinkReport
 
 _log = logging.getLogger("gateway.uplink")
 

@@ -25,7 +25,7 @@ def waiting_documents(status: object) -> list[str]:
     """Describe the queues that are not empty, given the status of the service `documents` or None."""
     if status is None:
         return []
-    from gateway.api.documents import DocumentsView  # for sites that have documents
+    from gateway.features.documents.api import DocumentsView  # for sites that have documents
 
     queues = status.destinations if isinstance(status, DocumentsView) else ()
     counts = {queue.name: queue.waiting + queue.refused for queue in queues}
@@ -56,7 +56,7 @@ class LeftBehind(Part):
 
     def _omit_documents_taken_over(self) -> None:
         """The service `documents` moves these when it starts, and warns if it cannot."""
-        from gateway.runtime.document_rollback import journal_to_take_over  # for sites that have documents
+        from gateway.features.documents.rollback import journal_to_take_over  # for sites that have documents
 
         directory = journal_to_take_over(RealFileSystem(), self._file.path.parent, self._journal)
         waiting = self.elsewhere.pop(directory, "").split(", ")

@@ -11,7 +11,7 @@ from gateway.core.clock import NS_PER_S
 from gateway.core.components import Component, ComponentKind, ComponentState, ListenerLoad
 from gateway.core.driver import DeviceReport, LinkReport, LinkState
 from gateway.core.figures import first_few
-from gateway.flow.delivery_queue import DeliveryQueue
+from gateway.pipeline.flow.delivery_queue import DeliveryQueue
 
 DEVICES_NAMED_MAX: Final = 3
 EVENTS_STALL_NS: Final = 300 * NS_PER_S  # a master may poll for events only every few minutes

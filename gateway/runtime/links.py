@@ -10,7 +10,6 @@ from pathlib import Path
 from typing import Final
 
 from gateway.aio.supervisor import Supervisor
-from gateway.api.source import DeviceStatus, LinkStatus, rfc3339
 from gateway.config.site import LinkSpec
 from gateway.core.alarms import FaultReportingDriver, ReportedAlarms
 from gateway.core.bounded import Level
@@ -36,14 +35,15 @@ from gateway.core.ports import CommandTarget, Sink
 from gateway.core.quality import GOOD, STALE, UNCERTAIN, Quality
 from gateway.core.rates import Rates, StateTimes
 from gateway.core.service import Part
-from gateway.flow.expressions import ScaledTarget
-from gateway.flow.image import Image, Reading, stale_after_ns
-from gateway.flow.source_times import TimePolicy
-from gateway.plan.compiled import Compiled, Link, fingerprint
+from gateway.pipeline.flow.expressions import ScaledTarget
+from gateway.pipeline.flow.image import Image, Reading, stale_after_ns
+from gateway.pipeline.flow.source_times import TimePolicy
+from gateway.pipeline.plan.compiled import Compiled, Link, fingerprint
+from gateway.pipeline.status.reports import Reports
+from gateway.pipeline.views.source import DeviceStatus, LinkStatus, rfc3339
 from gateway.runtime.failed_driver import FailedDriver
 from gateway.runtime.link_components import link_component
 from gateway.runtime.link_state import effective_report
-from gateway.status.reports import Reports
 
 _log = logging.getLogger("gateway.links")
 

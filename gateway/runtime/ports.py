@@ -10,30 +10,30 @@ import msgspec
 
 from gateway.aio.supervisor import Supervisor
 from gateway.api.answers import Pending, Response
-from gateway.api.cluster import ClusterSource
-from gateway.api.explain import ExplainSource
 from gateway.api.operators import OperatorSource
-from gateway.api.source import StatusSource
-from gateway.commands.dispatcher import CommandDispatcher
+from gateway.cluster.api import ClusterSource
 from gateway.config.site import Site
 from gateway.core.alarms import Alarms
 from gateway.core.clock import Clock
 from gateway.core.driver import DeviceReader
 from gateway.core.ports import ServerEventLog
 from gateway.core.tasks import RunInThread
-from gateway.delivery.deliveries import Deliveries
 from gateway.disk.filesystem import FileSystem
-from gateway.flow.hub import Hub
-from gateway.flow.image import Reading
-from gateway.flow.outbox import Position
-from gateway.journal.journal import Journal
-from gateway.plan.trial import TrialResult
-from gateway.status.history import HistoryService
-from gateway.status.recent_logs import RecentLogs
+from gateway.features.explain.api import ExplainSource
+from gateway.pipeline.commands.dispatcher import CommandDispatcher
+from gateway.pipeline.delivery.deliveries import Deliveries
+from gateway.pipeline.flow.hub import Hub
+from gateway.pipeline.flow.image import Reading
+from gateway.pipeline.flow.outbox import Position
+from gateway.pipeline.journal.journal import Journal
+from gateway.pipeline.plan.trial import TrialResult
+from gateway.pipeline.status.history import HistoryService
+from gateway.pipeline.status.recent_logs import RecentLogs
+from gateway.pipeline.views.source import StatusSource
 
 if TYPE_CHECKING:  # a site without tags over time does not load them
     from gateway.change.transaction import Transaction
-    from gateway.windows.engine import TimeWindows
+    from gateway.pipeline.windows.engine import TimeWindows
 
 
 class Ports(msgspec.Struct, frozen=True, kw_only=True):

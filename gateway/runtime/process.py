@@ -9,8 +9,8 @@ from gateway.core.bounded import Level
 from gateway.core.components import PROCESS_NAME, Component, ComponentKind
 from gateway.core.metrics import Family, Sample
 from gateway.core.service import Part
+from gateway.pipeline.status.logs import log_levels
 from gateway.runtime.links import Links
-from gateway.status.logs import log_levels
 
 MAINTENANCE_TASK: Final = "maintenance"
 WATCHDOG_TASK: Final = "heart"

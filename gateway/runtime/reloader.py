@@ -15,14 +15,14 @@ from gateway.aio.threads import Worker
 from gateway.change.restart_state import RestartState
 from gateway.config.load import ConfigErrors
 from gateway.core.errors import ConfigError
-from gateway.plan.compiled import Compiled, have_same_uplinks, says_the_same
-from gateway.plan.trial import changed_at_start, start_settings
+from gateway.pipeline.plan.compiled import Compiled, have_same_uplinks, says_the_same
+from gateway.pipeline.plan.trial import changed_at_start, start_settings
+from gateway.pipeline.status.status import Status
 from gateway.runtime.config_loader import ActiveConfiguration, ConfigLoader
 from gateway.runtime.core import Core
 from gateway.runtime.service_lookup import ServiceLookup
 from gateway.runtime.store import Store
 from gateway.runtime.systemd import notify_systemd
-from gateway.status.status import Status
 
 _log = logging.getLogger("gateway")
 

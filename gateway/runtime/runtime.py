@@ -14,7 +14,6 @@ from gateway.aio.crashes import CrashLog
 from gateway.aio.supervisor import Supervisor
 from gateway.aio.threads import Worker
 from gateway.change import restart_state
-from gateway.commands.dispatcher import REFUSED_AT_ONCE_MAX
 from gateway.config.files import main_file
 from gateway.config.site import Site
 from gateway.core.bounded import Level
@@ -23,10 +22,16 @@ from gateway.core.errors import GatewayError, InvariantError, StorageError
 from gateway.core.service import Part
 from gateway.disk.state_directory import BACKLOG_AT_STOP, remove_fleet_settings
 from gateway.disk.whole import WholeFile
-from gateway.explain.service import ExplainService
-from gateway.flow.audit import Audit
-from gateway.plan.alarms import has_own_alarms
-from gateway.plan.compiled import Compiled, compile_site, says_the_same
+from gateway.features.alarms.compiling import has_own_alarms
+from gateway.features.alarms.own_alarms import OwnAlarms
+from gateway.features.explain.service import ExplainService
+from gateway.pipeline.commands.dispatcher import REFUSED_AT_ONCE_MAX
+from gateway.pipeline.flow.audit import Audit
+from gateway.pipeline.plan.compiled import Compiled, compile_site, says_the_same
+from gateway.pipeline.status.health import ClockAndCertificates
+from gateway.pipeline.status.history import HistoryService
+from gateway.pipeline.status.recent_logs import keep_recent_logs
+from gateway.pipeline.status.status import Status
 from gateway.runtime import left_behind
 from gateway.runtime.config_loader import ActiveConfiguration, ConfigLoader
 from gateway.runtime.control_routes import ControlRoutes
@@ -40,11 +45,6 @@ from gateway.runtime.service_lookup import ServiceLookup
 from gateway.runtime.services import Services
 from gateway.runtime.store import Store
 from gateway.runtime.systemd import Watchdog, notify_systemd, set_watchdog, watchdog_s
-from gateway.status.health import ClockAndCertificates
-from gateway.status.history import HistoryService
-from gateway.status.own_alarms import OwnAlarms
-from gateway.status.recent_logs import keep_recent_logs
-from gateway.status.status import Status
 
 if TYPE_CHECKING:
     from gateway.change.startup import Startup

@@ -13,7 +13,6 @@ import msgspec
 
 from gateway.aio.listener_bound import CONNECTIONS
 from gateway.aio.supervisor import Supervisor
-from gateway.api.source import LimitStatus, ServerStatus
 from gateway.core.alarms import Alarms, AlarmServer, FaultReportingDriver, ReportedAlarms
 from gateway.core.bounded import Level
 from gateway.core.clock import Clock
@@ -32,17 +31,18 @@ from gateway.core.driver import (
 )
 from gateway.core.frames import FrameLog
 from gateway.core.ports import LogsEvents, ServerEventLog
-from gateway.delivery.deliveries import Deliveries
-from gateway.edge.bridged_commands import BridgedCommandService, RefusingService
-from gateway.flow.delivery_queue import DeliveryQueue
-from gateway.flow.image import Image
-from gateway.flow.service import FlowService, Subscription
-from gateway.plan.compiled import Compiled
-from gateway.plan.subscriptions import taker_name
+from gateway.pipeline.bridges.bridged_commands import BridgedCommandService, RefusingService
+from gateway.pipeline.delivery.deliveries import Deliveries
+from gateway.pipeline.flow.delivery_queue import DeliveryQueue
+from gateway.pipeline.flow.image import Image
+from gateway.pipeline.flow.service import FlowService, Subscription
+from gateway.pipeline.plan.compiled import Compiled
+from gateway.pipeline.plan.subscriptions import taker_name
+from gateway.pipeline.status.reports import Reports
+from gateway.pipeline.views.source import LimitStatus, ServerStatus
 from gateway.runtime.failed_driver import FailedServer
 from gateway.runtime.link_components import server_component
 from gateway.runtime.links import is_up
-from gateway.status.reports import Reports
 
 _log = logging.getLogger("gateway.links")
 

@@ -9,23 +9,23 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
-from gateway.api.control_socket import SOCKET
+from gateway.aio.control_socket import SOCKET
 from gateway.api.http import HttpServer
+from gateway.api.http_commands import HttpCommands
 from gateway.api.http_service import HttpService
-from gateway.commands.http_commands import HttpCommands
 from gateway.core.service import Service
 from gateway.disk.state_directory import console_socket, store_socket
-from gateway.edge.bridges import Bridges
+from gateway.pipeline.bridges.bridges import Bridges
 from gateway.runtime.ports import Ports
 from gateway.runtime.servers import Servers
 from gateway.runtime.services import ServiceKind
 from gateway.runtime.uplinks import Uplinks
 
 if TYPE_CHECKING:
+    from gateway.api.management.configuration_setup import ConfigurationPorts
+    from gateway.api.management.operation import OperationPorts
+    from gateway.api.management.system import SystemPorts
     from gateway.cluster.rule_guards import RuleGuards
-    from gateway.management.configuration_setup import ConfigurationPorts
-    from gateway.management.operation import OperationPorts
-    from gateway.management.system import SystemPorts
 
 
 def _http(ports: Ports) -> Service[Any]:
@@ -46,11 +46,11 @@ def _http(ports: Ports) -> Service[Any]:
 
 
 def _management(ports: Ports) -> Service[Any]:
+    from gateway.api.management.service import ManagementService
     from gateway.api.routes import Routes
-    from gateway.management.service import ManagementService
 
     def configuration() -> ConfigurationPorts:
-        from gateway.management.configuration_setup import ConfigurationPorts
+        from gateway.api.management.configuration_setup import ConfigurationPorts
 
         return ConfigurationPorts(
             home=ports.configuration,
@@ -64,14 +64,14 @@ def _management(ports: Ports) -> Service[Any]:
         )
 
     def operation() -> OperationPorts:
-        from gateway.management.operation import OperationPorts
+        from gateway.api.management.operation import OperationPorts
 
         return OperationPorts(
             status=ports.status, history=ports.history, devices=ports.devices, journal=ports.records
         )
 
     def system() -> SystemPorts:
-        from gateway.management.system import SystemPorts
+        from gateway.api.management.system import SystemPorts
 
         return SystemPorts(
             gateway=lambda: ports.status.status().gateway,
@@ -152,7 +152,7 @@ def _servers(ports: Ports) -> Service[Any]:
 
 
 def _cluster(ports: Ports) -> Service[Any]:
-    from gateway.runtime.cluster import EmbeddedMember
+    from gateway.cluster.embedded.service import EmbeddedMember
 
     cached: tuple[object, RuleGuards] | None = None  # with the configuration that they were made for
 
@@ -178,8 +178,8 @@ def _cluster(ports: Ports) -> Service[Any]:
 
 
 def _storage(ports: Ports) -> Service[Any]:
-    from gateway.flow.access_audit import AccessAudit
-    from gateway.runtime.storage import StorageAccess
+    from gateway.cluster.storage.service import StorageAccess
+    from gateway.pipeline.flow.access_audit import AccessAudit
 
     return StorageAccess(
         socket=store_socket(ports.state),
@@ -192,7 +192,7 @@ def _storage(ports: Ports) -> Service[Any]:
 
 
 def _cache(ports: Ports) -> Service[Any]:
-    from gateway.runtime.cache import CacheService
+    from gateway.cluster.cache.service import CacheService
 
     return CacheService(
         home=ports.configuration,
@@ -204,7 +204,7 @@ def _cache(ports: Ports) -> Service[Any]:
 
 
 def _alarms(ports: Ports) -> Service[Any]:
-    from gateway.alarms.service import AlarmService
+    from gateway.features.alarms.service import AlarmService
 
     return AlarmService(
         hub=ports.hub,
@@ -217,7 +217,7 @@ def _alarms(ports: Ports) -> Service[Any]:
 
 
 def _notify(ports: Ports) -> Service[Any]:
-    from gateway.notifications.service import Notifications
+    from gateway.features.alarms.notifications.service import Notifications
 
     return Notifications(
         alarms=ports.alarms,
@@ -230,8 +230,8 @@ def _notify(ports: Ports) -> Service[Any]:
 
 
 def _sync(ports: Ports) -> Service[Any]:
-    from gateway.plan.kinds import kinds
-    from gateway.sync.service import SyncService
+    from gateway.features.shadows.service import SyncService
+    from gateway.pipeline.plan.kinds import kinds
 
     async def check(files: Mapping[str, str]) -> Sequence[str]:
         return (await ports.try_out({name: text.encode() for name, text in files.items()})).errors
@@ -255,7 +255,7 @@ def _sync(ports: Ports) -> Service[Any]:
 
 
 def _analysis(ports: Ports) -> Service[Any]:
-    from gateway.intelligence.analyze import Analysis
+    from gateway.features.forecasts.service import Analysis
 
     return Analysis(
         history=ports.history,
@@ -267,14 +267,14 @@ def _analysis(ports: Ports) -> Service[Any]:
 
 
 def _windows(ports: Ports) -> Service[Any]:
-    from gateway.windows.filling import WindowFilling
+    from gateway.pipeline.windows.filling import WindowFilling
 
     return WindowFilling(ports.windows, ports.history)
 
 
 def _documents(ports: Ports) -> Service[Any]:
-    from gateway.plan.document_kinds import DocumentKinds
-    from gateway.runtime.documents import Documents
+    from gateway.features.documents.service import Documents
+    from gateway.pipeline.plan.document_kinds import DocumentKinds
 
     return Documents(
         journal=ports.journal,
@@ -289,7 +289,7 @@ def _documents(ports: Ports) -> Service[Any]:
 
 
 def _fleet(ports: Ports) -> Service[Any]:
-    from gateway.runtime.fleet import FleetService
+    from gateway.fleet.service import FleetService
 
     return FleetService(
         state=ports.state,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from gateway.api.cluster import ClusterSource
+from gateway.cluster.api import ClusterSource
 from gateway.core.abilities import implements
 from gateway.core.alarms import Alarms, ReportedAlarms
 from gateway.core.command import Command, CommandResult

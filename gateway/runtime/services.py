@@ -23,8 +23,8 @@ from gateway.core.frames import FrameLog, FrameSource
 from gateway.core.metrics import Family
 from gateway.core.ports import CommandListener, DocumentAcceptor, DocumentPublisher, Leading
 from gateway.core.service import HEALTHY, Part, Service, ServiceHealth
-from gateway.flow.service import FlowService, Subscription
-from gateway.plan.compiled import Compiled
+from gateway.pipeline.flow.service import FlowService, Subscription
+from gateway.pipeline.plan.compiled import Compiled
 from gateway.runtime.ports import Ports
 
 _log = logging.getLogger("gateway.services")

@@ -18,10 +18,10 @@ from gateway.change.snapshot import SNAPSHOT_PATH, ComponentSnapshot, GatewaySna
 from gateway.config.site import Site
 from gateway.core.clock import NS_PER_S, Clock
 from gateway.core.tasks import Launch
+from gateway.pipeline.status.status import Status
+from gateway.pipeline.status.verdicts import Verdict
 from gateway.runtime.component_settings import Settings, component_settings
 from gateway.runtime.probes import Probes
-from gateway.status.status import Status
-from gateway.status.verdicts import Verdict
 
 _log = logging.getLogger("gateway.api")
 

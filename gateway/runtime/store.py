@@ -8,7 +8,6 @@ from pathlib import Path
 from typing import Any, Final
 
 from gateway.aio.memory import available_bytes
-from gateway.api.source import JournalStatus
 from gateway.config.site import Site
 from gateway.core.batch import Batch
 from gateway.core.bounded import Level
@@ -24,13 +23,14 @@ from gateway.disk.filesystem import File, RealFileSystem
 from gateway.disk.record import Position
 from gateway.disk.state_directory import LOCK
 from gateway.disk.writer import State
-from gateway.flow.spool import Spool
-from gateway.journal.journal import Journal
-from gateway.journal.lane import Streamed
-from gateway.journal.levels import levels as journal_levels
-from gateway.journal.settings import JournalSettings
-from gateway.plan.subscriptions import LANES, buffers_of, is_spilling, segment_bytes
-from gateway.status.history import history_status
+from gateway.pipeline.flow.spool import Spool
+from gateway.pipeline.journal.journal import Journal
+from gateway.pipeline.journal.lane import Streamed
+from gateway.pipeline.journal.levels import levels as journal_levels
+from gateway.pipeline.journal.settings import JournalSettings
+from gateway.pipeline.plan.subscriptions import LANES, buffers_of, is_spilling, segment_bytes
+from gateway.pipeline.status.history import history_status
+from gateway.pipeline.views.source import JournalStatus
 
 _log = logging.getLogger("gateway.journal")
 

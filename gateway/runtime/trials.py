@@ -12,7 +12,7 @@ from gateway.core.errors import GatewayError
 from gateway.disk.file_set import ON_TRIAL
 from gateway.disk.filesystem import FileSystem
 from gateway.disk.state_directory import configuration_change
-from gateway.documents.routing_history import Trials
+from gateway.features.documents.routing_history import Trials
 from gateway.fleet.locations import Locations
 
 _log = logging.getLogger("gateway.configuration")

@@ -8,8 +8,8 @@ from typing import Final
 from gateway.core.components import Component, ComponentKind, ComponentState
 from gateway.core.driver import LinkState
 from gateway.core.figures import duration
-from gateway.delivery.refused import ORPHAN_ADVICE, RefusedMessages
-from gateway.flow.uplink import UplinkReport
+from gateway.pipeline.delivery.refused import ORPHAN_ADVICE, RefusedMessages
+from gateway.pipeline.flow.uplink import UplinkReport
 
 SILENT_NS_MAX: Final = 30_000_000_000  # it may take so long to connect, or to have something acknowledged
 

@@ -16,7 +16,6 @@ from gateway.aio.supervisor import Supervisor
 from gateway.api.answers import Handler
 from gateway.api.lines import PATH, LineList, answer_lines
 from gateway.api.refused import PATH as REFUSED_PATH
-from gateway.api.source import UplinkStatus, rfc3339
 from gateway.config.site import Site, UplinkSpec
 from gateway.core.abilities import implements
 from gateway.core.bounded import Level
@@ -28,17 +27,17 @@ from gateway.core.point import Layout
 from gateway.core.rates import Rates, StateTimes
 from gateway.core.service import ServiceHealth
 from gateway.core.tasks import RunInThread
-from gateway.delivery.budgets import Budgets
-from gateway.delivery.deliveries import Deliveries
-from gateway.delivery.line_watch import line_view
-from gateway.delivery.refused_stores import RefusedStores
-from gateway.delivery.sending_policy import SendingPolicy
 from gateway.disk.filesystem import FileSystem
-from gateway.flow.beside_commands import BesideCommands, TakesMessages
-from gateway.flow.hub import Hub
-from gateway.flow.outbox import Position
-from gateway.flow.service import FlowService
-from gateway.flow.uplink import (
+from gateway.pipeline.commands.beside_commands import BesideCommands, TakesMessages
+from gateway.pipeline.delivery.budgets import Budgets
+from gateway.pipeline.delivery.deliveries import Deliveries
+from gateway.pipeline.delivery.line_watch import line_view
+from gateway.pipeline.delivery.refused_stores import RefusedStores
+from gateway.pipeline.delivery.sending_policy import SendingPolicy
+from gateway.pipeline.flow.hub import Hub
+from gateway.pipeline.flow.outbox import Position
+from gateway.pipeline.flow.service import FlowService
+from gateway.pipeline.flow.uplink import (
     CommandMessage,
     CompiledUplink,
     TakesDocuments,
@@ -48,8 +47,9 @@ from gateway.flow.uplink import (
     UplinkPorts,
     UplinkReport,
 )
-from gateway.plan.compiled import Compiled
-from gateway.plan.uplink_plugins import is_shipped
+from gateway.pipeline.plan.compiled import Compiled
+from gateway.pipeline.plan.uplink_plugins import is_shipped
+from gateway.pipeline.views.source import UplinkStatus, rfc3339
 from gateway.runtime.foreign_uplinks import FailedUplink, GuardedUplink
 from gateway.runtime.uplink_health import assess, orphaned_components, pending_work, why_silent
 
@@ -282,7 +282,7 @@ class Uplinks(FlowService[Compiled]):
             )
         rules = [one for one in self._site.alarms.commands if one.uplink == name]
         if rules:
-            from gateway.alarms.messages import CommandsWithAlarms  # for sites that have them
+            from gateway.features.alarms.messages import CommandsWithAlarms  # for sites that have them
 
             names = {"gateway": self._site.name, "site": self._site.site}
             commands = CommandsWithAlarms(commands, rules, names, self._alarms)

@@ -25,8 +25,8 @@ def written_down(state: Path, did: str, whom: str) -> Iterator[None]:
 
 def _write(state: Path, did: str, whom: str, why_not: str = "") -> None:
     from gateway.disk.filesystem import RealFileSystem
-    from gateway.flow.access_audit import TERMINAL, AccessAudit, AccessLine
-    from gateway.translate.payload import rfc3339
+    from gateway.pipeline.flow.access_audit import TERMINAL, AccessAudit, AccessLine
+    from gateway.pipeline.translate.payload import rfc3339
 
     now_ns = time.time_ns()
     line = AccessLine(time=rfc3339(now_ns) or str(now_ns), by=who(), did=did, whom=whom, why_not=why_not)
@@ -44,8 +44,8 @@ def audit_directory(state: Path, stem: str) -> Iterator[Path]:
 
     Raises `GatewayError`, also for what is raised within.
     """
+    from gateway.api.users.store import locked
     from gateway.disk.whole import give_to_owner
-    from gateway.users.store import locked
 
     directory = state / "audit"
     try:

@@ -10,8 +10,8 @@ from urllib.parse import urlencode
 
 import msgspec
 
+from gateway.aio.control_socket import SOCKET
 from gateway.api.answers import Refusal
-from gateway.api.control_socket import SOCKET
 from gateway.core.errors import GatewayError
 from gateway.terminal.http_client import SocketConnection, usual_state
 

@@ -49,9 +49,9 @@ class TerminalDocuments:
             return
         import msgspec
 
-        from gateway.api.source import rfc3339
         from gateway.disk.filesystem import RealFileSystem
-        from gateway.flow.audit import FILE_BYTES_MAX, FILES_MAX, Series
+        from gateway.pipeline.flow.audit import FILE_BYTES_MAX, FILES_MAX, Series
+        from gateway.pipeline.views.source import rfc3339
         from gateway.terminal.access_audit import audit_directory, who
 
         said = {

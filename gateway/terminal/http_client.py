@@ -8,7 +8,7 @@ from typing import Final
 from urllib.parse import urlsplit
 
 from gateway.aio.bounded_http import BoundedHttp
-from gateway.api.control_socket import SOCKET, address_of
+from gateway.aio.control_socket import SOCKET, address_of
 from gateway.core.errors import GatewayError
 from gateway.disk.state_directory import INSTALLED_STATE, state_directory
 from gateway.terminal.url_option import DEFAULT_URL

@@ -12,9 +12,9 @@ from rich.segment import Segment
 from rich.table import Table
 from rich.text import Text
 
-from gateway.api.alarms import AlarmList, AlarmView
-from gateway.api.source import LinkStatus, Status
 from gateway.core.figures import count, duration, rate
+from gateway.features.alarms.api import AlarmList, AlarmView
+from gateway.pipeline.views.source import LinkStatus, Status
 from gateway.terminal.table import UNICODE, Glyphs, ascii_text
 
 _STYLES: Final = {"bad": "bold red", "warning": "yellow", "good": "", "silenced": "dim"}

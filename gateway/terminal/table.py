@@ -15,9 +15,17 @@ from rich.segment import Segment
 from rich.table import Table
 from rich.text import Text
 
-from gateway.api.source import ClusterView, LinkStatus, Points, PointView, ServerStatus, Status, UplinkStatus
 from gateway.core.figures import count, duration, rate, size
-from gateway.edge.status import BridgeStatus
+from gateway.pipeline.bridges.status import BridgeStatus
+from gateway.pipeline.views.source import (
+    ClusterView,
+    LinkStatus,
+    Points,
+    PointView,
+    ServerStatus,
+    Status,
+    UplinkStatus,
+)
 
 CHANGE_SHOWN_NS: Final = 700_000_000
 STALE_AGE_S: Final = 10.0  # older ages stand out; slow scans are older than fast ones and still fine
@@ -452,7 +460,7 @@ def _alarms(status: Status) -> list[Text]:
     found = status.services.get("alarms") if isinstance(status.services, dict) else None
     if found is None:
         return []
-    from gateway.api.alarms import AlarmCounts  # for sites that have them
+    from gateway.features.alarms.api import AlarmCounts  # for sites that have them
 
     counts = msgspec.convert(msgspec.to_builtins(found), AlarmCounts)
     text = Text(f"{counts.said()}: gateway alarms", style="bold red" if counts.urgent else "yellow")

@@ -16,17 +16,17 @@ from rich.console import Console as RichConsole
 from rich.console import ConsoleOptions, RenderResult
 from rich.live import Live
 
-from gateway.api.alarms import PATH as ALARMS_PATH
-from gateway.api.alarms import AlarmList
-from gateway.api.analyze import PATH as ANALYZE_PATH
-from gateway.api.analyze import Advice
 from gateway.api.answers import Refusal
-from gateway.api.explain import PATH as EXPLAIN_PATH
-from gateway.api.explain import Explanation, Question
 from gateway.api.lines import PATH as LINES_PATH
 from gateway.api.lines import LineList
-from gateway.api.source import Frames, Health, Points, Status
 from gateway.core.errors import GatewayError, LinkError
+from gateway.features.alarms.api import PATH as ALARMS_PATH
+from gateway.features.alarms.api import AlarmList
+from gateway.features.explain.api import PATH as EXPLAIN_PATH
+from gateway.features.explain.api import Explanation, Question
+from gateway.features.forecasts.api import PATH as ANALYZE_PATH
+from gateway.features.forecasts.api import Advice
+from gateway.pipeline.views.source import Frames, Health, Points, Status
 from gateway.terminal.console import Console
 from gateway.terminal.http_client import NotAGateway, open_connection
 from gateway.terminal.options import PageName

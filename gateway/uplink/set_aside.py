@@ -5,8 +5,8 @@ from __future__ import annotations
 import logging
 from typing import Final
 
-from gateway.flow.outbox import Entry
-from gateway.flow.uplink import Counters
+from gateway.pipeline.flow.outbox import Entry
+from gateway.pipeline.flow.uplink import Counters
 
 _log = logging.getLogger("gateway.uplink")
 

@@ -5,7 +5,8 @@ from __future__ import annotations
 import threading
 from collections.abc import Callable
 
-from gateway.api.source import (
+from gateway.core.metrics import Family, Sample
+from gateway.pipeline.views.source import (
     CommandCounts,
     ComponentStatus,
     DeviceStatus,
@@ -22,7 +23,6 @@ from gateway.api.source import (
     Status,
     UplinkStatus,
 )
-from gateway.core.metrics import Family, Sample
 from tests.patience import patience
 
 TIME = "2026-05-01T12:00:00.123Z"

@@ -21,8 +21,8 @@ from gateway.api import http, http_connection
 from gateway.api.answers import Pending, Response
 from gateway.api.http import HttpServer
 from gateway.api.http_connection import HttpConnection
-from gateway.api.source import Points, Status
 from gateway.core.admission import ConnectionTable
+from gateway.pipeline.views.source import Points, Status
 from tests.api.fake_source import FakeSource, plant_status, point
 from tests.declared_limits import reaches
 from tests.patience import patience

@@ -10,7 +10,7 @@ import msgspec
 from prometheus_client.parser import text_string_to_metric_families
 
 from gateway.api.metrics import Exposition, families_of
-from gateway.api.source import BudgetStatus, ClusterView, JournalStatus, MemberView
+from gateway.pipeline.views.source import BudgetStatus, ClusterView, JournalStatus, MemberView
 from tests.api.fake_source import FakeSource, plant_status
 
 

@@ -59,9 +59,9 @@ PROGRAM: Final = """
 import sys
 
 import grpc
-from gateway.storage.generated import application_service_pb2 as a, storage_service_pb2 as s
-from gateway.storage.generated.application_service_pb2_grpc import ApplicationServiceStub
-from gateway.storage.generated.storage_service_pb2_grpc import StorageServiceStub
+from gateway.cluster.storage.generated import application_service_pb2 as a, storage_service_pb2 as s
+from gateway.cluster.storage.generated.application_service_pb2_grpc import ApplicationServiceStub
+from gateway.cluster.storage.generated.storage_service_pb2_grpc import StorageServiceStub
 
 with grpc.insecure_channel("127.0.0.1:7410") as channel:
     asked = a.GetTokenRequest(id="mes", secret=sys.argv[1])

@@ -6,8 +6,8 @@ from bench import costs
 from bench.rig import RigError
 from bench.rows import Plan
 from gateway.config.load import load
-from gateway.plan.compiled import compile_site
-from gateway.plan.kinds import kinds
+from gateway.pipeline.plan.compiled import compile_site
+from gateway.pipeline.plan.kinds import kinds
 from gateway.runtime.service_list import SERVICES
 
 PLAN = Plan(window_s=1.0, settle_s=0.5)

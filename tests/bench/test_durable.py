@@ -11,7 +11,7 @@ from bench.report import judge, table
 from bench.rows import Figures
 from bench.sites import SiteSpec, Topics, write_site
 from gateway.disk.filesystem import RealFileSystem
-from gateway.journal.inspection import journal_directory, look
+from gateway.pipeline.journal.inspection import journal_directory, look
 
 
 @pytest.mark.long

@@ -15,8 +15,8 @@ from bench.sites import SiteSpec, Topics, write_site
 from drivers.modbus.scale import Scale
 from drivers.modbus.wire import rtu
 from gateway.config.load import load
-from gateway.plan.compiled import compile_site
-from gateway.plan.kinds import kinds
+from gateway.pipeline.plan.compiled import compile_site
+from gateway.pipeline.plan.kinds import kinds
 
 
 @pytest.mark.parametrize("scale", [None, Scale.from_factor(0.1)])

@@ -8,7 +8,7 @@ import pytest
 
 from bench.sites import SiteSpec, Topics, write_site
 from gateway.config.load import check
-from gateway.plan.kinds import kinds
+from gateway.pipeline.plan.kinds import kinds
 
 
 @pytest.mark.parametrize("scan", ["continuous", "1s"])

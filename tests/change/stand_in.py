@@ -9,13 +9,13 @@ from pathlib import Path
 from typing import Any
 
 from gateway.aio.threads import Worker
+from gateway.api.management.configuration_kept import record_kept
+from gateway.api.management.configuration_setup import ConfigurationPorts
 from gateway.change.snapshot import ComponentSnapshot, DeviceSnapshot, GatewaySnapshot, Probing
 from gateway.change.transaction import Transaction, TransactionPorts
 from gateway.change.trial_record import TrialRecord
 from gateway.core.clock import Clock
 from gateway.disk.filesystem import FileSystem, RealFileSystem
-from gateway.management.configuration_kept import record_kept
-from gateway.management.configuration_setup import ConfigurationPorts
 
 
 class StandIn:

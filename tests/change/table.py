@@ -16,7 +16,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from gateway.demo.ports import free_port
+from gateway.features.demo.ports import free_port
 from tests.patience import patience
 from tests.peers import mosquitto
 from tests.system.plant import Plant

@@ -14,16 +14,16 @@ from urllib.request import HTTPCookieProcessor, build_opener
 
 import pytest
 
-from gateway.demo.ports import free_port
+from gateway.api.users.store import Role, UserStore
+from gateway.features.demo.ports import free_port
 from gateway.fleet.locations import Locations
-from gateway.users.store import Role, UserStore
 from tests.change.table import CHANGES, Change, Site
+from tests.client.simulate.simulator import gateway as command
 from tests.console.api_client import PASSWORD, ApiClient
 from tests.console.console_process import PEOPLE, Console, config
 from tests.fleet.installer.sites import JoinedSite
 from tests.fleet.repositories import SignedRepository
 from tests.patience import patience, slowness
-from tests.simulate.simulator import gateway as command
 from tests.system.conftest import background, make_gateway, plant  # noqa: F401 - fixtures
 from tests.system.plant import Plant
 from tests.system.process import Gateway

@@ -8,11 +8,11 @@ from typing import Any
 
 import pytest
 
-from gateway.demo.ports import free_port
-from gateway.sync.configuration import staged_files
+from gateway.features.demo.ports import free_port
+from gateway.features.shadows.configuration import staged_files
+from tests.client.simulate.simulator import gateway as command
 from tests.patience import slowness
 from tests.peers import mosquitto, require
-from tests.simulate.simulator import gateway as command
 from tests.system.conftest import background, make_gateway, plant  # noqa: F401 - fixtures
 from tests.system.listeners import PahoListener
 from tests.system.plant import Plant

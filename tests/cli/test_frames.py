@@ -7,10 +7,10 @@ import pytest
 from drivers.modbus.wire import mbap, pdu
 from drivers.modbus.wire.client import ClientSession
 from drivers.modbus.wire.pdu import Table
-from gateway.api.source import Frames
 from gateway.cli import frames as showing
 from gateway.cli.frames import show_frames
-from gateway.status.wires import READ_EVERY_NS, Wires
+from gateway.pipeline.status.wires import READ_EVERY_NS, Wires
+from gateway.pipeline.views.source import Frames
 from gateway.terminal.watch import NotAGateway
 from tests.api.fake_source import FakeSource
 from tests.terminal.test_watch import served

@@ -10,8 +10,8 @@ import msgspec
 import pytest
 from rich.console import Console
 
-from gateway.api.history import GapRow, HistoryAnswer, Row, SpanRow, ValueRow
 from gateway.cli.history_output import write_csv, write_jsonl, write_table
+from gateway.pipeline.views.history import GapRow, HistoryAnswer, Row, SpanRow, ValueRow
 
 FROM, TO = "2026-05-01T10:00:00.000Z", "2026-05-01T12:00:00.000Z"
 LATER = "2026-05-01T10:05:00.000Z"

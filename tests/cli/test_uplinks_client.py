@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from gateway.api.lines import LineInterval, LineView
-from gateway.api.source import BudgetStatus
 from gateway.cli.uplinks_client import lines_of
+from gateway.pipeline.views.source import BudgetStatus
 
 
 def test_rows_and_a_plot():

@@ -9,8 +9,8 @@ import pytest
 
 from tests.clients.failing_site import Site
 from tests.cluster.members import Members
+from tests.cluster.storage.storage_process import Storage
 from tests.console.console_process import config
-from tests.storage.storage_process import Storage
 from tests.system.plant import Plant
 from tests.system.waiting import Background
 

@@ -9,11 +9,11 @@ from itertools import cycle
 from pathlib import Path
 from typing import Any
 
-from gateway.demo.ports import free_port
+from gateway.features.demo.ports import free_port
 from tests.clients.programs import environment
 from tests.clients.test_conformance import CASES, CONFORMANCE, credentials, results
 from tests.cluster.members import Members
-from tests.storage.storage_process import Storage
+from tests.cluster.storage.storage_process import Storage
 from tests.system.waiting import until
 
 ROUNDS = 6

@@ -14,10 +14,10 @@ from typing import Any, Final
 
 from tests.clients.programs import environment
 from tests.clients.test_conformance import CONFORMANCE, credentials
+from tests.cluster.storage.storage_process import Storage
 from tests.matrix.line import Line
 from tests.matrix.rows import Fault
 from tests.patience import patience, slowness
-from tests.storage.storage_process import Storage
 from tests.system.waiting import Background
 
 FAULTS: Final = CONFORMANCE / "faults.json"

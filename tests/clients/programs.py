@@ -12,9 +12,9 @@ from typing import Final
 
 import pytest
 
+from tests.cluster.storage.storage_process import Storage
 from tests.patience import patience
 from tests.peers import in_ci
-from tests.storage.storage_process import Storage
 from tests.system.waiting import ROOT
 
 CLIENTS: Final = ROOT / "clients"

@@ -9,14 +9,14 @@ from typing import Any, Final
 import pytest
 from edge_gateway.generated.storage_service_pb2 import RevokeLeasesRequest
 
-from gateway.storage.errors import Failure
-from gateway.storage.generated.error_pb2 import REASON_UNAVAILABLE
+from gateway.cluster.storage.errors import Failure
+from gateway.cluster.storage.generated.error_pb2 import REASON_UNAVAILABLE
 from tests.clients.programs import go_program, run, rust_program
 from tests.clients.test_failures import Losing, client_of
+from tests.cluster.storage.applications.test_administration import in_loop
+from tests.cluster.storage.objects.site import members
 from tests.dead_port import dead_port
 from tests.patience import slowness, within
-from tests.storage.applications.test_administration import in_loop
-from tests.storage.objects.site import members
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(3600)]
 
@@ -223,7 +223,7 @@ async def test_a_watch_after_a_list_reports_what_changed_between_pages(
                 raise Failure(REASON_UNAVAILABLE, "not yet")
             return 0.0
 
-    monkeypatch.setattr("gateway.storage.storage_service.PAGE_BYTES", 0)
+    monkeypatch.setattr("gateway.cluster.storage.storage_service.PAGE_BYTES", 0)
     stalled, judge = asyncio.Event(), Stalling()
     async with members(tmp_path, judge=judge) as (member,), client_of(member) as client:
         for key in ("a/1", "a/2"):

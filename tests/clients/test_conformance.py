@@ -11,7 +11,7 @@ from typing import Any, Final
 import pytest
 
 from tests.clients.programs import CLIENTS, build, cargo, first_program, node, run
-from tests.storage.storage_process import Storage
+from tests.cluster.storage.storage_process import Storage
 
 pytestmark = pytest.mark.kills
 

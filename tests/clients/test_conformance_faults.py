@@ -17,9 +17,9 @@ from tests.clients.faults import run_faults
 from tests.clients.programs import run
 from tests.clients.test_conformance import CONFORMANCE, LANGUAGES, credentials, runner
 from tests.clients.test_other_stores import etcd_section, nats_section
-from tests.storage.engines.etcd_members import EtcdMembers
-from tests.storage.engines.nats_servers import NatsServers
-from tests.storage.storage_process import Storage
+from tests.cluster.storage.engines.etcd_members import EtcdMembers
+from tests.cluster.storage.engines.nats_servers import NatsServers
+from tests.cluster.storage.storage_process import Storage
 
 pytestmark = [pytest.mark.kills, pytest.mark.long, pytest.mark.timeout(1800)]
 

@@ -7,13 +7,13 @@ from contextlib import aclosing, asynccontextmanager
 
 import edge_gateway as eg
 
-from gateway.storage.drain import Drain, DrainingJudge
-from gateway.storage.server import RpcServer
+from gateway.cluster.storage.drain import Drain, DrainingJudge
+from gateway.cluster.storage.server import RpcServer
 from tests.clients.programs import CLIENTS, node, run
+from tests.cluster.storage.applications.test_administration import in_loop
+from tests.cluster.storage.local_judge import LocalJudge
+from tests.cluster.storage.serving import serving
 from tests.patience import patience
-from tests.storage.applications.test_administration import in_loop
-from tests.storage.local_judge import LocalJudge
-from tests.storage.serving import serving
 
 
 @asynccontextmanager

@@ -20,14 +20,14 @@ from edge_gateway import attempts, liveness, watches
 from edge_gateway.errors import Silent
 from edge_gateway.gateways import Gateway, address_of
 
-from gateway.storage.errors import Failure
-from gateway.storage.generated.error_pb2 import REASON_UNAVAILABLE, REASON_UNKNOWN
+from gateway.cluster.storage.errors import Failure
+from gateway.cluster.storage.generated.error_pb2 import REASON_UNAVAILABLE, REASON_UNKNOWN
 from tests.clients.programs import CLIENTS, node, run
+from tests.cluster.storage.applications.test_administration import in_loop
+from tests.cluster.storage.local_judge import LocalJudge
+from tests.cluster.storage.objects.site import members
 from tests.dead_port import dead_port
 from tests.patience import patience
-from tests.storage.applications.test_administration import in_loop
-from tests.storage.local_judge import LocalJudge
-from tests.storage.objects.site import members
 
 MIB = 1 << 20
 
@@ -239,7 +239,7 @@ async def test_a_watch_leaves_a_gateway_that_stands_still(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(watches, "SILENCE_S", 1.0)
-    monkeypatch.setattr("gateway.storage.copy.WORD_S", 0.1)
+    monkeypatch.setattr("gateway.cluster.storage.copy.WORD_S", 0.1)
 
     async def stand_still(*_: object, **__: object) -> Any:
         await asyncio.sleep(patience(60))
@@ -257,7 +257,7 @@ async def test_a_watch_leaves_a_gateway_that_stands_still(
 async def test_a_revision_that_comes_in_parts_is_told_once(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("gateway.storage.storage_service.PART_BYTES", 0)
+    monkeypatch.setattr("gateway.cluster.storage.storage_service.PART_BYTES", 0)
     judge = Losing()
     async with members(tmp_path, judge=judge) as (member,), client_of(member) as client:
         judge.lose = {"Watch": {3}}  # the second part
@@ -316,7 +316,7 @@ console.log(JSON.stringify({ held, isSame, wasThere, heard }));
 
 @in_loop
 async def test_the_javascript_sdk_does_the_same(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("gateway.storage.storage_service.PART_BYTES", 0)
+    monkeypatch.setattr("gateway.cluster.storage.storage_service.PART_BYTES", 0)
     judge, source = Losing(), tmp_path / "source"
     await asyncio.to_thread(source.write_bytes, random.Random(7).randbytes(3 * MIB + 3))
     async with members(tmp_path, 2, judge=judge) as there:

@@ -12,8 +12,8 @@ import pytest
 
 from tests.clients.programs import CLIENTS, build, go_program, run
 from tests.clients.test_failures import MIB, Losing
-from tests.storage.applications.test_administration import in_loop
-from tests.storage.objects.site import members
+from tests.cluster.storage.applications.test_administration import in_loop
+from tests.cluster.storage.objects.site import members
 from tests.system.waiting import ROOT
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(1800)]
@@ -80,7 +80,7 @@ def test_its_messages_are_those_of_the_schema() -> None:
 async def test_each_write_is_made_once_and_streams_go_on(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("gateway.storage.storage_service.PART_BYTES", 0)
+    monkeypatch.setattr("gateway.cluster.storage.storage_service.PART_BYTES", 0)
     judge, source = Losing(), tmp_path / "source"
     await asyncio.to_thread(source.write_bytes, random.Random(7).randbytes(3 * MIB + 3))
     program = await asyncio.to_thread(go_program, PROGRAM, tmp_path)

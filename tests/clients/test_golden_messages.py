@@ -12,7 +12,7 @@ from google.protobuf import json_format
 from hypothesis import given
 from hypothesis import strategies as st
 
-from gateway.storage.http import message_pack as gateway
+from gateway.cluster.storage.http import message_pack as gateway
 from tests.clients.golden import FILE, MESSAGES, module_of, plain
 
 GOLDEN = json.loads(FILE.read_text())

@@ -13,14 +13,14 @@ import pytest
 from edge_gateway import leases, watches
 from edge_gateway.generated.storage_service_pb2 import RevokeLeasesRequest
 
-from gateway.storage.errors import Failure
-from gateway.storage.generated.error_pb2 import REASON_UNAVAILABLE
+from gateway.cluster.storage.errors import Failure
+from gateway.cluster.storage.generated.error_pb2 import REASON_UNAVAILABLE
 from tests.clients.programs import CLIENTS, node, run
 from tests.clients.test_failures import Losing, client_of
+from tests.cluster.storage.applications.test_administration import in_loop
+from tests.cluster.storage.objects.site import members, until
 from tests.dead_port import dead_port
 from tests.patience import within
-from tests.storage.applications.test_administration import in_loop
-from tests.storage.objects.site import members, until
 
 
 class LeaseClock:
@@ -104,7 +104,7 @@ async def test_a_lease_is_lost_when_it_is_revoked_or_the_client_closes(
 async def test_a_watch_after_a_list_reports_what_changed_between_pages(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("gateway.storage.storage_service.PAGE_BYTES", 0)
+    monkeypatch.setattr("gateway.cluster.storage.storage_service.PAGE_BYTES", 0)
     async with members(tmp_path) as (member,), client_of(member) as client:
         revision = await client.write_many([eg.Write("a/1", "old"), eg.Write("a/2", "old")])
         read = client.calls.read

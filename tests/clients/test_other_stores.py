@@ -11,9 +11,9 @@ import pytest
 
 from tests.clients.failing_site import Site, run_conformance
 from tests.clients.test_conformance import runner
-from tests.storage.engines.etcd_members import EtcdMembers
-from tests.storage.engines.nats_servers import NatsServers
-from tests.storage.engines.s3_store import garage, storage_section
+from tests.cluster.storage.engines.etcd_members import EtcdMembers
+from tests.cluster.storage.engines.nats_servers import NatsServers
+from tests.cluster.storage.engines.s3_store import garage, storage_section
 
 pytestmark = [pytest.mark.kills, pytest.mark.interop, pytest.mark.long, pytest.mark.timeout(900)]
 

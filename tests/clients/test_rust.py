@@ -12,8 +12,8 @@ import pytest
 from tests.clients.programs import cargo, run, rust_program
 from tests.clients.test_failures import MIB, Losing
 from tests.clients.writers import Writer
-from tests.storage.applications.test_administration import in_loop
-from tests.storage.objects.site import members
+from tests.cluster.storage.applications.test_administration import in_loop
+from tests.cluster.storage.objects.site import members
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(3600)]
 
@@ -52,7 +52,7 @@ def test_it_reads_and_writes_the_golden_bytes() -> None:
 async def test_each_write_is_made_once_and_streams_go_on(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("gateway.storage.storage_service.PART_BYTES", 0)
+    monkeypatch.setattr("gateway.cluster.storage.storage_service.PART_BYTES", 0)
     judge, source = Losing(), tmp_path / "source"
     await asyncio.to_thread(source.write_bytes, random.Random(7).randbytes(3 * MIB + 3))
     program = await asyncio.to_thread(rust_program, PROGRAM, tmp_path)

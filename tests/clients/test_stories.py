@@ -17,8 +17,8 @@ import edge_gateway as eg
 import pytest
 
 from tests.clients.programs import environment
+from tests.cluster.storage.storage_process import Storage
 from tests.patience import patience
-from tests.storage.storage_process import Storage
 from tests.system.waiting import ROOT, until
 
 pytestmark = pytest.mark.kills

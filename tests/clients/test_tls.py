@@ -12,16 +12,16 @@ import grpc
 import pytest
 
 from gateway.aio.clock import SystemClock
-from gateway.storage.copy import StoreCopy
-from gateway.storage.server import RpcServer
-from gateway.storage.storage_service import StorageService
+from gateway.cluster.storage.copy import StoreCopy
+from gateway.cluster.storage.server import RpcServer
+from gateway.cluster.storage.storage_service import StorageService
 from tests.certificates import Authority
 from tests.clients.programs import CLIENTS, node
 from tests.clients.writers import Writer
+from tests.cluster.storage.applications.test_administration import in_loop
+from tests.cluster.storage.local_judge import LocalJudge
+from tests.cluster.storage.store_engine import StoreEngine
 from tests.patience import patience
-from tests.storage.applications.test_administration import in_loop
-from tests.storage.local_judge import LocalJudge
-from tests.storage.store_engine import StoreEngine
 
 PROGRAM = """
 import { Client } from "SDK";

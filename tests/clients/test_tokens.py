@@ -13,21 +13,21 @@ import edge_gateway as eg
 import pytest
 
 from gateway.aio.clock import SystemClock
-from gateway.storage.applications.administration import Administration
-from gateway.storage.applications.application_service import ApplicationService
-from gateway.storage.applications.directory import Directory
-from gateway.storage.applications.feed import follow
-from gateway.storage.applications.issuer import TokenIssuer
-from gateway.storage.applications.judge import ApplicationJudge
-from gateway.storage.applications.signing import SigningKeys
-from gateway.storage.copy import StoreCopy
-from gateway.storage.server import RpcServer
-from gateway.storage.storage_service import StorageService
+from gateway.cluster.storage.applications.administration import Administration
+from gateway.cluster.storage.applications.application_service import ApplicationService
+from gateway.cluster.storage.applications.directory import Directory
+from gateway.cluster.storage.applications.feed import follow
+from gateway.cluster.storage.applications.issuer import TokenIssuer
+from gateway.cluster.storage.applications.judge import ApplicationJudge
+from gateway.cluster.storage.applications.signing import SigningKeys
+from gateway.cluster.storage.copy import StoreCopy
+from gateway.cluster.storage.server import RpcServer
+from gateway.cluster.storage.storage_service import StorageService
 from tests.clients.writers import Writer
+from tests.cluster.storage.applications.site import Member
+from tests.cluster.storage.applications.test_administration import in_loop
+from tests.cluster.storage.store_engine import StoreEngine
 from tests.patience import patience
-from tests.storage.applications.site import Member
-from tests.storage.applications.test_administration import in_loop
-from tests.storage.store_engine import StoreEngine
 
 
 class ShiftedClock(SystemClock):

@@ -9,9 +9,9 @@ from gateway.aio.clock import SystemClock
 from gateway.cluster.byzantine_client import ByzantineClient
 from gateway.cluster.keyring import Keyring, Secret, name_of_member, number_of, read_public, read_secret
 from gateway.cluster.peers import MemberAddress
-from gateway.demo.ports import free_port
+from gateway.features.demo.ports import free_port
+from tests.client.simulate.simulator import gateway as say
 from tests.cluster.members import NAME, Members
-from tests.simulate.simulator import gateway as say
 from tests.system.waiting import LOOPBACK
 
 CLIENT = "client-recipes"

@@ -14,17 +14,17 @@ import msgspec
 
 from gateway.aio.clock import SystemClock
 from gateway.aio.tls import TlsFiles
-from gateway.api.cluster import PATH
+from gateway.cluster.api import PATH
 from gateway.cluster.client import ClusterClient
+from gateway.cluster.embedded.begin import begin
 from gateway.cluster.incoming import client_name_of, contexts, name_of
 from gateway.cluster.peers import MemberAddress
 from gateway.core.errors import GatewayError
-from gateway.demo.ports import free_port
-from gateway.runtime.cluster_begin import begin
+from gateway.features.demo.ports import free_port
 from gateway.terminal.control_client import call
 from tests.certificates import Authority
+from tests.client.simulate.simulator import gateway as say
 from tests.patience import Limit, patience
-from tests.simulate.simulator import gateway as say
 from tests.system.process import Gateway
 from tests.system.waiting import LOOPBACK, until
 

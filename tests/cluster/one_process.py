@@ -15,6 +15,11 @@ from gateway.cluster.algorithms.paxos import PaxosAlgorithm
 from gateway.cluster.algorithms.pbft import PbftAlgorithm
 from gateway.cluster.algorithms.raft import RaftAlgorithm
 from gateway.cluster.algorithms.zab import ZabAlgorithm
+from gateway.cluster.consensus.paxos.settings import Settings as PaxosSettings
+from gateway.cluster.consensus.pbft.settings import Settings as PbftSettings
+from gateway.cluster.consensus.raft.settings import Settings as RaftSettings
+from gateway.cluster.consensus.strategy import NOBODY, Members
+from gateway.cluster.consensus.zab.settings import Settings as ZabSettings
 from gateway.cluster.incoming import Identity
 from gateway.cluster.keyring import Keyring, Secret, name_of_member, read_public
 from gateway.cluster.node import GroupSpec
@@ -22,14 +27,9 @@ from gateway.cluster.peers import MemberAddress
 from gateway.cluster.requests import Answer, Refusal, Unknown
 from gateway.cluster.service import ClusterMember
 from gateway.cluster.wire.commands import Outcome, Put
-from gateway.consensus.paxos.settings import Settings as PaxosSettings
-from gateway.consensus.pbft.settings import Settings as PbftSettings
-from gateway.consensus.raft.settings import Settings as RaftSettings
-from gateway.consensus.strategy import NOBODY, Members
-from gateway.consensus.zab.settings import Settings as ZabSettings
 from gateway.core.errors import GatewayError
-from gateway.demo.ports import free_port
 from gateway.disk.filesystem import FileSystem, RealFileSystem
+from gateway.features.demo.ports import free_port
 from tests.patience import patience, slowness
 
 NAME = "plant"

@@ -7,14 +7,14 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from gateway.config.cluster import ClusterSection
+from gateway.cluster.config import ClusterSection
+from gateway.cluster.embedded.advice import advice_for
+from gateway.cluster.embedded.begin import begin
+from gateway.cluster.embedded.birth import Birth, birth_file, read_birth
 from gateway.config.load import load
 from gateway.core.errors import ConfigError, GatewayError
 from gateway.disk.filesystem import RealFileSystem
-from gateway.plan.kinds import kinds
-from gateway.runtime.cluster_advice import advice_for
-from gateway.runtime.cluster_begin import begin
-from gateway.runtime.cluster_birth import Birth, birth_file, read_birth
+from gateway.pipeline.plan.kinds import kinds
 
 
 def configure(folder: Path, member: int) -> ClusterSection:

@@ -11,6 +11,9 @@ import pytest
 from gateway.cluster import byzantine_member as doubts_module
 from gateway.cluster.algorithms.pbft import PbftAlgorithm
 from gateway.cluster.byzantine_member import REPLY_NS, ByzantineMember, Told, replay
+from gateway.cluster.consensus.pbft import messages as pbft
+from gateway.cluster.consensus.pbft.settings import Settings
+from gateway.cluster.consensus.strategy import Kind, Members, NodeId, Record, Replied
 from gateway.cluster.log import GroupId
 from gateway.cluster.member_io import MemberIO
 from gateway.cluster.node import GroupSpec, Node
@@ -27,12 +30,9 @@ from gateway.cluster.wire.commands import (
     encode_request,
 )
 from gateway.cluster.wire.frames import Held, Look
-from gateway.consensus.pbft import messages as pbft
-from gateway.consensus.pbft.settings import Settings
-from gateway.consensus.strategy import Kind, Members, NodeId, Record, Replied
 from gateway.core.errors import StorageError
 from gateway.disk.filesystem import RealFileSystem
-from tests.consensus.council import CLIENT, Council
+from tests.cluster.consensus.council import CLIENT, Council
 from tests.simulation.doubting import DoubtingWorld
 from tests.simulation.liars import ToyKeys
 from tests.simulation.machine import MS

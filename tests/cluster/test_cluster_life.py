@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from gateway.cluster.peers import MemberAddress
-from gateway.demo.ports import free_port
+from gateway.features.demo.ports import free_port
 from tests.cluster.members import Members, role
 from tests.system.process import no_tracebacks
 from tests.system.waiting import LOOPBACK, until

@@ -11,7 +11,7 @@ import pytest
 
 from gateway.aio.clock import SystemClock
 from gateway.aio.threads import Worker
-from gateway.cache.file_copies import FileCopies
+from gateway.cluster.cache.file_copies import FileCopies
 from gateway.cluster.checked_contents import BLOCK_BYTES, CheckedContents
 from gateway.cluster.client import ClusterClient, NoAnswer
 from gateway.cluster.contents import Contents

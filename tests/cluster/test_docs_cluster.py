@@ -10,7 +10,7 @@ from typing import Any
 
 from gateway.cluster.incoming import client_name_of
 from gateway.config.load import load
-from gateway.plan.kinds import kinds
+from gateway.pipeline.plan.kinds import kinds
 from tests.cluster.test_refusals import Certificates, a_member, certificates, client_of
 
 __all__ = ["certificates"]

@@ -8,9 +8,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from gateway.cluster.embedded.keys import make_key
 from gateway.cluster.keyring import Keyring, Secret, number_of, read_public, read_secret
 from gateway.core.errors import ConfigError, GatewayError
-from gateway.runtime.cluster_keys import make_key
 
 SECRETS = {name: Secret.make(name) for name in ("member-1", "member-2", "member-3", "client-recipes")}
 PUBLIC = "\n".join(["# all of them", "", *(secret.public_line() for secret in SECRETS.values())])

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from gateway.users.store import Role, UserStore
+from gateway.api.users.store import Role, UserStore
 from tests.cluster.members import Members
 from tests.console.console_process import CHROMIUM_ARGUMENTS, PASSWORD, Console
 from tests.peers import mosquitto, require

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from gateway.cluster.condition import spare_of
-from gateway.consensus.strategy import Members
+from gateway.cluster.consensus.strategy import Members
 from gateway.disk.filesystem import File, RealFileSystem
 from tests.cluster.one_process import GROUP, Together
 

@@ -11,10 +11,10 @@ from typing import Any
 import pytest
 
 from gateway.cluster.algorithms.paxos import PaxosAlgorithm
+from gateway.cluster.consensus.paxos.settings import Settings
+from gateway.cluster.consensus.strategy import Kind, Members, Record
 from gateway.cluster.log import Found, GroupId, Loss, MemberLog
 from gateway.cluster.node import _Reading
-from gateway.consensus.paxos.settings import Settings
-from gateway.consensus.strategy import Kind, Members, Record
 from gateway.core.errors import StorageError
 from gateway.disk.filesystem import RealFileSystem
 from tests.disk.faulty import Crash, FaultyFileSystem, Inode

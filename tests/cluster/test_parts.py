@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import deque
 
+from gateway.cluster.consensus.strategy import Members, NodeId, Snapshot
 from gateway.cluster.parts import (
     ASKED_MAX,
     KEPT_NS,
@@ -16,7 +17,6 @@ from gateway.cluster.parts import (
     cut,
 )
 from gateway.cluster.snapshots import decode_snapshot, encode_snapshot
-from gateway.consensus.strategy import Members, NodeId, Snapshot
 
 PART = 10
 

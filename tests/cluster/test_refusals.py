@@ -16,6 +16,8 @@ from gateway.aio.listener import Refusal
 from gateway.aio.tls import TlsFiles
 from gateway.cluster.algorithms.raft import RaftAlgorithm
 from gateway.cluster.client import ClusterClient, NoAnswer
+from gateway.cluster.consensus.raft.settings import Settings
+from gateway.cluster.consensus.strategy import Members, Snapshot
 from gateway.cluster.incoming import Identity, client_name_of, contexts, name_of
 from gateway.cluster.node import GroupSpec
 from gateway.cluster.peers import MemberAddress
@@ -35,11 +37,9 @@ from gateway.cluster.wire.frames import (
     Welcome,
     encode_frame,
 )
-from gateway.consensus.raft.settings import Settings
-from gateway.consensus.strategy import Members, Snapshot
 from gateway.core.errors import GatewayError
-from gateway.demo.ports import free_port
 from gateway.disk.filesystem import RealFileSystem
+from gateway.features.demo.ports import free_port
 from tests.certificates import Authority
 from tests.patience import patience
 
@@ -231,7 +231,7 @@ def test_garbage_and_frames_out_of_place_end_their_connection_only(
 def test_messages_that_are_replayed_change_nothing(tmp_path: Path, certificates: Certificates) -> None:
     """An old heartbeat and an old vote, recorded and sent again."""
     algorithm = RaftAlgorithm(Settings())
-    from gateway.consensus.raft.messages import Append, Vote
+    from gateway.cluster.consensus.raft.messages import Append, Vote
 
     old = tuple(
         (1, b"\x00" + algorithm.encode(message))

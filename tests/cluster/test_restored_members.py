@@ -8,15 +8,15 @@ from pathlib import Path
 import msgspec
 import pytest
 
+from gateway.cluster.consensus.strategy import NOBODY, Members, Snapshot
+from gateway.cluster.embedded.begin import _restore
 from gateway.cluster.memory_check import MemoryCheck, begin_runs
 from gateway.cluster.snapshots import Snapshots, encode_snapshot
 from gateway.cluster.store import Store
 from gateway.cluster.wire.commands import Put, Request
 from gateway.cluster.wire.frames import VERSION, Hello
-from gateway.consensus.strategy import NOBODY, Members, Snapshot
 from gateway.core.errors import GatewayError
 from gateway.disk.filesystem import RealFileSystem
-from gateway.runtime.cluster_begin import _restore
 from tests.cluster.one_process import GROUP, Together
 
 ALGORITHMS = ["raft", *(pytest.param(name, marks=pytest.mark.long) for name in ("paxos", "zab", "pbft"))]

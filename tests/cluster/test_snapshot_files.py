@@ -11,8 +11,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from gateway.cluster.consensus.strategy import Members, Snapshot
 from gateway.cluster.snapshots import KEPT, Snapshots, decode_snapshot, encode_snapshot
-from gateway.consensus.strategy import Members, Snapshot
 from gateway.core.errors import RemoteProtocolError, StorageError
 from gateway.disk.filesystem import RealFileSystem
 from tests.disk.faulty import Crash, FaultyFileSystem

@@ -8,13 +8,13 @@ from pathlib import Path
 import msgspec
 import pytest
 
+from gateway.cluster.embedded.birth import Birth
+from gateway.cluster.embedded.from_disk import save_from_disk
 from gateway.cluster.snapshots import decode_snapshot
 from gateway.cluster.store import Store
 from gateway.core.errors import GatewayError
 from gateway.disk.filesystem import RealFileSystem
 from gateway.disk.whole import WholeFile
-from gateway.runtime.cluster_birth import Birth
-from gateway.runtime.cluster_from_disk import save_from_disk
 from tests.cluster.one_process import NAME, Together
 
 

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from gateway.api.cluster import ChangeView
-from gateway.cli.cluster_watch import line
+from gateway.cluster.api import ChangeView
+from gateway.cluster.cli.watch import line
 from tests.cluster.members import Members
 from tests.cluster.test_cluster_life import put
 from tests.patience import patience

@@ -34,6 +34,10 @@ from drivers.opcua.methods.method_model import MethodModel
 from drivers.opcua.server_link import OpcUaExposed, OpcUaExposure, OpcUaServerLink
 from drivers.rtos.config import FirmwareKeys, RtosDevice, RtosLink, RtosTag
 from drivers.s7.models import S7Link, S7Tag
+from gateway.cluster.cache.config import CacheSection
+from gateway.cluster.config import ClusterSection
+from gateway.cluster.storage.config import EtcdSection, NatsSection, S3Section, StorageSection
+from gateway.cluster.storage.sites.config import OtherSite, SendByLabel, SiteLine, SiteRule, SitesSection
 from gateway.config.alarms import (
     AlarmCommands,
     AlarmCondition,
@@ -44,13 +48,9 @@ from gateway.config.alarms import (
     DeviceAlarm,
     TagAlarm,
 )
-from gateway.config.analyze import AnalyzeSection
 from gateway.config.bridges import DeviceBridge, ServerBridge
-from gateway.config.cache import CacheSection
-from gateway.config.cluster import ClusterSection
 from gateway.config.console import ConsoleOpenId, ConsoleProxy, ConsoleSection
 from gateway.config.document_models import DestinationModel, DocumentRoute, DocumentsSection, SourceModel
-from gateway.config.fleet import FleetProxy, FleetSection, FleetServer, FleetShare, FleetWebhook
 from gateway.config.journal import HistorySection, JournalSection
 from gateway.config.lines import Rs485Mode
 from gateway.config.model import Model
@@ -68,16 +68,16 @@ from gateway.config.models import (
     Link,
     ScanSection,
 )
-from gateway.config.notify import MailServer, MessageTopic, NotifySection, Recipient
 from gateway.config.patients import PatientsSection
 from gateway.config.publish import AlarmBuffer, Buffer, Publish, PublishReport, Replay
 from gateway.config.reconnect import Reconnect
-from gateway.config.sites import OtherSite, SendByLabel, SiteLine, SiteRule, SitesSection
 from gateway.config.slow_lines import Budget, SlowReport
-from gateway.config.storage import EtcdSection, NatsSection, S3Section, StorageSection
-from gateway.config.sync import Sync
 from gateway.config.tag import HomeAssistantTag, Tag, Write
 from gateway.config.virtual import VirtualTag
+from gateway.features.alarms.config import MailServer, MessageTopic, NotifySection, Recipient
+from gateway.features.forecasts.config import AnalyzeSection
+from gateway.features.shadows.config import Sync
+from gateway.fleet.config import FleetProxy, FleetSection, FleetServer, FleetShare, FleetWebhook
 from gateway.uplink.mqtt.config import Backoff, BrokerUplink, HomeAssistant, Limits, MqttUplink
 from gateway.uplink.sparkplug.config import SparkplugUplink
 from tests.config.key_table import key_table

@@ -2,6 +2,6 @@
 
 from __future__ import annotations
 
-from gateway.plan.kinds import kinds
+from gateway.pipeline.plan.kinds import kinds
 
 __all__ = ["kinds"]

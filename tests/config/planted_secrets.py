@@ -7,7 +7,7 @@ from functools import cache
 from typing import Any, NamedTuple
 
 from gateway.config.schema import schema
-from gateway.plan.kinds import kinds
+from gateway.pipeline.plan.kinds import kinds
 
 MARKER = "MARKER"
 ANY_NAME, ANY_INDEX = "*", "-"

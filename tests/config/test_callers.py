@@ -8,7 +8,7 @@ import pytest
 
 from gateway.config.callers import token_digest
 from gateway.config.load import check
-from gateway.plan.open_doors import open_doors
+from gateway.pipeline.plan.open_doors import open_doors
 from tests.config.kinds import kinds
 
 TOKEN = "3f1c" * 8

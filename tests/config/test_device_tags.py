@@ -10,7 +10,7 @@ from gateway.config.device_tags import DeviceTags
 from gateway.config.load import ConfigErrors, load
 from gateway.config.site import DeviceSpec, Site
 from gateway.core.point import Layout, Point, TemplatePoints, ValueType
-from gateway.plan.kinds import kinds
+from gateway.pipeline.plan.kinds import kinds
 
 SITE = """
 version: 1

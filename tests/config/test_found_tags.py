@@ -8,8 +8,8 @@ import pytest
 
 from gateway.config.found_tags import Found, file_of, read_found
 from gateway.config.load import Report, check, load
-from gateway.plan.compiled import compile_site
-from gateway.plan.kinds import kinds
+from gateway.pipeline.plan.compiled import compile_site
+from gateway.pipeline.plan.kinds import kinds
 
 pytest.importorskip("asyncua", reason="links that read a server need it")
 

@@ -10,8 +10,8 @@ import pytest
 from gateway.config import files
 from gateway.config.load import ConfigErrors, load
 from gateway.config.site import Site
-from gateway.plan.compiled import compile_site
-from gateway.plan.kinds import kinds
+from gateway.pipeline.plan.compiled import compile_site
+from gateway.pipeline.plan.kinds import kinds
 from tests.seeds import seeds
 
 SITE = {

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from gateway.config.load import check
-from gateway.plan.kinds import kinds
+from gateway.pipeline.plan.kinds import kinds
 from tests.config.documentation import ROOT
 
 FOLDERS = "clients configs docs drivers examples firmware_bridge proto systemd translation_maps".split()
@@ -25,24 +25,24 @@ BLOCK = re.compile(r"^ *```ya?ml\b(.*?\n.*?)^ *```$", re.DOTALL | re.MULTILINE)
 PLAIN = "\n"  # a block without a word behind `yaml`
 ELSEWHERE = [  # page, how the blocks begin, and the test that takes all such blocks
     ("README.md", PLAIN, "tests/test_readme.py"),
-    ("docs/alarms.md", PLAIN, "tests/alarms/test_alarm_docs.py"),
-    ("docs/bridges.md", PLAIN, "tests/plan/test_docs_bridges.py"),
+    ("docs/alarms.md", PLAIN, "tests/features/alarms/test_alarm_docs.py"),
+    ("docs/bridges.md", PLAIN, "tests/pipeline/plan/test_docs_bridges.py"),
     ("docs/cloud-brokers.md", " files: ", "tests/uplink/mqtt/test_presets.py"),
     ("docs/cluster.md", PLAIN, "tests/cluster/test_docs_cluster.py"),
     ("docs/configuration.md", "", "tests/config/test_documentation.py"),
     ("docs/console.md", "\nscrape_configs:", "tests/console/test_operation_api.py"),
-    ("docs/detectors.md", " plant\ndevices:", "tests/plan/test_docs_detectors.py"),
-    ("docs/documents.md", (" map\n", " body\n"), "tests/maps/test_docs_translation.py"),
+    ("docs/detectors.md", " plant\ndevices:", "tests/pipeline/plan/test_docs_detectors.py"),
+    ("docs/documents.md", (" map\n", " body\n"), "tests/pipeline/maps/test_docs_translation.py"),
     ("docs/fleet-enrolment.md", "\n- name:", "tests/test_manual_commands.py"),
-    ("docs/maps.md", (PLAIN, " map\n"), "tests/maps/test_device_maps.py"),
-    ("docs/maps.md", " cases\n", "tests/maps/test_docs_translation.py"),
-    ("docs/shadow.md", "\nsync:", "tests/sync/test_shadow_docs.py"),
-    ("docs/slow-lines.md", PLAIN, "tests/delivery/test_docs_slow_lines.py"),
+    ("docs/maps.md", (PLAIN, " map\n"), "tests/pipeline/maps/test_device_maps.py"),
+    ("docs/maps.md", " cases\n", "tests/pipeline/maps/test_docs_translation.py"),
+    ("docs/shadow.md", "\nsync:", "tests/features/shadows/test_shadow_docs.py"),
+    ("docs/slow-lines.md", PLAIN, "tests/pipeline/delivery/test_docs_slow_lines.py"),
     ("docs/sparkplug.md", PLAIN, "tests/uplink/sparkplug/test_docs_sparkplug.py"),
-    ("docs/tags.md", (PLAIN, " plant\n"), "tests/translate/test_docs_tags.py"),
-    ("docs/tags.md", " hall\n", "tests/maps/test_docs_translation.py"),
-    ("docs/windows.md", (" plant\n", " late\n", " oee\n"), "tests/windows/test_docs_windows.py"),
-    ("drivers/can/signals/README.md", PLAIN, "tests/drivers/can/test_signals_docs.py"),
+    ("docs/tags.md", (PLAIN, " plant\n"), "tests/pipeline/translate/test_docs_tags.py"),
+    ("docs/tags.md", " hall\n", "tests/pipeline/maps/test_docs_translation.py"),
+    ("docs/windows.md", (" plant\n", " late\n", " oee\n"), "tests/pipeline/windows/test_docs_windows.py"),
+    ("drivers/can/signals/README.md", PLAIN, "tests/drivers/can/signals/test_signals_docs.py"),
     ("drivers/dicom/README.md", " map\n", "tests/drivers/dicom/test_dicom_maps.py"),
     ("drivers/dnp3/README.md", PLAIN, "tests/drivers/dnp3/test_dnp3_site.py"),
     ("drivers/iec104/README.md", PLAIN, "tests/drivers/iec104/test_iec104_site.py"),

@@ -23,7 +23,7 @@ from gateway.config.secret_placeholders import SecretPlaceholders
 from gateway.config.tag import Tag
 from gateway.config.values import FileRef
 from gateway.core.errors import ConfigError
-from gateway.plan.kinds import kinds
+from gateway.pipeline.plan.kinds import kinds
 from tests.config.planted_secrets import ANY_INDEX, ANY_NAME, schema_fields
 
 KINDS = kinds()

@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from gateway.config.load import load
-from gateway.plan.compiled import compile_site
-from gateway.plan.kinds import kinds
+from gateway.pipeline.plan.compiled import compile_site
+from gateway.pipeline.plan.kinds import kinds
 
 TAGS_OF_DEVICE = 100
 CALLS_MAX = 350  # for each tag; there are 290

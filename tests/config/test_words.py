@@ -7,8 +7,8 @@ from typing import Any, get_args
 
 from gateway.config.model import PLACEHOLDERS
 from gateway.config.publish import DEFAULT_FIELDS, Publish, PublishReport, Source
-from gateway.flow.report import ReportOn
-from gateway.translate import payload, rule, topic
+from gateway.pipeline.flow.report import ReportOn
+from gateway.pipeline.translate import payload, rule, topic
 
 
 def words(values: type[enum.Enum]) -> set[str]:

@@ -10,10 +10,8 @@ from urllib.parse import unquote
 
 import msgspec
 
-from gateway.api.server_tls import ServerTls
-from gateway.console.app import ConsoleApp
-from gateway.management.request import PROBLEM
-from gateway.management.wire import (
+from gateway.api.management.request import PROBLEM
+from gateway.api.management.wire import (
     VERSION,
     Ask,
     Catalogue,
@@ -30,6 +28,8 @@ from gateway.management.wire import (
     Welcome,
     frame_of,
 )
+from gateway.api.server_tls import ServerTls
+from gateway.console.app import ConsoleApp
 from tests.console.asking import Said
 
 Answer = tuple[int, object]

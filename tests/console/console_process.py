@@ -11,7 +11,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any, Final
 
-from gateway.users.store import Role, UserStore
+from gateway.api.users.store import Role, UserStore
 from tests.console.api_client import PASSWORD, ApiClient
 from tests.patience import patience
 from tests.system.plant import Plant, counting_tags

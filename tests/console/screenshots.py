@@ -15,9 +15,9 @@ import time
 from pathlib import Path
 from typing import Any, Final
 
+from gateway.api.users.store import Role, UserStore
 from gateway.console.page_list import PAGES
 from gateway.fleet.locations import Locations
-from gateway.users.store import Role, UserStore
 from tests.console.console_process import CHROMIUM_ARGUMENTS, PASSWORD
 from tests.fleet.busy_fleet import busy_agent, served, served_at, troubled_fleet
 from tests.peers import PEERS

@@ -7,8 +7,8 @@ from typing import Any, Final
 
 import pytest
 
+from gateway.api.users.store import UserStore
 from gateway.console.page_list import PAGES
-from gateway.users.store import UserStore
 from tests.console.console_process import Console
 from tests.peers import require
 from tests.system.waiting import ROOT, until

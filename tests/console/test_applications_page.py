@@ -9,15 +9,15 @@ from typing import Any
 import grpc
 import pytest
 
-from gateway.storage.generated.application_service_pb2 import GetTokenRequest
-from gateway.storage.generated.application_service_pb2_grpc import ApplicationServiceStub
-from gateway.users.store import UserStore
+from gateway.api.users.store import UserStore
+from gateway.cluster.storage.generated.application_service_pb2 import GetTokenRequest
+from gateway.cluster.storage.generated.application_service_pb2_grpc import ApplicationServiceStub
 from tests.cluster.members import Members
+from tests.cluster.storage.storage_process import Storage
 from tests.console.console_process import PASSWORD, PEOPLE, Console
 from tests.console.test_accessibility import FIND, SCRIPT
 from tests.patience import patience
 from tests.peers import require
-from tests.storage.storage_process import Storage
 from tests.system.process import no_tracebacks
 
 pytestmark = [pytest.mark.interop, pytest.mark.kills]

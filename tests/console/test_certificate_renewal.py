@@ -11,8 +11,8 @@ from typing import Any
 import pytest
 
 from gateway.api import certificates
+from gateway.api.management.wire import ConsoleState, Settings
 from gateway.console.server import LOOK_EVERY_S, ConsoleServer
-from gateway.management.wire import ConsoleState, Settings
 from tests.virtual_time import run
 
 DAY_MS = 86_400_000

@@ -150,7 +150,7 @@ def test_what_is_confirmed_stays_with_its_comments(
 
 @pytest.mark.long
 def test_the_editor_says_where_nothing_can_be_written(open_page: Callable[..., Any]) -> None:
-    """What makes the gateway say so is in tests/management: root may write everywhere."""
+    """What makes the gateway say so is in tests/api/management: root may write everywhere."""
     page = open_page("erik", "you")
     why = "the service may not write there"
     page.route(

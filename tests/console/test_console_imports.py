@@ -5,7 +5,15 @@ from __future__ import annotations
 import subprocess
 import sys
 
-HEAVY = "pydantic", "yaml", "gateway.config", "gateway.journal", "gateway.users", "cryptography", "drivers"
+HEAVY = (
+    "pydantic",
+    "yaml",
+    "gateway.config",
+    "gateway.pipeline.journal",
+    "gateway.api.users",
+    "cryptography",
+    "drivers",
+)
 
 
 def test_the_console_loads_nothing_that_reads_a_configuration_or_keys() -> None:

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from gateway.management.attention import REST_S
+from gateway.api.management.attention import REST_S
 from tests.console.console_in_memory import Gateway, Tab, ask, console, settle, values_of
 from tests.virtual_time import run
 

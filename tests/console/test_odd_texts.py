@@ -8,7 +8,7 @@ from urllib.parse import quote, unquote
 
 import pytest
 
-from gateway.management.wire import Ask, TagInfo
+from gateway.api.management.wire import Ask, TagInfo
 from tests.console.console_in_memory import Answer, Gateway, ask, console
 from tests.virtual_time import run
 

@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from gateway.demo.ports import free_port
+from gateway.features.demo.ports import free_port
 from tests.console.console_process import Console, start_site
 from tests.patience import patience
 from tests.peers import require

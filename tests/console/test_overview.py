@@ -10,7 +10,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from gateway.api.source import ComponentStatus
+from gateway.pipeline.views.source import ComponentStatus
 from tests.console.console_in_memory import Gateway, ask, console
 
 MACHINE = {

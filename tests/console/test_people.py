@@ -11,8 +11,8 @@ from typing import Any
 import pytest
 from websockets.sync.client import connect
 
+from gateway.api.users.store import Role, UserStore
 from gateway.disk.state_directory import SESSIONS
-from gateway.users.store import Role, UserStore
 from tests.console.api_client import Address, ApiClient
 from tests.console.asking import ask, log_in
 from tests.console.console_process import PASSWORD, Console

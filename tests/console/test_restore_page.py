@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
+from gateway.api.users.store import UserStore
 from gateway.core.role import Role
-from gateway.users.store import UserStore
 from tests.console.console_process import Console
 from tests.console.test_system_pages import Client
 from tests.patience import patience

@@ -7,11 +7,11 @@ import re
 
 import pytest
 
+from gateway.api.management.request import Answer, Caller, Request, Route
+from gateway.api.management.rights import RIGHTS
+from gateway.api.management.router import Router
 from gateway.core.errors import InvariantError
 from gateway.core.role import Role
-from gateway.management.request import Answer, Caller, Request, Route
-from gateway.management.rights import RIGHTS
-from gateway.management.router import Router
 from tests.console.asking import ask, log_in
 from tests.console.console_process import PASSWORD, PEOPLE, Console
 

@@ -154,7 +154,7 @@ def test_the_lead_of_a_cluster_is_handed_over_by_a_button(
 def test_the_way_back_to_as_delivered_needs_the_name_and_says_how_it_goes_on(
     open_page: Callable[..., Any],
 ) -> None:
-    """What it deletes is in tests/backup: as delivered, a gateway listens at ports that may be taken here."""
+    """tests/features/backup checks what it deletes: the default ports may be in use here."""
     page = open_page("anna", "system/backup")
     page.fill("#reset [name=gateway]", "gw2")
     page.click("#reset button")

@@ -6,13 +6,13 @@ import re
 
 import msgspec
 
+from gateway.api.management.recent_values import EVERY_MS
+from gateway.api.management.tag_image import TagImage
+from gateway.api.management.wire import Catalogue, ChangedGroup, Changes, GroupInfo, TagInfo
 from gateway.console.live import LiveTabs
 from gateway.console.static_files import DIRECTORY
 from gateway.console.tag_list import TagQuery, find_tags
 from gateway.core.quality import BAD, COMM_LOST, REASON_NAMES
-from gateway.management.recent_values import EVERY_MS
-from gateway.management.tag_image import TagImage
-from gateway.management.wire import Catalogue, ChangedGroup, Changes, GroupInfo, TagInfo
 
 NOW_MS = 1_798_000_000_000
 

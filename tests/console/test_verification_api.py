@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from gateway.users.store import UserStore
+from gateway.api.users.store import UserStore
+from tests.cluster.storage.sites.site_processes import RealSites
 from tests.console.console_process import PASSWORD, PEOPLE, Console
-from tests.storage.sites.site_processes import RealSites
 from tests.system.process import no_tracebacks
 from tests.system.waiting import until
 

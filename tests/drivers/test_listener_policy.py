@@ -24,15 +24,15 @@ from gateway.aio.listener import Listener
 from gateway.aio.loop import loop_factory
 from gateway.aio.tls import trusting
 from gateway.cluster.incoming import Identity, IncomingConnections
+from gateway.cluster.storage.sites.wire import line_session
+from gateway.cluster.storage.sites.wire.frames import VERSION, Hello
 from gateway.cluster.wire.frames import Greeting, encode_frame
 from gateway.config.load import load
 from gateway.core.admission import FIRST_REQUEST_NS, RESERVE_FACTOR
 from gateway.core.errors import RemoteProtocolError
-from gateway.flow.image import Image
-from gateway.plan.compiled import compile_site
-from gateway.plan.kinds import kinds
-from gateway.storage.sites.wire import line_session
-from gateway.storage.sites.wire.frames import VERSION, Hello
+from gateway.pipeline.flow.image import Image
+from gateway.pipeline.plan.compiled import compile_site
+from gateway.pipeline.plan.kinds import kinds
 from tests.aio.memory import until
 from tests.declared_limits import reaches
 from tests.drivers.fhir.server.fhir_callers import serving
@@ -295,7 +295,7 @@ def test_silent_connections_do_not_lock_clients_out_of_a_cluster() -> None:
     asyncio.run(main())
 
 
-@reaches("gateway.storage.sites.wire.line_session.UNACCEPTED_BYTES_MAX")
+@reaches("gateway.cluster.storage.sites.wire.line_session.UNACCEPTED_BYTES_MAX")
 def test_a_site_that_is_not_accepted_cannot_send_much() -> None:
     theirs, ours = line_session.LineSession(), line_session.LineSession()
     ours.is_accepted = False

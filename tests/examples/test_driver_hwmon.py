@@ -8,10 +8,10 @@ import msgspec
 import pytest
 
 from gateway.aio.clock import SystemClock
-from gateway.commands.dispatcher import UNDER_WAY
 from gateway.config.load import load
-from gateway.demo.mqtt_client import MqttClient
-from gateway.plan.kinds import kinds
+from gateway.features.demo.mqtt_client import MqttClient
+from gateway.pipeline.commands.dispatcher import UNDER_WAY
+from gateway.pipeline.plan.kinds import kinds
 from gateway.runtime.runtime import Gateway
 from tests.aio.memory import until
 from tests.dead_port import dead_port

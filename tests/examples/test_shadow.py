@@ -5,9 +5,9 @@ from __future__ import annotations
 import random
 
 from examples.shadow import Shadow
-from gateway.sync.messages import decode, encode_news
-from gateway.sync.other_side import OtherSide, SavedSide
-from gateway.sync.replica import News, State
+from gateway.core.replica import News, State
+from gateway.features.shadows.messages import decode, encode_news
+from gateway.features.shadows.other_side import OtherSide, SavedSide
 from tests.seeds import seeds
 
 

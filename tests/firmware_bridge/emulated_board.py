@@ -9,7 +9,7 @@ from firmware_bridge.agent_client import AgentClient
 from firmware_bridge.board import Board
 from gateway.aio.clock import SystemClock
 from gateway.aio.tcp import TcpOpener
-from gateway.demo.ports import free_port
+from gateway.features.demo.ports import free_port
 from tests.firmware_bridge.agent_board import AGENT, SOURCES
 from tests.patience import patience
 from tests.peers import LOOPBACK, require

@@ -10,7 +10,7 @@ import pytest
 
 from gateway.core.components import ListenerLoad
 from gateway.core.fullness import TURNED_AWAY_NS
-from gateway.demo.ports import free_port
+from gateway.features.demo.ports import free_port
 from gateway.fleet.agent import sharing
 from gateway.fleet.full_listeners import FullListeners
 from gateway.fleet.server.https import Limits

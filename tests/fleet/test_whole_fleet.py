@@ -12,9 +12,9 @@ from contextlib import ExitStack
 
 import pytest
 
-from gateway.demo.ports import free_port
+from gateway.api.users.store import UserStore
+from gateway.features.demo.ports import free_port
 from gateway.fleet.locations import Locations
-from gateway.users.store import UserStore
 from tests.console.conftest import chromium  # noqa: F401 - a fixture
 from tests.console.console_process import PASSWORD, PEOPLE, Console
 from tests.fleet.installer.sites import MAP

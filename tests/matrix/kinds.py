@@ -69,17 +69,17 @@ VARIANTS: Final[Mapping[str, str | Gap]] = {
 REPORTERS: Final[Mapping[str, tuple[str | Gap, ...]]] = {
     "drivers/dicom/index_keeper.py": ("index/ct",),
     "gateway/api/http_service.py": ("service/http",),
-    "gateway/management/service.py": (_NO_PLANT,),  # the console's listener
-    "gateway/notifications/recipient.py": ("recipient/pager",),
-    "gateway/runtime/cache.py": ("replica/cache",),
-    "gateway/runtime/cluster_status.py": ("member/1", "member/3"),
-    "gateway/runtime/document_components.py": ("source/ward", "destination/records"),
-    "gateway/runtime/fleet.py": (_NO_PLANT,),
+    "gateway/api/management/service.py": (_NO_PLANT,),  # the console's listener
+    "gateway/features/alarms/notifications/recipient.py": ("recipient/pager",),
+    "gateway/cluster/cache/service.py": ("replica/cache",),
+    "gateway/cluster/embedded/status.py": ("member/1", "member/3"),
+    "gateway/features/documents/components.py": ("source/ward", "destination/records"),
+    "gateway/fleet/service.py": (_NO_PLANT,),
     "gateway/runtime/link_components.py": ("link/boilers", "server/building"),
     "gateway/runtime/process.py": ("service/process",),
     "gateway/runtime/services.py": ("service/alarms",),  # any service while it starts
-    "gateway/runtime/storage.py": ("service/storage",),
-    "gateway/runtime/storage_components.py": (
+    "gateway/cluster/storage/service.py": ("service/storage",),
+    "gateway/cluster/storage/components.py": (
         _NO_PLANT,  # the listeners of the storage process
         "index/storage labels",
         "replica/objects",
@@ -90,8 +90,8 @@ REPORTERS: Final[Mapping[str, tuple[str | Gap, ...]]] = {
     "gateway/runtime/store.py": ("journal/values",),
     "gateway/runtime/uplink_health.py": ("uplink/cloud",),
     "gateway/runtime/uplinks.py": ("uplink/cloud",),
-    "gateway/status/history.py": ("service/history",),
-    "gateway/status/model.py": ("task/new feature", "service/alarms", "service/alarms"),
-    "gateway/sync/service.py": (_NO_PLANT,),
+    "gateway/pipeline/status/history.py": ("service/history",),
+    "gateway/pipeline/status/model.py": ("task/new feature", "service/alarms", "service/alarms"),
+    "gateway/features/shadows/service.py": (_NO_PLANT,),
 }
 """By file: one entry for each call of `Component`."""

@@ -8,7 +8,7 @@ import socket
 from collections.abc import Callable
 from typing import Any, Final
 
-from gateway.demo.ports import free_port
+from gateway.features.demo.ports import free_port
 from tests.matrix.rows import Fault
 from tests.system.waiting import LOOPBACK
 

@@ -11,11 +11,11 @@ from typing import Any, Final
 from unittest.mock import patch
 
 from drivers.s7.client import S7Client
+from gateway.client.simulate.site import SimulatedSite
 from gateway.config.load import load
-from gateway.demo.ports import free_port
-from gateway.demo.whole_plant.simulators import simulators_of
-from gateway.plan.kinds import kinds
-from gateway.simulate.site import SimulatedSite
+from gateway.features.demo.ports import free_port
+from gateway.features.demo.whole_plant.simulators import simulators_of
+from gateway.pipeline.plan.kinds import kinds
 from tests.matrix import peers
 from tests.matrix.line import DatagramLine, Line
 from tests.matrix.plant import Plant

@@ -25,10 +25,10 @@ from gateway.aio.supervisor import Supervisor
 from gateway.cli.main import cli
 from gateway.config.load import load
 from gateway.core.document_transport import OutgoingDocument
-from gateway.demo.ports import free_port
 from gateway.disk.filesystem import File
-from gateway.notifications import delivery
-from gateway.plan.kinds import kinds
+from gateway.features.alarms.notifications import delivery
+from gateway.features.demo.ports import free_port
+from gateway.pipeline.plan.kinds import kinds
 from gateway.runtime.runtime import Gateway
 from tests.matrix import peers
 from tests.matrix.line import GARBAGE, Line, trickle
@@ -242,11 +242,11 @@ class Plant:
 
         with (
             in_the_loop(self._disk),
-            patch("gateway.documents.service.RealFileSystem", SmallDisk),
-            patch("gateway.documents.service.Worker", LoopWorker),
-            patch("gateway.documents.store.Journal", _document_journal),
-            patch("gateway.runtime.document_trail.Worker", LoopWorker),
-            patch("gateway.notifications.service.Worker", LoopWorker),
+            patch("gateway.features.documents.router.RealFileSystem", SmallDisk),
+            patch("gateway.features.documents.router.Worker", LoopWorker),
+            patch("gateway.features.documents.store.Journal", _document_journal),
+            patch("gateway.features.documents.transfer_audit.Worker", LoopWorker),
+            patch("gateway.features.alarms.notifications.service.Worker", LoopWorker),
             patch.object(delivery, "_in_thread", _at_the_real_pace(delivery._in_thread)),
             patch.multiple(SystemClock, wall_ns=self._clock.wall_ns, monotonic_ns=self._clock.monotonic_ns),
             patch.object(PatientThread, "run", LoopWorker.run),

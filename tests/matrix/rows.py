@@ -87,7 +87,7 @@ PLANT: Final[Mapping[str, Row]] = {
         hang=Named(45, stops=_UPLINKS),
         trickle=Contained(),
         crash=Skipped("a failed journal ends the process; tests/torture/kills.py counts what survives"),
-        poison=Skipped("damage is found when the journal is opened; see tests/journal"),
+        poison=Skipped("damage is found when the journal is opened; see tests/pipeline/journal"),
     ),
     "uplink/cloud": row(crash=CRASHES, trickle=Named(180), others=Named(45)),
     "destination/records": row(crash=CRASHES, raises=Named(45, keeps_working=True), others=Named(45)),
@@ -179,7 +179,9 @@ SITES: Final[Mapping[str, Row]] = {
     "index/storage labels": row(
         refuse=Named(45),
         hang=Skipped("a file that stays locked for 10 s is replaced by a new one"),
-        raises=Skipped("a real process cannot be made to raise; see tests/storage/test_index_poison.py"),
+        raises=Skipped(
+            "a real process cannot be made to raise; see tests/cluster/storage/test_index_poison.py"
+        ),
         others=_NO_PEER,
     ),
     **{f"service/{name}": row(others=_EMPTY) for name in ("links", "servers", "uplinks")},

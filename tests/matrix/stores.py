@@ -18,18 +18,18 @@ from unittest.mock import patch
 import grpc
 
 from gateway.cluster.peers import MemberAddress
-from gateway.storage.generated import storage_service_pb2 as m
-from gateway.storage.generated.storage_service_pb2_grpc import StorageServiceStub
+from gateway.cluster.storage.generated import storage_service_pb2 as m
+from gateway.cluster.storage.generated.storage_service_pb2_grpc import StorageServiceStub
 from tests.certificates import Authority
+from tests.client.simulate.simulator import gateway as command
 from tests.cluster.members import Members
+from tests.cluster.storage.objects.uploads import Content, Uploader, digest_at
+from tests.cluster.storage.sites.site_processes import RealSites
+from tests.cluster.storage.storage_process import Metadata, Storage
 from tests.cluster.test_files import outside
 from tests.matrix.line import Line
 from tests.matrix.rows import Fault
 from tests.patience import patience
-from tests.simulate.simulator import gateway as command
-from tests.storage.objects.uploads import Content, Uploader, digest_at
-from tests.storage.sites.site_processes import RealSites
-from tests.storage.storage_process import Metadata, Storage
 from tests.system.process import Gateway
 from tests.system.waiting import LOOPBACK, Background, until
 

@@ -6,10 +6,10 @@ import asyncio
 import re
 from pathlib import Path
 
-from gateway.config.notify import Recipient
 from gateway.core.components import ComponentKind
-from gateway.plan.plugins import drivers_with
-from gateway.plan.uplink_plugins import UplinkModels
+from gateway.features.alarms.config import Recipient
+from gateway.pipeline.plan.plugins import drivers_with
+from gateway.pipeline.plan.uplink_plugins import UplinkModels
 from gateway.runtime.service_list import SERVICES
 from tests.matrix.kinds import REPORTERS, VARIANTS, Gap
 from tests.matrix.plant import Plant

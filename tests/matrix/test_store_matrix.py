@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
+from tests.client.simulate.simulator import gateway
 from tests.matrix.rows import CACHE, CLUSTER, REAL, RECOVERY_S, Fault, Named, cells, without_row
 from tests.matrix.stores import Cache, Cluster, Sites
-from tests.simulate.simulator import gateway
 from tests.system.waiting import until
 
 pytestmark = [pytest.mark.kills, pytest.mark.long, pytest.mark.timeout(900)]

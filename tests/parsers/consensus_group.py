@@ -12,10 +12,10 @@ from typing import Any
 from gateway.cluster.algorithm import Algorithm
 from gateway.cluster.algorithms.pbft import PbftAlgorithm
 from gateway.cluster.algorithms.raft import RaftAlgorithm
-from gateway.consensus.pbft.messages import Sealed
-from gateway.consensus.pbft.settings import Settings as PbftSettings
-from gateway.consensus.raft.settings import Settings as RaftSettings
-from gateway.consensus.strategy import Members, Transfer
+from gateway.cluster.consensus.pbft.messages import Sealed
+from gateway.cluster.consensus.pbft.settings import Settings as PbftSettings
+from gateway.cluster.consensus.raft.settings import Settings as RaftSettings
+from gateway.cluster.consensus.strategy import Members, Transfer
 from gateway.core.decoding import DECODE_ERRORS
 from tests.parsers.entry import edited, pieces
 from tests.simulation.algorithms import paxos, zab

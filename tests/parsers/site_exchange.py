@@ -14,15 +14,15 @@ from typing import Any
 import msgspec
 
 from gateway.cluster.rule_guards import RuleGuards
+from gateway.cluster.storage.sites.agreement.asking_engine import AskingEngine
+from gateway.cluster.storage.sites.config import SiteRule
+from gateway.cluster.storage.sites.ports import SiteRefused, SiteRequest, SiteSilent
 from gateway.cluster.wire.commands import Put
-from gateway.config.sites import SiteRule
 from gateway.core.decoding import DECODE_ERRORS
 from gateway.core.errors import GatewayError
-from gateway.storage.sites.agreement.asking_engine import AskingEngine
-from gateway.storage.sites.ports import SiteRefused, SiteRequest, SiteSilent
+from tests.cluster.storage.sites.agreement.agents import parts_with
+from tests.cluster.storage.sites.plant import Plant
 from tests.parsers.entry import edited
-from tests.storage.sites.agreement.agents import parts_with
-from tests.storage.sites.plant import Plant
 from tests.virtual_time import run
 
 SITES = ["north", "south"]

@@ -21,13 +21,13 @@ from drivers.fhir.server.http_session import Response, ServerSession
 from drivers.fhir.xml.reading import read_xml
 from drivers.iec104.wire.asdu import Codec
 from drivers.iec104.wire.files import Fetch
+from gateway.api.management import wire as management
+from gateway.cluster.consensus.paxos.slots import Slots
+from gateway.cluster.consensus.strategy import Kind, Record
+from gateway.cluster.storage.applications.tokens import WrongToken
 from gateway.cluster.wire import frames
-from gateway.consensus.paxos.slots import Slots
-from gateway.consensus.strategy import Kind, Record
 from gateway.core.errors import RemoteProtocolError
 from gateway.fleet.errors import SourceUnavailable, UpdateRefused
-from gateway.management import wire as management
-from gateway.storage.applications.tokens import WrongToken
 from gateway.uplink.sparkplug.wire.commands import read_commands
 from gateway.uplink.sparkplug.wire.payload import Metric, Payload, encode_payload
 from tests.drivers.dnp3.outstation_site import Centre, OutstationSite

@@ -6,16 +6,16 @@ from types import SimpleNamespace
 from typing import Any
 
 from gateway.aio.listener import CONNECTIONS
-from gateway.api.source import ClusterView, MemberView
+from gateway.api.management.wire import ObjectState, SiteLag, SitesState, SiteState, StorageState
+from gateway.cluster.embedded.status import member_components, member_health
+from gateway.cluster.storage.components import SiteProgress, member_away, storage_components
 from gateway.core.components import ListenerLoad
 from gateway.core.driver import DeviceReport, LinkReport, LinkState
 from gateway.core.service import ServiceHealth
 from gateway.core.wire_counts import WireCounts
-from gateway.management.wire import ObjectState, SiteLag, SitesState, SiteState, StorageState
-from gateway.runtime.cluster_status import member_components, member_health
+from gateway.pipeline.views.source import ClusterView, MemberView
 from gateway.runtime.link_components import link_component, server_component
-from gateway.runtime.storage_components import SiteProgress, member_away, storage_components
-from tests.status.test_model import Plant
+from tests.pipeline.status.test_model import Plant
 
 SECTION: Any = SimpleNamespace(algorithm="raft")
 

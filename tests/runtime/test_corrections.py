@@ -10,12 +10,12 @@ from gateway.config.load import load
 from gateway.config.site import Site
 from gateway.core.batch import Batch
 from gateway.core.point import Layout, Point, ValueType
-from gateway.delivery.deliveries import corrected_rules
-from gateway.plan.compiled import Link, compile_site, fingerprint
-from gateway.plan.kinds import kinds
-from gateway.plan.presentation import as_now
-from gateway.plan.rules import RuleCompiler
-from gateway.plan.subscriptions import stream_name
+from gateway.pipeline.delivery.deliveries import corrected_rules
+from gateway.pipeline.plan.compiled import Link, compile_site, fingerprint
+from gateway.pipeline.plan.kinds import kinds
+from gateway.pipeline.plan.presentation import as_now
+from gateway.pipeline.plan.rules import RuleCompiler
+from gateway.pipeline.plan.subscriptions import stream_name
 
 SITE = """
 version: 1

@@ -12,7 +12,7 @@ from gateway.config.load import load
 from gateway.core.batch import Batch, Cause, Kind
 from gateway.core.driver import DeviceReport, DeviceState, LinkReport, LinkState
 from gateway.core.quality import parse
-from gateway.plan.kinds import kinds
+from gateway.pipeline.plan.kinds import kinds
 from gateway.runtime.link_state import effective_report
 from gateway.runtime.runtime import Gateway
 from tests.aio.memory import until

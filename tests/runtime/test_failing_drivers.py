@@ -11,7 +11,7 @@ from drivers.modbus.assemble_server import ServerParts
 from gateway.aio.clock import SystemClock
 from gateway.config.load import load
 from gateway.core.command import Outcome, RefusalCause
-from gateway.plan.kinds import kinds
+from gateway.pipeline.plan.kinds import kinds
 from gateway.runtime.runtime import Gateway
 from tests.aio.memory import until
 from tests.dead_port import dead_port

@@ -13,7 +13,7 @@ import pytest
 from gateway.aio.clock import SystemClock
 from gateway.config.load import load
 from gateway.config.site import Site
-from gateway.plan.kinds import kinds
+from gateway.pipeline.plan.kinds import kinds
 from gateway.runtime import config_loader, runtime
 from tests.aio.memory import until
 from tests.dead_port import dead_port

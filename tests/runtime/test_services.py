@@ -16,8 +16,8 @@ from gateway.config.load import load
 from gateway.core.bounded import Bound, Level
 from gateway.core.errors import GatewayError
 from gateway.core.service import Service, ServiceHealth
-from gateway.flow.service import FlowService
-from gateway.plan.kinds import kinds
+from gateway.pipeline.flow.service import FlowService
+from gateway.pipeline.plan.kinds import kinds
 from gateway.runtime import runtime
 from gateway.runtime.services import ServiceKind
 from tests.aio.memory import until

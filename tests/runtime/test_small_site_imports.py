@@ -6,8 +6,9 @@ import subprocess
 import sys
 
 ON_DEMAND = {
-    "difflib", "gzip", "serial", "gateway.aio.listener", "gateway.aio.udp", "gateway.explain.guide",
-    "gateway.translate.plan_influx", "gateway.translate.plan_senml", "gateway.translate.plan_template",
+    "difflib", "gzip", "serial", "gateway.aio.listener", "gateway.aio.udp", "gateway.features.explain.guide",
+    "gateway.pipeline.translate.plan_influx", "gateway.pipeline.translate.plan_senml",
+    "gateway.pipeline.translate.plan_template",
 }  # fmt: skip
 
 

@@ -13,10 +13,10 @@ from gateway.core.batch import Batch
 from gateway.core.errors import StorageError
 from gateway.core.point import Layout, Priority
 from gateway.disk.filesystem import RealFileSystem
-from gateway.journal.inspection import journal_directory, look
-from gateway.plan.compiled import compile_site
-from gateway.plan.kinds import kinds
-from gateway.plan.subscriptions import stream_name
+from gateway.pipeline.journal.inspection import journal_directory, look
+from gateway.pipeline.plan.compiled import compile_site
+from gateway.pipeline.plan.kinds import kinds
+from gateway.pipeline.plan.subscriptions import stream_name
 from gateway.runtime.store import LOW_MEMORY_BYTES, Store
 
 CONFIG = """

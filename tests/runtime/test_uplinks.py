@@ -11,7 +11,7 @@ import pytest
 
 from gateway.core.driver import LinkState
 from gateway.core.errors import LinkError
-from gateway.flow.uplink import UplinkReport
+from gateway.pipeline.flow.uplink import UplinkReport
 from gateway.runtime.uplinks import RunningUplink, Uplinks
 
 S = 1_000_000_000

@@ -10,10 +10,10 @@ import time
 from functools import partial
 from pathlib import Path
 
+from tests.cluster.storage.sites.campaign import TRIALS, prepare, try_sites
+from tests.cluster.storage.sites.combinations import combinations
 from tests.simulation import mutant_campaign
 from tests.simulation.campaign import ALGORITHMS, try_seed
-from tests.storage.sites.campaign import TRIALS, prepare, try_sites
-from tests.storage.sites.combinations import combinations
 
 
 def main() -> int:

@@ -8,12 +8,12 @@ from typing import Any, Final
 from gateway.cluster.algorithm import Algorithm
 from gateway.cluster.algorithms.paxos import PaxosAlgorithm
 from gateway.cluster.algorithms.zab import ZabAlgorithm
-from gateway.consensus.paxos.settings import Settings as PaxosSettings
-from gateway.consensus.zab.settings import Settings as ZabSettings
-from tests.consensus.laws import Laws, RaftLaws
-from tests.consensus.laws_of_paxos import WINDOW, PaxosLaws
-from tests.consensus.laws_of_pbft import PbftLaws
-from tests.consensus.laws_of_zab import COUNTER_MAX, ZabLaws
+from gateway.cluster.consensus.paxos.settings import Settings as PaxosSettings
+from gateway.cluster.consensus.zab.settings import Settings as ZabSettings
+from tests.cluster.consensus.laws import Laws, RaftLaws
+from tests.cluster.consensus.laws_of_paxos import WINDOW, PaxosLaws
+from tests.cluster.consensus.laws_of_pbft import PbftLaws
+from tests.cluster.consensus.laws_of_zab import COUNTER_MAX, ZabLaws
 
 _MS: Final = 1_000_000
 

@@ -11,9 +11,9 @@ from collections.abc import Callable
 import msgspec
 
 from gateway.cluster.algorithm import Algorithm
+from gateway.cluster.consensus import quorum
 from gateway.cluster.log import GroupId
-from gateway.consensus import quorum
-from tests.consensus.laws import Broken
+from tests.cluster.consensus.laws import Broken
 from tests.simulation import doubting
 from tests.simulation.algorithms import paxos, zab
 from tests.simulation.clients import Client

@@ -8,7 +8,7 @@ from typing import TypeAlias
 
 from gateway.cluster.requests import Answer, Refusal, Unknown
 from gateway.cluster.wire.commands import Check, Open, Outcome, Put, Transaction
-from tests.consensus.laws import Broken
+from tests.cluster.consensus.laws import Broken
 from tests.simulation.history import Call, History
 from tests.simulation.machine import MS, Machine
 from tests.simulation.world import World

@@ -10,20 +10,20 @@ import msgspec
 
 from gateway.cluster.algorithm import Fold
 from gateway.cluster.algorithms.pbft import PbftAlgorithm
+from gateway.cluster.consensus.pbft import sizes
+from gateway.cluster.consensus.pbft.pbft import Pbft
+from gateway.cluster.consensus.pbft.saved import Saved
+from gateway.cluster.consensus.pbft.settings import Settings
+from gateway.cluster.consensus.pbft.views import era_of
+from gateway.cluster.consensus.strategy import Audit, NodeId
 from gateway.cluster.log import GroupId
 from gateway.cluster.member import Member
 from gateway.cluster.member_io import OurMessage
 from gateway.cluster.parts import GotPart, Outline
 from gateway.cluster.requests import Answer
 from gateway.cluster.wire.commands import Outcome, Put
-from gateway.consensus.pbft import sizes
-from gateway.consensus.pbft.pbft import Pbft
-from gateway.consensus.pbft.saved import Saved
-from gateway.consensus.pbft.settings import Settings
-from gateway.consensus.pbft.views import era_of
-from gateway.consensus.strategy import Audit, NodeId
-from tests.consensus.laws import Broken
-from tests.consensus.laws_of_pbft import WINDOW, PbftLaws
+from tests.cluster.consensus.laws import Broken
+from tests.cluster.consensus.laws_of_pbft import WINDOW, PbftLaws
 from tests.simulation import faults
 from tests.simulation.clients import Client
 from tests.simulation.history import History, Verdict

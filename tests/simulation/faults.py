@@ -8,9 +8,9 @@ from pathlib import Path
 
 import msgspec
 
+from gateway.cluster.consensus import quorum
+from gateway.cluster.consensus.strategy import Members, NodeId, Transfer
 from gateway.cluster.log import GroupId
-from gateway.consensus import quorum
-from gateway.consensus.strategy import Members, NodeId, Transfer
 from gateway.disk.segment import Scanner, parse_name
 from tests.simulation.machine import MS, Machine
 from tests.simulation.world import GROUP, World

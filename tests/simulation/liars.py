@@ -12,11 +12,8 @@ from typing import Any
 
 import msgspec
 
-from gateway.cluster.parts import GotPart, Outline
-from gateway.cluster.wire.commands import Put, encode_request
-from gateway.cluster.wire.commands import Request as Wanted
-from gateway.consensus.pbft.keys import signed
-from gateway.consensus.pbft.messages import (
+from gateway.cluster.consensus.pbft.keys import signed
+from gateway.cluster.consensus.pbft.messages import (
     DECODER,
     ENCODER,
     NULL,
@@ -38,7 +35,10 @@ from gateway.consensus.pbft.messages import (
     decode_batch,
     digest_of,
 )
-from gateway.consensus.strategy import NodeId
+from gateway.cluster.consensus.strategy import NodeId
+from gateway.cluster.parts import GotPart, Outline
+from gateway.cluster.wire.commands import Put, encode_request
+from gateway.cluster.wire.commands import Request as Wanted
 
 REMEMBERED = 200
 

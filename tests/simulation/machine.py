@@ -11,13 +11,13 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from gateway.cluster.algorithm import Algorithm, Fold
+from gateway.cluster.consensus.strategy import Members, NodeId, Record, Snapshot
 from gateway.cluster.log import GroupId, MemberLog
 from gateway.cluster.member_io import SnapshotPolicy
 from gateway.cluster.node import GroupSpec, Node
 from gateway.cluster.snapshots import NewSnapshot, Snapshots, decode_snapshot
-from gateway.consensus.strategy import Members, NodeId, Record, Snapshot
 from gateway.core.errors import RemoteProtocolError, StorageError
-from tests.consensus.laws import Laws, Watched
+from tests.cluster.consensus.laws import Laws, Watched
 from tests.disk.faulty import Crash, FaultyFileSystem, Inode
 
 if TYPE_CHECKING:

@@ -33,7 +33,7 @@ MEMBER_FILES: Final = (
     "leases",
 )
 TESTS: Final = (  # in one process and without waiting
-    "tests/consensus",
+    "tests/cluster/consensus",
     "tests/simulation",
     *(
         f"tests/cluster/test_{name}.py"
@@ -50,8 +50,8 @@ TESTS: Final = (  # in one process and without waiting
     ),
 )
 LEFT_OUT: Final = (  # they have mutants of their own, or start processes
-    "tests/consensus/test_schedules_notice.py",
-    "tests/consensus/test_pbft_stories.py::test_a_wrong_decision_is_noticed",
+    "tests/cluster/consensus/test_schedules_notice.py",
+    "tests/cluster/consensus/test_pbft_stories.py::test_a_wrong_decision_is_noticed",
     "tests/simulation/test_mutants.py::test_a_wrong_decision_is_noticed",
     "tests/simulation/test_mutants_of_paxos_and_zab.py",
     "tests/simulation/test_whole_members.py::test_one_seed_decides_everything",
@@ -63,7 +63,10 @@ GAPS: Final = ("survived", "unreached")
 
 def files() -> list[str]:
     """Whose mutants are tried: consensus, and what a member does with it."""
-    found = [*(ROOT / "gateway/consensus").rglob("*.py"), *(ROOT / "gateway/cluster/algorithms").glob("*.py")]
+    found = [
+        *(ROOT / "gateway/cluster/consensus").rglob("*.py"),
+        *(ROOT / "gateway/cluster/algorithms").glob("*.py"),
+    ]
     found += [ROOT / f"gateway/cluster/{name}.py" for name in MEMBER_FILES]
     return sorted(str(path.relative_to(ROOT)) for path in found)
 

@@ -1,7 +1,7 @@
 """Members that decide one thing wrongly: the simulator must notice each, or it could not notice ours.
 
 What is replaced is one decision of the production code; nothing is looked at beside it. What catches a mutant
-are the laws (`tests.consensus.laws`) and the histories of clients.
+are the laws (`tests.cluster.consensus.laws`) and the histories of clients.
 """
 
 from __future__ import annotations
@@ -12,17 +12,17 @@ from typing import Any, NamedTuple
 import msgspec
 import pytest
 
+from gateway.cluster.consensus import quorum
+from gateway.cluster.consensus.agenda import Agenda
+from gateway.cluster.consensus.membership import Membership
+from gateway.cluster.consensus.raft.leadership import Leadership
+from gateway.cluster.consensus.raft.messages import Append, Vote, Voted
+from gateway.cluster.consensus.raft.raft import Raft
+from gateway.cluster.consensus.replicated_log import ReplicatedLog
+from gateway.cluster.consensus.strategy import Members, NodeId, Record, Snapshot
 from gateway.cluster.log import MemberLog
 from gateway.cluster.member import Member
 from gateway.cluster.store import Session, Store
-from gateway.consensus import quorum
-from gateway.consensus.agenda import Agenda
-from gateway.consensus.membership import Membership
-from gateway.consensus.raft.leadership import Leadership
-from gateway.consensus.raft.messages import Append, Vote, Voted
-from gateway.consensus.raft.raft import Raft
-from gateway.consensus.replicated_log import ReplicatedLog
-from gateway.consensus.strategy import Members, NodeId, Record, Snapshot
 from tests.disk.faulty import FaultyFileSystem
 from tests.simulation import schedules
 

@@ -9,16 +9,16 @@ import msgspec
 import pytest
 
 from gateway.cluster.algorithms.paxos import PaxosAlgorithm
-from gateway.consensus.agenda import Agenda
-from gateway.consensus.paxos import messages as paxos
-from gateway.consensus.paxos.leader import Leader as Proposer
-from gateway.consensus.paxos.multi import MultiPaxos
-from gateway.consensus.paxos.slots import SlotMemberships
-from gateway.consensus.replicated_log import RecoveredLog, ReplicatedLog
-from gateway.consensus.strategy import Members, NodeId, Record, Snapshot
-from gateway.consensus.zab import messages as zab
-from gateway.consensus.zab.leader import Leader as Primary
-from gateway.consensus.zab.zab import Zab
+from gateway.cluster.consensus.agenda import Agenda
+from gateway.cluster.consensus.paxos import messages as paxos
+from gateway.cluster.consensus.paxos.leader import Leader as Proposer
+from gateway.cluster.consensus.paxos.multi import MultiPaxos
+from gateway.cluster.consensus.paxos.slots import SlotMemberships
+from gateway.cluster.consensus.replicated_log import RecoveredLog, ReplicatedLog
+from gateway.cluster.consensus.strategy import Members, NodeId, Record, Snapshot
+from gateway.cluster.consensus.zab import messages as zab
+from gateway.cluster.consensus.zab.leader import Leader as Primary
+from gateway.cluster.consensus.zab.zab import Zab
 from tests.simulation.mutants import Mutant
 
 Patch = pytest.MonkeyPatch

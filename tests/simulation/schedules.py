@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from gateway.cluster.requests import Answer
 from gateway.cluster.wire.commands import Check, Grant, Open, Operation, Outcome, Put, Transaction
-from tests.consensus.laws import Broken
+from tests.cluster.consensus.laws import Broken
 from tests.simulation.history import Call, Verdict, check_key
 from tests.simulation.machine import MS, Machine
 from tests.simulation.world import GROUP, World

@@ -7,13 +7,13 @@ from pathlib import Path
 
 import pytest
 
-from tests.consensus.laws import Broken
-from tests.consensus.stage import run
+from tests.cluster.consensus.laws import Broken
+from tests.cluster.consensus.stage import run
 from tests.simulation.campaign import run_seed
 from tests.simulation.mutants import MUTANTS, Mutant
 from tests.simulation.schedules import SCHEDULES
 
-TRANSCRIPTS = Path(__file__).parents[1] / "consensus" / "transcripts"
+TRANSCRIPTS = Path(__file__).parents[1] / "cluster" / "consensus" / "transcripts"
 SEEDS = 8  # tried for those that chance finds easily
 
 

@@ -7,12 +7,12 @@ from pathlib import Path
 import pytest
 
 from gateway.core.errors import InvariantError
-from tests.consensus.laws import Broken
-from tests.consensus.stage import run
+from tests.cluster.consensus.laws import Broken
+from tests.cluster.consensus.stage import run
 from tests.simulation.mutants import Mutant
 from tests.simulation.mutants_of_paxos_and_zab import OF_PAXOS, OF_ZAB
 
-TRANSCRIPTS = Path(__file__).parents[1] / "consensus" / "transcripts"
+TRANSCRIPTS = Path(__file__).parents[1] / "cluster" / "consensus" / "transcripts"
 
 
 @pytest.mark.parametrize("mutant", [*OF_PAXOS, *OF_ZAB], ids=lambda mutant: mutant.patch.__name__)

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from gateway.cluster import log as member_log
+from gateway.cluster.consensus.strategy import Kind, Record
 from gateway.cluster.log import Found, MemberLog
-from gateway.consensus.strategy import Kind, Record
 from tests.disk.faulty import Crash, FaultyFileSystem
 
 HERE = Path("/log")

@@ -9,14 +9,7 @@ from typing import Any, cast
 import pytest
 
 from gateway.cluster import requests as requests_module
-from gateway.cluster.log import MemberLog
-from gateway.cluster.member import JOIN_ENTRIES, JOIN_EVERY_NS, LOOK_NS, Member
-from gateway.cluster.member_io import Forward, Forwarded, Join, MemberIO, SnapshotPolicy
-from gateway.cluster.requests import Refusal
-from gateway.cluster.snapshots import NewSnapshot, encode_snapshot
-from gateway.cluster.store import Store
-from gateway.cluster.wire.commands import Grant, Outcome, Put, Request, encode_request
-from gateway.consensus.strategy import (
+from gateway.cluster.consensus.strategy import (
     Audit,
     Envelope,
     Kind,
@@ -30,6 +23,13 @@ from gateway.consensus.strategy import (
     Transfer,
     WantsSnapshot,
 )
+from gateway.cluster.log import MemberLog
+from gateway.cluster.member import JOIN_ENTRIES, JOIN_EVERY_NS, LOOK_NS, Member
+from gateway.cluster.member_io import Forward, Forwarded, Join, MemberIO, SnapshotPolicy
+from gateway.cluster.requests import Refusal
+from gateway.cluster.snapshots import NewSnapshot, encode_snapshot
+from gateway.cluster.store import Store
+from gateway.cluster.wire.commands import Grant, Outcome, Put, Request, encode_request
 from tests.disk.faulty import FaultyFileSystem
 from tests.simulation.campaign import ALGORITHMS
 from tests.simulation.doubting import DoubtingWorld

@@ -9,13 +9,13 @@ from pathlib import Path
 import msgspec
 import pytest
 
+from gateway.cluster.consensus.raft.saved import Promise
+from gateway.cluster.consensus.strategy import Kind, Load, Members, Record, Transfer, WantsSnapshot
 from gateway.cluster.log import MemberLog
 from gateway.cluster.parts import GotPart, Outline, WantParts
 from gateway.cluster.requests import Answer, Refusal, Unknown
 from gateway.cluster.snapshots import decode_snapshot
 from gateway.cluster.wire.commands import Outcome, Put
-from gateway.consensus.raft.saved import Promise
-from gateway.consensus.strategy import Kind, Load, Members, Record, Transfer, WantsSnapshot
 from tests.simulation.campaign import ALGORITHMS, run_seed
 from tests.simulation.doubting import DoubtingWorld
 from tests.simulation.machine import HOME, MS, Machine

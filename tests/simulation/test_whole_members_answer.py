@@ -8,15 +8,15 @@ import msgspec
 import pytest
 
 from gateway.cluster.byzantine_member import Told
+from gateway.cluster.consensus.pbft.keys import signed
+from gateway.cluster.consensus.pbft.messages import ENCODER, Reply, Request
+from gateway.cluster.consensus.strategy import NOBODY, Members, Snapshot
 from gateway.cluster.member import Member
 from gateway.cluster.requests import Answer, Unknown
 from gateway.cluster.snapshots import encode_snapshot
 from gateway.cluster.store import Store
 from gateway.cluster.wire.commands import Grant, Outcome, Put
-from gateway.consensus.pbft.keys import signed
-from gateway.consensus.pbft.messages import ENCODER, Reply, Request
-from gateway.consensus.strategy import NOBODY, Members, Snapshot
-from tests.consensus.council import CLIENT
+from tests.cluster.consensus.council import CLIENT
 from tests.simulation.doubting import DoubtingWorld
 from tests.simulation.liars import ToyKeys
 from tests.simulation.machine import MS, Machine

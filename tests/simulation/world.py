@@ -15,12 +15,12 @@ import msgspec
 
 from gateway.cluster.algorithm import Algorithm
 from gateway.cluster.algorithms.raft import RaftAlgorithm
+from gateway.cluster.consensus.raft.settings import Settings
+from gateway.cluster.consensus.strategy import Event, Healed, Members, NodeId
 from gateway.cluster.log import GroupId
 from gateway.cluster.member import Member
 from gateway.cluster.member_io import OurMessage
-from gateway.consensus.raft.settings import Settings
-from gateway.consensus.strategy import Event, Healed, Members, NodeId
-from tests.consensus.laws import Laws, has_quorum
+from tests.cluster.consensus.laws import Laws, has_quorum
 from tests.simulation.algorithms import LAWS
 from tests.simulation.machine import MS, Machine
 

@@ -9,7 +9,7 @@ from typing import Any, Final
 from drivers.modbus.wire.pdu import ExceptionCode, Table
 from drivers.modbus.wire.respond import Responder
 from drivers.modbus.wire.server import ServerSession
-from gateway.demo.ports import free_port
+from gateway.features.demo.ports import free_port
 from tests.system.waiting import LOOPBACK, Background
 
 VALUES: Final = 6  # derived registers beside the counter

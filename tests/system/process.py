@@ -19,7 +19,7 @@ import msgspec
 
 from gateway.core.batch import Batch
 from gateway.disk.filesystem import RealFileSystem
-from gateway.journal.inspection import journal_directory, look
+from gateway.pipeline.journal.inspection import journal_directory, look
 from tests.patience import Limit, patience, slowness
 from tests.planted_patients import no_patients
 from tests.system.waiting import READY_S, ROOT, STOP_S, until

@@ -9,10 +9,10 @@ from typing import Any
 
 import pytest
 
+from tests.client.simulate.simulator import gateway as say
 from tests.drivers.can.slcan_wire import slcan_wire
 from tests.patience import patience, within
 from tests.peers import mosquitto, require
-from tests.simulate.simulator import gateway as say
 from tests.system.listeners import Heard, PahoListener
 from tests.system.plant import Plant
 from tests.system.process import Gateway

@@ -10,10 +10,10 @@ import pytest
 from pymodbus.client import ModbusTcpClient
 
 from drivers.modbus.wire.pdu import Table
+from tests.client.simulate.simulator import gateway as say
+from tests.client.simulate.simulator import simulator
 from tests.patience import patience
 from tests.peers import LOOPBACK
-from tests.simulate.simulator import gateway as say
-from tests.simulate.simulator import simulator
 from tests.system.plant import ANSWERS_WITHIN, Plant
 from tests.system.process import Gateway
 from tests.system.waiting import ROOT, Background, until

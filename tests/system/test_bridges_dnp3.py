@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from drivers.modbus.wire.pdu import Table
-from gateway.demo.ports import free_port
+from gateway.features.demo.ports import free_port
 from tests.peers import require
 from tests.system.control_centre import Peer104
 from tests.system.dnp3_master import PROGRAM, Dnp3Master

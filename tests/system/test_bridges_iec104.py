@@ -11,7 +11,7 @@ import pytest
 from pymodbus.client import ModbusTcpClient
 
 from drivers.modbus.wire.pdu import Table
-from gateway.demo.ports import free_port
+from gateway.features.demo.ports import free_port
 from tests.patience import patience
 from tests.peers import LOOPBACK
 from tests.system.control_centre import ControlCentre, StationOf104

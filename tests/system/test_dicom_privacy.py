@@ -14,7 +14,7 @@ from typing import Any
 
 import pytest
 
-from gateway.demo.ports import free_port
+from gateway.features.demo.ports import free_port
 from tests.patience import patience
 from tests.system.process import Gateway
 from tests.system.test_documents import drop

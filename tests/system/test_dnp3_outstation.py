@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from gateway.demo.ports import free_port
+from gateway.features.demo.ports import free_port
 from tests.certificates import Authority
 from tests.system.dnp3_master import Dnp3Master
 from tests.system.plant import ANSWERS_WITHIN, Plant, counting_tags

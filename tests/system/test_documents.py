@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from tests.simulate.simulator import gateway as say
+from tests.client.simulate.simulator import gateway as say
 from tests.system.process import Gateway
 from tests.system.waiting import ROOT, until
 

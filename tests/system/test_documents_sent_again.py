@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from gateway.demo.ports import free_port
+from gateway.features.demo.ports import free_port
 from tests.drivers.fhir.server.fhir_callers import source_keys
 from tests.system.process import Gateway
 from tests.system.test_documents import arrived, command, drop

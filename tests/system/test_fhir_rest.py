@@ -14,7 +14,7 @@ from typing import Any
 
 import pytest
 
-from gateway.demo.ports import free_port
+from gateway.features.demo.ports import free_port
 from tests.patience import patience
 from tests.peers import require
 from tests.system.lossy_proxy import LossyProxy

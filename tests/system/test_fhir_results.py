@@ -9,7 +9,7 @@ from typing import Any
 
 from gateway.config.reader import read
 from gateway.config.tree import plain
-from gateway.demo.ports import free_port
+from gateway.features.demo.ports import free_port
 from tests.drivers.fhir.rest.fhir_servers import BASE, serving
 from tests.patience import patience
 from tests.system.hospital.server import MemoryServer

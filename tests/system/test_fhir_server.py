@@ -17,7 +17,7 @@ from typing import Any
 import pydicom
 import pytest
 
-from gateway.demo.ports import free_port
+from gateway.features.demo.ports import free_port
 from tests.dead_port import dead_port
 from tests.drivers.fhir.server.fhir_callers import source_keys, token
 from tests.patience import patience

@@ -14,8 +14,8 @@ from urllib.parse import quote
 
 import pytest
 
+from tests.client.simulate.simulator import gateway as say
 from tests.patience import patience
-from tests.simulate.simulator import gateway as say
 from tests.system.plant import ANSWERS_WITHIN, Plant, counting_tags
 from tests.system.process import Gateway
 from tests.system.waiting import ROOT, until

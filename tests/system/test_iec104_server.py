@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 
 from drivers.iec104.wire.terms import TypeId
-from gateway.demo.ports import free_port
+from gateway.features.demo.ports import free_port
 from tests.certificates import Authority
 from tests.patience import patience
 from tests.peers import LOOPBACK, require

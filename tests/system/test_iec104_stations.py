@@ -16,7 +16,7 @@ from drivers.iec104.wire.session import Role, Session, State
 from drivers.iec104.wire.terms import Cause, TypeId
 from gateway.core.batch import Cause as Why
 from gateway.disk.filesystem import RealFileSystem
-from gateway.journal.inspection import journal_directory, look
+from gateway.pipeline.journal.inspection import journal_directory, look
 from tests.peers import LOOPBACK
 from tests.system.process import Gateway
 from tests.system.waiting import Background, until

@@ -11,10 +11,10 @@ from typing import Any
 import pytest
 from pymodbus.client import ModbusTcpClient
 
-from gateway.demo.ports import free_port
+from gateway.features.demo.ports import free_port
+from tests.client.simulate.simulator import gateway as say
 from tests.patience import patience
 from tests.peers import LOOPBACK, mosquitto, require
-from tests.simulate.simulator import gateway as say
 from tests.system.control_centre import ControlCentre
 from tests.system.listeners import PahoListener
 from tests.system.plant import Plant

@@ -13,7 +13,7 @@ from urllib.request import urlopen
 
 import pytest
 
-from gateway.demo.ports import free_port
+from gateway.features.demo.ports import free_port
 from tests.limits import DOCUMENT
 from tests.patience import patience
 from tests.system.plant import Plant, counting_tags

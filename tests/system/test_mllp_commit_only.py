@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 import pytest
 
-from gateway.demo.ports import free_port
+from gateway.features.demo.ports import free_port
 from tests.drivers.hl7.receivers import Caller, message, receiving
 from tests.system.process import Gateway
 from tests.system.test_mllp import exchange, site

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from gateway.demo.ports import free_port
+from gateway.features.demo.ports import free_port
 from tests.drivers.hl7.peer_programs import peer_program
 from tests.patience import patience
 from tests.system.process import Gateway

@@ -14,7 +14,7 @@ from drivers.hl7.documents import KIND
 from drivers.hl7.wire.answers import ACCEPTED, codes_for
 from drivers.hl7.wire.header import read_header
 from gateway.cli.main import cli
-from gateway.demo.ports import free_port
+from gateway.features.demo.ports import free_port
 from tests.drivers.hl7.receivers import Caller, receiving
 from tests.drivers.hl7.test_hl7_vendors import FOLDER, listed
 from tests.patience import patience

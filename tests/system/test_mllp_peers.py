@@ -11,7 +11,7 @@ from typing import Any, TypeAlias
 
 import pytest
 
-from gateway.demo.ports import free_port
+from gateway.features.demo.ports import free_port
 from tests.drivers.hl7.peer_programs import RECEIVERS, SENDERS, PeerProgram, peer_program
 from tests.drivers.opcua.broken_cable import Cable, cable_to
 from tests.system.process import Gateway

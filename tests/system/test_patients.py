@@ -8,9 +8,9 @@ from typing import Any
 
 import pytest
 
-from gateway.demo.ports import free_port
+from gateway.features.demo.ports import free_port
+from tests.client.simulate.simulator import gateway as say
 from tests.planted_patients import NUMBER
-from tests.simulate.simulator import gateway as say
 from tests.system.plant import Plant
 from tests.system.process import Gateway
 from tests.system.test_mllp import Laboratory, message, sending, site

@@ -19,7 +19,7 @@ from pydicom.dataset import Dataset, FileMetaDataset
 from pydicom.uid import ExplicitVRLittleEndian
 
 from gateway.cli.main import cli
-from gateway.demo.ports import free_port
+from gateway.features.demo.ports import free_port
 from tests.patience import patience
 from tests.planted_patients import NUMBER
 from tests.system.plant import Plant

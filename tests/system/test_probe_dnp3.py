@@ -11,7 +11,7 @@ from click.testing import CliRunner
 
 from gateway.aio.clock import SystemClock
 from gateway.cli.main import cli
-from gateway.demo.ports import free_port
+from gateway.features.demo.ports import free_port
 from tests.system.process import Gateway
 
 pytestmark = pytest.mark.kills

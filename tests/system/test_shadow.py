@@ -11,8 +11,8 @@ from typing import Any
 import pytest
 
 from examples.shadow import Shadow
+from tests.client.simulate.simulator import gateway as say
 from tests.peers import Broker, mosquitto, require
-from tests.simulate.simulator import gateway as say
 from tests.system.listeners import PahoListener
 from tests.system.plant import Plant
 from tests.system.process import Gateway

@@ -15,9 +15,9 @@ from drivers.dnp3.wire import requests
 from drivers.dnp3.wire.events import Received
 from gateway.aio.clock import SystemClock
 from gateway.cli.main import cli
-from gateway.demo.ports import free_port
+from gateway.features.demo.ports import free_port
+from tests.client.simulate.simulator import simulator
 from tests.patience import patience
-from tests.simulate.simulator import simulator
 from tests.system.dnp3_master import Dnp3Master
 from tests.system.process import Gateway
 from tests.system.waiting import until

@@ -11,10 +11,10 @@ import pytest
 from click.testing import CliRunner
 
 from gateway.cli.main import cli
-from gateway.demo.ports import free_port
+from gateway.features.demo.ports import free_port
+from tests.client.simulate.simulator import gateway as run
+from tests.client.simulate.simulator import simulator
 from tests.peers import require
-from tests.simulate.simulator import gateway as run
-from tests.simulate.simulator import simulator
 from tests.system.process import Gateway
 from tests.system.waiting import until
 

@@ -10,10 +10,10 @@ from typing import Any
 import pytest
 
 from gateway.config.load import load
-from gateway.plan.compiled import compile_site
-from gateway.plan.costs import link_costs
-from gateway.plan.data import data_of
-from gateway.plan.kinds import kinds
+from gateway.pipeline.plan.compiled import compile_site
+from gateway.pipeline.plan.costs import link_costs
+from gateway.pipeline.plan.data import data_of
+from gateway.pipeline.plan.kinds import kinds
 from tests.peers import mosquitto, require
 from tests.system.listeners import PahoListener
 from tests.system.plant import Plant, counting_tags

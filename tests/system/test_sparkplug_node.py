@@ -11,10 +11,10 @@ from typing import Any, Final
 
 import pytest
 
-from gateway.demo.ports import free_port
+from gateway.features.demo.ports import free_port
+from tests.client.simulate.simulator import simulator
 from tests.patience import slowness
 from tests.peers import Broker, mosquitto, require
-from tests.simulate.simulator import simulator
 from tests.system.listeners import PahoListener
 from tests.system.plant import ANSWERS_WITHIN, VALUES, Plant, counting_tags, wrong_values
 from tests.system.process import Gateway, dump_journal

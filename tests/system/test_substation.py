@@ -6,9 +6,9 @@ from collections.abc import Callable
 
 import pytest
 
-from gateway.demo.ports import free_port
+from gateway.features.demo.ports import free_port
+from tests.client.simulate.simulator import simulator
 from tests.peers import require
-from tests.simulate.simulator import simulator
 from tests.system.control_centre import ControlCentre
 from tests.system.process import Gateway
 from tests.system.waiting import ROOT, until

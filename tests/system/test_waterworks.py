@@ -6,8 +6,8 @@ from collections.abc import Callable
 
 import pytest
 
-from gateway.demo.ports import free_port
-from tests.simulate.simulator import simulator
+from gateway.features.demo.ports import free_port
+from tests.client.simulate.simulator import simulator
 from tests.system.dnp3_master import Dnp3Master
 from tests.system.process import Gateway
 from tests.system.waiting import ROOT, until

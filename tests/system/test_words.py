@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
+from tests.client.simulate.simulator import gateway
 from tests.patience import patience
-from tests.simulate.simulator import gateway
 from tests.system.waiting import ROOT
 
 

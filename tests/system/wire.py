@@ -8,7 +8,7 @@ from collections import deque
 from collections.abc import Callable
 from typing import Any, Final
 
-from gateway.demo.ports import free_port
+from gateway.features.demo.ports import free_port
 from tests.system.waiting import LOOPBACK, Background
 
 

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
+from gateway.api.management.service import CONSOLE_USER, STORAGE_USER
 from gateway.fleet.locations import Locations
-from gateway.management.service import CONSOLE_USER, STORAGE_USER
 from tests.patience import patience
 from tests.peers import require
 

@@ -7,8 +7,8 @@ import io
 import msgspec
 from rich.console import Console
 
-from gateway.api.alarms import AlarmList, AlarmView
-from gateway.api.source import ClusterView, DeviceStatus, MemberView, Status
+from gateway.features.alarms.api import AlarmList, AlarmView
+from gateway.pipeline.views.source import ClusterView, DeviceStatus, MemberView, Status
 from gateway.terminal.pages import PageView, alarms_page, cluster_page, links_page
 from gateway.terminal.table import ASCII
 from gateway.terminal.watch import watch

@@ -9,9 +9,11 @@ import msgspec
 import pytest
 from rich.console import Console
 
-from gateway.api.alarms import AlarmCounts
 from gateway.api.operators import InterventionView
-from gateway.api.source import (
+from gateway.core.figures import count, duration, rate, size
+from gateway.features.alarms.api import AlarmCounts
+from gateway.pipeline.bridges.status import BridgeStatus
+from gateway.pipeline.views.source import (
     ClusterView,
     DeviceStatus,
     LinkStatus,
@@ -22,8 +24,6 @@ from gateway.api.source import (
     Status,
     UplinkStatus,
 )
-from gateway.core.figures import count, duration, rate, size
-from gateway.edge.status import BridgeStatus
 from gateway.terminal.table import ASCII, TableView, glyphs_for
 from tests.api.fake_source import plant_points, plant_status, point
 

@@ -21,8 +21,8 @@ import msgspec
 
 from gateway.core.point import Priority
 from gateway.disk.filesystem import RealFileSystem
-from gateway.journal.inspection import look
-from gateway.journal.reader import Record
+from gateway.pipeline.journal.inspection import look
+from gateway.pipeline.journal.reader import Record
 from tests.peers import Broker
 from tests.system.listeners import PahoListener
 from tests.system.plant import Plant, counting_tags, wrong_values

@@ -16,8 +16,8 @@ from gateway.cli import main as cli
 from gateway.core.point import Priority
 from gateway.disk.record import Position
 from gateway.disk.writer import Group
-from gateway.journal.cursor import Cursor
-from gateway.journal.settings import JournalSettings
+from gateway.pipeline.journal.cursor import Cursor
+from gateway.pipeline.journal.settings import JournalSettings
 from gateway.runtime import store
 from tests.torture.marks import Mark, Marks, as_filesystem
 

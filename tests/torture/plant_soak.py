@@ -23,14 +23,14 @@ from unittest.mock import patch
 
 from msgspec.structs import replace
 
+from gateway.client.simulate.site import SimulatedSite
 from gateway.config.load import load
-from gateway.demo.ports import HOST, copy_with_free_ports, demo_config
-from gateway.demo.whole_plant.checker import Checker
-from gateway.demo.whole_plant.simulators import simulators_of
-from gateway.flow.hub import Hub
-from gateway.plan.kinds import kinds
+from gateway.features.demo.ports import HOST, copy_with_free_ports, demo_config
+from gateway.features.demo.whole_plant.checker import Checker
+from gateway.features.demo.whole_plant.simulators import simulators_of
+from gateway.pipeline.flow.hub import Hub
+from gateway.pipeline.plan.kinds import kinds
 from gateway.runtime.runtime import Gateway
-from gateway.simulate.site import SimulatedSite
 from tests.torture.plant_surroundings import Broker, FailingNetwork, VirtualClock, stand_ins
 from tests.torture.soak import HOUR_NS, WARM_UP, Sample, Soaked, growth, least_of
 from tests.torture.virtual import SmallDisk

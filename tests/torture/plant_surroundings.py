@@ -39,9 +39,9 @@ HOUSEKEEPING: Final = frozenset({
     "drivers.opcua.client.monitoring._try_missing",
     "drivers.opcua.client.monitoring.room",
     "drivers.opcua.client.unread_history.run",
-    "gateway.documents.service.run",
-    "gateway.edge.lane._run",
-    "gateway.runtime.document_trail.run",
+    "gateway.features.documents.router.run",
+    "gateway.pipeline.bridges.lane._run",
+    "gateway.features.documents.transfer_audit.run",
     "gateway.runtime.runtime._maintain",
     "gateway.runtime.systemd.run",
 })  # fmt: skip
@@ -49,9 +49,9 @@ HOUSEKEEPING: Final = frozenset({
 HOUSEKEEPING_TIMERS: Final = (
     "drivers.can.j1939.bus.RENEWED_NS",
     "drivers.iec104.server.LOOK_NS",
-    "gateway.flow.virtual.LOOK_EVERY_NS",
+    "gateway.pipeline.flow.virtual.LOOK_EVERY_NS",
     "gateway.uplink.mqtt.uplink.LOOK_EVERY_NS",
-    "gateway.windows.engine.LOOK_NS",
+    "gateway.pipeline.windows.engine.LOOK_NS",
 )
 _sleep: Final = asyncio.sleep
 
@@ -218,10 +218,10 @@ def stand_ins(disk: SmallDisk, clock: Clock) -> Iterator[None]:
     with contextlib.ExitStack() as stack:
         for change in (
             in_the_loop(disk),
-            patch("gateway.documents.service.RealFileSystem", lambda: disk),
-            patch("gateway.documents.service.Worker", LoopWorker),
-            patch("gateway.documents.store.Journal", _document_journal),
-            patch("gateway.runtime.document_trail.Worker", LoopWorker),
+            patch("gateway.features.documents.router.RealFileSystem", lambda: disk),
+            patch("gateway.features.documents.router.Worker", LoopWorker),
+            patch("gateway.features.documents.store.Journal", _document_journal),
+            patch("gateway.features.documents.transfer_audit.Worker", LoopWorker),
             patch("drivers.can.driver.open_bus", functools.partial(_open_bus, clock)),
             patch("asyncio.sleep", _sleep_longer),
             *(patch(name, round(HOUSEKEEPING_S * 1e9)) for name in HOUSEKEEPING_TIMERS),

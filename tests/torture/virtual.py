@@ -24,8 +24,8 @@ from gateway.aio.threads import Worker
 from gateway.config.load import load
 from gateway.disk.filesystem import File, RealFileSystem
 from gateway.disk.writer import Group
-from gateway.journal.journal import Journal, Recovery, Writing
-from gateway.plan.kinds import kinds
+from gateway.pipeline.journal.journal import Journal, Recovery, Writing
+from gateway.pipeline.plan.kinds import kinds
 from gateway.runtime.runtime import Gateway
 from tests.aio.memory import LoopClock, Network, Wire
 from tests.drivers.modbus.rig import Plc

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 
-from gateway.delivery.refused import RefusedMessages
+from gateway.pipeline.delivery.refused import RefusedMessages
 from tests.uplink.mqtt.simulated import Clock
 
 

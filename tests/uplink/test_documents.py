@@ -9,7 +9,7 @@ from types import SimpleNamespace
 import pytest
 
 from gateway.core.errors import StorageError
-from gateway.flow.uplink import Route
+from gateway.pipeline.flow.uplink import Route
 from gateway.uplink.documents.uplink import TOLD_AFTER, DocumentsWriter
 from tests.uplink.mqtt.test_uplink_flow import FakeOutbox
 from tests.virtual_time import run

@@ -17,8 +17,8 @@ from drivers.can.bus.network_interface import read_interface
 from drivers.can.bus.opening import open_bus
 from drivers.can.models import CanLink
 from drivers.can.wire.frame import Frame
+from gateway.client.probe.links import link_of_options
 from gateway.core.errors import GatewayError
-from gateway.probe.links import link_of_options
 from gateway.terminal.control_options import Command
 
 FULL_WAIT_S: Final = 0.002

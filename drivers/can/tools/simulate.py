@@ -14,7 +14,7 @@ from drivers.can.tools.control_unit import ControlUnit
 from drivers.can.tools.simulated_truck import Truck
 from drivers.can.wire.frame import Frame
 from gateway.aio.lines_in import on_lines
-from gateway.simulate.screen import say
+from gateway.client.simulate.screen import say
 
 MOVE_S: Final = 0.02
 HELP: Final = "fault SPN FMI · clear · quit"

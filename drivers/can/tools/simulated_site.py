@@ -16,9 +16,9 @@ from drivers.can.models import CanDevice, CanLink, CanTag
 from drivers.can.signals.encoding import compose
 from drivers.can.wire.frame import EXTENDED_MASK
 from drivers.can.wire.j1939.identifier import join
+from gateway.client.simulate.site import SimulatedSite
 from gateway.client.simulated_values import Motion, ValueLimits, motion_of
 from gateway.config.site import DeviceSpec
-from gateway.simulate.site import SimulatedSite
 
 
 class _Parameter(NamedTuple):

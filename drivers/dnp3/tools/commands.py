@@ -6,11 +6,11 @@ from typing import TYPE_CHECKING, Any, Final
 
 import click
 
-from gateway.simulate.command import station_command
+from gateway.client.simulate.command import station_command
 from gateway.terminal.options import FILE
 
 if TYPE_CHECKING:
-    from gateway.simulate.stations import Simulator
+    from gateway.client.simulate.stations import Simulator
 
 _ADDRESS: Final = click.IntRange(0, 65_519)
 
@@ -75,7 +75,7 @@ def probe(
     from drivers.dnp3.tools.probe import ACTIONS, ProbeOptions
     from drivers.dnp3.tools.probe import probe as ask
     from drivers.dnp3.transport import open_tls
-    from gateway.probe.links import link_of_config, link_of_options
+    from gateway.client.probe.links import link_of_config, link_of_options
 
     wire = {
         key: options.pop(key)

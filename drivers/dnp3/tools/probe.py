@@ -37,12 +37,12 @@ from drivers.dnp3.wire.objects import Objects
 from drivers.dnp3.wire.terms import Status
 from gateway.aio.clock import SystemClock
 from gateway.aio.loop import run as run_loop
+from gateway.client.probe.links import is_meant, shown
 from gateway.config.whole_file import read_whole
 from gateway.core.errors import RemoteProtocolError
 from gateway.core.point import Value
 from gateway.core.quality import describe
 from gateway.core.transfer_time import check_progress
-from gateway.probe.links import is_meant, shown
 
 Echo: TypeAlias = Callable[[str], None]
 

@@ -24,14 +24,14 @@ from drivers.dnp3.wire.fragment import FRAGMENT_SIZE_MAX
 from drivers.dnp3.wire.outstation import OutstationSession
 from drivers.dnp3.wire.outstation_settings import OutstationSettings
 from gateway.aio.listener import EvictionPolicy, Limits, Listener
+from gateway.client.simulate.moving import MovingValues
+from gateway.client.simulate.site import SimulatedSite
+from gateway.client.simulate.stations import serve_stations
 from gateway.client.simulated_values import Motion, ValueLimits, ValueShape, motion_of, whole
 from gateway.config.site import DeviceSpec, LinkSpec, Site
 from gateway.config.values import HostPort
 from gateway.core.clock import Clock
 from gateway.core.point import Layout, Point
-from gateway.simulate.moving import MovingValues
-from gateway.simulate.site import SimulatedSite
-from gateway.simulate.stations import serve_stations
 
 _ROOMS: Final = {  # by kind of point; a float for others
     "bi": ValueLimits(shape=ValueShape.SWITCH),

@@ -12,7 +12,7 @@ from types import MappingProxyType
 from typing import Final
 
 from gateway.core.document import ABSENT, Absent, Conversion
-from gateway.translate.steps import ZERO_TIME
+from gateway.pipeline.translate.steps import ZERO_TIME
 
 _LOCAL: Final = re.compile(r"(\d{1,14})(?:\.(\d*?)0*)?(?:[+-]\d{4})?", re.ASCII)
 _AT_NIGHT: Final = re.compile(r"[\d-]+T0[0-3]:[\d:.]+(Z|[+-]\d\d:\d\d)", re.ASCII)

@@ -15,8 +15,8 @@ import msgspec
 from drivers.fhir.server.answers import bundle
 from drivers.fhir.server.queries import COUNT, COUNT_MAX, IGNORED, PAGE, page_text, read_page_text
 from drivers.fhir.server.search_parameters import time_range
-from gateway.documents.audit_files import audit_lines
-from gateway.translate.payload import rfc3339
+from gateway.client.audit_files import audit_lines
+from gateway.pipeline.translate.payload import rfc3339
 
 DAY_NS: Final = 86_400 * 1_000_000_000
 DICOM: Final = "http://dicom.nema.org/resources/ontology/DCM"

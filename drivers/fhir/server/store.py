@@ -16,7 +16,7 @@ from drivers.fhir.definitions.resource import Resource, read_json, write_json, w
 from drivers.fhir.server.queries import Condition, Cursor, Order, Query
 from drivers.fhir.server.search_parameters import PARAMETERS, rows_of
 from gateway.disk.database import change, open_database, storage_faults
-from gateway.translate.payload import rfc3339
+from gateway.pipeline.translate.payload import rfc3339
 
 FILE: Final = "resources.sqlite"
 KEEP_NS: Final = 30 * 86_400 * 1_000_000_000

@@ -11,13 +11,13 @@ import msgspec
 from drivers.fhir.rest.jwt import public_jwk, read_private_key
 from drivers.fhir.rest.refusals import RefusalFiles, over_lines
 from drivers.fhir.server.audit_events import audit_event
-from gateway.api.time_parsing import moment_ns
+from gateway.client.audit_files import audit_lines
+from gateway.config.time_parsing import moment_ns
 from gateway.config.whole_file import SECRET_BYTES_MAX, read_whole
 from gateway.core.errors import GatewayError
-from gateway.documents.audit_files import audit_lines
+from gateway.pipeline.translate.payload import rfc3339
 from gateway.terminal.document_audit import TerminalDocuments
 from gateway.terminal.http_client import usual_state
-from gateway.translate.payload import rfc3339
 
 
 def key_set(file: Path, key_id: str) -> str:

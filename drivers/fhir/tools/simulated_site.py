@@ -11,8 +11,8 @@ from drivers.fhir.definitions.resource import Resource
 from drivers.fhir.server.caller import Caller
 from drivers.fhir.tools.simulation import SimulatedServer
 from gateway.aio.listener import Listener
+from gateway.client.simulate.site import SimulatedSite, Witness
 from gateway.config.values import HostPort
-from gateway.simulate.site import SimulatedSite, Witness
 
 KEPT_MAX: Final = 200  # resources; each search looks at all of them
 

@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from typing import Any, Final, TypeAlias
 from urllib.parse import parse_qs, urlencode
 
-from gateway.translate.steps import plain_text
+from gateway.pipeline.translate.steps import plain_text
 
 KEY: Final = "update"
 RELATION: Final = "urn:edge-gateway:update"

@@ -13,7 +13,7 @@ from drivers.fhir.definitions.resource import Resource
 from drivers.fhir.updates.event_times import EventTime, PartTimes, parse_event_time
 from drivers.fhir.updates.instructions import Instructions
 from drivers.fhir.updates.parts import Piece, content_key, part_of, pieces_of, resource_of
-from gateway.translate.steps import plain_text
+from gateway.pipeline.translate.steps import plain_text
 
 _OF_THE_SERVER: Final = frozenset({"meta.versionId", "meta.lastUpdated"})
 _NOT_MERGED: Final = _OF_THE_SERVER | {"resourceType", "id"}

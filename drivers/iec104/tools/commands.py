@@ -8,12 +8,12 @@ from typing import TYPE_CHECKING, Any, Final
 
 import click
 
+from gateway.client.simulate.command import station_command
 from gateway.config.whole_file import read_whole
-from gateway.simulate.command import station_command
 from gateway.terminal.options import FILE
 
 if TYPE_CHECKING:
-    from gateway.simulate.stations import Simulator
+    from gateway.client.simulate.stations import Simulator
 
 
 @click.command()
@@ -107,8 +107,8 @@ def probe(
     from drivers.iec104.tools.probe import ACTIONS, decode, question_of
     from drivers.iec104.tools.probe import probe as ask
     from gateway.client.link_keys import open_tls
+    from gateway.client.probe.links import link_of_config, link_of_options
     from gateway.config.values import duration_ns
-    from gateway.probe.links import link_of_config, link_of_options
 
     if arguments[0] == "decode":
         raise SystemExit(decode("".join(arguments[1:])))
@@ -168,7 +168,7 @@ def probe(
 
 
 def _span(begin: str, end: str) -> tuple[int, int]:
-    from gateway.api.time_parsing import moment_ns
+    from gateway.config.time_parsing import moment_ns
 
     found = []
     for option, text in (("--from", begin), ("--to", end)):

@@ -19,7 +19,7 @@ from drivers.iec104.wire.files import AcknowledgeQualifier, Fetch
 from drivers.iec104.wire.terms import Cause, TypeId
 from gateway.aio.clock import SystemClock
 from gateway.aio.loop import run as run_loop
-from gateway.probe.links import is_meant
+from gateway.client.probe.links import is_meant
 
 
 def fetch(

@@ -28,10 +28,10 @@ from drivers.iec104.wire.files import LAST_ENTRY, Call
 from drivers.iec104.wire.terms import TYPE_NAMES, Cause, TypeId
 from gateway.aio.clock import SystemClock
 from gateway.aio.loop import run as run_loop
+from gateway.client.probe.links import is_meant, shown
 from gateway.core.errors import RemoteProtocolError
 from gateway.core.point import Value
 from gateway.core.quality import describe
-from gateway.probe.links import is_meant, shown
 
 ACTIONS: Final = (
     "interrogate", "counters", "read", "command", "parameter", "clock", "test", "reset", "listen", "files",

@@ -18,14 +18,14 @@ from drivers.iec104.tag import Iec104Tag
 from drivers.iec104.timestamps import Zone
 from drivers.iec104.wire.settings import Acknowledgement
 from gateway.aio.listener import Limits, Listener
+from gateway.client.simulate.moving import MovingValues
+from gateway.client.simulate.site import SimulatedSite
+from gateway.client.simulate.stations import serve_stations
 from gateway.client.simulated_values import Motion, ValueLimits, ValueShape, motion_of, whole
 from gateway.config.site import DeviceSpec, LinkSpec, Site
 from gateway.config.values import HostPort
 from gateway.core.clock import Clock
 from gateway.core.point import Layout, Point
-from gateway.simulate.moving import MovingValues
-from gateway.simulate.site import SimulatedSite
-from gateway.simulate.stations import serve_stations
 
 ANYBODY: Final = (ip_network("0.0.0.0/0"), ip_network("::/0"))  # the newest client is told what moves
 SELECT_NS: Final = 30_000_000_000

@@ -2,7 +2,7 @@
 
 Select the file, or ask for what an archive has of a time; call it, then call each section and acknowledge it;
 the station ends the file. Numbers of the qualifiers: lib60870, scapy and a trace of a transfer
-(tests/drivers/iec104/test_iec104_files.py).
+(tests/drivers/iec104/wire/test_iec104_files.py).
 """
 
 from __future__ import annotations

@@ -11,8 +11,8 @@ from drivers.modbus.link import SERIAL, ModbusLink
 from drivers.modbus.one_shot_client import OneShotClient
 from gateway.aio.clock import SystemClock
 from gateway.client.link_keys import open_tls
+from gateway.client.probe.links import link_of_config, link_of_options
 from gateway.core.errors import LinkError
-from gateway.probe.links import link_of_config, link_of_options
 
 
 class Wire(msgspec.Struct, frozen=True):

@@ -16,7 +16,7 @@ from drivers.modbus.tools.simulator.faults import Faults
 from drivers.modbus.tools.simulator.serve import Place, Server
 from drivers.modbus.wire.pdu import ExceptionCode, Table
 from gateway.aio.clock import SystemClock
-from gateway.demo.plant import Noise, Plant
+from gateway.client.plant import Noise, Plant
 
 BITS_PER_TABLE: Final = 32
 # Unused addresses below these limits answer 0, as real devices do in the holes of their map.

@@ -16,9 +16,9 @@ from drivers.modbus.tools.question import BadQuestion, Span, changes_something, 
 from drivers.modbus.wire.client import Answer, Broadcast
 from drivers.modbus.wire.describe import request_words
 from gateway.aio.loop import run as run_loop
+from gateway.client.probe.links import is_meant
 from gateway.core.errors import LinkError
 from gateway.core.point import Value
-from gateway.probe.links import is_meant
 from gateway.terminal.console import Console
 
 _UNIT_MAX: Final = 255

@@ -17,11 +17,11 @@ from drivers.modbus.tools.simulator.serve import Place
 from drivers.modbus.tools.sources import load_map, modbus_links
 from gateway.aio.loop import run as run_loop
 from gateway.aio.tls import TlsFault, TlsFiles, server_context
+from gateway.client.simulate.near import near
 from gateway.config.site import DeviceSpec, LinkSpec
 from gateway.config.values import HostPort
 from gateway.core.errors import ConfigError
 from gateway.core.line import SerialLine
-from gateway.simulate.near import near
 
 PORT: Final = 5020
 _LINE: Final = SerialLine(19_200, 8, "E", 1)

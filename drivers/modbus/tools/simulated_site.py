@@ -9,9 +9,9 @@ from drivers.modbus.scale import Scale
 from drivers.modbus.tools.simulator.faults import Faults
 from drivers.modbus.tools.simulator.serve import Place, Server
 from drivers.modbus.tools.simulator.units import make_units
+from gateway.client.simulate.site import SimulatedSite
+from gateway.client.simulate.stations import address_of
 from gateway.config.site import LinkSpec
-from gateway.simulate.site import SimulatedSite
-from gateway.simulate.stations import address_of
 
 
 async def simulate_site(plant: SimulatedSite) -> None:

@@ -17,9 +17,9 @@ from drivers.modbus.tools.simulator.units import Units, make_units
 from drivers.modbus.tools.words import Quit, Words
 from gateway.aio.clock import SystemClock
 from gateway.aio.waiting import wait_at_most
+from gateway.client.simulate.screen import say, show
 from gateway.config.site import DeviceSpec
 from gateway.core.errors import GatewayError, LinkError
-from gateway.simulate.screen import say, show
 from gateway.terminal.console import Console
 
 STEP_NS: Final = 100_000_000  # values move once in so long, so that what is read together fits together

@@ -15,7 +15,7 @@ from gateway.config.site import DeviceSpec, LinkSpec, Site
 from gateway.config.tree import Mapping
 from gateway.config.whole_file import read_whole
 from gateway.core.errors import ConfigError
-from gateway.plan.kinds import kinds
+from gateway.pipeline.plan.kinds import kinds
 
 _UNIT_FIRST: Final = 1
 _UNITS_MAX: Final = 247

@@ -20,7 +20,7 @@ from gateway.core.errors import Problem
 from gateway.core.figures import counted
 from gateway.core.point import Layout
 from gateway.core.ports import Sink
-from gateway.flow.report import deadband_of
+from gateway.pipeline.flow.report import deadband_of
 
 if TYPE_CHECKING:  # it imports asyncua, which may be missing
     from drivers.opcua.client.driver import OpcUaClient

@@ -22,7 +22,7 @@ from drivers.opcua.wire.status_codes import BAD, StatusCode
 from drivers.opcua.wire.values import DataValue, NodeId
 from gateway.core.batch import Cause
 from gateway.core.clock import Clock
-from gateway.translate.payload import rfc3339
+from gateway.pipeline.translate.payload import rfc3339
 
 LIMIT: Final = NodeId(0, 12165)  # MaxNodesPerHistoryReadData
 PAGE: Final = 1000  # values of one node in an answer

@@ -21,7 +21,7 @@ from drivers.opcua.wire.values import DataValue
 from gateway.core.clock import Clock
 from gateway.core.driver import PastValues
 from gateway.core.errors import StorageError
-from gateway.journal.historian import HistoryError
+from gateway.pipeline.journal.historian import HistoryError
 
 RECALL_S: Final = 10.0  # for the journal
 COMMIT_S: Final = 5.0  # for the journal to have what was read

@@ -18,7 +18,7 @@ from gateway.core.layout_index import LayoutIndex
 from gateway.core.point import Point, ValueType
 from gateway.core.ports import CommandService
 from gateway.core.role import Role
-from gateway.translate.expression import KIND_OF, Expression, ExpressionError, Kind, compile_text
+from gateway.pipeline.translate.expression import KIND_OF, Expression, ExpressionError, Kind, compile_text
 
 _TYPES: Final[Mapping[str, BuiltInType]] = {
     "bool": BuiltInType.BOOLEAN,

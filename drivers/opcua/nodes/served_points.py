@@ -15,7 +15,7 @@ from gateway.core import quality as q
 from gateway.core.layout_index import LayoutIndex
 from gateway.core.point import Layout, Point
 from gateway.core.quality import Quality
-from gateway.flow.image import Snapshot, stale_after_ns
+from gateway.pipeline.flow.image import Snapshot, stale_after_ns
 
 HIDDEN: Final = 0
 OLD: Final = q.UNCERTAIN | q.STALE  # what age adds to a quality

@@ -19,8 +19,8 @@ from drivers.opcua.subscriptions.sampling import Source
 from drivers.opcua.wire.status_codes import StatusCode
 from drivers.opcua.wire.values import BuiltInType, DataValue, Variant
 from gateway.core.point import Point, ValueType
-from gateway.journal.buckets import Spans
-from gateway.journal.samples import Sample
+from gateway.pipeline.journal.buckets import Spans
+from gateway.pipeline.journal.samples import Sample
 
 INTERVAL_MIN_NS: Final = 100_000_000
 

@@ -22,7 +22,7 @@ from drivers.opcua.wire.values import BuiltInType, DataValue
 from gateway.core.clock import Clock
 from gateway.core.point import Layout
 from gateway.core.role import Role
-from gateway.flow.point_in_time import Look
+from gateway.pipeline.flow.point_in_time import Look
 
 NODE_INTERVAL_NS: Final = 1_000_000_000  # how often anything but the value of a tag is read, at most
 _NO_SUCH: Final = frozenset(

@@ -23,8 +23,8 @@ from drivers.opcua.wire.status_codes import StatusCode
 from gateway.core.bounded import Bound, Level
 from gateway.core.clock import Clock
 from gateway.core.tasks import Launch
-from gateway.flow.point_in_time import Look
-from gateway.flow.schedule import GRID_NS
+from gateway.pipeline.flow.point_in_time import Look
+from gateway.pipeline.flow.schedule import GRID_NS
 
 SCANS_NS: Final = 10_000_000  # that scans need which begin together
 ACKNOWLEDGEMENTS_MAX: Final = 10_000

@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, Any, Final
 
 import click
 
+from gateway.client.simulate.command import station_command
 from gateway.core.errors import GatewayError
-from gateway.simulate.command import station_command
 from gateway.terminal.control_options import Command, state_option
 from gateway.terminal.options import DURATION
 from gateway.terminal.password import ask_password
@@ -18,7 +18,7 @@ from gateway.terminal.text import echo
 if TYPE_CHECKING:
     from cryptography import x509
 
-    from gateway.simulate.stations import Simulator
+    from gateway.client.simulate.stations import Simulator
 
 PLACES: Final = ("own", "trusted", "issuers", "rejected")
 

@@ -18,9 +18,9 @@ from drivers.opcua.tools.probed_nodes import VALUE, ProbedNodes, shown, types_in
 from drivers.opcua.tools.typed import parse_variant
 from drivers.opcua.wire.status_codes import StatusCode, name_of
 from drivers.opcua.wire.values import BuiltInType, DataValue, NodeId, QualifiedName, Variant
+from gateway.client.probe.links import is_meant
 from gateway.core.errors import GatewayError
 from gateway.core.figures import counted
-from gateway.probe.links import is_meant
 
 HAS_PROPERTY: Final = NodeId(0, 46)
 

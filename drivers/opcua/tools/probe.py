@@ -27,8 +27,8 @@ from drivers.opcua.wire.standard_ids import OBJECTS, SERVER
 from drivers.opcua.wire.status_codes import name_of
 from drivers.opcua.wire.values import DataValue, NodeId, Variant
 from gateway.aio.clock import SystemClock
+from gateway.client.probe.links import is_meant
 from gateway.core.errors import GatewayError
-from gateway.probe.links import is_meant
 
 ACTIONS: Final = ("endpoints", "browse", "read", "write", "subscribe", "call")
 LOOKS: Final = 20  # 100 ms apart, after a write: many servers show a value once their device has said it

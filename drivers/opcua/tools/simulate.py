@@ -23,15 +23,15 @@ from drivers.opcua.server import OpcUaServer
 from drivers.opcua.tools.simulated_nodes import SimulatedNodes
 from drivers.opcua.wire.security import SecurityMode
 from gateway.aio.listener import Limits, Listener
+from gateway.api.users.store import Role, plain_name
+from gateway.client.simulate.moving import MovingValues
+from gateway.client.simulate.site import SimulatedSite
+from gateway.client.simulate.stations import serve_stations
 from gateway.client.simulated_values import Motion, ValueLimits, ValueShape, motion_of, whole
 from gateway.config.site import DeviceSpec, LinkSpec, Site
 from gateway.config.values import HostPort
 from gateway.core.clock import Clock
 from gateway.core.point import Layout, Point, ValueType
-from gateway.simulate.moving import MovingValues
-from gateway.simulate.site import SimulatedSite
-from gateway.simulate.stations import serve_stations
-from gateway.users.store import Role, plain_name
 
 FOLDER: Final = Path("opcua-simulator")
 """Of the servers' certificates. They stay, so that a gateway goes on trusting them."""

@@ -8,10 +8,10 @@ from typing import Final, TypeAlias
 
 from firmware_bridge.agent_client import AgentClient, BoardEvent, Control
 from firmware_bridge.timing import worst_cases
+from gateway.client.simulate.typed import read_value
 from gateway.config.values import duration_ns
 from gateway.config.whole_file import read_whole
 from gateway.core.errors import GatewayError
-from gateway.simulate.typed import read_value
 from gateway.terminal.text import table
 
 FILE_BYTES_MAX: Final = 1 << 20

@@ -49,7 +49,7 @@ def probe(arguments: tuple[str, ...], *, is_sure: bool, **wire: Any) -> None:
     from drivers.rtos.config import RtosLink
     from drivers.rtos.key import read_key
     from drivers.rtos.tools.probe import ACTIONS, IMAGE_ACTIONS, RESTARTS, firmware_keys_of, run
-    from gateway.probe.links import link_of_config, link_of_options
+    from gateway.client.probe.links import link_of_config, link_of_options
 
     keys = None
     if all(value is None for value in wire.values()):

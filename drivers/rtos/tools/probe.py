@@ -21,12 +21,12 @@ from firmware_bridge.update import allow_changes, shut_changes
 from gateway.aio.clock import SystemClock
 from gateway.aio.loop import run as run_loop
 from gateway.aio.waiting import wait_at_most
+from gateway.client.probe.links import is_meant
 from gateway.config.load import load
 from gateway.config.whole_file import SECRET_BYTES_MAX, read_whole
 from gateway.core.errors import GatewayError
 from gateway.core.figures import size
-from gateway.plan.kinds import kinds
-from gateway.probe.links import is_meant
+from gateway.pipeline.plan.kinds import kinds
 from gateway.terminal.text import echo
 
 ACTIONS: Final = {

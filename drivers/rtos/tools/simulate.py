@@ -17,12 +17,12 @@ from firmware_bridge.simulation.board import FAULTS, SimulatedBoard
 from gateway.aio.lines_in import on_lines
 from gateway.aio.tcp import socket_address
 from gateway.aio.waiting import wait_at_most
+from gateway.client.simulate.screen import say
 from gateway.config.load import load
 from gateway.config.scalars import choice
 from gateway.config.values import HostPort
 from gateway.core.errors import ConfigError, LinkError
-from gateway.plan.kinds import kinds
-from gateway.simulate.screen import say
+from gateway.pipeline.plan.kinds import kinds
 
 TICK_S: Final = 0.1
 HELP: Final = "fault NAME · clear · quit"

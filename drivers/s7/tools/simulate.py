@@ -18,12 +18,12 @@ from snap7.type import SrvArea
 from drivers.s7.assemble import LinkParts
 from drivers.s7.models import S7Link
 from drivers.s7.variable import Area, Variable
+from gateway.client.simulate.screen import say
 from gateway.client.simulated_values import ValueLimits, ValueShape, motion_of, whole
 from gateway.config.load import load
 from gateway.core.errors import ConfigError, LinkError
 from gateway.core.point import Value, ValueType
-from gateway.plan.kinds import kinds
-from gateway.simulate.screen import say
+from gateway.pipeline.plan.kinds import kinds
 
 TICK_S: Final = 0.2
 _AREAS: Final = {Area.INPUTS: SrvArea.PE, Area.OUTPUTS: SrvArea.PA, Area.FLAGS: SrvArea.MK}

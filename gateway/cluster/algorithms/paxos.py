@@ -7,11 +7,11 @@ from typing import Final
 import msgspec
 
 from gateway.cluster.algorithm import Fold
-from gateway.consensus.paxos import messages
-from gateway.consensus.paxos.multi import MultiPaxos
-from gateway.consensus.paxos.settings import Settings
-from gateway.consensus.paxos.slots import Saved
-from gateway.consensus.strategy import Members, NodeId, Record
+from gateway.cluster.consensus.paxos import messages
+from gateway.cluster.consensus.paxos.multi import MultiPaxos
+from gateway.cluster.consensus.paxos.settings import Settings
+from gateway.cluster.consensus.paxos.slots import Saved
+from gateway.cluster.consensus.strategy import Members, NodeId, Record
 
 
 class PaxosAlgorithm:

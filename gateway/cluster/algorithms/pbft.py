@@ -8,12 +8,12 @@ from typing import Final
 import msgspec
 
 from gateway.cluster.algorithm import Fold
-from gateway.consensus.pbft.keys import Keys
-from gateway.consensus.pbft.messages import Sealed
-from gateway.consensus.pbft.pbft import Pbft
-from gateway.consensus.pbft.saved import Saved
-from gateway.consensus.pbft.settings import Settings
-from gateway.consensus.strategy import Members, NodeId, Record
+from gateway.cluster.consensus.pbft.keys import Keys
+from gateway.cluster.consensus.pbft.messages import Sealed
+from gateway.cluster.consensus.pbft.pbft import Pbft
+from gateway.cluster.consensus.pbft.saved import Saved
+from gateway.cluster.consensus.pbft.settings import Settings
+from gateway.cluster.consensus.strategy import Members, NodeId, Record
 
 
 class PbftAlgorithm:

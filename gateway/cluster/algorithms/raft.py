@@ -7,11 +7,11 @@ from typing import Final
 import msgspec
 
 from gateway.cluster.algorithm import Fold
-from gateway.consensus.raft import messages
-from gateway.consensus.raft.raft import Raft
-from gateway.consensus.raft.saved import Promise, Saved
-from gateway.consensus.raft.settings import Settings
-from gateway.consensus.strategy import Kind, Members, NodeId, Record
+from gateway.cluster.consensus.raft import messages
+from gateway.cluster.consensus.raft.raft import Raft
+from gateway.cluster.consensus.raft.saved import Promise, Saved
+from gateway.cluster.consensus.raft.settings import Settings
+from gateway.cluster.consensus.strategy import Kind, Members, NodeId, Record
 
 
 class RaftAlgorithm:

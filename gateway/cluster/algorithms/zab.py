@@ -7,11 +7,11 @@ from typing import Final
 import msgspec
 
 from gateway.cluster.algorithm import Fold
-from gateway.consensus.strategy import Members, NodeId, Record
-from gateway.consensus.zab import messages
-from gateway.consensus.zab.saved import Saved
-from gateway.consensus.zab.settings import Settings
-from gateway.consensus.zab.zab import Zab
+from gateway.cluster.consensus.strategy import Members, NodeId, Record
+from gateway.cluster.consensus.zab import messages
+from gateway.cluster.consensus.zab.saved import Saved
+from gateway.cluster.consensus.zab.settings import Settings
+from gateway.cluster.consensus.zab.zab import Zab
 
 
 class ZabAlgorithm:

@@ -24,7 +24,7 @@ ON_DEMAND: Final = "on demand"
 WRONG: Final = 0.05  # mean square error from which on the other method is asked too
 
 Method: TypeAlias = Callable[[Sequence[float], int], float | None]
-"""(values, steps ahead) → value, as `gateway.intelligence.forecast` has them."""
+"""(values, steps ahead) → value, as `gateway.features.forecasts.forecast` has them."""
 
 
 class Habit(msgspec.Struct):

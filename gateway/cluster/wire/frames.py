@@ -93,7 +93,7 @@ class Look(msgspec.Struct, frozen=True, array_like=True, tag=64):
 
 
 class Signed(msgspec.Struct, frozen=True, array_like=True, tag=65):
-    """What a client signed, who trusts no single member: a `Request` of `gateway.consensus.pbft`."""
+    """What a client signed, who trusts no single member: a `Request` of `gateway.cluster.consensus.pbft`."""
 
     request: bytes
 
@@ -140,7 +140,9 @@ class Reply(msgspec.Struct, frozen=True, array_like=True):
     reason: str = ""
     is_unknown: bool = False  # it may have happened, or happen still; else it did not and will not
     found: tuple[Held, ...] = ()
-    signed: bytes = b""  # where that was `Signed`: a `Reply` of `gateway.consensus.pbft`; `Vouch`: a code
+    signed: bytes = (
+        b""  # where that was `Signed`: a `Reply` of `gateway.cluster.consensus.pbft`; `Vouch`: a code
+    )
     changes: tuple[Change, ...] = ()  # where that was `Follow`; all up to the outcome's revision, and more
     changed: int = 0  # where that was `Look`: the newest revision at which a key changed
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any, Final
 
+from gateway.api.management.request import Refused
 from gateway.console.page import PageRequest
-from gateway.management.request import Refused
 
 _COUNTERS: Final = (
     ("requests_total", "Requests"),

@@ -8,8 +8,8 @@ from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
 from gateway.console.page import PageRequest
-from gateway.console.pages.alarms import notification_warnings
 from gateway.core.alarms import SILENCED
+from gateway.features.alarms.pages import notification_warnings
 
 _ORDER: Final = {"down": 0, "connecting": 1, "stopped": 2, "up": 3}
 _FINDINGS: Final = ("down", "degraded")

@@ -8,9 +8,9 @@ from urllib.parse import quote
 
 from msgspec.structs import replace
 
+from gateway.api.management.request import Refused
+from gateway.api.management.tag_image import Row
 from gateway.console.page import PageRequest
-from gateway.management.request import Refused
-from gateway.management.tag_image import Row
 
 CHANGES: Final = 10
 

@@ -8,9 +8,9 @@ from urllib.parse import urlencode
 
 import msgspec
 
+from gateway.api.management.request import Caller, Request
 from gateway.console.page import PageRequest
 from gateway.console.tag_list import TagQuery, find_tags
-from gateway.management.request import Caller, Request
 
 ROWS_MAX: Final = 100  # in one page: it shows as soon as that of a small site
 

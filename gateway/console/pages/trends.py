@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import Any, Final
 
+from gateway.api.management.tag_image import Row
 from gateway.console.page import PageRequest
-from gateway.management.tag_image import Row
 
-TAGS_MAX: Final = 8  # as gateway/management/history.py
+TAGS_MAX: Final = 8  # as gateway/api/management/history.py
 
 
 async def show_trends(asked: PageRequest) -> dict[str, Any]:

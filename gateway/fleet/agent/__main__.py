@@ -11,7 +11,7 @@ from gateway.aio.backports import correct_asyncio
 from gateway.fleet.agent.process import run_agent
 from gateway.fleet.errors import FleetError
 from gateway.fleet.locations import Locations
-from gateway.status.logs import set_up_logs
+from gateway.pipeline.status.logs import set_up_logs
 from gateway.terminal.http_client import usual_state
 
 

@@ -16,12 +16,12 @@ from typing import Any, Final
 import msgspec
 
 from gateway.aio.blocking_call import BlockingCall
-from gateway.api.control_socket import SOCKET
-from gateway.api.updates import LOG_PATH
+from gateway.aio.control_socket import SOCKET
 from gateway.config.hidden_secrets import hide_secrets
 from gateway.fleet.agent.gateway_client import REQUEST_ERRORS, get
 from gateway.fleet.errors import FleetError
 from gateway.fleet.locations import Locations
+from gateway.fleet.update_api import LOG_PATH
 
 COLLECT_S_MAX: Final = 240.0
 LOG_BYTES_MAX: Final = 2_000_000  # the newest lines are kept

@@ -9,7 +9,6 @@ from typing import Final
 
 import msgspec
 
-from gateway.api.updates import LoadedConfiguration
 from gateway.config.whole_file import digest_of_file
 from gateway.fleet.agent.memory import read_record
 from gateway.fleet.errors import FleetError
@@ -17,6 +16,7 @@ from gateway.fleet.install_request import InstallerStatus
 from gateway.fleet.locations import Locations
 from gateway.fleet.report import UNDER_WAY
 from gateway.fleet.sent_files import SentFiles, with_files
+from gateway.fleet.update_api import LoadedConfiguration
 
 
 class DriftDetector:

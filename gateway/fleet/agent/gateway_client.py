@@ -8,7 +8,7 @@ from typing import Final, TypeVar
 
 import msgspec
 
-from gateway.api.control_socket import SOCKET
+from gateway.aio.control_socket import SOCKET
 from gateway.fleet.locations import Locations
 from gateway.terminal.http_client import SocketConnection
 

@@ -10,7 +10,6 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from gateway.api.updates import CONFIGURATION_PATH, LoadedConfiguration
 from gateway.disk.filesystem import RealFileSystem
 from gateway.fleet.agent.backlog import Backlog, Component, RefusedMessages, Server, Services, total
 from gateway.fleet.agent.drift import DriftDetector
@@ -20,6 +19,7 @@ from gateway.fleet.condition import Condition, limit_lines
 from gateway.fleet.errors import FleetError
 from gateway.fleet.install_request import InstallerStatus
 from gateway.fleet.locations import Locations
+from gateway.fleet.update_api import CONFIGURATION_PATH, LoadedConfiguration
 
 _log = logging.getLogger("gateway.fleet")
 
@@ -27,7 +27,7 @@ REFUSED_PATH: Final = "/v1/uplinks/refused"  # importing it from the API would l
 _OWN_FINDING: Final = "fleet: "  # the gateway repeats the agent's warnings, which the report has already
 
 
-# Of `gateway.api.source` only what is needed here: the gateway may be of another release than its agent.
+# A subset of `gateway.pipeline.views.source`: the gateway may be of another release than its agent.
 
 
 class _Budget(msgspec.Struct, frozen=True):

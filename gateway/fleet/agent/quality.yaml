@@ -27,7 +27,7 @@ fetching:
   redirects: {status: exempt, why: "the message names the new address"}
   updates count in the uplink's budget: {status: todo, why: "they only wait while they are larger than what it has left"}
   fetched ahead in cheap and quiet hours, and in time: {status: done, proof: [tests/fleet/agent/test_staging.py]}
-  a backup holds neither keys nor inbox: {status: done, proof: [tests/backup/test_backup.py::test_membership_in_a_fleet_is_neither_saved_nor_replaced]}
+  a backup holds neither keys nor inbox: {status: done, proof: [tests/features/backup/test_backup.py::test_membership_in_a_fleet_is_neither_saved_nor_replaced]}
 
 swarm:
   each piece once over the line; bad neighbours cost only time: {status: done, proof: [tests/fleet/agent/test_swarm.py]}

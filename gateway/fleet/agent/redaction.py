@@ -11,7 +11,7 @@ from pathlib import Path
 from gateway.config.inventory import read_inventory
 from gateway.config.known_secrets import hide_known, secret_values
 from gateway.core.errors import ConfigError
-from gateway.plan.kinds import kinds
+from gateway.pipeline.plan.kinds import kinds
 
 
 def main(state: str, configuration: str = "") -> None:

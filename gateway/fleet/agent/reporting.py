@@ -19,7 +19,7 @@ from gateway.fleet.joining import read_identity
 from gateway.fleet.locations import Locations
 from gateway.fleet.report import Installed, Report, Update
 from gateway.fleet.settings import FleetSettings, read_settings
-from gateway.status.own_version import own_version
+from gateway.pipeline.status.own_version import own_version
 
 MACHINE: Final = platform.machine()
 PYTHON: Final = f"{sys.version_info.major}.{sys.version_info.minor}"

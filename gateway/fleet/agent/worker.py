@@ -25,7 +25,7 @@ from gateway.fleet.source import FolderSource, Source
 from gateway.fleet.trust.layout import root_versions
 from gateway.fleet.trust.verified import Offer
 from gateway.fleet.trust.verify import begin_trust, trusted_root, verify
-from gateway.status.logs import set_up_logs
+from gateway.pipeline.status.logs import set_up_logs
 
 
 def do_job(job: Job, state: JobState) -> None:

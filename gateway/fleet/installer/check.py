@@ -17,7 +17,7 @@ import msgspec
 
 if TYPE_CHECKING:
     from gateway.config.site import Site
-    from gateway.plan.compiled import Compiled
+    from gateway.pipeline.plan.compiled import Compiled
 
 # A release in which these do not load would be the last one that the gateway takes.
 _OF_NEXT_UPDATE: Final = ("gateway.fleet.installer.installer", "gateway.fleet.trust.client")
@@ -60,10 +60,10 @@ class CheckResult(msgspec.Struct, frozen=True, kw_only=True):
 def answer(question: Question) -> CheckResult:
     """Opens no connection and writes nothing."""
     from gateway.config.load import ConfigErrors, check
-    from gateway.maps.folder import faults_of_maps
-    from gateway.plan.compiled import compile_site
-    from gateway.plan.kinds import kinds
-    from gateway.status.own_version import own_version
+    from gateway.pipeline.maps.folder import faults_of_maps
+    from gateway.pipeline.plan.compiled import compile_site
+    from gateway.pipeline.plan.kinds import kinds
+    from gateway.pipeline.status.own_version import own_version
 
     for module in _OF_NEXT_UPDATE:
         importlib.import_module(module)

@@ -15,8 +15,8 @@ import msgspec
 from gateway.config.credentials import FOLDER, PREFIX
 from gateway.config.files import main_file
 from gateway.config.yaml_files import yaml_files
+from gateway.disk.gateway_user import GatewayUser
 from gateway.fleet.errors import UpdateRefused
-from gateway.fleet.gateway_user import GatewayUser
 from gateway.fleet.installer.check import CheckResult, Question
 from gateway.fleet.installer.credentials import CredentialFolder
 from gateway.fleet.locations import Locations

@@ -11,9 +11,9 @@ from typing import Final
 from gateway.config.credentials import FOLDER, is_credential_name
 from gateway.config.whole_file import SECRET_BYTES_MAX, read_whole
 from gateway.disk.filesystem import FileSystem
+from gateway.disk.gateway_user import GatewayUser
 from gateway.disk.whole import replace_file
 from gateway.fleet.errors import UpdateRefused
-from gateway.fleet.gateway_user import GatewayUser
 
 _UNFINISHED: Final = ".unfinished"  # no credential is called so
 

@@ -15,13 +15,13 @@ from gateway.aio.clock import SystemClock
 from gateway.config.files import main_file
 from gateway.core.clock import Clock
 from gateway.disk.filesystem import FileSystem, RealFileSystem
+from gateway.disk.gateway_user import GatewayUser
 from gateway.disk.room import FREE_BYTES_MIN
 from gateway.fleet.content.store import FileStore
 from gateway.fleet.content.tree import Tree
 from gateway.fleet.content.unpacking import room_needed, unpack
 from gateway.fleet.disk_space import SMALL_UPDATE_BYTES
 from gateway.fleet.errors import FleetError, UpdateRefused
-from gateway.fleet.gateway_user import GatewayUser
 from gateway.fleet.installer.checker import Checker
 from gateway.fleet.installer.credentials import CredentialFolder
 from gateway.fleet.installer.running_gateway import RunningGateway

@@ -30,7 +30,7 @@ from gateway.fleet.report import Installed
 from gateway.fleet.settings import FleetSettings, read_settings
 from gateway.fleet.trust.verified import Offer, Verified
 from gateway.fleet.wrong_clock import CLOCK_IS_BEHIND, is_clock_behind
-from gateway.status.own_version import own_version
+from gateway.pipeline.status.own_version import own_version
 
 MOVES_MAX: Final = 8  # from group to group in one go: plans may send a gateway in a circle
 

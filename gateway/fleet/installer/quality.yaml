@@ -29,8 +29,8 @@ kinds:
   withdrawing an image that waits for a board's restart: {status: todo, why: "an order to go back waits until the board is done"}
 
 rolling back a change:
-  documents accepted during the trial, after a restart: {status: done, proof: [tests/documents/test_rollback.py, tests/system/test_documents_after_changes.py]}
-  documents that a wrong route sent nowhere: {status: done, proof: [tests/documents/test_rollback.py]}
+  documents accepted during the trial, after a restart: {status: done, proof: [tests/features/documents/test_rollback.py, tests/system/test_documents_after_changes.py]}
+  documents that a wrong route sent nowhere: {status: done, proof: [tests/features/documents/test_rollback.py]}
   a journal move while a document is in flight: {status: done, proof: [tests/change/test_backlog.py]}
   documents that a removed destination took or refused during the trial: {status: todo, why: "it may be the same receiver, so they need a person; the log or health names them"}
   values in a moved journal: {status: todo, why: "those that wait at the rollback stay there; health names the directory"}

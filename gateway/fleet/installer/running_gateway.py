@@ -15,17 +15,17 @@ from urllib.parse import urlencode
 
 import msgspec
 
+from gateway.aio.control_socket import SOCKET, process_behind
 from gateway.aio.exchange import Exchange
 from gateway.api.answers import Refusal
-from gateway.api.control_socket import SOCKET, process_behind
-from gateway.api.updates import FIRMWARE_PATH, RESTART_PATH
 from gateway.change.from_status import StatusExcerpt, snapshot_of
 from gateway.change.snapshot import SNAPSHOT_PATH, GatewaySnapshot, Probing
 from gateway.core.firmware import FirmwareState
+from gateway.disk.gateway_user import GatewayUser
 from gateway.fleet.errors import FleetError
-from gateway.fleet.gateway_user import GatewayUser
 from gateway.fleet.local_socket import Question
 from gateway.fleet.locations import Locations
+from gateway.fleet.update_api import FIRMWARE_PATH, RESTART_PATH
 from gateway.terminal.http_client import RESPONSE_BYTES_MAX, SocketConnection
 
 _log = logging.getLogger("gateway.fleet")

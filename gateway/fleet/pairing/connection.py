@@ -9,10 +9,10 @@ from typing import Final
 from urllib.parse import urlsplit
 
 from gateway.aio.bounded_http import BoundedHttp
+from gateway.disk.root_reads import RootReads
 from gateway.fleet.errors import FleetError
 from gateway.fleet.locations import Locations
 from gateway.fleet.pairing.token import PREFIX
-from gateway.fleet.root_reads import RootReads
 from gateway.fleet.settings import FleetSettings, ProxySettings, read_settings
 
 # Limit (Fleet): Time by which a request for pairing or a certificate may fall behind 50 bytes per second.

@@ -16,9 +16,9 @@ from gateway.change.snapshot import GatewaySnapshot, Probing
 from gateway.change.trial import Outcome, Trial
 from gateway.core.formats import FORMATS
 from gateway.disk.filesystem import RealFileSystem
+from gateway.disk.gateway_user import GatewayUser
 from gateway.disk.whole import replace_file
 from gateway.fleet.errors import FleetError, UpdateRefused
-from gateway.fleet.gateway_user import GatewayUser
 from gateway.fleet.installer.running_gateway import NoAnswer, RunningGateway
 from gateway.fleet.locations import Locations
 

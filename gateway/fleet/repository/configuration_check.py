@@ -14,8 +14,8 @@ from gateway.config.inventory import read_inventory
 from gateway.config.load import ConfigErrors, check
 from gateway.core.errors import ConfigError
 from gateway.fleet.repository.inputs import write_folder
-from gateway.plan.compiled import compile_site
-from gateway.plan.kinds import kinds
+from gateway.pipeline.plan.compiled import compile_site
+from gateway.pipeline.plan.kinds import kinds
 
 # A secret that is not sent, or a file outside of the configuration: the gateway may have it.
 _ONLY_ON_GATEWAY: Final = re.compile(r"found '(credential:|/|\.\./)[^']*', which cannot be read")

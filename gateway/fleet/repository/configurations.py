@@ -21,7 +21,7 @@ from gateway.fleet.repository.inputs import FAULTS_SHOWN, has_private_key, read_
 from gateway.fleet.repository.template import FileTemplate
 from gateway.fleet.repository.value_table import GATEWAY, Row, ValueTable, read_value_table
 from gateway.fleet.trust.configurations import CREDENTIALS, pack_configuration
-from gateway.plan.kinds import kinds
+from gateway.pipeline.plan.kinds import kinds
 
 OWN_FILES: Final = "gateways"  # gateways/NAME/… are only for that gateway
 EVERY_GATEWAY: Final = ""

@@ -16,7 +16,7 @@ from gateway.config.inline_secrets import find_suspects, replace_secrets
 from gateway.config.yaml_files import SUFFIXES
 from gateway.fleet.repository.inputs import has_private_key
 from gateway.fleet.trust.configurations import CREDENTIALS
-from gateway.plan.kinds import kinds
+from gateway.pipeline.plan.kinds import kinds
 
 FILES_SHOWN: Final = 50
 _CHECKSUM_DIGITS: Final = 12

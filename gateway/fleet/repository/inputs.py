@@ -83,7 +83,7 @@ def refuse_faults(faults: list[str]) -> None:
 
 def prepare_maps(path: Path, work: Path) -> Path:
     """A folder in `work` with the maps, after they were compiled and their cases run."""
-    from gateway.maps.folder import faults_of_maps
+    from gateway.pipeline.maps.folder import faults_of_maps
 
     files, home = read_folder(path), path if path.is_dir() else path.parent
     if secret := next((name for name, data in files.items() if has_private_key(data)), None):

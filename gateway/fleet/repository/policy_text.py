@@ -34,7 +34,7 @@ def parse_stages(text: str) -> tuple[str, ...]:
 
 def parse_seconds(text: str) -> int:
     """`90s`, `10m`, `1h`. Raises `ValueError`."""
-    from gateway.api.time_parsing import length_ns  # it loads pydantic, which `--help` does not need
+    from gateway.config.time_parsing import length_ns  # it loads pydantic, which `--help` does not need
 
     seconds, rest_ns = divmod(length_ns(text.lower()), 1_000_000_000)
     if rest_ns or seconds > DURATION_MAX_S:
@@ -44,7 +44,7 @@ def parse_seconds(text: str) -> int:
 
 def parse_moment_ms(text: str) -> int:
     """A date and time; without a zone, in that of this machine. Raises `ValueError`."""
-    from gateway.api.time_parsing import moment_ns
+    from gateway.config.time_parsing import moment_ns
 
     return moment_ns(text, time.time_ns()) // 1_000_000
 

@@ -12,13 +12,13 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Final
 
+from gateway.aio.control_socket import address_of
 from gateway.aio.pump import Pump
-from gateway.api.control_socket import address_of
 from gateway.cluster.client import ClusterClient, Lease, NoAnswer, end_of
+from gateway.cluster.consensus.strategy import NodeId
 from gateway.cluster.link import Link, greet
 from gateway.cluster.peers import MemberAddress
 from gateway.cluster.wire.commands import Check, Delete, Put, Revoke, Transaction
-from gateway.consensus.strategy import NodeId
 from gateway.core.clock import Clock
 from gateway.core.errors import StorageError
 from gateway.fleet.errors import FleetError

@@ -12,7 +12,7 @@ from typing import Final
 from gateway.aio.clock import SystemClock
 from gateway.aio.loop import run
 from gateway.fleet.locations import Locations
-from gateway.status.logs import set_up_logs
+from gateway.pipeline.status.logs import set_up_logs
 
 DESCRIPTORS: Final = 16_384  # for each connection one, and one for the file that it gets
 

@@ -14,11 +14,11 @@ from msgspec.structs import replace
 from gateway.aio.blocking_call import BlockingCall
 from gateway.aio.endpoint import Backoff
 from gateway.core.clock import Clock
+from gateway.features.alarms.notifications.mail import NotSent
+from gateway.features.alarms.notifications.webhook import post_with_key
 from gateway.fleet.server.views import RolloutEvent
 from gateway.fleet.settings import WebhookSettings
-from gateway.notifications.mail import NotSent
-from gateway.notifications.webhook import post_with_key
-from gateway.translate.payload import rfc3339
+from gateway.pipeline.translate.payload import rfc3339
 
 _log = logging.getLogger("gateway.fleet")
 

@@ -9,9 +9,9 @@ from typing import Final
 
 import msgspec
 
+from gateway.disk.root_reads import RootReads
 from gateway.fleet.errors import FleetError
 from gateway.fleet.locations import Locations
-from gateway.fleet.root_reads import RootReads
 from gateway.fleet.settings import FleetSettings, read_settings
 from gateway.fleet.stick.folder import update_folders
 

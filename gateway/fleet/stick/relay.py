@@ -12,11 +12,11 @@ from pathlib import Path
 from typing import Final
 
 from gateway.core.errors import StorageFull
+from gateway.disk.gateway_user import GatewayUser
 from gateway.fleet.content.pieces import PIECE_BYTES_MAX
 from gateway.fleet.content.tree import FILES_MAX, walk
 from gateway.fleet.disk_space import check_room_for_update
 from gateway.fleet.errors import FleetError
-from gateway.fleet.gateway_user import GatewayUser
 from gateway.fleet.locations import Locations
 from gateway.fleet.source import FolderSource
 from gateway.fleet.stick.folder import repository_parts

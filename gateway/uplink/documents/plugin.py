@@ -5,11 +5,11 @@ from __future__ import annotations
 from typing import Final
 
 from gateway.config.models import Uplink as UplinkModel
-from gateway.flow.uplink import CompileUplink, UplinkPlugin
+from gateway.pipeline.flow.uplink import CompileUplink, UplinkPlugin
 
 
 class DocumentsPlugin(UplinkPlugin):
-    """See `gateway.flow.uplink`."""
+    """See `gateway.pipeline.flow.uplink`."""
 
     contract = 1
 

@@ -11,9 +11,9 @@ from gateway.config.site import Site, UplinkSpec
 from gateway.core.bounded import Level
 from gateway.core.driver import LinkState
 from gateway.core.errors import Problem, StorageError
-from gateway.flow.delivery_queue import DeliveryQueue
-from gateway.flow.outbox import Entry
-from gateway.flow.uplink import Counters, UplinkFeed, UplinkPorts, UplinkReport
+from gateway.pipeline.flow.delivery_queue import DeliveryQueue
+from gateway.pipeline.flow.outbox import Entry
+from gateway.pipeline.flow.uplink import Counters, UplinkFeed, UplinkPorts, UplinkReport
 from gateway.uplink.set_aside import SetAside
 
 _log = logging.getLogger("gateway.uplink")

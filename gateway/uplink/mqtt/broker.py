@@ -6,8 +6,8 @@ from gateway.aio.endpoint import Backoff, Endpoint, Opener, RestoredWhen
 from gateway.aio.tcp import TcpOpener
 from gateway.core.clock import Clock
 from gateway.core.driver import LinkState
-from gateway.flow.judgement import Arrival
-from gateway.flow.uplink import Counters, UplinkReport
+from gateway.pipeline.commands.judgement import Arrival
+from gateway.pipeline.flow.uplink import Counters, UplinkReport
 from gateway.uplink.bandwidth import BandwidthEstimate
 from gateway.uplink.mqtt.access import Access
 from gateway.uplink.mqtt.config import BrokerUplink, BrokerUrl

@@ -10,7 +10,7 @@ import msgspec
 
 from gateway.config.site import Site, UplinkSpec
 from gateway.core.errors import Problem
-from gateway.flow.uplink import CommandMessage, UplinkPorts
+from gateway.pipeline.flow.uplink import CommandMessage, UplinkPorts
 from gateway.uplink.mqtt import sas
 from gateway.uplink.mqtt.access import Access, FreshAccess, open_access
 from gateway.uplink.mqtt.broker import arrival_of, endpoint_of, opener_of, session_of

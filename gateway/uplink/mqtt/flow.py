@@ -6,7 +6,7 @@ import logging
 from typing import Final, TypeAlias
 
 from gateway.core.clock import NS_PER_S
-from gateway.flow.refused import RefusalScope, Rejection
+from gateway.pipeline.flow.refused import RefusalScope, Rejection
 from gateway.uplink.line import Line
 from gateway.uplink.mqtt.wire.outgoing import Entry
 from gateway.uplink.mqtt.wire.reasons import UNCLEAR, describe

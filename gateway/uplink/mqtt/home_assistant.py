@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
-from gateway.commands.dispatcher import command_spec
 from gateway.config.publish import Publish
 from gateway.config.site import Site
 from gateway.core.point import Layout
-from gateway.plan.rules import map_of
-from gateway.plan.subscriptions import kept_rule
-from gateway.translate.home_assistant import DiscoverySettings, Entity, discovery
-from gateway.translate.match import attributes_of
-from gateway.translate.payload import Format
-from gateway.translate.translator import TranslationMap, compile_map
+from gateway.pipeline.commands.dispatcher import command_spec
+from gateway.pipeline.plan.rules import map_of
+from gateway.pipeline.plan.subscriptions import kept_rule
+from gateway.pipeline.translate.home_assistant import DiscoverySettings, Entity, discovery
+from gateway.pipeline.translate.match import attributes_of
+from gateway.pipeline.translate.payload import Format
+from gateway.pipeline.translate.translator import TranslationMap, compile_map
 from gateway.uplink.mqtt.announcements import Audience
 from gateway.uplink.mqtt.config import MqttUplink
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from gateway.config.models import Uplink
-from gateway.flow.uplink import CompileUplink, UplinkPlugin
+from gateway.pipeline.flow.uplink import CompileUplink, UplinkPlugin
 
 
 class MqttPlugin(UplinkPlugin):

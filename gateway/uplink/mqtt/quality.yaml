@@ -36,10 +36,10 @@ slow lines:
   a line that got slower and longer is used in full: {status: done, proof: [tests/uplink/mqtt/test_bandwidth.py]}
   an alarm is the next message: {status: done, proof: [tests/uplink/mqtt/test_alarms_first.py]}
   an alarm overtakes what TCP has under way when a line gets slow: {status: exempt, why: "TCP delivers in order; on a second uplink alarms wait only for the modem (tests/system/test_alarms_on_a_falling_line.py)"}
-  new values before a backlog, the last value behind a limit, a status as seldom as wanted: {status: done, proof: [tests/delivery/test_field_cases_of_lines.py]}
-  classes of traffic share by bytes: {status: done, proof: [tests/flow/test_byte_shares.py]}
-  rules that send less on a slow line, or wait: {status: done, proof: [tests/delivery/test_line_state.py, tests/delivery/test_sparing.py]}
-  budgets of a month or a day, as providers count data: {status: done, proof: [tests/delivery/test_budget.py, tests/delivery/test_budgets.py, tests/system/test_slow_lines.py]}
+  new values before a backlog, the last value behind a limit, a status as seldom as wanted: {status: done, proof: [tests/pipeline/delivery/test_field_cases_of_lines.py]}
+  classes of traffic share by bytes: {status: done, proof: [tests/pipeline/flow/test_byte_shares.py]}
+  rules that send less on a slow line, or wait: {status: done, proof: [tests/pipeline/delivery/test_line_state.py, tests/pipeline/delivery/test_sparing.py]}
+  budgets of a month or a day, as providers count data: {status: done, proof: [tests/pipeline/delivery/test_budget.py, tests/pipeline/delivery/test_budgets.py, tests/system/test_slow_lines.py]}
   compressed payloads: {status: done, proof: [tests/uplink/mqtt/test_bandwidth.py]}
 
 cloud brokers:
@@ -57,7 +57,7 @@ faults:
   allowed topics flow during that search: {status: todo, why: "they pause for about two connections for each forbidden topic"}
   a raised packet limit applies without a new connection: {status: exempt, why: "MQTT 5 announces the limit only in CONNACK"}
   refused documents are retried without a command: {status: todo, why: "they are set aside in their own queue until `gateway documents retry`"}
-  refused messages of a removed uplink can be sent through another: {status: done, proof: [tests/delivery/test_refused_transfer.py]}
+  refused messages of a removed uplink can be sent through another: {status: done, proof: [tests/pipeline/delivery/test_refused_transfer.py]}
   refused messages follow a corrected topic: {status: todo, why: "they keep their topic until `gateway uplinks resend --to`"}
   a record that cannot be written is set aside and counted: {status: done, proof: [tests/uplink/mqtt/test_uplink_faults.py]}
   refused credentials are logged once, and reading continues: {status: done, proof: [tests/system/test_outage.py]}

@@ -11,10 +11,10 @@ import msgspec
 
 from gateway.core.batch import Cause
 from gateway.core.point import Layout
-from gateway.flow.delivery_queue import DeliveryQueue
-from gateway.flow.outbox import Entry, Position
-from gateway.flow.refused import RefusedStore, Rejection
-from gateway.flow.uplink import Route, Routes
+from gateway.pipeline.flow.delivery_queue import DeliveryQueue
+from gateway.pipeline.flow.outbox import Entry, Position
+from gateway.pipeline.flow.refused import RefusedStore, Rejection
+from gateway.pipeline.flow.uplink import Route, Routes
 from gateway.uplink.mqtt.wire.session import ClientSession
 from gateway.uplink.set_aside import SetAside
 

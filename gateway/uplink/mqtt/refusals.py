@@ -9,7 +9,7 @@ from typing import Final
 import msgspec
 
 from gateway.core.clock import Clock
-from gateway.flow.refused import RefusalScope, RefusedMessage, RefusedStore, Rejection
+from gateway.pipeline.flow.refused import RefusalScope, RefusedMessage, RefusedStore, Rejection
 from gateway.uplink.mqtt.document_messages import DocumentMessage
 from gateway.uplink.mqtt.hangups import BY_PEER, HANG_UP, Denials, Hangups
 from gateway.uplink.mqtt.record_sender import RecordSender

@@ -11,10 +11,10 @@ from gateway.aio.endpoint import Endpoint
 from gateway.core.bounded import Level
 from gateway.core.clock import Clock
 from gateway.core.errors import LinkError
-from gateway.flow.delivery_queue import DeliveryQueue
-from gateway.flow.outbox import Outbox
-from gateway.flow.refused import RefusedMessage, RefusedStore
-from gateway.flow.uplink import IN_FLIGHT, Counters, Routes, UplinkFeed, UplinkReport
+from gateway.pipeline.flow.delivery_queue import DeliveryQueue
+from gateway.pipeline.flow.outbox import Outbox
+from gateway.pipeline.flow.refused import RefusedMessage, RefusedStore
+from gateway.pipeline.flow.uplink import IN_FLIGHT, Counters, Routes, UplinkFeed, UplinkReport
 from gateway.uplink.bandwidth import Bandwidth
 from gateway.uplink.mqtt.announcements import Announcements, Audience
 from gateway.uplink.mqtt.broker import report_of

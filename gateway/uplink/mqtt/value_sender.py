@@ -6,10 +6,10 @@ from collections.abc import Callable, Collection
 from typing import Final
 
 from gateway.aio.endpoint import Endpoint
-from gateway.flow.delivery_queue import DeliveryQueue
-from gateway.flow.outbox import Entry
-from gateway.flow.refused import RefusedMessage, RefusedStore
-from gateway.flow.uplink import Counters
+from gateway.pipeline.flow.delivery_queue import DeliveryQueue
+from gateway.pipeline.flow.outbox import Entry
+from gateway.pipeline.flow.refused import RefusedMessage, RefusedStore
+from gateway.pipeline.flow.uplink import Counters
 from gateway.uplink.mqtt.document_messages import DocumentMessage
 from gateway.uplink.mqtt.flow import Flow
 from gateway.uplink.mqtt.hangups import Hangups

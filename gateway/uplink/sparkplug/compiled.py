@@ -13,8 +13,8 @@ from gateway.core.batch import Batch
 from gateway.core.errors import Problem
 from gateway.core.point import Layout
 from gateway.core.quality import BAD, GOOD, NOT_YET_READ, Quality, describe
-from gateway.flow.uplink import UplinkFeed, UplinkPorts
-from gateway.plan.subscriptions import columns_of, kept_rule
+from gateway.pipeline.flow.uplink import UplinkFeed, UplinkPorts
+from gateway.pipeline.plan.subscriptions import columns_of, kept_rule
 from gateway.uplink.mqtt.access import Access, FreshAccess, open_access
 from gateway.uplink.mqtt.broker import endpoint_of, opener_of, session_of
 from gateway.uplink.mqtt.wire.terms import PACKET_BYTES_MAX

@@ -17,8 +17,14 @@ from gateway.core.tasks import Launch, RunInThread
 from gateway.disk.filesystem import FileSystem
 from gateway.disk.record import Entry as DiskRecord
 from gateway.disk.whole import WholeFile
-from gateway.flow.outbox import Position
-from gateway.journal.codec import LAYOUT_ID_BYTES, Layouts, decode_batch, encode_batch, layout_content
+from gateway.pipeline.flow.outbox import Position
+from gateway.pipeline.journal.codec import (
+    LAYOUT_ID_BYTES,
+    Layouts,
+    decode_batch,
+    encode_batch,
+    layout_content,
+)
 from gateway.uplink.sparkplug.deferred import DeferredBatches, Key
 
 _log = logging.getLogger("gateway.uplink")

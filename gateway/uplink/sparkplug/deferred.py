@@ -13,7 +13,7 @@ from typing import Final, TypeAlias, cast
 
 from gateway.core.batch import Batch
 from gateway.core.bounded import Bound, Level
-from gateway.flow.outbox import Entry, Outbox, Position
+from gateway.pipeline.flow.outbox import Entry, Outbox, Position
 
 DEFERRED_MAX: Final = 10_000
 DEFERRED: Final = Bound(

@@ -12,7 +12,7 @@ from typing import Final
 from gateway.core.batch import Batch
 from gateway.core.bounded import Bound, Level
 from gateway.core.point import Layout
-from gateway.flow.outbox import Entry
+from gateway.pipeline.flow.outbox import Entry
 
 # Limit (Sparkplug): Sent records that are kept in case the primary host has failed.
 # Beyond: The oldest counts as delivered.

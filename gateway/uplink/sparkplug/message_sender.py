@@ -9,10 +9,10 @@ from typing import Final
 from gateway.aio.deadline_timer import DeadlineTimer
 from gateway.aio.endpoint import Endpoint
 from gateway.core.clock import Clock
-from gateway.flow.delivery_queue import DeliveryQueue
-from gateway.flow.outbox import Entry
-from gateway.flow.refused import RefusedStore
-from gateway.flow.uplink import Counters
+from gateway.pipeline.flow.delivery_queue import DeliveryQueue
+from gateway.pipeline.flow.outbox import Entry
+from gateway.pipeline.flow.refused import RefusedStore
+from gateway.pipeline.flow.uplink import Counters
 from gateway.uplink.line import Line
 from gateway.uplink.mqtt.wire.session import ClientSession, State
 from gateway.uplink.pace import Pace

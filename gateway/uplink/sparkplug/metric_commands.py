@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from gateway.commands.dispatcher import REFUSED_AT_ONCE_MAX, command_spec, policy_of
 from gateway.config.site import Site
 from gateway.core.point import Layout
 from gateway.core.tasks import Launch
-from gateway.flow.judgement import Policy
-from gateway.flow.uplink import UplinkCommands
-from gateway.translate.command import Refusal
-from gateway.translate.match import Match, select
+from gateway.pipeline.commands.dispatcher import REFUSED_AT_ONCE_MAX, command_spec, policy_of
+from gateway.pipeline.commands.judgement import Policy
+from gateway.pipeline.flow.uplink import UplinkCommands
+from gateway.pipeline.translate.command import Refusal
+from gateway.pipeline.translate.match import Match, select
 from gateway.uplink.mqtt.broker import arrival_of
 from gateway.uplink.mqtt.wire.events import Message
 from gateway.uplink.sparkplug.uplink import Told

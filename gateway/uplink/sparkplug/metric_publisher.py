@@ -9,7 +9,7 @@ from gateway.core.batch import Batch, Cause
 from gateway.core.clock import Clock
 from gateway.core.point import Layout
 from gateway.core.quality import BAD, COMM_LOST, STALE, SUBSTITUTED
-from gateway.flow.outbox import Entry, Position
+from gateway.pipeline.flow.outbox import Entry, Position
 from gateway.uplink.sparkplug.deferred import DeferredBatches
 from gateway.uplink.sparkplug.newest import NewestPublished
 from gateway.uplink.sparkplug.plant import Plant

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from gateway.flow.outbox import Entry, Outbox, Position
+from gateway.pipeline.flow.outbox import Entry, Outbox, Position
 
 _NEVER: Position = (0, 0)
 

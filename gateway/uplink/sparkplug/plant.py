@@ -16,8 +16,8 @@ from gateway.core.quality import (
     STALE,
     SUBSTITUTED,
 )
-from gateway.flow.outbox import Position
-from gateway.flow.uplink import UplinkFeed, UplinkPorts
+from gateway.pipeline.flow.outbox import Position
+from gateway.pipeline.flow.uplink import UplinkFeed, UplinkPorts
 from gateway.uplink.sparkplug.wire.columns import BirthRow
 from gateway.uplink.sparkplug.wire.node import About
 

@@ -6,10 +6,10 @@ from collections import deque
 from collections.abc import Callable
 from typing import Final, TypeAlias
 
-from gateway.flow.delivery_queue import DeliveryQueue
-from gateway.flow.outbox import Entry
-from gateway.flow.refused import RefusalScope, RefusedStore, Rejection
-from gateway.flow.uplink import Counters
+from gateway.pipeline.flow.delivery_queue import DeliveryQueue
+from gateway.pipeline.flow.outbox import Entry
+from gateway.pipeline.flow.refused import RefusalScope, RefusedStore, Rejection
+from gateway.pipeline.flow.uplink import Counters
 from gateway.uplink.mqtt.hangups import HANG_UP
 from gateway.uplink.set_aside import SetAside
 from gateway.uplink.sparkplug.metric_publisher import MetricPublisher

@@ -11,8 +11,8 @@ from collections.abc import Iterable
 from typing import Final, cast
 
 from gateway.core.clock import NS_PER_S
-from gateway.flow.outbox import Entry, Outbox
-from gateway.flow.refused import RefusedMessage, RefusedStore, Rejection
+from gateway.pipeline.flow.outbox import Entry, Outbox
+from gateway.pipeline.flow.refused import RefusedMessage, RefusedStore, Rejection
 from gateway.uplink.mqtt.hangups import HANG_UP, Denials
 from gateway.uplink.sparkplug.dead_store import decode_records, encode_records
 

@@ -16,10 +16,10 @@ from gateway.core.bounded import Level
 from gateway.core.clock import Clock
 from gateway.core.point import Layout
 from gateway.core.poison import PoisonInput, isolated
-from gateway.flow.delivery_queue import DeliveryQueue
-from gateway.flow.outbox import Outbox
-from gateway.flow.refused import RefusedStore
-from gateway.flow.uplink import IN_FLIGHT, Counters, UplinkFeed, UplinkReport
+from gateway.pipeline.flow.delivery_queue import DeliveryQueue
+from gateway.pipeline.flow.outbox import Outbox
+from gateway.pipeline.flow.refused import RefusedStore
+from gateway.pipeline.flow.uplink import IN_FLIGHT, Counters, UplinkFeed, UplinkReport
 from gateway.uplink.mqtt.broker import report_of
 from gateway.uplink.mqtt.entrance import Entrance
 from gateway.uplink.mqtt.hangups import BY_PEER

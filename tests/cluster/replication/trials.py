@@ -17,7 +17,7 @@ from gateway.cluster.replication.latency import LeadChoice, waits_s
 from gateway.cluster.replication.predictive import Cache, Prefetch, Reads
 from gateway.cluster.replication.priority import Turns
 from gateway.cluster.replication.rules import RuleFinder
-from gateway.intelligence.forecast import autoregressive
+from gateway.features.forecasts.forecast import autoregressive
 from tests.cluster.replication.simulator import (
     DAY_S,
     DAYS,

@@ -16,7 +16,7 @@ from gateway.core.alarms import Fault
 from gateway.core.command import Command, CommandResult
 from gateway.core.point import Layout, Value
 from gateway.core.quality import Quality, describe
-from gateway.plan.kinds import kinds
+from gateway.pipeline.plan.kinds import kinds
 
 SECOND = 10**9
 START_NS = 1_000 * SECOND

@@ -16,7 +16,7 @@ from gateway.core.alarms import Fault
 from gateway.core.command import Command
 from gateway.core.point import Value
 from gateway.core.quality import describe
-from gateway.plan.kinds import kinds
+from gateway.pipeline.plan.kinds import kinds
 
 MS = 1_000_000
 S = 1000 * MS

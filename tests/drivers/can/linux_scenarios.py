@@ -25,7 +25,7 @@ from drivers.can.driver import CanDriver
 from drivers.can.models import CanLink
 from gateway.config.load import load
 from gateway.core.command import CommandResult, Outcome
-from gateway.plan.kinds import kinds
+from gateway.pipeline.plan.kinds import kinds
 from tests.drivers.can.rig import Received, SystemClock, command
 
 MARK = "RESULT "

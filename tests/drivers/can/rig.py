@@ -16,7 +16,7 @@ from gateway.core.batch import Batch
 from gateway.core.command import Command
 from gateway.core.point import Value
 from gateway.core.quality import describe
-from gateway.plan.kinds import kinds
+from gateway.pipeline.plan.kinds import kinds
 from tests.drivers.can.scripted_protocol import ScriptedProtocol
 from tests.patience import Limit
 

@@ -13,7 +13,7 @@ from gateway.core import quality as q
 from gateway.core.command import Command, CommandResult
 from gateway.core.errors import LinkError
 from gateway.core.point import Value
-from gateway.plan.kinds import kinds
+from gateway.pipeline.plan.kinds import kinds
 
 START_NS = 1_700_000_000_000_000_000
 

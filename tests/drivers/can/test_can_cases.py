@@ -6,7 +6,7 @@ from drivers.can import cases, explain
 from drivers.can.assemble import compile_link
 from gateway.config.load import load
 from gateway.core.quality import describe
-from gateway.plan.kinds import kinds
+from gateway.pipeline.plan.kinds import kinds
 
 MACHINE = """
     tags:

@@ -12,8 +12,8 @@ import json, sys, threading
 from pathlib import Path
 from gateway.aio.clock import SystemClock
 from gateway.config.load import load
-from gateway.plan.compiled import compile_site
-from gateway.plan.kinds import kinds
+from gateway.pipeline.plan.compiled import compile_site
+from gateway.pipeline.plan.kinds import kinds
 site = compile_site(load(Path(sys.argv[1]), kinds()))
 drivers = [link.make_driver(sink=None, clock=SystemClock()) for link in site.links.values()]
 names = [name for name in sys.modules if name.partition(".")[0] in ("can", "cantools", "j1939", "canopen")]

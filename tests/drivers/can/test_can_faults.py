@@ -11,7 +11,7 @@ import can
 from drivers.can.assemble import LinkParts, compile_link
 from gateway.config.load import load
 from gateway.core.alarms import Fault, FaultReportingDriver, FaultReportingLink
-from gateway.plan.kinds import kinds
+from gateway.pipeline.plan.kinds import kinds
 from tests.drivers.can.rig import Received, SystemClock, until
 from tests.drivers.can.test_can_driver import running
 

@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from gateway.config.load import check, load
-from gateway.plan.compiled import compile_site
-from gateway.plan.kinds import kinds
+from gateway.pipeline.plan.compiled import compile_site
+from gateway.pipeline.plan.kinds import kinds
 
 SITE = """\
 version: 1

@@ -11,8 +11,8 @@ from drivers.can.frame_words import FrameWords
 from drivers.can.wire.frame import EXTENDED
 from gateway.cli.main import cli
 from gateway.config.load import load
-from gateway.plan.kinds import kinds
-from gateway.plan.presentation import as_now
+from gateway.pipeline.plan.kinds import kinds
+from gateway.pipeline.plan.presentation import as_now
 
 DATABASE = """BO_ 1 Door: 8 X
  SG_ State : 0|8@1+ (1,0) [0|10] "" X

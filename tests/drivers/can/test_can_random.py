@@ -24,7 +24,7 @@ from drivers.can.bus.interface import BusReport, TakeFrames
 from drivers.can.routing import RECEIVERS_MAX
 from drivers.can.wire.frame import BIT_RATE_SWITCH, EXTENDED, FD, REMOTE, Frame
 from gateway.config.load import load
-from gateway.plan.kinds import kinds
+from gateway.pipeline.plan.kinds import kinds
 from tests.drivers.can.rig import Received, SystemClock
 
 FRAMES = 1000

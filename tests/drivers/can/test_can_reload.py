@@ -11,7 +11,7 @@ import can
 from gateway.aio.clock import SystemClock
 from gateway.config.load import load
 from gateway.core.driver import LinkDriver
-from gateway.plan.kinds import kinds
+from gateway.pipeline.plan.kinds import kinds
 from gateway.runtime import runtime
 from tests.drivers.can.rig import until
 

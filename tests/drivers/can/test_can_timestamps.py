@@ -5,8 +5,8 @@ import pytest
 from drivers.can.readings import DeviceReadings, ScannedTags
 from gateway.client.device_health import DeviceHealth
 from gateway.core import quality as q
-from gateway.flow.report import ReportOn
-from tests.flow.hub_rig import MS, Rig, S, layout, stream
+from gateway.pipeline.flow.report import ReportOn
+from tests.pipeline.flow.hub_rig import MS, Rig, S, layout, stream
 
 FIRST, SECOND = [0], [1]
 

@@ -18,7 +18,7 @@ from drivers.can.assemble import compile_link
 from drivers.can.canopen.simulated_node import CONTROL_WORD, TARGET_VELOCITY, SimulatedNode, simulated_drive
 from drivers.can.wire.frame import Frame
 from gateway.config.load import load
-from gateway.plan.kinds import kinds
+from gateway.pipeline.plan.kinds import kinds
 from tests.drivers.can.canopen_data_sheet import data_sheet_of
 from tests.drivers.can.rig import Received, SystemClock, command, until
 from tests.drivers.can.slcan_wire import slcan_wire

@@ -21,7 +21,7 @@ from gateway.cli.importing import faults_of, texts, write
 from gateway.config.draft import Draft
 from gateway.config.load import load
 from gateway.core import quality as q
-from gateway.plan.kinds import kinds
+from gateway.pipeline.plan.kinds import kinds
 from tests.drivers.can.signals_rig import Rig
 
 CORPUS = Path(__file__).parents[4] / "shared" / "corpora" / "can" / "dbc"

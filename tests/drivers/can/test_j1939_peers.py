@@ -15,7 +15,7 @@ import pytest
 from drivers.can.assemble import compile_link
 from drivers.can.driver import CanDriver
 from gateway.config.load import load
-from gateway.plan.kinds import kinds
+from gateway.pipeline.plan.kinds import kinds
 from tests.drivers.can.rig import Received, SystemClock, command, until
 from tests.drivers.can.slcan_wire import slcan_wire
 from tests.drivers.can.test_can_driver import running

@@ -13,9 +13,9 @@ import pytest
 from drivers.dicom.documents import KIND
 from gateway.config.documents import load_document_map
 from gateway.core.document import ABSENT, Document
-from gateway.documents.translation import Translation, unfit, written
-from gateway.maps.document_cases import check_document_map
-from gateway.plan.documents import document_translator
+from gateway.features.documents.translation import Translation, unfit, written
+from gateway.pipeline.maps.document_cases import check_document_map
+from gateway.pipeline.plan.documents import document_translator
 
 MAP = """
 map:

@@ -28,7 +28,7 @@ from gateway.core.components import ComponentState
 from gateway.core.document import Document
 from gateway.core.document_transport import ArchivedDocument, OutgoingDocument
 from gateway.core.poison import PoisonInput
-from gateway.runtime.document_components import source_components
+from gateway.features.documents.components import source_components
 from tests.patience import patience
 
 IMAGE = Path(pydicom.data.__file__).parent / "test_files/CT_small.dcm"

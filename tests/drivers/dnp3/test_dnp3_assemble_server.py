@@ -22,10 +22,10 @@ from gateway.config.load import ConfigErrors, load
 from gateway.core.batch import Batch
 from gateway.core.command import CommandResult, Outcome
 from gateway.core.point import Priority, Value
-from gateway.flow.image import Image
-from gateway.plan.compiled import Compiled, compile_site
-from gateway.plan.kinds import kinds
-from gateway.plan.subscriptions import columns_of, kept_of
+from gateway.pipeline.flow.image import Image
+from gateway.pipeline.plan.compiled import Compiled, compile_site
+from gateway.pipeline.plan.kinds import kinds
+from gateway.pipeline.plan.subscriptions import columns_of, kept_of
 
 SITE = """
 version: 1

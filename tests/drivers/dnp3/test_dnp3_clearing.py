@@ -12,8 +12,8 @@ from drivers.dnp3.wire import requests
 from drivers.dnp3.wire.fragment import Fragment
 from drivers.dnp3.wire.terms import Flag, Function, Indications
 from gateway.core.errors import StorageError
-from gateway.delivery.server_event_log import FILE
 from gateway.disk.whole import WholeFile
+from gateway.pipeline.delivery.server_event_log import FILE
 from tests.drivers.dnp3.outstation_site import Centre, OutstationSite
 from tests.drivers.dnp3.test_dnp3_served import frame, served
 from tests.virtual_time import run

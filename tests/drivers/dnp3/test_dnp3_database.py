@@ -18,7 +18,7 @@ from drivers.dnp3.wire.terms import Qualifier
 from gateway.core import quality as q
 from gateway.core.batch import Batch
 from gateway.core.point import Layout, Point, ValueType
-from gateway.flow.image import Image
+from gateway.pipeline.flow.image import Image
 
 HEADERS = 400  # that find room in one request
 

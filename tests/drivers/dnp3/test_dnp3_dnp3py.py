@@ -20,7 +20,7 @@ from drivers.dnp3.wire.master import MasterSession
 from drivers.dnp3.wire.outstation import OutstationSession
 from drivers.dnp3.wire.outstation_settings import OutstationSettings
 from drivers.dnp3.wire.terms import Function, Indications, Operation, Status
-from gateway.demo.ports import free_port
+from gateway.features.demo.ports import free_port
 from tests.drivers.dnp3.plant import Plant, point_event
 from tests.drivers.dnp3.pump import OneShotClient, Pump, connect, running
 from tests.peers import LOOPBACK, require

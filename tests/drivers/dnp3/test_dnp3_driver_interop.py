@@ -15,7 +15,7 @@ from drivers.dnp3.driver import Dnp3Driver
 from gateway.aio.clock import SystemClock
 from gateway.core.command import Command, Outcome
 from gateway.core.point import Value
-from gateway.demo.ports import free_port
+from gateway.features.demo.ports import free_port
 from tests.certificates import Authority
 from tests.drivers.dnp3.far import parts_of
 from tests.drivers.dnp3.pump import News, Peer, opendnp3

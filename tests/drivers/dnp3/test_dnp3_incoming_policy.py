@@ -14,7 +14,7 @@ from gateway.aio import incoming
 from gateway.aio.clock import SystemClock
 from gateway.aio.tcp import TcpOpener
 from gateway.aio.tls import TlsFiles, client_context
-from gateway.demo.ports import free_port
+from gateway.features.demo.ports import free_port
 from gateway.runtime.link_components import link_component
 from tests.certificates import Authority
 from tests.client.shown import Shown

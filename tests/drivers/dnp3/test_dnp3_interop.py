@@ -23,7 +23,7 @@ from drivers.dnp3.wire.master import Acknowledgement, MasterSession, MasterSetti
 from drivers.dnp3.wire.outstation import OutstationSession
 from drivers.dnp3.wire.outstation_settings import OutstationSettings
 from drivers.dnp3.wire.terms import Function, Indications, Operation, Status, TripClose
-from gateway.demo.ports import free_port
+from gateway.features.demo.ports import free_port
 from tests.drivers.dnp3.plant import Plant, point_event
 from tests.drivers.dnp3.pump import OneShotClient, Peer, Pump, connect, opendnp3, running
 from tests.patience import patience

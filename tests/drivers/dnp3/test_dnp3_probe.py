@@ -9,7 +9,7 @@ import pytest
 from click.testing import CliRunner
 
 from gateway.cli.main import cli
-from gateway.demo.ports import free_port
+from gateway.features.demo.ports import free_port
 from tests.drivers.dnp3.pump import Peer, connect, opendnp3
 from tests.peers import require
 

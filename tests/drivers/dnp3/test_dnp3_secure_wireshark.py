@@ -19,7 +19,7 @@ from drivers.dnp3.wire.terms import Function, Operation, Qualifier
 from tests.drivers.dnp3.pair import Pair
 from tests.drivers.dnp3.plant import Plant
 from tests.drivers.dnp3.test_dnp3_update_keys import ALICE, AUTHORITY
-from tests.drivers.dnp3.test_dnp3_wireshark import dissect
+from tests.drivers.dnp3.wire.test_dnp3_wireshark import dissect
 
 _OURS = {Function.AUTHENTICATION_REQUEST: "Authentication Request",
          Function.AUTHENTICATION_RESPONSE: "Authentication Response"}  # fmt: skip

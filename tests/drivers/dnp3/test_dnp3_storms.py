@@ -26,10 +26,10 @@ from drivers.dnp3.assemble import LinkParts, make_driver
 from drivers.dnp3.wire.events import Event, Unconfirmed
 from gateway.config.load import load
 from gateway.core.errors import StorageFull
-from gateway.flow.hub import Hub
-from gateway.flow.image import Image
-from gateway.plan.compiled import compile_site
-from gateway.plan.history_rule import history_streams
+from gateway.pipeline.flow.hub import Hub
+from gateway.pipeline.flow.image import Image
+from gateway.pipeline.plan.compiled import compile_site
+from gateway.pipeline.plan.history_rule import history_streams
 from gateway.runtime.store import Store
 from tests.config.kinds import kinds
 from tests.drivers.dnp3.far import Far, Outstation, parts_of

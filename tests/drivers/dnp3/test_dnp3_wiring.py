@@ -22,7 +22,7 @@ from gateway.aio.pty import PtyOpener
 from gateway.aio.tcp import TcpOpener
 from gateway.aio.tls import TlsFiles, client_context, server_context
 from gateway.aio.udp import UdpOpener
-from gateway.demo.ports import free_port
+from gateway.features.demo.ports import free_port
 from tests.certificates import Authority
 from tests.drivers.dnp3.far import parts_of
 from tests.drivers.dnp3.plant import Plant

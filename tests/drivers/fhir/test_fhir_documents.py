@@ -12,7 +12,7 @@ import pytest
 from drivers.fhir.documents import KIND
 from gateway.config.documents import load_document_map
 from gateway.core.document import ABSENT, Document
-from gateway.plan.documents import as_bytes, document_translator
+from gateway.pipeline.plan.documents import as_bytes, document_translator
 from tests.patience import patience
 from tests.peers import require
 

@@ -13,8 +13,8 @@ from drivers.hl7.wire.batches import split
 from gateway.config.documents import DocumentMap, load_document_map
 from gateway.core.document import BinaryKind, Document
 from gateway.core.patients import Patient
-from gateway.maps.document_cases import PatientsOfCase
-from gateway.plan.documents import as_bytes, document_translator
+from gateway.pipeline.maps.document_cases import PatientsOfCase
+from gateway.pipeline.plan.documents import as_bytes, document_translator
 from tests.drivers.fhir.hapi_peer.engine import ask, missing
 from tests.drivers.fhir.verdict_cases import US_CORE
 

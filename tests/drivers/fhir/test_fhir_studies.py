@@ -26,8 +26,8 @@ from gateway.config.documents import load_document_map
 from gateway.core.document import Document
 from gateway.core.document_transport import ConfirmationFollows, DocumentDestination
 from gateway.core.errors import LinkError
-from gateway.maps.document_cases import PatientsOfCase
-from gateway.plan.documents import document_translator
+from gateway.pipeline.maps.document_cases import PatientsOfCase
+from gateway.pipeline.plan.documents import document_translator
 from tests.drivers.fhir.rest.fhir_servers import Asked, Said, destination, outcome, outgoing, serving
 from tests.drivers.fhir.updates.update_rig import Server
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from gateway.config.load import check
-from gateway.plan.kinds import kinds
+from gateway.pipeline.plan.kinds import kinds
 
 ROOT = Path(__file__).parents[3]
 PAGES = ("drivers/folder/README.md", "drivers/hl7/README.md", "drivers/dicom/README.md", "docs/documents.md")

@@ -9,7 +9,7 @@ from contextlib import asynccontextmanager
 from drivers.hl7.config import Hl7Source
 from drivers.hl7.receiver import Hl7Receiver
 from gateway.core.errors import StorageError
-from gateway.demo.ports import free_port
+from gateway.features.demo.ports import free_port
 from tests.drivers.hl7.receivers import message
 from tests.patience import patience
 

@@ -9,7 +9,7 @@ import pytest
 from drivers.hl7.destination import Hl7Destination
 from gateway.core.document_transport import ConfirmationFollows
 from gateway.core.errors import LinkError
-from gateway.demo.ports import free_port
+from gateway.features.demo.ports import free_port
 from tests.drivers.hl7.receivers import Caller, destination, message, outgoing, receiving
 from tests.patience import patience
 

@@ -12,10 +12,10 @@ from drivers.hl7.config import Hl7Source
 from drivers.hl7.receiver import Hl7Receiver
 from gateway.aio.tls import trusting
 from gateway.core.errors import LinkError
-from gateway.demo.ports import free_port
+from gateway.features.demo.ports import free_port
 from tests.certificates import Authority
 from tests.drivers.hl7.receivers import destination, message, outgoing
-from tests.drivers.hl7.test_hl7_tools import Intake
+from tests.drivers.hl7.tools.test_hl7_tools import Intake
 from tests.peers import require
 
 

@@ -8,10 +8,10 @@ import pytest
 
 from gateway.config.load import ConfigErrors, load
 from gateway.core.point import Priority
-from gateway.plan.compiled import Compiled, compile_site
-from gateway.plan.costs import server_lines
-from gateway.plan.kinds import kinds
-from gateway.plan.subscriptions import columns_of, kept_of
+from gateway.pipeline.plan.compiled import Compiled, compile_site
+from gateway.pipeline.plan.costs import server_lines
+from gateway.pipeline.plan.kinds import kinds
+from gateway.pipeline.plan.subscriptions import columns_of, kept_of
 
 SITE = """
 version: 1

@@ -13,7 +13,7 @@ from drivers.iec104.wire.asdu import Asdu
 from drivers.iec104.wire.elements import Freeze, command
 from drivers.iec104.wire.settings import Settings
 from drivers.iec104.wire.terms import Cause, TypeId
-from gateway.flow.delivery_queue import DeliveryQueue
+from gateway.pipeline.flow.delivery_queue import DeliveryQueue
 from tests.drivers.iec104.controlled import EXPOSED, STATION, ControlledSite, Master
 from tests.drivers.iec104.test_iec104_wireshark import clean, dissect
 from tests.virtual_time import now_ns, run

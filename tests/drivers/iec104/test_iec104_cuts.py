@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 from drivers.iec104.server_link import ANYBODY
 from drivers.iec104.wire.settings import Settings
 from drivers.iec104.wire.terms import Cause
-from gateway.plan.subscriptions import taker_name
+from gateway.pipeline.plan.subscriptions import taker_name
 from tests.aio.memory import until
 from tests.drivers.iec104.controlled import ControlledSite, Master
 from tests.seeds import seeds

@@ -18,13 +18,13 @@ from gateway.config.load import load
 from gateway.core.command import Command, Outcome
 from gateway.core.point import Value
 from gateway.core.quality import describe
-from gateway.demo.ports import free_port
 from gateway.disk.filesystem import RealFileSystem
-from gateway.flow.hub import Hub
-from gateway.flow.image import Image
-from gateway.journal.inspection import journal_directory, look
-from gateway.plan.compiled import compile_site
-from gateway.plan.history_rule import history_streams
+from gateway.features.demo.ports import free_port
+from gateway.pipeline.flow.hub import Hub
+from gateway.pipeline.flow.image import Image
+from gateway.pipeline.journal.inspection import journal_directory, look
+from gateway.pipeline.plan.compiled import compile_site
+from gateway.pipeline.plan.history_rule import history_streams
 from gateway.runtime.store import Store
 from tests.config.kinds import kinds
 from tests.drivers.iec104.pump import Peer, c104

@@ -20,7 +20,7 @@ from drivers.iec104.wire.session import Role, Session, State
 from drivers.iec104.wire.settings import Acknowledgement, Settings
 from drivers.iec104.wire.terms import Cause, TypeId
 from drivers.iec104.wire.timetag import cp56_of_civil_ms, decode_cp56, encode_cp56
-from gateway.demo.ports import free_port
+from gateway.features.demo.ports import free_port
 from tests.drivers.iec104.pump import PATIENCE_S, Pump, c104
 from tests.patience import patience, slowness
 from tests.peers import LOOPBACK, require

@@ -19,7 +19,7 @@ from drivers.iec104.wire.files import AcknowledgeQualifier, Call, LastQualifier,
 from drivers.iec104.wire.session import Role, Session
 from drivers.iec104.wire.terms import Cause, TypeId
 from gateway.cli.main import cli
-from gateway.demo.ports import free_port
+from gateway.features.demo.ports import free_port
 from tests.certificates import Authority
 from tests.drivers.iec104.octets import segments
 from tests.drivers.iec104.pump import Pump, c104

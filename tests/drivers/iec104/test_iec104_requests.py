@@ -21,9 +21,9 @@ from drivers.iec104.wire.asdu import Asdu, Codec
 from drivers.iec104.wire.terms import Cause, TypeId
 from gateway.core.command import CommandResult, Outcome
 from gateway.core.point import Layout, Point, Value
-from gateway.flow.image import Image
+from gateway.pipeline.flow.image import Image
 from tests.drivers.iec104.octets import asdus
-from tests.flow.hub_rig import Told
+from tests.pipeline.flow.hub_rig import Told
 
 CODEC = Codec()
 ASKED = (*range(45, 52), *range(58, 65), *range(100, 108), *range(110, 114), 122)

@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
+from tests.client.simulate.simulator import COMMAND, gateway, simulator
 from tests.patience import patience
 from tests.peers import require
-from tests.simulate.simulator import COMMAND, gateway, simulator
 from tests.system.control_centre import ControlCentre
 from tests.system.waiting import until
 

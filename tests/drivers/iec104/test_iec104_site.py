@@ -11,7 +11,7 @@ from click.testing import CliRunner
 from drivers.iec104.information import FAMILIES
 from gateway.cli.main import cli
 from gateway.config.load import ConfigErrors, check, load
-from gateway.plan.compiled import compile_site
+from gateway.pipeline.plan.compiled import compile_site
 from tests.config.kinds import kinds
 
 HERE = Path(__file__).parents[3] / "drivers" / "iec104"

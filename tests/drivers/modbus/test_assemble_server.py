@@ -19,9 +19,9 @@ from gateway.aio.listener import EvictionPolicy, Limits
 from gateway.config.load import ConfigErrors, load
 from gateway.core.command import CommandResult, Outcome, RefusalCause
 from gateway.core.point import Value
-from gateway.flow.image import Image
-from gateway.plan.compiled import Compiled, compile_site
-from gateway.plan.costs import server_lines
+from gateway.pipeline.flow.image import Image
+from gateway.pipeline.plan.compiled import Compiled, compile_site
+from gateway.pipeline.plan.costs import server_lines
 from tests.config.kinds import kinds
 from tests.declared_limits import reaches
 

@@ -16,8 +16,8 @@ from gateway.aio.endpoint import LinkState
 from gateway.aio.loop import loop_factory
 from gateway.config.load import ConfigErrors, load
 from gateway.config.site import Site
-from gateway.plan.compiled import compile_site, fingerprint
-from gateway.plan.costs import link_costs
+from gateway.pipeline.plan.compiled import compile_site, fingerprint
+from gateway.pipeline.plan.costs import link_costs
 from tests.aio.memory import until
 from tests.aio.ports import Port
 from tests.certificates import Authority

@@ -18,7 +18,7 @@ from drivers.modbus.driver import ModbusDriver
 from gateway.aio.clock import SystemClock
 from gateway.aio.endpoint import LinkState
 from gateway.aio.loop import loop_factory
-from gateway.demo.ports import free_port
+from gateway.features.demo.ports import free_port
 from tests.aio.memory import until
 from tests.certificates import Authority
 from tests.drivers.modbus.rig import parts_of

@@ -14,7 +14,7 @@ from typing import Final, NamedTuple
 
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
-from gateway.demo.ports import free_port
+from gateway.features.demo.ports import free_port
 from tests.drivers.opcua.scripted_client import CLIENT_URI, certificate_of, der, key_of
 from tests.patience import patience
 from tests.peers import require

@@ -17,14 +17,14 @@ from gateway.core.point import Priority, Value
 from gateway.core.ports import Receipt
 from gateway.core.quality import GOOD
 from gateway.disk.block import Compression
-from gateway.journal.historian import LIMIT_MAX, Question, RunningEpoch
-from gateway.journal.samples import Sample
-from gateway.journal.settings import JournalSettings
+from gateway.pipeline.journal.historian import LIMIT_MAX, Question, RunningEpoch
+from gateway.pipeline.journal.samples import Sample
+from gateway.pipeline.journal.settings import JournalSettings
 from tests.aio.memory import LoopClock
 from tests.disk.faulty import FaultyFileSystem
 from tests.drivers.opcua.reading_client import ReadingClient
-from tests.journal.historian_model import drive
-from tests.journal.support import Bench
+from tests.pipeline.journal.historian_model import drive
+from tests.pipeline.journal.support import Bench
 
 SETTINGS = JournalSettings(segment_bytes=50_000, compression=Compression.ZSTD)
 COMMIT_S = 0.1

@@ -14,14 +14,14 @@ from gateway.aio.clock import SystemClock
 from gateway.config.load import load
 from gateway.core.batch import Batch
 from gateway.core.point import Layout, Priority
-from gateway.flow.image import Image
-from gateway.plan.compiled import compile_site
-from gateway.status.history import HistoryService
+from gateway.pipeline.flow.image import Image
+from gateway.pipeline.plan.compiled import compile_site
+from gateway.pipeline.status.history import HistoryService
 from tests.config.kinds import kinds
 from tests.disk.faulty import FaultyFileSystem
 from tests.drivers.opcua.scripted_client import certificate_of, der
 from tests.drivers.opcua.served import Commands
-from tests.journal.support import Bench
+from tests.pipeline.journal.support import Bench
 
 PERIOD_S = 0.02
 PLANT = """\

@@ -9,7 +9,7 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 
-from gateway.demo.ports import free_port
+from gateway.features.demo.ports import free_port
 from tests.patience import within
 from tests.peers import PORT_TRIES, require
 

@@ -12,7 +12,7 @@ from typing import Any
 from gateway.aio.clock import SystemClock
 from gateway.config.load import load
 from gateway.core.command import Command, CommandResult
-from gateway.plan.compiled import compile_site
+from gateway.pipeline.plan.compiled import compile_site
 from tests.client.shown import Shown
 from tests.config.kinds import kinds
 from tests.patience import patience, slowness

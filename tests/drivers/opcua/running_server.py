@@ -23,8 +23,8 @@ from drivers.opcua.wire.security import SecurityMode
 from drivers.opcua.wire.values import BuiltInType, DataValue, Variant
 from gateway.aio.clock import SystemClock
 from gateway.aio.listener import Limits, Listener
-from gateway.users.store import FILE as USERS_FILE
-from gateway.users.store import Role, UserStore
+from gateway.api.users.store import FILE as USERS_FILE
+from gateway.api.users.store import Role, UserStore
 from tests.aio.memory import until
 from tests.drivers.opcua.scripted_client import certificate_of, der
 

@@ -11,13 +11,13 @@ from drivers.opcua import structures
 from drivers.opcua.assemble_server import ServerParts
 from drivers.opcua.services import ServiceError
 from drivers.opcua.wire.values import DataValue, NodeId, QualifiedName
+from gateway.api.users.store import Role
 from gateway.config.load import load
 from gateway.core import quality as q
 from gateway.core.batch import Batch
 from gateway.core.command import CommandResult, Outcome
-from gateway.flow.image import Image
-from gateway.plan.compiled import Compiled, compile_site
-from gateway.users.store import Role
+from gateway.pipeline.flow.image import Image
+from gateway.pipeline.plan.compiled import Compiled, compile_site
 from tests.config.kinds import kinds
 
 S: Final = 1_000_000_000

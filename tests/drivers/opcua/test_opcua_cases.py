@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from gateway.config.maps import load_map
-from gateway.maps.trial import run_cases, try_map, untested
+from gateway.pipeline.maps.trial import run_cases, try_map, untested
 
 MAP = """\
 map:

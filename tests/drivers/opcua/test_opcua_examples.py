@@ -4,7 +4,7 @@ import re
 from pathlib import Path
 
 from gateway.config.load import load
-from gateway.plan.compiled import compile_site
+from gateway.pipeline.plan.compiled import compile_site
 from tests.config.kinds import kinds
 
 HERE = Path(__file__).parents[3] / "drivers" / "opcua"

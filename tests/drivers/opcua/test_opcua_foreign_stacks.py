@@ -13,8 +13,8 @@ from drivers.opcua.security_policies import NONE_URI, POLICIES
 from drivers.opcua.tools.import_nodes import draft_of
 from drivers.opcua.wire.security import SecurityMode
 from drivers.opcua.wire.status_codes import StatusCode
+from gateway.api.users.store import Role, UserStore
 from gateway.core.command import Outcome
-from gateway.users.store import Role, UserStore
 from tests.drivers.opcua.foreign_stacks import PASSWORD, USER, build, key_files, serving
 from tests.drivers.opcua.live_plant import PLANT, live_plant
 from tests.drivers.opcua.reading_client import reading

@@ -13,7 +13,7 @@ import pytest
 from cryptography.hazmat.primitives import serialization
 
 from drivers.opcua.wire.security import SecurityMode
-from gateway.users.store import Role
+from gateway.api.users.store import Role
 from tests.drivers.opcua.running_server import USER, VALUE, Reading, running, url_of
 from tests.drivers.opcua.scripted_client import CLIENT_URI, certificate_of, der, key_of
 from tests.patience import patience, slowness, within

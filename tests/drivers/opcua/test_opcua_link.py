@@ -4,7 +4,7 @@ import pytest
 
 from drivers.opcua.wire.security import SecurityMode
 from gateway.config.load import check
-from gateway.plan.open_doors import open_doors
+from gateway.pipeline.plan.open_doors import open_doors
 from tests.config.kinds import kinds
 from tests.drivers.opcua.served import ServedSite
 

@@ -13,9 +13,9 @@ from drivers.opcua.wire.values import (
     QualifiedName,
     Variant,
 )
+from gateway.api.users.store import Role
 from gateway.config.load import ConfigErrors
 from gateway.core import quality as q
-from gateway.users.store import Role
 from tests.drivers.opcua.served import NOW, S, ServedSite, Session, point
 
 TEMP = point("press-1/temp")

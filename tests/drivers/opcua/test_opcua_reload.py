@@ -8,7 +8,7 @@ from drivers.opcua.wire.status_codes import StatusCode
 from drivers.opcua.wire.values import NodeId
 from gateway.aio.clock import SystemClock
 from gateway.config.load import load
-from gateway.plan.kinds import kinds
+from gateway.pipeline.plan.kinds import kinds
 from gateway.runtime import runtime
 from tests.aio.memory import until
 from tests.dead_port import dead_port

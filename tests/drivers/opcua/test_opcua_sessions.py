@@ -12,7 +12,7 @@ from drivers.opcua.server import MESSAGE_SIZE_MAX
 from drivers.opcua.wire.security import SecurityMode
 from drivers.opcua.wire.status_codes import StatusCode
 from drivers.opcua.wire.values import NodeId
-from gateway.users.store import Role, UserStore
+from gateway.api.users.store import Role, UserStore
 from tests.declared_limits import reaches
 from tests.drivers.opcua.attached import AttachedClient, AttachedServer, server_identity
 from tests.drivers.opcua.running_server import SERVER_URI, USER, Reading

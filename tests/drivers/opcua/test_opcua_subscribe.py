@@ -7,7 +7,7 @@ from drivers.opcua.services import ServiceError
 from drivers.opcua.subscriptions.monitoring import ITEMS_MAX, TURN
 from drivers.opcua.wire.status_codes import StatusCode
 from drivers.opcua.wire.values import BuiltInType, NodeId, Variant
-from gateway.flow.image import Image
+from gateway.pipeline.flow.image import Image
 from tests.declared_limits import reaches
 from tests.drivers.opcua.served import S, ServedSite, Session, point
 from tests.drivers.opcua.subscribing import values_of

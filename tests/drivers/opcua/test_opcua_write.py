@@ -6,8 +6,8 @@ from drivers.opcua import structures
 from drivers.opcua.methods.method import Argument
 from drivers.opcua.wire.status_codes import StatusCode
 from drivers.opcua.wire.values import BuiltInType, DataValue, NodeId, Variant
+from gateway.api.users.store import Role
 from gateway.core.command import Outcome, RefusalCause
-from gateway.users.store import Role
 from tests.drivers.opcua.served import NOW, SITE, ServedSite, Session, point
 
 SP = point("press-1/sp")

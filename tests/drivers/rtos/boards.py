@@ -7,7 +7,7 @@ import sys
 from contextlib import contextmanager
 from pathlib import Path
 
-from gateway.demo.ports import free_port
+from gateway.features.demo.ports import free_port
 from tests.drivers.rtos.flash_memory import read_hex, write_and_start
 from tests.patience import patience
 from tests.peers import LOOPBACK, require

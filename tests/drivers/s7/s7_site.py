@@ -11,7 +11,7 @@ from drivers.s7.assemble import LinkParts
 from gateway.aio.clock import SystemClock
 from gateway.config.load import load
 from gateway.core.command import Command
-from gateway.plan.kinds import kinds
+from gateway.pipeline.plan.kinds import kinds
 from tests.client.shown import Shown
 from tests.patience import patience
 

@@ -8,7 +8,7 @@ import sys
 
 import yaml
 
-from gateway.demo.ports import free_port
+from gateway.features.demo.ports import free_port
 from tests.drivers.s7.s7_site import parts_of, running
 from tests.patience import patience
 from tests.system.waiting import ROOT

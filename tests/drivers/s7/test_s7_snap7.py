@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from drivers.s7 import driver
-from gateway.demo.ports import free_port
+from gateway.features.demo.ports import free_port
 from tests.drivers.s7.s7_site import parts_of, running
 from tests.line_peer import LinePeer, line_peer
 from tests.patience import patience

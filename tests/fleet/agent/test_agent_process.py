@@ -16,10 +16,10 @@ import pytest
 from click.testing import CliRunner, Result
 
 from gateway.aio.clock import SystemClock
-from gateway.cli.fleet.group import fleet
 from gateway.fleet.agent import agent, process, supply
 from gateway.fleet.agent.jobs import Import
 from gateway.fleet.agent.reporting import MACHINE, PYTHON, current_view
+from gateway.fleet.cli.group import fleet
 from gateway.fleet.content.store import FileStore
 from gateway.fleet.content.unpacking import unpack
 from gateway.fleet.errors import FleetError

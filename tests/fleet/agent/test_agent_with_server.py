@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from gateway.demo.ports import free_port
+from gateway.features.demo.ports import free_port
 from gateway.fleet.agent.upstream import certificate_end_ms
 from gateway.fleet.errors import SourceUnavailable
 from gateway.fleet.install_request import InstallRequest

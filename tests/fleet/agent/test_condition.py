@@ -11,12 +11,11 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from gateway.api.updates import LoadedConfiguration
-from gateway.cli.fleet.files_client import fetch_file, save_support_file
 from gateway.disk.filesystem import RealFileSystem
 from gateway.fleet.agent.drift import DriftDetector
 from gateway.fleet.agent.memory import write_record
 from gateway.fleet.agent.observation import Observer
+from gateway.fleet.cli.files_client import fetch_file, save_support_file
 from gateway.fleet.errors import FleetError
 from gateway.fleet.install_request import InstallerStatus
 from gateway.fleet.installer.installer import Installer
@@ -26,6 +25,7 @@ from gateway.fleet.report import Installed, Update
 from gateway.fleet.rollout import Policy
 from gateway.fleet.sent_files import SentFiles
 from gateway.fleet.server.views import FleetView
+from gateway.fleet.update_api import LoadedConfiguration
 from gateway.fleet.wrong_clock import CLOCK_IS_BEHIND, is_clock_behind
 from tests.fleet.agent.support import JoinedGateway, WebServer
 from tests.fleet.agent.test_agent_decisions import MONDAY_MS, SUNDAYS, Case

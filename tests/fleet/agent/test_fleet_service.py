@@ -12,9 +12,8 @@ import msgspec
 import pytest
 
 from gateway.aio.clock import SystemClock
+from gateway.aio.control_socket import SOCKET, open_control_socket
 from gateway.aio.supervisor import Supervisor
-from gateway.api.control_socket import SOCKET, open_control_socket
-from gateway.api.source import ClusterView, MemberView, UplinkStatus
 from gateway.config.load import check, load
 from gateway.disk.filesystem import RealFileSystem
 from gateway.fleet.agent.decisions import ClusterSeat
@@ -26,9 +25,10 @@ from gateway.fleet.identity import Identity
 from gateway.fleet.locations import Locations
 from gateway.fleet.report import ClusterPresence, Report, Update
 from gateway.fleet.server.process import ServerProcess
+from gateway.fleet.service import FleetService, agent_settings
 from gateway.fleet.settings import Address, FleetSettings, ProxySettings, ShareSettings, read_settings
-from gateway.plan.kinds import kinds
-from gateway.runtime.fleet import FleetService, agent_settings
+from gateway.pipeline.plan.kinds import kinds
+from gateway.pipeline.views.source import ClusterView, MemberView, UplinkStatus
 from tests.api.fake_source import plant_status
 from tests.fleet.agent.support import JoinedGateway
 from tests.fleet.coordinated_fleet import SteppedClock

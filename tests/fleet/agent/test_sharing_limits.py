@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from gateway.demo.ports import free_port
+from gateway.features.demo.ports import free_port
 from gateway.fleet.agent import sharing
 from gateway.fleet.agent.inbox import Inbox
 from gateway.fleet.settings import Address, ShareSettings

@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from gateway.demo.ports import free_port
+from gateway.features.demo.ports import free_port
 from gateway.fleet.agent.inbox import Inbox
 from gateway.fleet.agent.shared_metadata import SharedMetadata
 from gateway.fleet.agent.sharing import ShareServer

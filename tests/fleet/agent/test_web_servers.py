@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from gateway.demo.ports import free_port
+from gateway.features.demo.ports import free_port
 from gateway.fleet.errors import NotPublished, UpdateRefused
 from tests.certificates import Authority
 from tests.fleet.agent.support import JoinedGateway, noise

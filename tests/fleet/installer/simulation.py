@@ -27,7 +27,7 @@ from gateway.fleet.releases import launcher
 from gateway.fleet.releases.releases import Releases
 from gateway.fleet.report import Update
 from gateway.fleet.rollout import Policy
-from gateway.plan.kinds import kinds
+from gateway.pipeline.plan.kinds import kinds
 from tests.fleet.installer.sites import JoinedSite
 from tests.fleet.releases.packages import SERIES, write_release
 from tests.fleet.repositories import Files, SignedRepository

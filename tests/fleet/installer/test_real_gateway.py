@@ -17,7 +17,7 @@ from typing import Any
 import pytest
 
 from gateway.change import trial
-from gateway.demo.ports import free_port
+from gateway.features.demo.ports import free_port
 from gateway.fleet.installer.installer import Installer
 from gateway.fleet.installer.machine import Machine
 from gateway.fleet.locations import Locations

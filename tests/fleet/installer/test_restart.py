@@ -4,8 +4,8 @@ import os
 
 import pytest
 
+from gateway.disk.gateway_user import GatewayUser
 from gateway.fleet.errors import FleetError
-from gateway.fleet.gateway_user import GatewayUser
 from gateway.fleet.installer import running_gateway
 from gateway.fleet.installer.running_gateway import RunningGateway
 from gateway.fleet.locations import Locations

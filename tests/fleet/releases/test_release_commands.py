@@ -7,10 +7,10 @@ import sys
 import pytest
 from click.testing import CliRunner
 
-from gateway.cli.fleet import releases as commands
 from gateway.cli.service import Answer, HostSystem
 from gateway.cli.service_status import look
 from gateway.config.installing import how_to_install
+from gateway.fleet.cli import releases as commands
 from gateway.fleet.errors import FleetError, UpdateRefused
 from gateway.fleet.releases import launcher, releases
 from tests.fleet.releases.programs import Programs

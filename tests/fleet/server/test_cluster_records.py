@@ -22,7 +22,7 @@ from gateway.fleet.rollout import Policy
 from gateway.fleet.server.cluster_records import COORDINATOR, cluster_records, local_client
 from gateway.fleet.server.opening import IN_CLUSTER, open_records
 from gateway.fleet.settings import ClusterSettings
-from gateway.runtime.fleet_store import StoreOffer
+from gateway.fleet.store_socket import StoreOffer
 from tests.cluster.members import Members
 from tests.cluster.one_process import NAME, Together
 from tests.fleet.repositories import SignedRepository

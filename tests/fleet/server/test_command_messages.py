@@ -7,9 +7,9 @@ import math
 
 import pytest
 
-from gateway.cli.fleet import server as server_commands
-from gateway.cli.fleet import status, token_pairing
 from gateway.fleet import local_socket
+from gateway.fleet.cli import server as server_commands
+from gateway.fleet.cli import status, token_pairing
 from gateway.fleet.errors import FleetError, SourceUnavailable
 from gateway.fleet.locations import Locations
 from gateway.fleet.pairing.enrolment import retry_while_unavailable

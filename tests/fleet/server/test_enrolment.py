@@ -16,9 +16,9 @@ import pytest
 from click.testing import CliRunner, Result
 from msgspec.structs import replace
 
-from gateway.cli.fleet.group import fleet
 from gateway.core.errors import StorageError
 from gateway.fleet import joining
+from gateway.fleet.cli.group import fleet
 from gateway.fleet.errors import FleetError, SourceUnavailable
 from gateway.fleet.identity import Member
 from gateway.fleet.locations import Locations

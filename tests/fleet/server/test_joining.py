@@ -22,8 +22,8 @@ import pytest
 from click.testing import CliRunner
 
 from gateway.api import certificates
-from gateway.cli.fleet.group import fleet
 from gateway.fleet import joining
+from gateway.fleet.cli.group import fleet
 from gateway.fleet.errors import FleetError
 from gateway.fleet.identity import Identity
 from gateway.fleet.locations import Locations

@@ -8,9 +8,9 @@ import msgspec
 import pytest
 from click.testing import CliRunner
 
+from gateway.api.users.store import Role, UserStore
 from gateway.cli.users_cli import user
 from gateway.fleet.local_socket import Question, ask
-from gateway.users.store import Role, UserStore
 from tests.fleet.server.test_enrolment import listed
 
 

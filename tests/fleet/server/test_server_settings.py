@@ -11,9 +11,9 @@ import pytest
 from gateway.config.load import load
 from gateway.core.errors import ConfigError
 from gateway.fleet.locations import Locations
+from gateway.fleet.service import server_settings
 from gateway.fleet.settings import Address, ClusterSettings, WebhookSettings
-from gateway.plan.kinds import kinds
-from gateway.runtime.fleet import server_settings
+from gateway.pipeline.plan.kinds import kinds
 from tests.fleet.repositories import SignedRepository
 from tests.fleet.server.servers import ServerClient, fleet_server
 from tests.system.process import Gateway

@@ -5,7 +5,7 @@ from contextlib import closing
 import pytest
 from click.testing import CliRunner
 
-from gateway.cli.fleet.group import fleet
+from gateway.fleet.cli.group import fleet
 from gateway.fleet.errors import FleetError
 from tests.fleet.repositories import SignedRepository
 from tests.fleet.server.servers import RunningServer

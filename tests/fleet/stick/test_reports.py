@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
-from gateway.cli.fleet.group import fleet
+from gateway.fleet.cli.group import fleet
 from gateway.fleet.errors import FleetError
 from gateway.fleet.identity import Member
 from gateway.fleet.report import Report

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from gateway.cli.fleet import repository_options
+from gateway.fleet.cli import repository_options
 from tests.fleet.repositories import SignedRepository
 from tests.fleet.trust.engineers import Engineer
 from tests.fleet.trust.gateways import METER, TODAY_MS, TrustingGateway

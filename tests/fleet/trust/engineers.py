@@ -10,8 +10,8 @@ from pathlib import Path
 import click
 from click.testing import CliRunner
 
-from gateway.cli.fleet.group import fleet
 from gateway.core.errors import GatewayError
+from gateway.fleet.cli.group import fleet
 from gateway.fleet.repository.editor import read_waiting
 from gateway.fleet.repository.inputs import write_folder
 from gateway.fleet.repository.state import RepositoryState

@@ -9,20 +9,20 @@ from typing import Any
 
 import msgspec
 
+from gateway.api.management import wire as management
+from gateway.cluster.storage.sites.changes.messages import Changed, decode_units, encode_units
+from gateway.cluster.storage.sites.wire import frames as site_frames
+from gateway.cluster.storage.sites.wire import line_session
 from gateway.cluster.wire import commands, frames
 from gateway.cluster.wire.client import ClientSession
 from gateway.cluster.wire.sessions import Receiver, Sender
 from gateway.core.decoding import DECODE_ERRORS
 from gateway.core.errors import GatewayError, InvariantError, RemoteProtocolError
-from gateway.management import wire as management
-from gateway.storage.sites.changes.messages import Changed, decode_units, encode_units
-from gateway.storage.sites.wire import frames as site_frames
-from gateway.storage.sites.wire import line_session
 from tests.parsers.consensus_group import ALGORITHMS, consensus, consensus_seeds
 from tests.parsers.entry import Entry, drive, joined, pieces
 from tests.parsers.site_exchange import exchange, exchange_seeds
 
-COVERS = ("gateway/cluster/wire", "gateway/storage/sites/wire", "gateway/management/wire.py")
+COVERS = ("gateway/cluster/wire", "gateway/cluster/storage/sites/wire", "gateway/api/management/wire.py")
 HELLO = frames.Hello(version=frames.VERSION, cluster="plant", sender=1, to=2)
 PUT = commands.Put(key=b"k", value=b"v")
 CHANGE = commands.Transaction(checks=(commands.Check(key=b"k", revision=1),), then=(PUT,))

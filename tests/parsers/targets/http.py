@@ -7,9 +7,9 @@ import asyncio
 from drivers.fhir.rest.http_session import HttpSession
 from drivers.fhir.server.http_session import Response, ServerSession
 from gateway.aio.threads import Worker
-from gateway.api import time_parsing
 from gateway.api.http import Routes
 from gateway.api.http_connection import HttpConnection
+from gateway.config import time_parsing
 from gateway.core.admission import ConnectionTable
 from gateway.core.errors import RemoteProtocolError
 from gateway.fleet.server.http_messages import BadRequest, RequestReader

@@ -9,20 +9,20 @@ from typing import Any
 import cbor2
 import msgpack
 
-from gateway.storage.applications.tokens import Claims, WrongToken, base64url, sign
-from gateway.storage.generated import storage_service_pb2 as storage
-from gateway.storage.http import message_pack
-from gateway.sync import messages as shadows
-from gateway.translate.payload import Format
+from gateway.cluster.storage.applications.tokens import Claims, WrongToken, base64url, sign
+from gateway.cluster.storage.generated import storage_service_pb2 as storage
+from gateway.cluster.storage.http import message_pack
+from gateway.features.shadows import messages as shadows
+from gateway.pipeline.translate.payload import Format
+from tests.cluster.storage.applications.test_tokens import CLAIMS, KEY, checked
 from tests.parsers.entry import SEPARATOR, Entry, joined, text
-from tests.storage.applications.test_tokens import CLAIMS, KEY, checked
-from tests.translate.test_command import MAPS, TAGS, parse
+from tests.pipeline.translate.test_command import MAPS, TAGS, parse
 
 COVERS = (
-    "gateway/translate/command.py",
-    "gateway/sync/messages.py",
-    "gateway/storage/applications/tokens.py",
-    "gateway/storage/http/message_pack.py",
+    "gateway/pipeline/translate/command.py",
+    "gateway/features/shadows/messages.py",
+    "gateway/cluster/storage/applications/tokens.py",
+    "gateway/cluster/storage/http/message_pack.py",
 )
 COMMANDS = [{"id": "a", "v": value, "t": 1700000000000, "ttl": 5} for value in (1.5, True, "auto")] + [
     {"v": 1, "t": "2026-01-02T03:04:05Z"}

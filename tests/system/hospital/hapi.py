@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Final
 from urllib.parse import urlsplit
 
-from gateway.demo.ports import free_port
+from gateway.features.demo.ports import free_port
 from tests.drivers.fhir.rest.fhir_servers import BASE, Asked, Said
 from tests.patience import patience
 from tests.system.hospital.server import Resource, Server

@@ -10,7 +10,7 @@ from itertools import count
 from pathlib import Path
 from typing import Any, Final
 
-from gateway.demo.ports import free_port
+from gateway.features.demo.ports import free_port
 from tests.drivers.fhir.rest.fhir_servers import BASE, serving
 from tests.patience import Limit, patience
 from tests.system.hospital.chart import Chart

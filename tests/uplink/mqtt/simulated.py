@@ -11,8 +11,8 @@ from collections import deque
 from gateway.aio.endpoint import Backoff, Endpoint, RestoredWhen
 from gateway.core.batch import Batch
 from gateway.core.point import Layout, Point, ValueType
-from gateway.flow.outbox import Entry
-from gateway.flow.uplink import Route
+from gateway.pipeline.flow.outbox import Entry
+from gateway.pipeline.flow.uplink import Route
 from gateway.uplink.mqtt.uplink import STATUS_EVERY_NS, MqttUplink
 from gateway.uplink.mqtt.wire.packets import Subscription
 from gateway.uplink.mqtt.wire.session import ClientSession

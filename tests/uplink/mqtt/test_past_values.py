@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 
 from gateway.core.batch import Cause
-from gateway.flow.outbox import Entry
+from gateway.pipeline.flow.outbox import Entry
 from tests.uplink.mqtt.simulated import Broker, Outbox, Rig
 from tests.virtual_time import run
 

@@ -13,7 +13,7 @@ from urllib.parse import unquote
 import pytest
 
 from gateway.config.load import check
-from gateway.plan.kinds import kinds
+from gateway.pipeline.plan.kinds import kinds
 from gateway.uplink.mqtt import sas
 from gateway.uplink.mqtt.access import FreshAccess, open_access
 from gateway.uplink.mqtt.config import MqttUplink as Model

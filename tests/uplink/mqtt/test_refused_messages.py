@@ -8,9 +8,9 @@ import contextlib
 import pytest
 
 from gateway.core.clock import NS_PER_S
-from gateway.delivery import refused
-from gateway.delivery.refused_changes import RefusedBuffer
-from gateway.flow.uplink import Route
+from gateway.pipeline.delivery import refused
+from gateway.pipeline.delivery.refused_changes import RefusedBuffer
+from gateway.pipeline.flow.uplink import Route
 from gateway.uplink.mqtt.wire.terms import Version
 from tests.declared_limits import reaches
 from tests.uplink.mqtt.simulated import Broker, Rig
@@ -222,7 +222,7 @@ def test_a_blocking_buffer_drops_nothing(tmp_path):
     run(main())
 
 
-@reaches("gateway.delivery.refused.UNSAVED_MAX")
+@reaches("gateway.pipeline.delivery.refused.UNSAVED_MAX")
 def test_records_stay_in_the_journal_until_their_messages_are_on_disk(tmp_path, monkeypatch):
     monkeypatch.setattr(refused, "UNSAVED_MAX", 3)
     (tmp_path / "folder").touch()  # so that no directory can be created

@@ -3,7 +3,7 @@
 import pytest
 
 from gateway.config.load import check
-from gateway.plan.kinds import kinds
+from gateway.pipeline.plan.kinds import kinds
 from gateway.uplink.mqtt.compiled import _subscriptions
 
 

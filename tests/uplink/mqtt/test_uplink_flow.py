@@ -7,8 +7,8 @@ from collections import deque
 
 from gateway.core.batch import Batch
 from gateway.core.point import Layout, Point, ValueType
-from gateway.flow.outbox import Entry
-from gateway.flow.uplink import Route
+from gateway.pipeline.flow.outbox import Entry
+from gateway.pipeline.flow.uplink import Route
 from gateway.uplink.line import AT_ONCE_BYTES
 from gateway.uplink.mqtt.uplink import GATHER_NS, MqttUplink
 from gateway.uplink.mqtt.wire.session import ClientSession

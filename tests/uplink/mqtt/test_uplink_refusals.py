@@ -11,8 +11,8 @@ import pytest
 
 from gateway.core.batch import Batch
 from gateway.core.point import Layout, Point, ValueType
-from gateway.flow.outbox import Entry
-from gateway.flow.uplink import Route
+from gateway.pipeline.flow.outbox import Entry
+from gateway.pipeline.flow.uplink import Route
 from gateway.uplink.mqtt.uplink import REPLIES_MAX, MqttUplink
 from gateway.uplink.mqtt.wire.session import ClientSession
 from gateway.uplink.mqtt.wire.settings import Settings

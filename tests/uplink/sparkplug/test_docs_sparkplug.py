@@ -12,9 +12,9 @@ from gateway.config.load import load
 from gateway.core.batch import Batch
 from gateway.core.point import Layout, Point, ValueType
 from gateway.core.quality import BAD, COMM_LOST, GOOD, OUT_OF_RANGE, UNCERTAIN
-from gateway.plan.compiled import compile_site
-from gateway.plan.costs import uplink_lines
-from gateway.plan.kinds import kinds
+from gateway.pipeline.plan.compiled import compile_site
+from gateway.pipeline.plan.costs import uplink_lines
+from gateway.pipeline.plan.kinds import kinds
 from gateway.uplink.sparkplug.uplink import HOST_LOOKS, LOOK_EVERY_NS
 from gateway.uplink.sparkplug.wire.columns import DETAIL, TIME_ORIGIN
 from gateway.uplink.sparkplug.wire.commands import REBIRTH

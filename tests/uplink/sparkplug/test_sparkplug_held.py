@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from gateway.flow.outbox import Entry
+from gateway.pipeline.flow.outbox import Entry
 from gateway.uplink.sparkplug import held as module
 from gateway.uplink.sparkplug.held import HeldDeliveries
 from tests.declared_limits import reaches

@@ -9,7 +9,7 @@ from collections.abc import Iterable
 from gateway.core.batch import Batch, Cause
 from gateway.core.point import Layout, Point, ValueType
 from gateway.core.quality import BAD, COMM_LOST
-from gateway.flow.outbox import Entry
+from gateway.pipeline.flow.outbox import Entry
 from gateway.uplink.mqtt.wire.encode import encode
 from gateway.uplink.mqtt.wire.packets import (
     Connack,

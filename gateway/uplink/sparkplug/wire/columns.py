@@ -24,7 +24,7 @@ from gateway.core.quality import (
     Quality,
     worst,
 )
-from gateway.translate.payload import DEVICE_TIME, GATEWAY_TIME, gateway_origin, honest, quality_text
+from gateway.pipeline.translate.payload import DEVICE_TIME, GATEWAY_TIME, gateway_origin, honest, quality_text
 from gateway.uplink.sparkplug.wire.encoders import (
     DOUBLE,
     DOUBLE_TAG,

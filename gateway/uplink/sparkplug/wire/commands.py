@@ -8,7 +8,7 @@ from typing import Annotated, Final
 import msgspec
 
 from gateway.core.point import Point, Value, ValueType
-from gateway.translate.command_value import Refused, parse_json
+from gateway.pipeline.translate.command_value import Refused, parse_json
 from gateway.uplink.sparkplug.wire.columns import DATATYPES
 from gateway.uplink.sparkplug.wire.payload import (
     DataSet,

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from gateway.core.point import ValueType
-from gateway.translate.payload import encode
+from gateway.pipeline.translate.payload import encode
 from gateway.uplink.sparkplug.wire.protobuf import Wire, tag, varint
 
 DOUBLE: Final = struct.Struct("<d")

@@ -13,7 +13,7 @@ from drivers.fhir.resource_types import RESOURCE_TYPES
 from drivers.fhir.rest.address import read_address
 from drivers.fhir.rest.resources import WITHOUT_IDENTIFIERS
 from gateway.config.load import check
-from gateway.plan.kinds import kinds
+from gateway.pipeline.plan.kinds import kinds
 
 SAMPLE = Path(__file__).parents[4] / "drivers" / "fhir" / "sample.yaml"
 

@@ -17,7 +17,7 @@ from gateway.cli.main import cli
 from gateway.config.values import HostPort
 from gateway.core.document_transport import KeepsRefusals
 from gateway.core.errors import GatewayError, LinkError
-from gateway.demo.ports import free_port
+from gateway.features.demo.ports import free_port
 from tests.dead_port import dead_port
 from tests.drivers.fhir.rest.fhir_servers import (
     BASE,

@@ -15,7 +15,7 @@ from tests.drivers.fhir.results.test_fhir_result_identity import (
     obx,
     oru,
 )
-from tests.drivers.fhir.test_fhir_maps import bundle
+from tests.drivers.fhir.validation.test_fhir_maps import bundle
 
 JUNE, DAY = "202006100750+0100", "20200106"
 CORRECTED = {25: "C"}

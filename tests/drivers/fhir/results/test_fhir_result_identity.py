@@ -13,8 +13,8 @@ from drivers.fhir.results.identity import observed_value
 from gateway.config.documents import load_document_map
 from tests.drivers.fhir.rest.fhir_servers import destination, outgoing, serving
 from tests.drivers.fhir.server.test_fhir_keeping import found, kept
-from tests.drivers.fhir.test_fhir_maps import bundle, conditions, errors_in, resources
 from tests.drivers.fhir.updates.update_rig import NULL, segment
+from tests.drivers.fhir.validation.test_fhir_maps import bundle, conditions, errors_in, resources
 from tests.system.hospital.server import MemoryServer
 
 LEGACY = str(Path(__file__).with_name("legacy-oru-to-fhir"))

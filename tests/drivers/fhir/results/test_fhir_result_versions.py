@@ -15,7 +15,7 @@ from tests.drivers.fhir.results.test_fhir_result_identity import (
     obx,
     oru,
 )
-from tests.drivers.fhir.test_fhir_maps import bundle
+from tests.drivers.fhir.validation.test_fhir_maps import bundle
 
 
 def panel(isolate: int, value: str, status: str = "F") -> Any:

@@ -14,8 +14,8 @@ from drivers.fhir.rest.recent_writes import RESOURCES_MAX, RecentWrites
 from drivers.fhir.rest.transaction_updates import CONFLICT_S_MAX, ConflictTimer
 from drivers.fhir.server.http_session import Request, Response
 from gateway.core.errors import LinkError
-from tests.drivers.fhir.test_fhir_maps import bundle, errors_in
 from tests.drivers.fhir.updates.update_rig import NULL, Server, adt, segment
+from tests.drivers.fhir.validation.test_fhir_maps import bundle, errors_in
 
 
 def at(hour: int) -> str:

@@ -16,7 +16,7 @@ from gateway.aio.clock import SystemClock
 from gateway.aio.listener import Listener
 from tests.drivers.fhir.rest.fhir_servers import destination, outgoing
 from tests.drivers.fhir.server.test_fhir_keeping import found, kept
-from tests.drivers.fhir.test_fhir_maps import bundle
+from tests.drivers.fhir.validation.test_fhir_maps import bundle
 
 NULL = '""'
 Fields = Mapping[int, str]

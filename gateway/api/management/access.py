@@ -1,0 +1,214 @@
+"""Who is behind a request: a session, a token, or somebody whom a trusted proxy names."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from pathlib import Path
+from typing import Final
+
+from gateway.aio.threads import Worker
+from gateway.api.management.access_log import AccessLog
+from gateway.api.management.accounts import Accounts
+from gateway.api.management.attempts import Source, network_of
+from gateway.api.management.logins import Logins
+from gateway.api.management.openid_routes import OpenIdRoutes
+from gateway.api.management.request import Caller, Refused, Route
+from gateway.api.management.session_routes import SessionRoutes
+from gateway.api.management.sessions import Sessions
+from gateway.api.management.token_revocation import revoke_fleet_tokens
+from gateway.api.management.token_routes import TokenRoutes
+from gateway.api.management.tokens import PREFIX, Token, Tokens
+from gateway.api.management.user_routes import UserRoutes
+from gateway.api.users.first_code import FirstCode
+from gateway.api.users.store import UserStore, plain_name
+from gateway.config.console import ConsoleSection
+from gateway.core.clock import Clock
+from gateway.core.errors import StorageError
+from gateway.core.role import Role
+from gateway.disk.filesystem import FileSystem
+from gateway.pipeline.flow.access_audit import AccessAudit
+
+_log = logging.getLogger("gateway.management")
+
+
+class Access:
+    """Users, sessions and tokens, with the routes to change them."""
+
+    def __init__(self, state: Path, *, clock: Clock, filesystem: FileSystem) -> None:
+        self._state: Final = state
+        self._clock: Final = clock
+        self._worker: Final = Worker("access")  # for files; passwords have a thread of their own
+        self._audit: Final = AccessAudit(filesystem, state / "audit")
+        self.log: Final = AccessLog(self._audit, clock=clock, worker=self._worker)
+        self._accounts: Final = Accounts(UserStore(state), worker=self._worker, log=self.log)
+        self._sessions: Final = Sessions(clock, state)
+        self._tokens: Final = Tokens(clock, state)
+        self._is_loaded = False
+        self._loading: Final = asyncio.Lock()
+        self._logins: Final = Logins(
+            self._accounts,
+            self._sessions,
+            log=self.log,
+            clock=clock,
+            code=FirstCode(state),
+            save=self._save_sessions,
+        )
+
+        self._openid: Final = OpenIdRoutes(
+            self._accounts, came_in=self._logins.came_in, log=self.log, clock=clock, worker=Worker("openid")
+        )
+
+    def routes(self) -> tuple[Route, ...]:
+        """Of who may come in."""
+        log, clock = self.log, self._clock
+        return (
+            *self._logins.routes(),
+            *self._openid.routes(),
+            *UserRoutes(self._accounts, self._sessions, self._revoke_tokens).routes(),
+            *SessionRoutes(self._sessions, log=log, clock=clock, save=self._save_sessions).routes(),
+            *TokenRoutes(self._tokens, log=log, clock=clock, worker=self._worker).routes(),
+        )
+
+    def use(self, section: ConsoleSection) -> None:
+        """What the configuration says, from now on."""
+        self._sessions.lock_ns, self._sessions.longest_ns = section.lock_ns, section.session_ns
+        self._openid.use(section.openid)
+
+    async def caller(self, credential: str, peer: str) -> Caller:
+        """Who is behind a request. Raises `Refused` where that cannot be told."""
+        await self._load()
+        if not credential:
+            return Caller(peer=peer)
+        if credential.startswith(PREFIX):
+            return await self._program(credential, peer)
+        session = self._sessions.find(credential)
+        if session is None:
+            return Caller(peer=peer)
+        account = (await self._accounts.now()).get(session.user)
+        is_over = session.is_locked and account is not None and account.is_external  # he has no password here
+        if account is None or account.key != session.key or is_over:  # removed, or with a new password
+            self._sessions.end(session.id)
+            self._save_sessions()
+            return Caller(peer=peer)
+        if self._sessions.is_unsaved_long:
+            self._save_sessions()
+        role = None if session.is_locked else account.role
+        return Caller(
+            name=account.name,
+            role=role,
+            peer=peer,
+            session=session.id,
+            is_locked=session.is_locked,
+            reads_documents=account.reads_documents,
+        )
+
+    async def user(self, name: str, peer: str) -> Caller:
+        """Somebody whom a trusted proxy names."""
+        await self._load()
+        account = (await self._accounts.now()).get(plain_name(name))
+        if account is None:
+            return Caller(peer=peer)
+        return Caller(
+            name=account.name,
+            role=account.role,
+            peer=peer,
+            kind="proxy",
+            reads_documents=account.reads_documents,
+        )
+
+    def close(self) -> None:
+        """Nobody comes in any more. Blocks."""
+        self._logins.close()
+        self._openid.close()
+        self._worker.close()
+        if self._is_loaded:
+            self._sessions.write(self._sessions.encoded())
+            self._save_uses()
+        self._audit.close()
+
+    async def _program(self, credential: str, peer: str) -> Caller:
+        found = self._tokens.find(credential)
+        role = None if found is None else await self._role_of(found[1])
+        if found is None or role is None:
+            await self._refuse_token(peer)
+            return Caller(peer=peer)
+        name, token = found
+        self._tokens.use(token, peer)
+        if self._tokens.is_unsaved_long:
+            await self._worker.run(self._save_uses)
+        kind = "token"
+        if token.opens_pages:
+            kind = "guest" if token.is_guest else "display"
+        return Caller(
+            name=name,
+            role=role,
+            peer=peer,
+            kind=kind,
+            reads_documents=token.reads_documents,
+        )
+
+    async def _role_of(self, token: Token) -> Role | None:
+        """Limit a token to its owner's present role, which an OpenID provider can also lower."""
+        role = Role.of(token.role)
+        if token.owner is None and role is Role.VIEWER:
+            return role
+        accounts = await self._accounts.now()
+        if token.owner is not None and token.owner not in accounts:
+            return None
+        return min(
+            [role, *(accounts[name].role for name in self._tokens.creators(token) if name in accounts)]
+        )
+
+    async def _revoke_tokens(self, caller: Caller, user: str, role: Role | None) -> None:
+        try:
+            revoked = await self._worker.run(lambda: self._tokens.revoke(user, role))
+        except StorageError as error:
+            raise Refused(
+                503, f"{user} is changed, but the user's tokens are not revoked: {error}"
+            ) from error
+        for name in revoked:
+            await self.log.note(caller.issuer, caller.peer, "remove-token", whom=name)
+        for warning in await revoke_fleet_tokens(self._state, user, role, revoked, by=caller.issuer):
+            _log.warning("enrolment tokens are not revoked", extra={"reason": warning})
+            await self.log.note(caller.issuer, caller.peer, "remove-token", whom=user, why_not=warning)
+
+    async def _refuse_token(self, peer: str) -> None:
+        """One that is right is never held up by those that are wrong."""
+        source = Source(peer=peer, account="token", device=f"token {network_of(peer)}")
+        if wait_s := self._logins.attempts.begin(source, self._clock.monotonic_ns()):
+            await self.log.note_wait("token", peer, "use-token", wait_s)
+            headers = (("Retry-After", str(wait_s)),)
+            raise Refused(429, f"too many wrong tokens: wait {wait_s} s, then try again", headers=headers)
+        await self.log.note("token", peer, "use-token", why_not="there is no such token, or it has ended")
+
+    async def _load(self) -> None:
+        """Load with the first request, and the tokens again after `gateway user` has changed them."""
+
+        def load() -> None:
+            if not self._is_loaded:
+                self._sessions.load()
+            self._tokens.load()
+
+        async with self._loading:
+            if self._is_loaded and not self._tokens.is_stale:
+                return
+            try:
+                await self._worker.run(load)
+            except StorageError as error:
+                raise Refused(503, str(error)) from error
+            self._is_loaded = True
+
+    def _save_sessions(self) -> None:
+        data = self._sessions.encoded()
+        self._worker.submit(
+            lambda: self._sessions.write(data),
+            done=lambda _: None,
+            failed=lambda error: _log.error("%s", error),
+        )
+
+    def _save_uses(self) -> None:
+        try:
+            self._tokens.save()
+        except StorageError as error:
+            _log.warning("when tokens were used last is not written down", extra={"fault": str(error)})

@@ -1,0 +1,67 @@
+"""Refuses configuration changes by their content: only administrators decide who may log in."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from pathlib import Path
+from typing import Final
+
+from gateway.api.management.access_settings import AccessSettings, Key, read_access_settings, real_path
+from gateway.api.management.request import Caller, Refused
+from gateway.core.role import Role
+from gateway.pipeline.plan.kinds import kinds
+
+
+class AccessChanges:
+    """Compares the files on disk with a proposal. Every method blocks and raises `Refused`.
+
+    `changes` has files by their name below the main file's directory, and secrets by their absolute path.
+    None deletes one.
+    """
+
+    def __init__(self, main_file: Path, state: Path) -> None:
+        self._main_file: Final = main_file
+        self._home: Final = main_file.parent
+        self._state: Final = state
+
+    def check_reading(self, caller: Caller, changes: Mapping[str, bytes | None]) -> None:
+        """Refuse to validate a proposal that reaches protected files: its errors could quote them."""
+        if caller.role is not Role.ADMINISTRATOR and (after := self._read(changes)).exposures:
+            _refuse_exposures(self._read({}), after)
+
+    def check_writing(self, caller: Caller, changes: Mapping[str, bytes | None]) -> None:
+        """Refuse a change of access settings, or of the files that they name, to a non-administrator."""
+        if caller.role is Role.ADMINISTRATOR:
+            return
+        before, after = self._read({}), self._read(changes)
+        written = {real_path(self._home / name) for name in changes}
+        keys = _differences(before.values, after.values) | _differences(before.files, after.files)
+        keys |= {key for key, paths in after.files.items() if written.intersection(paths)}
+        if keys:
+            reason = "these settings, and the files and secrets that they name, decide who may log in"
+            raise _forbidden(keys, reason)
+        _refuse_exposures(before, after)
+
+    def _read(self, changes: Mapping[str, bytes | None]) -> AccessSettings:
+        instead = {self._home / name: data for name, data in changes.items()}
+        return read_access_settings(
+            self._main_file, instead, state=self._state, kinds=kinds(state=self._state)
+        )
+
+
+def _differences(before: Mapping[Key, object], after: Mapping[Key, object]) -> set[Key]:
+    return {key for key in before.keys() | after.keys() if before.get(key) != after.get(key)}
+
+
+def _refuse_exposures(before: AccessSettings, after: AccessSettings) -> None:
+    if keys := _differences(before.exposures, after.exposures) & after.exposures.keys():
+        raise _forbidden(keys, "this reaches files that decide who may log in")
+
+
+def _names(keys: Iterable[Key]) -> str:
+    return ", ".join(sorted(".".join(key) for key in keys))
+
+
+def _forbidden(keys: set[Key], reason: str) -> Refused:
+    detail = f"only an administrator may change {_names(keys)}: {reason}"
+    return Refused(403, detail, field=_names([min(keys)]), expected=Role.ADMINISTRATOR.word)

@@ -1,0 +1,83 @@
+"""All tags as the console needs to know them: once for each configuration, not with every value."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterable, Mapping
+from pathlib import Path
+from typing import Final
+
+from gateway.api.management.wire import Catalogue, GroupInfo, TagInfo
+from gateway.config.site import Site
+from gateway.core.point import Layout, Point, ValueType
+from gateway.pipeline.commands.judgement import Writable
+
+DECIMALS_MAX: Final = 6
+
+
+def catalogue(
+    number: int, site: Site, layouts: Iterable[Layout], writables: Mapping[str, Writable]
+) -> Catalogue:
+    """Some work where there are many tags: for a thread."""
+    return Catalogue(
+        number=number,
+        gateway=site.name,
+        site=site.site,
+        version=site.version,
+        time_zone=site.time_zone or machine_zone(),
+        groups=tuple([_group(layout, site, writables) for layout in layouts]),
+    )
+
+
+def _group(layout: Layout, site: Site, writables: Mapping[str, Writable]) -> GroupInfo:
+    device, scan = site.devices.get(layout.device), site.scans.get(layout.scan)
+    return GroupInfo(
+        device=layout.device,
+        link="" if device is None else device.link,
+        scan=layout.scan,
+        every_s=None if scan is None else scan.every_ns / 1e9,
+        tags=tuple([_tag(point, writables) for point in layout.points]),
+    )
+
+
+def _tag(point: Point, writables: Mapping[str, Writable]) -> TagInfo:
+    writable = writables.get(point.name) if point.writable else None
+    return TagInfo(
+        name=point.tag,
+        type=point.type.value,
+        unit=point.unit,
+        description=point.description,
+        decimals=decimals_of(point),
+        labels={str(value): text for value, text in point.labels or point.states},
+        flags={str(bit): text for bit, text in point.flags},
+        writable=point.writable,
+        role="operator" if writable is None else writable.role.word,
+        low=None if writable is None else _most(writable.low, point.low),
+        high=None if writable is None else _least(writable.high, point.high),
+    )
+
+
+def decimals_of(point: Point) -> int | None:
+    """As many as say what a report says; None where every change is reported."""
+    if point.type is not ValueType.FLOAT:
+        return None
+    deadband = point.deadband
+    if point.deadband_percent and point.low is not None and point.high is not None:
+        deadband = max(deadband, point.deadband_percent * (point.high - point.low) / 100)
+    if deadband <= 0:
+        return None
+    return min(max(math.ceil(-math.log10(deadband)), 0), DECIMALS_MAX)
+
+
+def _most(*limits: float | None) -> float | None:
+    return max((one for one in limits if one is not None), default=None)
+
+
+def _least(*limits: float | None) -> float | None:
+    return min((one for one in limits if one is not None), default=None)
+
+
+def machine_zone() -> str:
+    """Its name, as browsers know it."""
+    parts = Path("/etc/localtime").resolve().parts
+    return "/".join(parts[parts.index("zoneinfo") + 1 :]) if "zoneinfo" in parts else "UTC"

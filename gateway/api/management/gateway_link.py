@@ -1,0 +1,251 @@
+"""The connection of the console, or of the storage platform, to its gateway: opened again and again."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import math
+import time
+from collections import deque
+from collections.abc import Awaitable, Callable
+from pathlib import Path
+from typing import Any, Final
+
+from gateway.aio.control_socket import address_of
+from gateway.api.management.wire import (
+    VERSION,
+    AccessNote,
+    AlarmTally,
+    Ask,
+    Changes,
+    ConsoleState,
+    Follow,
+    FrameReader,
+    GiveUp,
+    Message,
+    Reply,
+    Settings,
+    StorageSettings,
+    StorageState,
+    Tags,
+    Welcome,
+    frame_of,
+)
+from gateway.core.errors import GatewayError, RemoteProtocolError
+
+_log = logging.getLogger("gateway.link")
+
+AGAIN_S: Final = 1.0
+ANSWER_S: Final = 60.0
+BACKUP_S: Final = 1800.0  # in which it reads one of some gigabytes
+NOTES_MAX: Final = 1000  # for the audit, that wait for the gateway
+
+
+class GatewayGone(GatewayError):
+    """The gateway does not answer now."""
+
+
+class GatewayLink(asyncio.Protocol):
+    """Requests and their answers; what changes of the tags."""
+
+    def __init__(
+        self,
+        path: Path,
+        *,
+        tags: Callable[[Tags], None],
+        changed: Callable[[Changes], None],
+        alarms: Callable[[AlarmTally], None],
+        lost: Callable[[], None],
+    ) -> None:
+        """`tags(…)`: there are others. `changed(…)`: once a second. `lost()`: nothing comes any more."""
+        self._alarms: Final = alarms
+        self._tags: Final = tags
+        self._path: Final = path
+        self._changed: Final = changed
+        self._lost: Final = lost
+        self._reader = FrameReader()
+        self._transport: asyncio.Transport | None = None
+        self._waiting: Final[dict[int, asyncio.Future[Reply]]] = {}
+        self._number = 0
+        self.glances: Final[dict[str, tuple[float, asyncio.Future[Any]]]] = {}  # see `Asked.glance`
+        self._closed = asyncio.Event()
+        self.connected: Final = asyncio.Event()  # set while `is_up`
+        self._lost_s = -math.inf
+        self._is_followed = False
+        self.welcome: Welcome | None = None
+        self.settings: Settings | None = None  # of the configuration, as heard last
+        self.told: Callable[[Settings], None] = lambda _: None  # others
+        self.told_storage: Callable[[StorageSettings], None] = lambda _: None  # as `told`
+        self.answer: Callable[[Ask], Awaitable[Reply]] | None = None  # what the gateway asks this program
+        self._answering: Final[set[asyncio.Task[None]]] = set()
+        self._state: ConsoleState | StorageState | None = None
+        self._notes: Final[deque[AccessNote]] = deque(maxlen=NOTES_MAX)
+        self.reason = "this program has just started"  # why there is no gateway
+
+    @property
+    def is_up(self) -> bool:
+        """Whether the gateway is there."""
+        return self.welcome is not None
+
+    def was_lost_within(self, seconds: float) -> bool:
+        """Return whether the gateway is away, and went no longer ago than this."""
+        return not self.is_up and time.monotonic() - self._lost_s < seconds
+
+    def follow(self, *, is_wanted: bool) -> None:
+        """Whether the gateway is to tell what changes, now and after the next connecting."""
+        if is_wanted != self._is_followed:
+            self._is_followed = is_wanted
+            self._send(Follow(is_wanted))
+
+    async def run(self) -> None:
+        """Connect, again and again."""
+        loop = asyncio.get_running_loop()
+        while True:
+            self._closed.clear()
+            try:
+                with address_of(self._path) as address:
+                    await loop.create_unix_connection(lambda: self, address)
+            except OSError as error:
+                self._tell(f"{self._path}: {error.strerror or error}")
+            else:
+                await self._closed.wait()
+            await asyncio.sleep(AGAIN_S)
+
+    def tell(self, state: ConsoleState | StorageState) -> None:
+        """How this program is, now and whenever the gateway begins anew."""
+        self._state = state
+        if self.is_up:
+            self._send(state)
+
+    def note(self, note: AccessNote) -> None:
+        """For the audit, once the gateway is there."""
+        self._notes.append(note)
+        self._send_notes()
+
+    def _send_notes(self) -> None:
+        while self.is_up and self._notes:
+            self._send(self._notes.popleft())
+
+    async def ask(
+        self,
+        method: str,
+        path: str,
+        *,
+        query: str = "",
+        credential: str = "",
+        peer: str = "",
+        body: bytes = b"",
+        content_type: str = "",
+        proxy_user: str = "",
+        application: str = "",
+        if_match: str = "",
+        connected_ns: int = 0,
+        within_s: float = ANSWER_S,
+    ) -> Reply:
+        """The gateway's answer, whatever it says. Raises `GatewayGone`."""
+        if self._transport is None or self.welcome is None:
+            raise GatewayGone(f"the gateway does not answer: {self.reason}")
+        self._number += 1
+        number = self._number
+        ask = Ask(
+            number,
+            method,
+            path,
+            query,
+            credential,
+            peer,
+            body,
+            content_type,
+            proxy_user,
+            if_match,
+            connected_ns,
+            application,
+        )
+        future: asyncio.Future[Reply] = asyncio.get_running_loop().create_future()
+        self._waiting[number] = future
+        self._transport.write(frame_of(ask))
+        try:
+            async with asyncio.timeout(within_s):
+                return await future
+        except TimeoutError as error:
+            raise GatewayGone(f"the gateway has not answered within {within_s:g} s") from error
+        finally:
+            if not future.done() or future.cancelled():
+                self._send(GiveUp(number))
+            self._waiting.pop(number, None)
+
+    # asyncio.Protocol
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self._transport = transport  # type: ignore[assignment]  # uvloop's transports only duck-type
+        self._reader = FrameReader()
+
+    def data_received(self, data: bytes) -> None:
+        try:
+            for message in self._reader.receive(data):
+                self._take(message)
+        except RemoteProtocolError as error:
+            self.reason = str(error)
+            if self._transport is not None:
+                self._transport.abort()
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        was_up, self._transport, self.welcome = self.is_up, None, None
+        self._tell("it has closed the connection" if exc is None else str(exc))
+        for future in self._waiting.values():
+            if not future.done():
+                future.set_exception(GatewayGone(f"the gateway is gone: {self.reason}"))
+        if was_up:
+            self.connected.clear()
+            self._lost_s = time.monotonic()
+            self._lost()
+        self._closed.set()
+
+    def _take(self, message: Message) -> None:
+        if isinstance(message, Changes):
+            self._changed(message)
+        elif isinstance(message, AlarmTally):
+            self._alarms(message)
+        elif isinstance(message, Settings):
+            self.settings = message
+            self.told(message)
+        elif isinstance(message, StorageSettings):
+            self.told_storage(message)
+        elif isinstance(message, Ask):
+            task = asyncio.get_running_loop().create_task(self._answer(message))
+            self._answering.add(task)
+            task.add_done_callback(self._answering.discard)
+        elif isinstance(message, Tags):
+            self._tags(message)
+        elif isinstance(message, Reply):
+            future = self._waiting.get(message.number)
+            if future is not None and not future.done():
+                future.set_result(message)
+        elif isinstance(message, Welcome):
+            if message.version != VERSION:
+                raise RemoteProtocolError(
+                    f"the gateway speaks version {message.version}, this program {VERSION}: restart both"
+                )
+            self.welcome = message
+            self.connected.set()
+            _log.info("connected to the gateway", extra={"gateway": message.gateway})
+            if self._is_followed:
+                self._send(Follow(is_wanted=True))
+            if self._state is not None:
+                self._send(self._state)
+            self._send_notes()
+
+    async def _answer(self, ask: Ask) -> None:
+        if self.answer is None:
+            self._send(Reply(ask.number, 503, b"{}"))
+        else:
+            self._send(await self.answer(ask))
+
+    def _send(self, message: Message) -> None:
+        if self._transport is not None:
+            self._transport.write(frame_of(message))
+
+    def _tell(self, reason: str) -> None:
+        if reason != self.reason:
+            self.reason = reason
+            _log.warning("no gateway", extra={"reason": reason})

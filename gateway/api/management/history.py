@@ -1,0 +1,197 @@
+"""`GET /history`: past values in columns, as charts want them: never more than a screen can show."""
+
+from __future__ import annotations
+
+import asyncio
+import functools
+import math
+from collections.abc import Sequence
+from typing import Annotated, Final
+
+import msgspec
+
+from gateway.api.management.catalogue import decimals_of
+from gateway.api.management.request import Answer, Refused, Request, Route, answer
+from gateway.config.time_parsing import moment_ns
+from gateway.core.single import shortest_floats
+from gateway.pipeline.journal.buckets import Bucket
+from gateway.pipeline.journal.historian import LIMIT_MAX, Page, Question
+from gateway.pipeline.views.history import HistorySource, QuestionError, make_question
+from gateway.pipeline.views.source import rfc3339
+
+TAGS_MAX: Final = 8
+AT_ONCE: Final = 2  # of the four that the historian takes: the others are for programs
+WAITING_MAX: Final = 50
+SPANS_MAX: Final = 1700  # of all tags together: the answer stays below 60 kB, whatever it is about
+FINE: Final = 20_000  # parts of the whole height: finer than any screen
+_LATER: Final = (("Retry-After", "2"),)
+_MS: Final = 1_000_000
+_SECOND, _MINUTE, _HOUR, _DAY = 1000, 60_000, 3_600_000, 86_400_000
+_STEPS_MS: Final = (
+    *(1, 2, 5, 10, 20, 50, 100, 200, 500),
+    *(number * _SECOND for number in (1, 2, 5, 10, 15, 30)),
+    *(number * _MINUTE for number in (1, 2, 5, 10, 15, 30)),
+    *(number * _HOUR for number in (1, 2, 3, 6, 12)),
+    *(number * _DAY for number in (1, 2, 7, 14, 28, 91, 364)),
+)
+
+
+class HistoryQuery(msgspec.Struct, frozen=True, kw_only=True):
+    """Of which tags, from when to when; times as `-2h`, `now` or RFC 3339."""
+
+    tag: list[str]
+    begin: str = msgspec.field(default="-1h", name="from")
+    end: str = msgspec.field(default="now", name="to")
+    points: Annotated[int, msgspec.Meta(ge=2, le=2000)] = 600  # about so many for each tag, at most
+
+
+class Series(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """One tag. `low` and `high` have the extremes of each step; null: no good value in it."""
+
+    name: str
+    unit: str = ""
+    decimals: int | None = None
+    labels: dict[str, str] = {}
+    low: list[float | None] = []
+    high: list[float | None] = []
+    partly: list[float] = []  # number of a step and which share of it had a good value, where not all had
+
+
+class HistoryColumns(msgspec.Struct, frozen=True, kw_only=True):
+    """Steps begin at `from` and are `step` long, all in ms."""
+
+    from_: int = msgspec.field(name="from")
+    to: int
+    step: int
+    series: list[Series]
+
+
+class HistoryResource:
+    """Asks the journal's historian, which works on a thread of its own."""
+
+    def __init__(self, source: HistorySource) -> None:
+        self._source: Final = source
+        self._turns: Final = asyncio.Semaphore(AT_ONCE)
+        self._waiting = 0
+
+    def routes(self) -> tuple[Route, ...]:
+        """Of past values."""
+        return (
+            Route(
+                method="GET",
+                path="/history",
+                handle=self._columns,
+                summary="Past values for charts: lowest and highest of each step.",
+                query=HistoryQuery,
+                gives=HistoryColumns,
+            ),
+        )
+
+    async def _columns(self, request: Request) -> Answer:
+        query, now_ns = request.fields(HistoryQuery), self._source.wall_ns()
+        names = list(dict.fromkeys(query.tag))
+        if len(names) > TAGS_MAX or any("*" in name for name in names):
+            raise Refused(400, f"tag: expected {TAGS_MAX} at most, each as device/tag", field="tag")
+        begin_ms, end_ms = (
+            _moment(field, text, now_ns) // _MS for field, text in (("from", query.begin), ("to", query.end))
+        )
+        end_ms = min(end_ms, now_ns // _MS)
+        step = step_ms(end_ms - begin_ms, min(query.points, SPANS_MAX // max(1, len(names))))
+        begin_ms -= begin_ms % step  # so that a chart that moves on keeps its steps
+        words = {
+            "from": rfc3339(begin_ms * _MS),
+            "to": rfc3339(end_ms * _MS),
+            "every": f"{step}ms",
+            "limit": str(LIMIT_MAX),
+        }
+        try:
+            question = make_question(names, words, now_ns)
+        except QuestionError as error:
+            raise Refused(400, str(error), field=str(error).partition(":")[0]) from None
+        page = await self._ask(question)
+        steps = -((begin_ms - end_ms) // step)
+        columns = HistoryColumns(
+            from_=begin_ms,
+            to=end_ms,
+            step=step,
+            series=[_series(name, page.rows, begin_ms, step, steps) for name in names],  # type: ignore[arg-type]  # with `every` all are buckets
+        )
+        return answer(columns)
+
+    async def _ask(self, question: Question) -> Page:
+        if self._waiting >= WAITING_MAX:
+            raise Refused(503, f"{WAITING_MAX} charts wait for their past values", headers=_LATER)
+        self._waiting += 1
+        try:
+            return await self._answer(question)
+        finally:
+            self._waiting -= 1
+
+    async def _answer(self, question: Question) -> Page:
+        future: asyncio.Future[Page] = asyncio.get_running_loop().create_future()
+
+        def done(page: Page) -> None:
+            if not future.done():
+                future.set_result(page)
+
+        def failed(code: int, reason: str) -> None:
+            if not future.done():
+                future.set_exception(Refused(code, reason))
+
+        async with self._turns:
+            give_up = self._source.ask(question, done=done, failed=failed)
+            if give_up is None:  # programs ask, too
+                raise Refused(503, "enough questions about the past are at work", headers=_LATER)
+            try:
+                return await future
+            except asyncio.CancelledError:
+                give_up()
+                raise
+
+
+@functools.lru_cache(maxsize=64)
+def step_ms(span_ms: int, count: int) -> int:
+    """The shortest round step with which so many are enough."""
+    return next((step for step in _STEPS_MS if span_ms <= step * (count - 1)), _STEPS_MS[-1] * 10)
+
+
+def _moment(field: str, text: str, now_ns: int) -> int:
+    try:
+        return moment_ns(text, now_ns)
+    except ValueError as error:
+        raise Refused(400, f"{field}: {error}", field=field, found=text[:100]) from None
+
+
+def _series(name: str, rows: Sequence[Bucket], begin_ms: int, step: int, steps: int) -> Series:
+    own = [row for row in rows if row.point.name == name]
+    if not own:
+        return Series(name=name)
+    low: list[float | None] = [None] * steps
+    high: list[float | None] = [None] * steps
+    partly: list[float] = []
+    for row in own:
+        place = (row.start_ns // _MS - begin_ms) // step
+        low[place], high[place] = row.minimum, row.maximum
+        if 0 < row.good < 0.9995:
+            partly += place, max(0.001, round(row.good, 3))
+    point = own[-1].point
+    known = [number for number in (*low, *high) if number is not None]
+    finest = (max(known) - min(known)) / FINE if known else 0.0
+    return Series(
+        name=name,
+        unit=point.unit,
+        decimals=decimals_of(point),
+        labels={str(value): text for value, text in point.labels or point.states},
+        low=_short(low, finest),
+        high=_short(high, finest),
+        partly=partly,
+    )
+
+
+def _short(numbers: list[float | None], finest: float) -> list[float | None]:
+    """With as many digits as a chart can show."""
+    digits = 6 if finest <= 0 else min(max(math.ceil(-math.log10(finest)), 0), 12)
+    return [
+        number if number is None or isinstance(number, int) else round(number, digits)
+        for number in shortest_floats(numbers)
+    ]

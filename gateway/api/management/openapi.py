@@ -1,0 +1,135 @@
+"""The API as OpenAPI 3.1 describes it, made from the same routes that serve it."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Mapping
+from typing import Any, Final
+
+import msgspec
+
+from gateway.api.management.request import PROBLEM, ProblemDetails, Route
+from gateway.api.management.rights import FOR_READERS, RIGHTS
+
+_TEMPLATE: Final = "#/components/schemas/{name}"
+_VARIABLE: Final = re.compile(r"{(\w+)(\*?)}")
+_PREFIX: Final = "/api/v1"
+_REASONS: Final = {
+    "400": "The request cannot be understood: `field`, `found` and `expected` say why.",
+    "401": "Nobody is logged in.",
+    "403": "The role does not allow it, or a page sent no CSRF token.",
+    "404": "There is no such thing.",
+    "409": "It was changed meanwhile, or cannot be done now.",
+    "429": "Too many attempts: `Retry-After` says when to try again.",
+    "503": "The gateway does not answer: try again.",
+    "default": "Refused, and why.",
+}
+
+
+def document(routes: Iterable[Route], *, version: str) -> dict[str, Any]:
+    """All of it, as plain data."""
+    routes = tuple(routes)
+    types: dict[Any, None] = {ProblemDetails: None}
+    for route in routes:
+        for kind in (route.query, route.body, route.gives, route.refuses_with, *(route.messages or ())):
+            if kind is not None:
+                types[kind] = None
+    schemas, components = msgspec.json.schema_components(types, ref_template=_TEMPLATE)
+    of_type = dict(zip(types, schemas, strict=True))
+    paths: dict[str, dict[str, Any]] = {}
+    for route in routes:
+        path = _PREFIX + _VARIABLE.sub(r"{\1}", route.path)
+        paths.setdefault(path, {})[route.method.lower()] = _operation(route, of_type, components)
+    return {
+        "openapi": "3.1.0",
+        "info": {
+            "title": "Edge gateway",
+            "version": version,
+            "description": "All that the web console does. Times are RFC 3339 in UTC, or ms since 1970.",
+            "license": {"name": "Apache-2.0", "identifier": "Apache-2.0"},
+        },
+        "servers": [{"url": ".", "description": "This gateway"}],
+        "security": [{"token": []}, {"session": []}],
+        "paths": paths,
+        "components": {
+            "schemas": components,
+            "securitySchemes": {
+                "token": {"type": "http", "scheme": "bearer", "description": "Of a program."},
+                "session": {
+                    "type": "apiKey",
+                    "in": "cookie",
+                    "name": "gateway-session",
+                    "description": "Of a browser. What changes something needs the header X-CSRF-Token too.",
+                },
+            },
+        },
+    }
+
+
+def merged(body: bytes, routes: Iterable[Route]) -> bytes:
+    """A document of the gateway with routes that the console answers itself."""
+    whole = msgspec.json.decode(body)
+    own = document(routes, version=whole["info"]["version"])
+    for path, operations in own["paths"].items():
+        whole["paths"].setdefault(path, {}).update(operations)
+    whole["components"]["schemas"] |= own["components"]["schemas"]
+    return msgspec.json.encode(whole)
+
+
+def _operation(route: Route, of_type: Mapping[Any, Any], components: Mapping[str, Any]) -> dict[str, Any]:
+    role = RIGHTS[f"{route.method} {route.path}"]
+    needs = (
+        "Anybody may do this." if role is None else f"Needs the role {role.name.lower()}, or one above it."
+    )
+    if f"{route.method} {route.path}" in FOR_READERS:
+        needs += " Also needs the right to look at documents, which no role includes."
+    refused = {PROBLEM: {"schema": of_type[ProblemDetails]}}
+    if route.refuses_with is not None:
+        refused[PROBLEM]["schema"] = {"anyOf": [of_type[ProblemDetails], of_type[route.refuses_with]]}
+    operation: dict[str, Any] = {
+        "summary": route.summary,
+        "description": needs,
+        "operationId": _identity(route),
+        "tags": [route.path.split("/")[1]],
+        "parameters": [
+            {"name": name, "in": "path", "required": True, "schema": {"type": "string"}}
+            for name, _ in _VARIABLE.findall(route.path)
+        ],
+        "responses": {
+            **({"204": {"description": "Done."}} if route.gives is None else {}),
+            "2XX": {
+                "description": "Done, or, with 202, under way.",
+                **({} if route.gives is None else {"content": _json(of_type[route.gives])}),
+            },
+            **{code: {"description": text, "content": refused} for code, text in _REASONS.items()},
+        },
+    }
+    if role is None:
+        operation["security"] = []
+    if route.messages is not None:  # for which OpenAPI has no words of its own
+        sent, received = (_json(of_type[kind]) for kind in route.messages)
+        operation["responses"] = {
+            "101": {"description": "Messages are JSON, as `x-websocket` describes them."},
+            "default": operation["responses"]["default"],
+        }
+        operation["x-websocket"] = {"client": sent, "server": received}
+    if route.query is not None:
+        schema = components[of_type[route.query]["$ref"].rpartition("/")[2]]
+        required = schema.get("required", ())
+        operation["parameters"] += [
+            {"name": name, "in": "query", "required": name in required, "schema": described}
+            for name, described in schema["properties"].items()
+        ]
+    if route.body is not None:
+        operation["requestBody"] = {"required": True, "content": _json(of_type[route.body])}
+    return operation
+
+
+def _json(schema: Any) -> dict[str, Any]:
+    return {"application/json": {"schema": schema}}
+
+
+def _identity(route: Route) -> str:
+    """`getConfigFilesName`: for generated clients."""
+    words = re.findall(r"\w+", route.path)
+    return route.method.lower() + "".join(word[:1].upper() + word[1:] for word in words)

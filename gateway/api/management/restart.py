@@ -1,0 +1,94 @@
+"""`/restart`: shows whether a restart is pending, and restarts the gateway."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable, Sequence
+from typing import Final
+
+import msgspec
+
+from gateway.api.management.access_log import AccessLog
+from gateway.api.management.request import Answer, Refused, Request, Route, answer
+from gateway.change.transaction import Transaction, TransactionConflict
+from gateway.core.tasks import Launch
+
+_log = logging.getLogger("gateway.management")
+
+RESPOND_S: Final = 0.3  # lets the response reach the client
+
+
+class RestartView(msgspec.Struct, frozen=True, kw_only=True):
+    """The sections that have changed and apply at the next start."""
+
+    pending: tuple[str, ...]
+
+
+class RestartRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """An empty object."""
+
+
+class RestartRoutes:
+    """The routes of `/restart`."""
+
+    def __init__(
+        self,
+        transaction: Transaction,
+        *,
+        pending: Callable[[], Sequence[str]],
+        errors: Callable[[], Awaitable[Sequence[str]]],
+        restart: Callable[[], None],
+        launch: Launch,
+        log: AccessLog,
+    ) -> None:
+        """`errors()` validates the configuration on disk."""
+        self._transaction: Final = transaction
+        self._pending: Final = pending
+        self._errors: Final = errors
+        self._restart: Final = restart
+        self._launch: Final = launch
+        self._log: Final = log
+
+    def routes(self) -> tuple[Route, ...]:
+        """Return both routes."""
+        return (
+            Route(
+                method="GET",
+                path="/restart",
+                handle=self._show,
+                summary="Whether a restart is pending.",
+                gives=RestartView,
+            ),
+            Route(
+                method="POST",
+                path="/restart",
+                handle=self._post,
+                summary="Restart the gateway. 409: a change is on trial. 422: the configuration has errors.",
+                body=RestartRequest,
+                gives=RestartView,
+            ),
+        )
+
+    async def _show(self, _request: Request) -> Answer:
+        return answer(RestartView(pending=tuple(self._pending())))
+
+    async def _post(self, request: Request) -> Answer:
+        request.json(RestartRequest)  # a malformed request restarts nothing
+        if errors := await self._errors():
+            raise Refused(
+                422, f"the gateway would not start again, the configuration has errors: {errors[0]}"
+            )
+        try:
+            self._transaction.require_idle()
+        except TransactionConflict as error:
+            raise Refused(409, str(error)) from error
+        pending = tuple(self._pending())
+        await self._log.change(request.caller, "restart", ", ".join(pending))
+        self._launch("restart", self._restart_soon(request.caller.name))
+        return answer(RestartView(pending=pending), 202)
+
+    async def _restart_soon(self, by: str) -> None:
+        await asyncio.sleep(RESPOND_S)
+        _log.warning("restarting on request", extra={"by": by})
+        self._restart()

@@ -1,0 +1,434 @@
+"""The gateway's side of its console: a local socket, behind which session and role judge everything."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import os
+from collections.abc import Callable, Iterator, Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final, Protocol
+
+import msgspec
+
+from gateway.aio.control_socket import open_control_socket, uid_behind, user_behind
+from gateway.aio.threads import Worker
+from gateway.api.hosts import is_loopback
+from gateway.api.management.channel import Channel, ProgramRole, request_of
+from gateway.api.management.request import APPLICATION, Answer, Caller, Refused
+from gateway.api.management.wire import (
+    AccessNote,
+    AlarmTally,
+    Ask,
+    ConsoleState,
+    Settings,
+    StorageSettings,
+    StorageState,
+    Tags,
+)
+from gateway.api.routes import Routes
+from gateway.config.site import Site
+from gateway.core.alarms import AlarmPriority, Alarms
+from gateway.core.clock import Clock
+from gateway.core.components import Component, ComponentKind, ComponentState
+from gateway.core.errors import GatewayError
+from gateway.core.peer_log import PeerLog
+from gateway.core.role import Role
+from gateway.core.service import Service, ServiceHealth
+from gateway.core.tasks import Launch
+from gateway.disk.filesystem import FileSystem
+from gateway.features.forecasts.api import SERIES_PATH, SeriesAdvice, SeriesQuestion
+from gateway.pipeline.commands.dispatcher import CommandDispatcher
+from gateway.pipeline.flow.hub import Hub
+from gateway.pipeline.flow.schedule import GRID_NS
+from gateway.pipeline.plan.compiled import Compiled
+
+if TYPE_CHECKING:  # loaded with the first console
+    from gateway.api.management.configuration_setup import ConfigurationPorts
+    from gateway.api.management.live import LiveChanges
+    from gateway.api.management.operation import OperationPorts
+    from gateway.api.management.resources import Resources
+    from gateway.api.management.system import SystemPorts
+
+_log = logging.getLogger("gateway.management")
+
+CONSOLES_MAX: Final = 8
+_DAY_MS: Final = 86_400_000
+WARN_BEFORE_MS: Final = 14 * _DAY_MS  # a self-made one is renewed earlier
+TELL_EVERY_S: Final = 1.0
+MODE: Final = 0o666  # whoever connects is judged by who he is
+CONSOLE_USER: Final = "edge-gateway-console"
+STORAGE_USER: Final = "edge-gateway-storage"
+
+
+class StoragePart(Protocol):
+    """The service `storage`."""
+
+    def heard(self, process: Channel, state: StorageState) -> None:
+        """How its process is."""
+        ...
+
+    def noted(self, note: AccessNote) -> None:
+        """What it has for the audit."""
+        ...
+
+    def left(self, process: Channel) -> None:
+        """The process has gone, if it was one."""
+        ...
+
+    async def ask(self, method: str, path: str, body: bytes, by: str) -> Answer:
+        """As `gateway.cluster.storage.api.applications.AskStorage`."""
+        ...
+
+
+class SeriesAnalyst(Protocol):
+    """The service `analyze`."""
+
+    async def advise_on(self, series: SeriesQuestion) -> SeriesAdvice:
+        """Raises `GatewayError` where nobody can say."""
+        ...
+
+
+class ManagementService(Service[Compiled]):
+    """Answers consoles, and tells them once a second what changed."""
+
+    def __init__(
+        self,
+        *,
+        socket: Path,
+        routes: Callable[[Worker], Routes],
+        commands: CommandDispatcher,
+        hub: Hub,
+        clock: Clock,
+        state: Path,
+        filesystem: FileSystem,
+        launch: Launch,
+        configuration: Callable[[], ConfigurationPorts],
+        operation: Callable[[], OperationPorts],
+        system: Callable[[], SystemPorts],
+        alarms: Callable[[], Alarms | None],
+        notifying: Callable[[], object],
+        documents: Callable[[], object],
+        storage: Callable[[], Any] = lambda: None,
+        analysis: Callable[[], Any] = lambda: None,
+        restart_pending: Callable[[], Sequence[str]] = tuple,
+    ) -> None:
+        """`routes(worker)`: the handlers of the HTTP service, which do long work on that thread.
+
+        `alarms()`, `notifying()`, `documents()`, `storage()`: those services; None for a site without them.
+        """
+        self._storage: Final[Callable[[], StoragePart | None]] = storage
+        self._analysis: Final[Callable[[], SeriesAnalyst | None]] = analysis
+        self._system: Final = system
+        self._restart_pending: Final = restart_pending
+        self._told_pending: tuple[str, ...] = ()
+        self._alarms: Final = alarms
+        self._notifying: Final = notifying
+        self._documents: Final = documents
+        self._tally: AlarmTally | None = None  # as it was told last
+        self._path: Final = socket
+        self._routes: Final = routes
+        self._commands: Final = commands
+        self._hub: Final = hub
+        self._clock: Final = clock
+        self._state: Final = state
+        self._filesystem: Final = filesystem
+        self._launch: Final = launch
+        self._configuration: Final = configuration
+        self._operation: Final = operation
+        self._compiled: Compiled
+        self._server: asyncio.Server | None = None
+        self._channels: Final[set[Channel]] = set()
+        self._peer_log: Final = PeerLog()
+        self._followers: Final[set[Channel]] = set()
+        self._consoles: Final[dict[Channel, ConsoleState]] = {}
+        self._resources: Resources | None = None
+        self._live: LiveChanges | None = None
+        self._is_telling = False
+        self._worker: Final = Worker("management")
+
+    # Life
+
+    async def start(self, section: Compiled) -> None:
+        """Listen."""
+        self._compiled = section
+        self._server = await open_control_socket(self._accept, self._path, backlog=CONSOLES_MAX, mode=MODE)
+
+    async def reload(self, section: Compiled) -> bool:
+        """Consoles are told of other tags."""
+        if (settings := self._settings(section.site)) != self._settings(self._compiled.site):
+            for channel in self._channels:
+                channel.send(settings)
+        self._compiled = section
+        if self._resources is not None:
+            self._resources.use(section)
+        if self._live is not None:
+            self._live.set_groups(shown_groups(section), section.site.scans, version=section.site.version)
+        return True
+
+    def each_second(self) -> None:
+        """Notify the consoles when a restart becomes pending, or no longer is."""
+        if (pending := tuple(self._restart_pending())) != self._told_pending:
+            self._told_pending = pending
+            for channel in self._channels:
+                channel.send(self._settings(self._compiled.site))
+
+    def _settings(self, site: Site) -> Settings:
+        return msgspec.structs.replace(_settings(site), restart_pending=self._told_pending)
+
+    async def stop(self) -> None:
+        """End every connection."""
+        if self._server is not None:
+            self._server.close()
+            self._path.unlink(missing_ok=True)
+        for channel in tuple(self._channels):
+            channel.close()
+        if self._resources is not None:
+            self._resources.close()
+        self._worker.close()
+
+    def _accept(self) -> Channel:
+        channel = Channel(
+            self,
+            launch=self._launch,
+            admits=self._objection,
+            peer_log=self._peer_log,
+            speaks_for=_speaks_for,
+            gateway=self._compiled.site.name,
+            settings=self._settings(self._compiled.site),
+        )
+        self._channels.add(channel)
+        return channel
+
+    def _objection(self, transport: asyncio.BaseTransport) -> str:
+        """Who may be a console: this gateway's user, root, and the user of the console's service."""
+        if len(self._channels) > CONSOLES_MAX:
+            return f"{CONSOLES_MAX} consoles are connected"
+        user = user_behind(transport)
+        is_known = user in {CONSOLE_USER, STORAGE_USER} or _is_own(transport)
+        return "" if is_known else f"{user} may not be a console"
+
+    # What it tells of itself
+
+    def status(self) -> object:
+        """Addresses of consoles, for people."""
+        return [state.url for state in self._consoles.values() if not state.fault] or None
+
+    def health(self) -> ServiceHealth:
+        """A certificate that ends soon cuts people off."""
+        now_ms = self._clock.wall_ns() // 1_000_000
+        fault = "" if self._resources is None else self._resources.access.log.fault
+        return ServiceHealth(
+            warnings=(
+                *([f"who comes in to the console cannot be written down: {fault}"] if fault else []),
+                *[
+                    f"the certificate of {state.url} {ending(state.certificate_ends_ms - now_ms)}"
+                    for state in self._consoles.values()
+                    if 0 < state.certificate_ends_ms < now_ms + WARN_BEFORE_MS
+                ],
+            )
+        )
+
+    def components(self) -> Iterator[Component]:
+        """Report whether each connected console listens, and how full its listener is."""
+        for number, state in enumerate(self._consoles.values(), 1):
+            name = "console" if number == 1 else f"console {number}"
+            yield Component(
+                kind=ComponentKind.SERVER,
+                name=name,
+                state=ComponentState.DOWN if state.fault else ComponentState.OK,
+                reason=state.fault,
+                listener=state.listener,
+            )
+
+    # As `Management`
+
+    async def answer(self, ask: Ask) -> Answer:
+        """Judged by the table of rights."""
+        if ask.application and ask.path == SERIES_PATH:
+            return await self._advise(ask.body)
+        resources = self._resources
+        if resources is None:
+            resources = self._resources = self._made()
+        access, has_proxy = resources.access, self._compiled.site.console.proxy is not None
+        try:
+            if ask.application:
+                caller = Caller(name=ask.application, role=Role.VIEWER, peer=ask.peer, kind=APPLICATION)
+            elif ask.proxy_user and has_proxy:
+                caller = await access.user(ask.proxy_user, ask.peer)
+            else:
+                caller = await access.caller(ask.credential, ask.peer)
+        except Refused as refused:
+            return refused.answer()
+        return await resources.router.answer(request_of(ask, caller=caller))
+
+    async def _advise(self, body: bytes) -> Answer:
+        """The policies between sites, which run in the storage platform's process."""
+        analysis = self._analysis()
+        try:
+            if analysis is None:
+                raise GatewayError("no analyst runs yet")
+            advice = await analysis.advise_on(msgspec.json.decode(body, type=SeriesQuestion))
+        except (msgspec.MsgspecError, GatewayError) as error:
+            return Refused(404, str(error)).answer()
+        return Answer(200, msgspec.json.encode(advice))
+
+    def follow(self, channel: Channel, *, is_wanted: bool) -> None:
+        """Tell it, or not."""
+        if not is_wanted:
+            self._followers.discard(channel)
+            return
+        self._followers.add(channel)
+        if self._live is None:
+            from gateway.api.management.live import LiveChanges
+
+            self._live = LiveChanges(lambda: self._hub.image, clock=self._clock)
+            site = self._compiled.site
+            self._live.set_groups(shown_groups(self._compiled), site.scans, version=site.version)
+        channel.catalogue = 0
+        if not self._is_telling:
+            self._is_telling = True
+            self._launch("live values", self._tell())
+
+    def heard(self, channel: Channel, state: ConsoleState) -> None:
+        """Where people find it, and until when its certificate holds."""
+        self._consoles[channel] = state
+
+    def heard_storage(self, channel: Channel, state: StorageState) -> None:
+        """As `StoragePart.heard`. Without that section it is to end."""
+        storage = self._storage()
+        if storage is None:
+            channel.send(StorageSettings())
+        else:
+            storage.heard(channel, state)
+
+    def noted(self, note: AccessNote) -> None:
+        """As `StoragePart.noted`."""
+        if (storage := self._storage()) is not None:
+            storage.noted(note)
+
+    async def _ask_storage(self, method: str, path: str, body: bytes, by: str) -> Answer:
+        storage = self._storage()
+        if storage is None:
+            return Refused(404, "the configuration of this gateway has no section `storage`").answer()
+        return await storage.ask(method, path, body, by)
+
+    def left(self, channel: Channel) -> None:
+        """Nothing is kept of it."""
+        if (storage := self._storage()) is not None:
+            storage.left(channel)
+        self._consoles.pop(channel, None)
+        self._channels.discard(channel)
+        self._followers.discard(channel)
+
+    async def _tell(self) -> None:
+        """While anybody wants to know."""
+        live = self._live
+        assert live is not None
+        try:
+            while self._followers:
+                await self._tell_tags(live)
+                self._tell_alarms()
+                if all(one.takes_more for one in self._followers):  # else what changed waits until all can
+                    changes = live.changes()
+                    for channel in self._followers:
+                        if channel.catalogue == changes.catalogue:
+                            channel.send(changes)
+                await asyncio.sleep(_wait_s(self._clock.monotonic_ns()))
+        finally:
+            self._is_telling = False
+
+    def _tell_alarms(self) -> None:
+        """How many there are, where that is new."""
+        alarms = self._alarms()
+        listed = () if alarms is None else [one for one in alarms.current() if not one.is_silenced_by_people]
+        tally = AlarmTally(
+            active=sum(one.is_active for one in listed),
+            unacknowledged=sum(not one.is_acknowledged for one in listed),
+            urgent=sum(one.priority is AlarmPriority.URGENT for one in listed),
+            newest=max((one.onset_sequence for one in listed if not one.is_acknowledged), default=0),
+        )
+        if tally != self._tally:
+            self._tally = tally
+            for channel in self._followers:
+                channel.send(tally)
+
+    async def _tell_tags(self, live: LiveChanges) -> None:
+        """Who knows other tags, or none, gets all there are, and every value next."""
+        if all(one.catalogue == live.catalogue for one in self._followers):
+            return
+        from gateway.api.management.catalogue import catalogue
+
+        number, compiled, groups = live.catalogue, self._compiled, live.groups
+        body = await self._worker.run(
+            lambda: msgspec.json.encode(catalogue(number, compiled.site, groups, compiled.writables))
+        )
+        for channel in self._followers:
+            if channel.catalogue != number:
+                channel.catalogue = number
+                channel.send(Tags(number, body))
+                self._tally = None
+        live.everything()
+
+    def _made(self) -> Resources:
+        from gateway.api.management.resources import Resources
+
+        resources = Resources(
+            routes=self._routes(self._worker),
+            commands=self._commands,
+            hub=self._hub,
+            clock=self._clock,
+            state=self._state,
+            filesystem=self._filesystem,
+            configuration=self._configuration(),
+            operation=self._operation(),
+            system=self._system(),
+            alarms=self._alarms,
+            notifying=self._notifying,
+            documents=self._documents,
+            ask_storage=self._ask_storage,
+        )
+        resources.use(self._compiled)
+        return resources
+
+
+def _is_own(transport: asyncio.BaseTransport) -> bool:
+    return uid_behind(transport) in {0, os.geteuid()}
+
+
+def _speaks_for(transport: asyncio.BaseTransport) -> ProgramRole:
+    """A console asks for people, the storage platform for applications, who started the gateway for both."""
+    if _is_own(transport):
+        return ProgramRole.BOTH
+    return ProgramRole.APPLICATIONS if user_behind(transport) == STORAGE_USER else ProgramRole.PEOPLE
+
+
+def _wait_s(now_ns: int) -> float:
+    """To the next telling, between two starts of scans: what they bring does not wait for it."""
+    behind_ns = (now_ns - GRID_NS // 2) % GRID_NS
+    return TELL_EVERY_S - behind_ns / 1e9
+
+
+def _settings(site: Site) -> Settings:
+    section = site.console
+    listen, proxy = section.listen, section.proxy
+    return Settings(
+        listen=str(listen),
+        has_tls=section.tls == "auto" and not is_loopback(listen.host),
+        names=tuple(section.names),
+        notice=section.notice,
+        proxy_addresses=() if proxy is None else tuple(proxy.addresses),
+        proxy_user_header="" if proxy is None else proxy.user_header,
+        openid_label="" if section.openid is None else section.openid.label,
+        has_documents=site.documents is not None,
+    )
+
+
+def ending(left_ms: int) -> str:
+    """What becomes of a certificate that holds for so long."""
+    return f"ends in {left_ms // _DAY_MS} days" if left_ms > 0 else "has ended"
+
+
+def shown_groups(compiled: Compiled) -> list[Any]:
+    """Tags that people see, in the order of the catalogue."""
+    return [layout for layout in compiled.layouts if not layout.is_inner]

@@ -1,0 +1,124 @@
+"""The gateway as a machine that somebody looks after: logs, audit, jobs, backups, what it is made of."""
+
+from __future__ import annotations
+
+import platform
+from collections.abc import Callable
+from importlib.metadata import distributions
+from pathlib import Path
+from typing import Any
+
+import msgspec
+
+from gateway.aio.threads import Worker
+from gateway.api.management.access_log import AccessLog
+from gateway.api.management.jobs import Jobs
+from gateway.api.management.records import Records
+from gateway.api.management.request import Answer, Request, Route, answer
+from gateway.core.clock import Clock
+from gateway.core.tasks import Launch
+from gateway.features.backup.api import Backups
+from gateway.pipeline.status.own_version import own_version
+from gateway.pipeline.status.recent_logs import RecentLogs
+
+
+class SystemPorts(msgspec.Struct, frozen=True, kw_only=True):
+    """What the running gateway offers for it: see `gateway.runtime.ports`."""
+
+    gateway: Callable[[], str]  # its name
+    configuration: Path
+    logs: RecentLogs
+    launch: Launch
+    restart: Callable[[], None]
+
+
+class Component(msgspec.Struct, frozen=True, kw_only=True):
+    """Something that is delivered with the gateway."""
+
+    name: str
+    version: str
+    licence: str
+
+
+class SystemInfo(msgspec.Struct, frozen=True, kw_only=True):
+    """What runs here."""
+
+    version: str
+    python: str
+    system: str
+    machine: str
+    components: tuple[Component, ...]
+
+
+def system_routes(
+    ports: SystemPorts,
+    *,
+    jobs: Jobs,
+    state: Path,
+    clock: Clock,
+    worker: Worker,
+    reads_backups: Worker,
+    log: AccessLog,
+    zone: Callable[[], str],
+) -> tuple[Route, ...]:
+    """`worker`: for what blocks, `reads_backups` for what takes minutes. `log`: the audit."""
+    backups = Backups(
+        jobs,
+        gateway=ports.gateway,
+        configuration=ports.configuration,
+        state=state,
+        clock=clock,
+        worker=reads_backups,
+        restart=ports.restart,
+        log=log,
+    )
+
+    async def show(_request: Request) -> Answer:
+        return answer(await worker.run(about))
+
+    return (
+        *Records(ports.logs, state, worker, zone=zone).routes(),
+        *jobs.routes(),
+        *backups.routes(),
+        Route(
+            method="GET",
+            path="/about",
+            handle=show,
+            summary="Versions and licences of everything that runs here.",
+            gives=SystemInfo,
+        ),
+    )
+
+
+def about() -> SystemInfo:
+    """Reads the packages' own files."""
+    components = []
+    for one in distributions():
+        fields = one.metadata
+        name = fields["Name"]
+        if name and name != "edge-gateway":
+            components.append(Component(name=name, version=one.version, licence=_licence(fields)))
+    return SystemInfo(
+        version=own_version(),
+        python=platform.python_version(),
+        system=_system(),
+        machine=platform.machine(),
+        components=tuple(sorted(components, key=lambda found: found.name.lower())),
+    )
+
+
+def _licence(fields: Any) -> str:
+    """An SPDX expression where there is one; else the first line, or what the classifiers say."""
+    if expression := fields.get("License-Expression"):
+        return str(expression)
+    classifiers = [
+        text.rpartition(" :: ")[2] for text in fields.get_all("Classifier", []) if "License" in text
+    ]
+    return ", ".join(classifiers) or str(fields.get("License", "")).strip().partition("\n")[0][:60]
+
+
+def _system() -> str:
+    try:
+        return platform.freedesktop_os_release()["PRETTY_NAME"]
+    except (OSError, KeyError):
+        return platform.platform()

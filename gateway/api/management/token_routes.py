@@ -1,0 +1,148 @@
+"""Tokens, for administrators."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Annotated, Final, TypeVar
+
+import msgspec
+
+from gateway.aio.threads import Worker
+from gateway.api.management.access_log import AccessLog
+from gateway.api.management.request import Answer, Refused, Request, Route, answer
+from gateway.api.management.tokens import TOKENS_MAX, Token, Tokens
+from gateway.api.management.user_routes import RoleWord
+from gateway.api.users.store import NAME_MAX, plain_name
+from gateway.core.clock import Clock
+from gateway.core.errors import StorageError
+from gateway.core.role import Role
+
+T = TypeVar("T")
+
+_DAY_NS: Final = 86_400_000_000_000
+
+
+class TokenView(msgspec.Struct, frozen=True, kw_only=True):
+    """One token. `token` itself comes once, when it is made."""
+
+    name: str
+    role: str
+    opens_pages: bool
+    reads_documents: bool
+    made_ms: int
+    made_by: str
+    ends_ms: int | None
+    has_ended: bool
+    used_ms: int | None
+    used_from: str
+    token: str | msgspec.UnsetType = msgspec.UNSET
+
+
+class NewToken(msgspec.Struct, frozen=True, kw_only=True):
+    """For a program, or with `opens_pages` for a display on a wall, which only looks."""
+
+    name: str
+    role: RoleWord = "viewer"
+    days: Annotated[int, msgspec.Meta(ge=1, le=3650)] | None = 365  # null: until somebody removes it
+    opens_pages: bool = False
+    reads_documents: bool = False  # may look at the content of documents, which no role includes
+
+
+class TokenRoutes:
+    """`/tokens`."""
+
+    def __init__(self, tokens: Tokens, *, log: AccessLog, clock: Clock, worker: Worker) -> None:
+        self._tokens: Final = tokens
+        self._log: Final = log
+        self._clock: Final = clock
+        self._worker: Final = worker
+
+    def routes(self) -> tuple[Route, ...]:
+        """Of tokens."""
+        return (
+            Route(
+                method="GET",
+                path="/tokens",
+                handle=self._list,
+                summary="All tokens, without their secrets.",
+                gives=tuple[TokenView, ...],
+            ),
+            Route(
+                method="POST",
+                path="/tokens",
+                handle=self._add,
+                summary="Make a token. It is shown this once.",
+                body=NewToken,
+                gives=TokenView,
+            ),
+            Route(method="DELETE", path="/tokens/{name}", handle=self._remove, summary="Remove a token."),
+        )
+
+    async def _list(self, _request: Request) -> Answer:
+        named = self._tokens.named
+        return answer([self._view(name, named[name]) for name in sorted(named, key=str.casefold)])
+
+    async def _add(self, request: Request) -> Answer:
+        new, tokens, caller = request.json(NewToken), self._tokens, request.caller
+        name, role = plain_name(new.name), Role.of(new.role)
+        if not name or len(name) > NAME_MAX or not name.isprintable():
+            raise Refused(
+                400, f"found {name!r:.100} as a name", field="name", expected=f"1 to {NAME_MAX} characters"
+            )
+        if new.opens_pages and role is not Role.VIEWER:
+            raise Refused(400, "a display only looks", field="role", found=new.role, expected="viewer")
+        if new.opens_pages and new.reads_documents:
+            reason = "a display has nobody in front of it whom the audit could name"
+            raise Refused(400, reason, field="reads_documents", found="true", expected="false")
+        if name in tokens.named:
+            raise Refused(409, f"there is a token {name} already: remove it first")
+        if len(tokens.named) >= TOKENS_MAX:
+            raise Refused(409, f"there are {TOKENS_MAX} tokens already")
+        ends_ns = None if new.days is None else self._clock.wall_ns() + new.days * _DAY_NS
+        also = ", reads documents" if new.reads_documents else ""
+        owner: str | None = caller.name
+        if caller.kind == "token":
+            if (parent := tokens.named.get(caller.name)) is None:
+                raise Refused(401, f"the token {caller.name} has been revoked")
+            owner = parent.owner
+        await self._log.change(caller, "add-token", f"{name} as {new.role}{also}")
+        text = await self._kept(
+            lambda: tokens.add(
+                name,
+                role,
+                by=caller.name,
+                owner=owner,
+                ends_ns=ends_ns,
+                opens_pages=new.opens_pages,
+                reads_documents=new.reads_documents,
+            )
+        )
+        return answer(msgspec.structs.replace(self._view(name, tokens.named[name]), token=text), 201)
+
+    async def _remove(self, request: Request) -> Answer:
+        name, tokens = request.variables["name"], self._tokens
+        if name not in tokens.named:
+            raise Refused(404, f"there is no token {name:.100}")
+        await self._log.change(request.caller, "remove-token", name)
+        await self._kept(lambda: tokens.remove(name))
+        return Answer(204, b"")
+
+    async def _kept(self, work: Callable[[], T]) -> T:
+        try:
+            return await self._worker.run(work)
+        except StorageError as error:
+            raise Refused(503, str(error)) from error
+
+    def _view(self, name: str, token: Token) -> TokenView:
+        return TokenView(
+            name=name,
+            role=token.role,
+            opens_pages=token.opens_pages,
+            reads_documents=token.reads_documents,
+            made_ms=token.made_ns // 1_000_000,
+            made_by=token.made_by,
+            ends_ms=None if token.ends_ns is None else token.ends_ns // 1_000_000,
+            has_ended=self._tokens.has_ended(token),
+            used_ms=token.used_ns // 1_000_000 or None,
+            used_from=token.used_from,
+        )

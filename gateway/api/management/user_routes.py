@@ -1,0 +1,153 @@
+"""Users, for administrators."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Awaitable, Callable
+from typing import Final, Literal
+
+import msgspec
+
+from gateway.api.management.accounts import Accounts
+from gateway.api.management.request import Answer, Caller, Refused, Request, Route, answer
+from gateway.api.management.sessions import Sessions
+from gateway.api.users.store import Account, plain_name
+from gateway.core.role import Role
+
+RoleWord = Literal["viewer", "operator", "engineer", "administrator"]
+
+
+class UserView(msgspec.Struct, frozen=True, kw_only=True):
+    """One user."""
+
+    name: str
+    role: str
+    has_password: bool
+    reads_documents: bool  # may look at the content of documents, which no role includes
+    sessions: int  # that go on
+
+
+class NewUser(msgspec.Struct, frozen=True, kw_only=True):
+    """Somebody new."""
+
+    name: str
+    role: RoleWord
+    password: str
+
+
+class UserChange(msgspec.Struct, frozen=True, kw_only=True):
+    """What is to be another. A new password ends the user's sessions."""
+
+    role: RoleWord | None = None
+    password: str | None = None
+    reads_documents: bool | None = None
+
+
+class UserRoutes:
+    """`/users`."""
+
+    def __init__(
+        self,
+        accounts: Accounts,
+        sessions: Sessions,
+        revoke: Callable[[Caller, str, Role | None], Awaitable[None]],
+    ) -> None:
+        """`revoke(caller, user, role)` revokes the user's tokens above `role`, or all if it is None."""
+        self._revoke: Final = revoke
+        self._accounts: Final = accounts
+        self._sessions: Final = sessions
+
+    def routes(self) -> tuple[Route, ...]:
+        """Of users."""
+        return (
+            Route(
+                method="GET",
+                path="/users",
+                handle=self._list,
+                summary="All users.",
+                gives=tuple[UserView, ...],
+            ),
+            Route(
+                method="POST",
+                path="/users",
+                handle=self._add,
+                summary="Add a user.",
+                body=NewUser,
+                gives=UserView,
+            ),
+            Route(
+                method="PATCH",
+                path="/users/{name}",
+                handle=self._change,
+                summary="Give a user another role or password, or the right to look at documents.",
+                body=UserChange,
+                gives=UserView,
+            ),
+            Route(
+                method="DELETE",
+                path="/users/{name}",
+                handle=self._remove,
+                summary="Remove a user and revoke the user's tokens.",
+            ),
+        )
+
+    async def _list(self, _request: Request) -> Answer:
+        counts = Counter(session.user for session in self._sessions.listed())
+        accounts = (await self._accounts.now()).values()
+        views = [_view(one, sessions=counts[one.name]) for one in accounts]
+        return answer(sorted(views, key=lambda one: one.name.casefold()))
+
+    async def _add(self, request: Request) -> Answer:
+        new, store = request.json(NewUser), self._accounts.store
+        role, name = Role.of(new.role), plain_name(new.name)
+        await self._accounts.change(
+            request.caller, "add-user", f"{name} as {new.role}", lambda: store.add(name, role, new.password)
+        )
+        return await self._view(name, 201)
+
+    async def _change(self, request: Request) -> Answer:
+        name, change, store = request.variables["name"], request.json(UserChange), self._accounts.store
+        if change == UserChange():
+            raise Refused(400, "found no change", expected="role, password, reads_documents")
+        if change.role is not None:
+            role = Role.of(change.role)
+            await self._accounts.change(
+                request.caller,
+                "change-role",
+                f"{name} to {change.role}",
+                lambda: store.set_role(name, role, keeps_administrator=True),
+            )
+            await self._revoke(request.caller, plain_name(name), role)
+        if (password := change.password) is not None:
+            await self._accounts.change(
+                request.caller, "change-password", name, lambda: store.set_password(name, password)
+            )
+        if (is_allowed := change.reads_documents) is not None:
+            await self._accounts.change(
+                request.caller,
+                "allow-documents" if is_allowed else "forbid-documents",
+                name,
+                lambda: store.let_read_documents(name, is_allowed=is_allowed),
+            )
+        return await self._view(name, 200)
+
+    async def _remove(self, request: Request) -> Answer:
+        name, store = request.variables["name"], self._accounts.store
+        await self._accounts.change(
+            request.caller, "remove-user", name, lambda: store.remove(name, keeps_administrator=True)
+        )
+        await self._revoke(request.caller, plain_name(name), None)
+        return Answer(204, b"")
+
+    async def _view(self, name: str, code: int) -> Answer:
+        return answer(_view((await self._accounts.now())[plain_name(name)], sessions=0), code)
+
+
+def _view(one: Account, *, sessions: int) -> UserView:
+    return UserView(
+        name=one.name,
+        role=one.role.word,
+        has_password=one.has_password,
+        reads_documents=one.reads_documents,
+        sessions=sessions,
+    )

@@ -1,0 +1,326 @@
+"""The copy of a cluster's store, as a service of the gateway: `gateway cluster get` and `put` ask it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Coroutine, Mapping
+from functools import partial
+from pathlib import Path
+from typing import Any, Final, TypeVar
+
+import msgspec
+
+from gateway.aio.supervisor import Supervisor
+from gateway.aio.threads import Worker
+from gateway.api.answers import Handler
+from gateway.cluster.api import (
+    FILES,
+    PATH,
+    Applied,
+    ChangesView,
+    ClusterRequest,
+    Interest,
+    KeysView,
+    KeyView,
+    answer_cluster,
+    text_of,
+)
+from gateway.cluster.cache.config import CacheSection, MemberCache
+from gateway.cluster.cache.file import CacheFile, Copy
+from gateway.cluster.cache.file_copies import FileCopies
+from gateway.cluster.cache.store import CachedStore, Settings, Unreached
+from gateway.cluster.client import ClusterClient, Compacted, end_of
+from gateway.cluster.contents import Contents
+from gateway.cluster.embedded.birth import DIRECTORY
+from gateway.cluster.embedded.changes import view_of
+from gateway.cluster.embedded.tls import MemberTls, tls_of
+from gateway.cluster.file_api import ClusterFiles
+from gateway.cluster.file_exchange import FileExchange
+from gateway.cluster.link import open_link
+from gateway.cluster.peers import MemberAddress
+from gateway.cluster.wire.changes import first_of
+from gateway.core.bounded import Bound, Level
+from gateway.core.clock import Clock
+from gateway.core.components import Component, ComponentKind, ComponentState
+from gateway.core.errors import GatewayError, StorageError
+from gateway.core.metrics import Family, Sample
+from gateway.core.service import Service, ServiceHealth
+from gateway.disk.filesystem import FileSystem
+from gateway.pipeline.views.source import ClusterView, MemberView
+
+T = TypeVar("T")
+TASK: Final = "cache"
+FILE: Final = "cache"
+PATIENCE_S: Final = 5.0  # for members to answer
+SIZE: Final = Bound(
+    noun="cache",
+    unit="bytes",
+    what="copy of the store of a cluster",
+    beyond="what nobody asked for is forgotten",
+    lost="forgotten",
+    lost_unit="keys",
+)
+
+
+class CacheView(msgspec.Struct, frozen=True, kw_only=True):
+    """The copy at a glance."""
+
+    cluster: str
+    is_reached: bool
+    reason: str  # why not
+    keys: int
+    files: int  # larger values, whose copies are here
+    bytes: int
+    max_bytes: int
+    waiting: int  # changes that the store does not know yet
+    hits: int
+    misses: int
+
+
+class CacheService(Service[CacheSection]):
+    """Implements `ClusterSource`; on a member, for keys alone."""
+
+    def __init__(
+        self, *, home: Path, state: Path, filesystem: FileSystem, clock: Clock, supervisor: Supervisor
+    ) -> None:
+        """`home`: the directory of the configuration."""
+        self._filesystem: Final = filesystem
+        self._home: Final = home
+        self._state: Final = state
+        self._clock: Final = clock
+        self._supervisor: Final = supervisor
+        self._section: CacheSection
+        self._store: CachedStore
+        self._files: FileCopies
+        self._tls: MemberTls | None = None
+
+    async def start(self, section: CacheSection) -> None:
+        """Raises `ConfigError` where certificates cannot be used."""
+        self._begin(section, self._made(section))
+
+    def _begin(self, section: CacheSection, store: CachedStore) -> None:
+        self._section, self._store = section, store
+        self._supervisor.spawn(TASK, store.run)
+
+    def _made(self, section: CacheSection) -> CachedStore:
+        self._tls = tls_of(section, self._home)
+        tls = None if self._tls is None else self._tls.client
+        places = {number: MemberAddress(at.host, at.port) for number, at in section.members.items()}
+        worker = Worker("cache-files")
+        contents = Contents(self._state / f"{FILE}-files", self._filesystem)
+        beside = None  # a member has every file already
+        if isinstance(section, MemberCache):
+            beside = Contents(self._state / f"{DIRECTORY}-files", self._filesystem)
+        self._files = FileCopies(
+            contents,
+            FileExchange(
+                contents,
+                places.keys,
+                lambda node: open_link(section.cluster, node, places=places, clock=self._clock, tls=tls),
+                worker=worker,
+                clock=self._clock,
+            ),
+            bytes_max=lambda: section.max_bytes - self._store.sieve.size,
+            worker=worker,
+            beside=beside,
+        )
+        return CachedStore(
+            lambda: ClusterClient(section.cluster, places, clock=self._clock, tls=tls, patience_s=PATIENCE_S),
+            CacheFile(self._state / FILE),
+            Settings(
+                bytes_max=section.max_bytes,
+                keep_s=section.keep_ns / 1e9,
+                is_back=section.write == "back",
+                pinned=tuple([one.removesuffix("*").encode() for one in section.pin]),
+            ),
+            clock=self._clock,
+            worker=Worker(TASK),
+            files=self._files,
+        )
+
+    async def reload(self, section: CacheSection) -> bool:
+        """Begin again with the new one; copies and waiting changes stay. Raises as `start`, and goes on."""
+        if section != self._section:
+            store = self._made(section)
+            await self.stop()
+            self._begin(section, store)
+        elif self._tls is not None:
+            self._tls.renew()
+        return True
+
+    async def stop(self) -> None:
+        """What waits is on disk."""
+        await self._supervisor.stop(TASK)
+
+    # What people see
+
+    def status(self) -> CacheView:
+        """For `/v1/status`."""
+        store = self._store
+        return CacheView(
+            cluster=self._section.cluster,
+            is_reached=store.is_fresh,
+            reason="" if store.is_fresh else store.trouble,
+            keys=len(store.sieve),
+            bytes=store.sieve.size + self._files.sieve.size,
+            files=len(self._files.sieve),
+            max_bytes=store.sieve.bytes_max,
+            waiting=len(store.waiting),
+            hits=store.hits,
+            misses=store.misses,
+        )
+
+    def components(self) -> tuple[Component, ...]:
+        """Return the copy of the store. It still serves reads while the store is unreachable."""
+        store, reason = self._store, "; ".join(self.health().warnings)
+        replica = Component(
+            kind=ComponentKind.REPLICA,
+            name="cache",
+            state=ComponentState.DEGRADED if reason else ComponentState.OK,
+            reason=reason,
+            pending=len(store.waiting),
+            unit="changes",
+            progress=store.written,
+            tasks=(TASK,),
+        )
+        return (replica,)
+
+    def health(self) -> ServiceHealth:
+        """Copies go on being there: it only warns."""
+        view, disk = self.status(), self._store.disk_trouble
+        warnings = [f"copies of the store of {view.cluster} cannot be kept: {disk}"] if disk else []
+        if self._files.trouble:
+            warnings.append(f"a file is not where it is to be: {self._files.trouble}")
+        if aside := self._store.set_aside:
+            warnings.append(
+                f"its file was damaged and is now {aside}: changes that waited in it are not sent"
+            )
+        if view.is_reached:
+            return ServiceHealth(warnings=tuple(warnings))
+        waiting = f" (changes that wait for it: {view.waiting})" if view.waiting else ""
+        return ServiceHealth(
+            warnings=(*warnings, f"the store of {view.cluster} is not reached{waiting}: {view.reason}")
+        )
+
+    def levels(self) -> tuple[Level, ...]:
+        """What is bounded here."""
+        values, files = self._store.sieve, self._files.sieve
+        return (SIZE.at(values.size + files.size, values.bytes_max, values.evicted + files.evicted),)
+
+    def metrics(self) -> tuple[Family, ...]:
+        """How often the copy was enough."""
+        store = self._store
+        return (
+            _counter("gateway_cache_hits_total", "Keys that were in the copy of the store.", store.hits),
+            _counter("gateway_cache_misses_total", "Keys that a member was asked for.", store.misses),
+        )
+
+    # ClusterSource
+
+    def handlers(self) -> Mapping[str, Handler]:
+        """As `Answering.handlers`."""
+        answer = partial(answer_cluster, self)
+        is_member = isinstance(self._section, MemberCache)
+        return {FILES: self.large_values().answer, f"{PATH}/keys" if is_member else PATH: answer}
+
+    def large_values(self) -> ClusterFiles:
+        """As `ClusterSource.large_values`."""
+        return ClusterFiles(self, self._files, self._supervisor.launch)
+
+    def view(self) -> ClusterView:
+        """As `ClusterSource.view`: of somebody outside."""
+        view = self.status()
+        members = tuple(
+            MemberView(number=number, address=str(at), role="voter", is_connected=False)
+            for number, at in sorted(self._section.members.items())
+        )
+        return ClusterView(
+            name=view.cluster, member=0, state="outside", reason=view.reason, keys=view.keys,
+            revision=self._store.revision, members=members,
+        )  # fmt: skip
+
+    def execute(
+        self,
+        request: ClusterRequest,
+        *,
+        done: Callable[[KeyView | KeysView | Applied], None],
+        refused: Callable[[int, str], None],
+    ) -> None:
+        """As `ClusterSource.execute`."""
+        actions: dict[str, Callable[[ClusterRequest], Coroutine[Any, Any, KeyView | KeysView | Applied]]] = {
+            "get": self._get, "list": self._list, "put": self._change, "delete": self._change,
+        }  # fmt: skip
+        if request.action not in actions:
+            refused(409, f"this gateway is no member of the cluster: ask a member for {request.action}")
+            return
+
+        self._answer(actions[request.action](request), done, refused)
+
+    def follow(
+        self,
+        interest: Interest,
+        *,
+        done: Callable[[ChangesView], None],
+        refused: Callable[[int, str], None],
+    ) -> None:
+        """As `ClusterSource.follow`."""
+        self._answer(self._changes(interest), done, refused)
+
+    def _answer(
+        self,
+        work: Coroutine[Any, Any, T],
+        done: Callable[[T], None],
+        refused: Callable[[int, str], None],
+    ) -> None:
+        async def answer() -> None:
+            try:
+                found = await work
+            except Compacted as error:
+                refused(410, str(error))
+            except (Unreached, StorageError) as error:
+                refused(503, str(error))
+            except GatewayError as error:
+                refused(400, str(error))
+            except Exception as error:
+                refused(500, f"{type(error).__name__}: {error}")
+                raise
+            else:
+                done(found)
+
+        self._supervisor.launch("cache request", answer())
+
+    async def _changes(self, interest: Interest) -> ChangesView:
+        key = interest.key.encode()
+        first, end = (first_of(key), end_of(key)) if interest.is_prefix else (key, b"")
+        update = await self._store.changes(first, end, after=interest.after)
+        return ChangesView(
+            revision=update.revision, changes=tuple([view_of(change) for change in update.changes])
+        )
+
+    async def _get(self, request: ClusterRequest) -> KeyView:
+        answer = await self._store.get(request.key.encode())
+        return _view(answer.copy, answer.age_s, is_exact=request.is_exact)
+
+    async def _list(self, request: ClusterRequest) -> KeysView:
+        copies, age_s, is_all = await self._store.find(request.key.encode())
+        keys = tuple([_view(one, age_s) for one in copies])
+        return KeysView(revision=self._store.revision, keys=keys, is_all=is_all)
+
+    async def _change(self, request: ClusterRequest) -> Applied:
+        value = request.value.encode() if request.action == "put" else None
+        revision = await self._store.change(request.key.encode(), value)
+        text = f"{request.action} is {'done' if revision else 'on disk here, and goes to the store'}"
+        return Applied(done=text, revision=revision)
+
+
+def _counter(name: str, text: str, count: int) -> Family:
+    return Family(name=name, help=text, kind="counter", samples=(Sample(count),))
+
+
+def _view(copy: Copy, age_s: float, *, is_exact: bool = False) -> KeyView:
+    value = None if copy.value is None else text_of(copy.value, is_exact=is_exact)
+    return KeyView(
+        key=copy.key.decode(errors="backslashreplace"),
+        value=value,
+        revision=copy.revision,
+        age_s=round(age_s, 1),
+    )

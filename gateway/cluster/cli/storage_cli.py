@@ -1,0 +1,36 @@
+"""`gateway storage`: programs use the site's store over gRPC, served by a process of its own."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import click
+
+from gateway.config.installing import what_to_install
+from gateway.core.errors import GatewayError
+from gateway.disk.state_directory import find_console_socket, storage_files
+from gateway.terminal.control_options import state_option
+
+_BLOCK_BYTES = 8 << 20  # several chunks of an object
+
+
+@click.command(short_help="Serve the site's store to programs.")
+@state_option()
+def storage(state: Path | None) -> None:
+    """Serve the store of the gateway that runs on this machine to programs, over gRPC.
+
+    `storage: {listen: …}` in the gateway's configuration says where.
+    """
+    if advice := what_to_install("grpc"):
+        raise GatewayError(advice)
+    from gateway.aio.clock import SystemClock
+    from gateway.aio.loop import run as run_loop
+    from gateway.aio.memory import keep_blocks
+    from gateway.cluster.storage.process import StorageProcess
+    from gateway.pipeline.status.logs import set_up_logs
+
+    set_up_logs(level="INFO")
+    keep_blocks(_BLOCK_BYTES)
+    socket = find_console_socket(state)
+    process = StorageProcess(socket, files=storage_files(socket), clock=SystemClock())
+    raise SystemExit(run_loop(process.run()))

@@ -1,0 +1,421 @@
+"""Multi-Paxos: one member of one group. Implements `Strategy`.
+
+Each slot is an instance of classic Paxos (Lamport, "Paxos Made Simple", section 2.2): phase 1 is done once
+for all slots that are not decided, phase 2 for each of them (section 3). Ballots are unique to a member, and
+a new one is durable before anybody hears of it, so that none is used again after a restart.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import Any, Final
+
+import msgspec
+
+from gateway.cluster.consensus import quorum
+from gateway.cluster.consensus.agenda import Agenda
+from gateway.cluster.consensus.membership import has_invalid_entries
+from gateway.cluster.consensus.paxos.leader import Leader
+from gateway.cluster.consensus.paxos.messages import (
+    Accept,
+    Accepted,
+    AskRead,
+    Outbid,
+    Prepare,
+    Promise,
+    ReadAt,
+    TakeOver,
+)
+from gateway.cluster.consensus.paxos.settings import Settings
+from gateway.cluster.consensus.paxos.slots import ENDLESS, Saved, Slots, ballot_of, leader_of, round_of
+from gateway.cluster.consensus.reads import PendingReads
+from gateway.cluster.consensus.splitmix import SplitMix64
+from gateway.cluster.consensus.strategy import (
+    NOBODY,
+    Audit,
+    Kind,
+    Led,
+    Load,
+    Members,
+    NodeId,
+    Read,
+    Ready,
+    Record,
+    Refused,
+    Snapshot,
+    Transfer,
+)
+from gateway.core.errors import LocalProtocolError
+
+
+class MultiPaxos:
+    """Acceptor, learner and, while it leads, proposer. See `Strategy` for the verbs."""
+
+    def __init__(self, id: NodeId, saved: Saved, settings: Settings, *, seed: int, now_ns: int) -> None:  # noqa: A002
+        """`seed`: other members get other ones, so that their time-outs differ."""
+        self._id: Final = id
+        self._settings: Final = settings
+        self._chance: Final = SplitMix64(seed)
+        self._slots: Slots = saved.slots
+        self._rosters: Final = saved.rosters
+        self._promised = saved.promised
+        self._agenda: Final = Agenda[tuple[int, tuple[int, ...]]]()
+        self._leader: Leader | None = None
+        self._followed = NOBODY  # who leads, as far as we know
+        self._handed = saved.slots.base  # given out to be applied
+        self._applied = saved.slots.base
+        self._writing: dict[int, int] = {}  # slot → writes of it that are not durable yet
+        self._errands: Final = PendingReads(settings.reads_max, settings.election_ns)
+        self._heard_ns = now_ns
+        self._election_ns = 0
+        self._wait_for_leader(now_ns)
+
+    # Messages
+
+    def step(self, sender: NodeId, message: Any, now_ns: int) -> None:
+        """As `Strategy.step`."""
+        entries = message.accepted if type(message) is Promise else getattr(message, "entries", ())
+        if entries and has_invalid_entries(entries):
+            return
+        handle = self._HANDLERS.get(type(message))
+        if handle is not None and sender != self._id:
+            handle(self, sender, message, now_ns)
+
+    def _on_prepare(self, sender: NodeId, message: Prepare, now_ns: int) -> None:
+        """Phase 1b, in parts where it is much."""
+        if message.ballot < self._promised:
+            self._agenda.say(sender, Outbid(self._promised))
+            return
+        if message.ballot > self._promised and not message.is_transfer and self._hears_leader(now_ns):
+            return
+        if message.first <= self._slots.base:
+            return  # what was decided there is in a snapshot only
+        self._follow(message.ballot, now_ns)
+        accepted, upto = self._slots.part(message.first, self._settings.message_bytes)
+        told = Promise(message.ballot, self._slots.committed, message.first, upto, accepted)
+        self._agenda.promise(sender, told)
+
+    def _on_promise(self, sender: NodeId, message: Promise, now_ns: int) -> None:
+        if self._leader is not None and message.ballot == self._leader.ballot:
+            self._leader.promised(sender, message, now_ns)
+
+    def _on_accept(self, sender: NodeId, message: Accept, now_ns: int) -> None:
+        """Phase 2b, for all entries of the message."""
+        if message.ballot < self._promised:
+            self._agenda.say(sender, Outbid(self._promised))
+            return
+        self._follow(message.ballot, now_ns)
+        self._set_followed(sender)
+        self._heard_ns = now_ns
+        for record in message.entries:
+            if record.index > self._slots.committed:
+                self._slots.accept(record)
+                self._agenda.records.append(record)
+        self._learn(message)
+        slots = tuple(record.index for record in message.entries)
+        answer = Accepted(message.ballot, slots, self._slots.committed, message.round)
+        if slots:
+            self._agenda.promise(sender, answer)
+        else:
+            self._agenda.say(sender, answer)
+
+    def _learn(self, message: Accept) -> None:
+        """A slot is decided here once the leader says so and we hold what it proposed.
+
+        No other ballot's value.
+        """
+        slots = self._slots
+        while slots.committed < message.committed:
+            record = slots.get(slots.committed + 1)
+            if record is None or record.term != message.ballot:
+                return  # a gap: the leader hears how far we are, and fills it
+            self._decided(record)
+
+    def _decided(self, record: Record) -> None:
+        self._slots.committed = record.index
+        if record.kind == Kind.MEMBERS:
+            self._rosters.decide(record)
+
+    def _on_accepted(self, sender: NodeId, message: Accepted, now_ns: int) -> None:
+        if self._leader is not None and message.ballot == self._leader.ballot:
+            self._leader.accepted(sender, message, now_ns)
+            self._leader.count_rounds()
+
+    def _on_outbid(self, sender: NodeId, message: Outbid, now_ns: int) -> None:
+        """Somebody bid higher. A leader bids again where that was a single member, which did not hear it."""
+        if message.ballot <= self._promised:
+            return
+        if self._followed == self._id and sender == leader_of(message.ballot) and self._may_lead():
+            self._campaign(now_ns, above=message.ballot, is_transfer=True)
+        else:
+            self._follow(message.ballot, now_ns)
+
+    def _on_take_over(self, sender: NodeId, message: TakeOver, now_ns: int) -> None:
+        if message.ballot == self._promised and sender == self._followed and self._may_lead():
+            self._campaign(now_ns, above=self._promised, is_transfer=True)
+
+    def _on_ask_read(self, sender: NodeId, message: AskRead, now_ns: int) -> None:  # noqa: ARG002
+        if self._leader is None or not self._leader.read(message.id, sender):
+            self._agenda.say(sender, ReadAt(self._promised, message.id, 0))
+
+    def _on_read_at(self, sender: NodeId, message: ReadAt, now_ns: int) -> None:  # noqa: ARG002
+        if not self._errands.end(message.id):
+            return
+        if message.index:
+            self._agenda.reads.append(Read(message.id, message.index))
+        else:
+            self._refuse(message.id, "the leader cannot answer now")
+
+    # Who leads
+
+    def _hears_leader(self, now_ns: int) -> bool:
+        return self._followed == self._id or now_ns < self._heard_ns + self._settings.election_ns
+
+    def _may_lead(self) -> bool:
+        return self._rosters.may_lead(self._id, self._slots.committed + 1)
+
+    def _campaign(self, now_ns: int, *, above: int, is_transfer: bool = False) -> None:
+        """Phase 1a, under a ballot that is durable before it is used."""
+        ballot = ballot_of(round_of(above) + 1, self._id)
+        self._follow(ballot, now_ns)
+        self._leader = Leader(
+            self._id,
+            ballot,
+            slots=self._slots,
+            rosters=self._rosters,
+            settings=self._settings,
+            agenda=self._agenda,
+            now_ns=now_ns,
+            is_transfer=is_transfer,
+        )
+        first = self._slots.committed + 1
+        for node in sorted(quorum.all_voters(self._rosters.at(first)) - {self._id}):
+            self._agenda.promise(node, Prepare(ballot, first, is_transfer))
+
+    def _follow(self, ballot: int, now_ns: int) -> None:
+        """Promise a ballot; whoever led a lower one does no longer."""
+        if ballot > self._promised:
+            self._promised = ballot
+            self._agenda.records.append(Record(Kind.STATE, 0, ballot))
+            self._set_followed(NOBODY)
+        if self._leader is not None and self._leader.ballot < ballot:
+            self._step_down()
+        self._wait_for_leader(now_ns)
+
+    def _step_down(self) -> None:
+        assert self._leader is not None
+        for id_ in self._leader.unanswered():
+            self._refuse(id_, "this member leads no more")
+        self._leader = None
+
+    def _set_followed(self, leader: NodeId) -> None:
+        if leader != self._followed:
+            self._followed = leader
+            self._agenda.events.append(Led(leader, self._promised))
+
+    def _wait_for_leader(self, now_ns: int) -> None:
+        alone = quorum.all_voters(self._rosters.at(self._slots.committed + 1)) == {self._id}
+        patience_ns = self._settings.election_ns + self._chance.below(self._settings.election_ns)
+        self._election_ns = now_ns + (0 if alone else patience_ns)
+
+    # Time
+
+    def deadline_ns(self) -> int | None:
+        """As `Strategy.deadline_ns`."""
+        return self._election_ns if self._leader is None else self._leader.deadline_ns()
+
+    def tick(self, now_ns: int) -> None:
+        """As `Strategy.tick`."""
+        if self._leader is not None:
+            if not self._leader.tick(now_ns):
+                self._step_down()
+                self._set_followed(NOBODY)
+                self._wait_for_leader(now_ns)
+        elif now_ns >= self._election_ns:
+            self._give_up(now_ns)
+            if self._may_lead():
+                self._campaign(now_ns, above=self._promised)
+            else:
+                self._set_followed(NOBODY)
+                self._wait_for_leader(now_ns)
+
+    # What is asked of us
+
+    def _refuse(self, id: int, reason: str) -> None:  # noqa: A002 - the field's word
+        self._agenda.events.append(Refused(id, reason, self._followed))
+
+    def propose(self, data: bytes, id: int, now_ns: int) -> None:  # noqa: A002, ARG002 - the protocol's
+        """As `Strategy.propose`."""
+        lead = self._leader if self._followed == self._id else None
+        reason = "this member does not lead" if lead is None else lead.take(Kind.COMMAND, data, id)
+        if reason:
+            self._refuse(id, reason)
+
+    def read_index(self, id: int, now_ns: int) -> None:  # noqa: A002
+        """As `Strategy.read_index`."""
+        too_many = f"{self._settings.reads_max} reads wait already"
+        self._give_up(now_ns)
+        if self._leader is not None:
+            if not self._leader.read(id, self._id):
+                self._refuse(id, too_many)
+        elif self._followed == NOBODY:
+            self._refuse(id, "there is no leader")
+        elif not self._errands.take(id, now_ns):
+            self._refuse(id, too_many)
+        else:
+            self._agenda.say(self._followed, AskRead(self._promised, id))
+
+    def _give_up(self, now_ns: int) -> None:
+        for id_ in self._errands.late(now_ns):
+            self._refuse(id_, "the leader did not answer")
+
+    def reconfigure(self, change: Members | Transfer, id: int, now_ns: int) -> None:  # noqa: A002
+        """As `Strategy.reconfigure`."""
+        if self._leader is None:
+            reason = "this member does not lead"
+        elif isinstance(change, Transfer):
+            reason = self._leader.transfer(change, now_ns)
+        else:
+            reason = self._leader.change(change, msgspec.msgpack.encode(change), id)
+        if reason:
+            self._refuse(id, reason)
+
+    # What was done
+
+    def persisted(self, ready_id: int) -> None:
+        """As `Strategy.persisted`."""
+        for ballot, slots in self._agenda.persisted(ready_id):
+            for slot in slots:
+                left = self._writing[slot] - 1
+                if left:
+                    self._writing[slot] = left
+                else:
+                    del self._writing[slot]
+            if self._leader is not None and ballot == self._leader.ballot:
+                if not self._leader.follows(self._id):
+                    self._promise_own(ballot)
+                self._leader.durable(slots)
+
+    def _promise_own(self, ballot: int) -> None:
+        """Phase 1b of ourselves, once the ballot is durable."""
+        assert self._leader is not None
+        committed = self._slots.committed
+        accepted = tuple(self._slots.since(committed + 1))
+        self._leader.promised(self._id, Promise(ballot, committed, committed + 1, ENDLESS, accepted), 0)
+
+    def applied(self, upto: int) -> None:
+        """As `Strategy.applied`."""
+        self._applied = max(self._applied, upto)
+
+    def compact(self, upto: int) -> None:
+        """As `Strategy.compact`."""
+        self._slots.compact(min(upto, self._applied))
+
+    def snapshot_received(self, sender: NodeId, snapshot: Snapshot, term: int, now_ns: int) -> None:
+        """As `Strategy.snapshot_received`."""
+        if term < self._promised:
+            return
+        self._follow(term, now_ns)
+        if sender == leader_of(term):
+            self._set_followed(sender)
+            self._heard_ns = now_ns
+        if snapshot.index > self._slots.committed:
+            self._slots.compact(snapshot.index)
+            self._rosters.load(snapshot)
+            self._handed = self._applied = snapshot.index
+            self._agenda.snapshot = snapshot
+            self._agenda.records.append(Record(Kind.BASE, snapshot.index, snapshot.term))
+        self._agenda.promise(sender, Accepted(term, (), self._slots.committed, 0))
+
+    def entries_loaded(self, load: Load, entries: Sequence[Record], now_ns: int) -> None:
+        """Nothing is ever asked for: entries are in memory, or in a snapshot."""
+
+    def carry(self) -> tuple[Record, ...]:
+        """As `Strategy.carry`."""
+        return (Record(Kind.STATE, 0, self._promised),)
+
+    def snapshot_at(self, index: int) -> Snapshot:
+        """As `Strategy.snapshot_at`."""
+        record = self._slots.get(index)
+        if index > self._applied or (record is None and index != self._slots.base):
+            raise LocalProtocolError(f"paxos: no snapshot can be made of slot {index}")
+        term = 0 if record is None else record.term
+        return Snapshot(index, term, self._rosters.at(index + 1), self._rosters.save(index))
+
+    def snapshot_sent(self, peer: NodeId, *, is_taken: bool) -> None:
+        """As `Strategy.snapshot_sent`."""
+        if self._leader is not None:
+            self._leader.snapshot_sent(peer, is_taken=is_taken)
+
+    def unreachable(self, peer: NodeId) -> None:
+        """Heartbeats repeat what was not answered."""
+
+    # What to do
+
+    def ready(self, now_ns: int) -> Ready | None:  # noqa: ARG002 - the protocol's
+        """As `Strategy.ready`."""
+        lead = self._leader
+        if lead is not None:
+            for record in lead.decide():
+                self._decided(record)
+            lead.propose()
+            if lead.is_elected:
+                self._set_followed(self._id)
+                lead.ask_rounds()
+                lead.send_fresh()
+            if lead.may_leave:
+                lead.leave()
+                self._step_down()
+                self._set_followed(NOBODY)
+        committed = self._take_committed()
+        if self._agenda.is_empty() and not committed:
+            return None
+        slots = tuple(record.index for record in self._agenda.records if record.kind in _ENTRIES)
+        for slot in slots:
+            self._writing[slot] = self._writing.get(slot, 0) + 1
+        return self._agenda.take(committed, (self._promised, slots))
+
+    def _take_committed(self) -> tuple[Record, ...]:
+        """Entries to be applied: decided, without a gap, and durable here."""
+        found: list[Record] = []
+        if self._handed == self._slots.committed:
+            return ()
+        fresh = {record.index for record in self._agenda.records}
+        while self._handed < self._slots.committed and len(found) < self._settings.apply_entries:
+            record = self._slots.get(self._handed + 1)
+            assert record is not None  # decided slots are kept until they are in a snapshot
+            if record.index in self._writing or record.index in fresh:
+                break
+            self._handed = record.index
+            found.append(record)
+        return tuple(found)
+
+    def audit(self) -> Audit:
+        """As `Strategy.audit`."""
+        leads = self._leader is not None and self._followed == self._id
+        return Audit(
+            id=self._id,
+            role="leader" if leads else "follower" if self._leader is None else "candidate",
+            term=self._promised,
+            leader=self._followed,
+            voted_for=leader_of(self._promised),
+            committed=self._slots.committed,
+            applied=self._applied,
+            durable=self._handed,
+            last=self._slots.last,
+            members=self._rosters.newest,
+        )
+
+    _HANDLERS: Final[dict[type, Callable[[Any, NodeId, Any, int], None]]] = {
+        Prepare: _on_prepare,
+        Promise: _on_promise,
+        Accept: _on_accept,
+        Accepted: _on_accepted,
+        Outbid: _on_outbid,
+        TakeOver: _on_take_over,
+        AskRead: _on_ask_read,
+        ReadAt: _on_read_at,
+    }
+
+
+_ENTRIES: Final = frozenset({Kind.COMMAND, Kind.NOTHING, Kind.MEMBERS})

@@ -1,0 +1,65 @@
+"""What a primary may propose, and does (sections 4.2 and 4.6)."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final
+
+from gateway.cluster.consensus.pbft.agreement import Agreement
+from gateway.cluster.consensus.pbft.messages import ENCODER, Batch, Request, decode_batch
+from gateway.cluster.consensus.pbft.requests import Name, Requests, size_of
+from gateway.cluster.consensus.pbft.settings import Settings
+from gateway.cluster.consensus.pbft.slots import Slots
+from gateway.core.decoding import DECODE_ERRORS
+
+_BATCH_BYTES: Final = 64  # beside its requests
+
+
+class Primary:
+    """Judges others while they lead, and proposes while we do."""
+
+    def __init__(
+        self, slots: Slots, requests: Requests, settings: Settings, wall_ms: Callable[[], int]
+    ) -> None:
+        """`wall_ms`: this member's idea of the time of day."""
+        self.assigned: Final[set[Name]] = set()  # requests that have a slot in this view
+        self._slots: Final = slots
+        self._requests: Final = requests
+        self._settings: Final = settings
+        self._wall_ms: Final = wall_ms
+
+    def judge(self, data: bytes) -> bool:
+        """Whether a batch has what clients signed, and a time that is near enough to ours."""
+        try:
+            batch = decode_batch(data)
+        except DECODE_ERRORS:
+            return False
+        settings = self._settings
+        return (
+            len(data) <= settings.batch_bytes + settings.request_bytes + _BATCH_BYTES
+            and self._slots.bytes <= 2 * settings.memory_bytes  # an honest primary stops long before
+            and abs(batch.time_ms - self._wall_ms()) <= settings.skew_ms
+            and all(map(self._requests.is_signed, batch.requests))
+        )
+
+    def lead(self, agreement: Agreement, executed: int) -> None:
+        """Give slots to what waits; while many are under way, requests gather and go together."""
+        slots, settings = self._slots, self._settings
+        if slots.last >= executed + settings.flight:
+            return
+        waiting = [(name, one) for name, one in self._requests.pending.items() if name not in self.assigned]
+        while (
+            waiting
+            and slots.last < executed + settings.flight
+            and slots.is_within(slots.last + 1)
+            and slots.proposed_bytes <= settings.memory_bytes
+        ):
+            requests: list[Request] = []
+            size = 0
+            while waiting and size <= settings.batch_bytes:
+                name, request = waiting.pop(0)
+                self.assigned.add(name)
+                requests.append(request)
+                size += size_of(request)
+            batch = Batch(self._wall_ms(), tuple(requests))
+            agreement.propose(slots.last + 1, ENCODER.encode(batch))

@@ -1,0 +1,37 @@
+"""What a Zab member finds in its log when it starts."""
+
+from __future__ import annotations
+
+from typing import Final
+
+import msgspec
+
+from gateway.cluster.consensus.replicated_log import RecoveredLog
+from gateway.cluster.consensus.strategy import NOBODY, Kind, Members, NodeId, Record, Snapshot
+
+
+class Accepted(msgspec.Struct, frozen=True, array_like=True):
+    """The data of a STATE record: whose epoch it was."""
+
+    leader: NodeId = NOBODY
+
+
+class Saved:
+    """Feed it every record of the group, oldest first; then give it to `Zab`."""
+
+    def __init__(self, members: Members, *, memory_bytes_max: int) -> None:
+        self.accepted = 0
+        self.accepted_of = NOBODY
+        self.log: Final = RecoveredLog(members, memory_bytes_max=memory_bytes_max)
+
+    def add(self, record: Record) -> None:
+        """One more. Raises `InvariantError` for one that cannot follow."""
+        if record.kind == Kind.STATE:
+            self.accepted = record.term
+            self.accepted_of = msgspec.msgpack.decode(record.data, type=Accepted).leader
+        else:
+            self.log.add(record)
+
+    def settle(self, snapshot: Snapshot) -> None:
+        """The newest durable snapshot; see `RecoveredLog.settle`."""
+        self.log.settle(snapshot)

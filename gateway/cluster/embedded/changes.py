@@ -1,0 +1,62 @@
+"""What somebody hears who watches the store by way of this gateway."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from gateway.cluster.api import ChangesView, ChangeView, Interest
+from gateway.cluster.embedded.reads import why_not_here
+from gateway.cluster.member import Member
+from gateway.cluster.watchers import Watchers
+from gateway.cluster.wire.changes import Change, end_of, first_of
+from gateway.cluster.wire.frames import Reply
+from gateway.cluster.wire.watch import Compacted, Course
+
+
+def follow(
+    member: Member,
+    watchers: Watchers,
+    interest: Interest,
+    *,
+    after: int,
+    now_ns: int,
+    done: Callable[[ChangesView], None],
+    refused: Callable[[int, str], None],
+) -> None:
+    """As `ClusterSource.follow`, after a revision."""
+    key = interest.key.encode()
+    first, end = (first_of(key), end_of(key)) if interest.is_prefix else (key, b"")
+    course = Course(first, end, after=after)
+
+    def take(reply: Reply) -> None:
+        if reply.outcome is None:
+            refused(503, reply.reason)
+            return
+        try:
+            updates = course.take(reply)
+        except Compacted as error:
+            refused(410, str(error))
+            return
+        changes = tuple(view_of(change) for update in updates for change in update.changes)
+        has_deletions = any(change.value is None for change in changes)
+        if has_deletions and (reason := why_not_here(member, first, end, now_ns=now_ns)):
+            refused(410, reason)
+        elif changes or not course.question().begun:
+            done(ChangesView(revision=course.after, changes=changes))
+        else:  # one revision that is too large for one answer
+            ask()
+
+    def ask() -> None:
+        watchers.add(0, course.question(), take, member.store, now_ns)
+
+    ask()
+
+
+def view_of(change: Change) -> ChangeView:
+    """For people: bytes that are no UTF-8 are shown escaped."""
+    item = change.item
+    return ChangeView(
+        revision=change.revision,
+        key=change.key.decode(errors="backslashreplace"),
+        value=None if item is None else item.value.decode(errors="backslashreplace"),
+    )

@@ -1,0 +1,71 @@
+"""Keys for those who do not trust every member of a cluster."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from pathlib import Path
+
+from gateway.aio.clock import SystemClock
+from gateway.cluster.byzantine_client import ByzantineClient
+from gateway.cluster.embedded.settings import GROUP, identity_of, places_of
+from gateway.cluster.keyring import Keyring, Secret, is_name, number_of, read_public, read_secret
+from gateway.config.load import load
+from gateway.core.errors import ConfigError, GatewayError
+from gateway.pipeline.plan.kinds import kinds
+
+
+def make_key(name: str, file: Path) -> str:
+    """Write a secret that only its owner can read; the line for others. Raises `GatewayError`."""
+    if not is_name(name):
+        raise GatewayError(f"found {name!r}, expected member-NUMBER or client-NAME")
+    secret = Secret.make(name)
+    try:
+        descriptor = os.open(file, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
+    except FileExistsError:
+        raise GatewayError(f"{file}: is there already, and nothing is changed") from None
+    except OSError as error:
+        raise GatewayError(f"{file}: cannot be written: {error.strerror}") from error
+    with os.fdopen(descriptor, "w") as out:
+        out.write(f"{secret.line()}\n")
+        out.flush()
+        os.fsync(descriptor)
+    return secret.public_line()
+
+
+def ask_all(config: Path, secret_file: Path, key: str, value: str | None = None) -> str:
+    """What f + 1 members say that a key holds, once it is set where there is a value.
+
+    Raises `GatewayError` where too few agree.
+    """
+    site = load(config, kinds())
+    section = site.cluster
+    if section is None or section.public_file is None:
+        raise ConfigError(
+            f"{config}: found no cluster with algorithm: pbft, whose members sign what they say"
+        )
+    secret = read_secret(secret_file)
+    public = read_public(site.directory / section.public_file)
+    if secret.name not in public:
+        raise ConfigError(f"{section.public_file}: found no line for {secret.name}: members do not know it")
+    identity = identity_of(section, site.directory)
+    client = ByzantineClient(
+        section.name,
+        places_of(section),
+        number_of(secret.name),
+        Keyring(secret, public, cluster=section.name, group=GROUP),
+        clock=SystemClock(),
+        tls=identity.client,
+    )
+
+    async def ask() -> str:
+        async with client:
+            if value is not None:
+                await client.put(key.encode(), value.encode())
+            held = await client.get(key.encode())
+        if held is None:
+            raise GatewayError(f"there is no key {key}")
+        members = ", ".join(map(str, client.confirmed_by))
+        return f"{held.value.decode(errors='backslashreplace')}\nmembers {members} confirm it"
+
+    return asyncio.run(ask())

@@ -1,0 +1,295 @@
+"""The gateway as a member of a cluster: starts and stops the member, and says whether it leads."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable, Mapping
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+from gateway.aio.pump import Pump
+from gateway.aio.supervisor import Supervisor
+from gateway.api.answers import Handler, refusal
+from gateway.cluster.api import (
+    FILES,
+    PATH,
+    Applied,
+    ChangesView,
+    ClusterRequest,
+    Interest,
+    KeysView,
+    KeyView,
+    answer_cluster,
+)
+from gateway.cluster.asked_writes import COMMANDS
+from gateway.cluster.config import ClusterSection
+from gateway.cluster.consensus.strategy import Members
+from gateway.cluster.embedded.advice import advice_for
+from gateway.cluster.embedded.birth import DIRECTORY, read_birth
+from gateway.cluster.embedded.requests import ClusterRequests
+from gateway.cluster.embedded.settings import (
+    GROUP,
+    algorithm_of,
+    identity_with,
+    keyring_of,
+    places_of,
+    read_keys,
+)
+from gateway.cluster.embedded.status import member_components, member_health, member_view
+from gateway.cluster.embedded.tls import MemberTls, tls_files_of, tls_of
+from gateway.cluster.file_api import ClusterFiles
+from gateway.cluster.member import Member
+from gateway.cluster.node import GroupSpec
+from gateway.cluster.peers import MemberAddress
+from gateway.cluster.requests import Answer, Refusal, Unknown
+from gateway.cluster.service import ClusterMember
+from gateway.cluster.wire.commands import Outcome, Put
+from gateway.core.bounded import Level
+from gateway.core.clock import Clock
+from gateway.core.components import Component
+from gateway.core.errors import ConfigError, GatewayError, StorageError
+from gateway.core.service import Service, ServiceHealth
+from gateway.disk.filesystem import FileSystem
+from gateway.pipeline.views.source import ClusterView
+
+if TYPE_CHECKING:
+    from gateway.cluster.keyring import Keyring
+    from gateway.cluster.rule_guards import RuleGuards
+    from gateway.cluster.write_rules import WriteRules
+
+_log = logging.getLogger("gateway.cluster")
+
+TASK: Final = "cluster"
+LEADS_NS: Final = 2_000_000_000  # for a majority to confirm who leads
+
+
+class EmbeddedMember(Service[ClusterSection]):
+    """Implements `ClusterSource` and `Leading`. A fault of the member is shown, and stops nothing else."""
+
+    def __init__(
+        self,
+        *,
+        home: Path,
+        state: Path,
+        filesystem: FileSystem,
+        clock: Clock,
+        supervisor: Supervisor,
+        guards: Callable[[], RuleGuards | None] = lambda: None,
+    ) -> None:
+        """`home`: the directory of the configuration. `guards`: where other sites share this store."""
+        self._guards: Final = guards
+        self._home: Final = home
+        self._state: Final = state
+        self._filesystem: Final = filesystem
+        self._clock: Final = clock
+        self._supervisor: Final = supervisor
+        self._section: ClusterSection
+        self._reason = ""
+        self._service: ClusterMember | None = None
+        self._keys: Keyring | None = None
+        self._tls: MemberTls | None = None
+
+    async def start(self, section: ClusterSection) -> None:
+        """Take part, where this is a member; else the status says why it is none."""
+        self.prepare(section)
+        if self._service is not None:
+            self._supervisor.spawn(TASK, self._service.run)
+
+    def prepare(self, section: ClusterSection) -> None:
+        """All of the start that needs no other member."""
+        self._section = section
+        state, filesystem, clock = self._state, self._filesystem, self._clock
+        advice = advice_for(self._home, section, state)
+        try:
+            birth = read_birth(filesystem, state, section, advice=advice)
+            self._tls = tls_of(section, self._home)
+            self._keys = keyring_of(section, self._home)
+            algorithm = algorithm_of(section, self._keys, clock)
+        except (ConfigError, StorageError) as error:
+            self._reason = str(error)
+            return
+        listen = section.listen or section.members[section.member]
+        self._service = ClusterMember(
+            state / DIRECTORY,
+            {GROUP: GroupSpec(Members(birth.first), algorithm)},
+            identity_with(section, self._tls),
+            places=places_of(section),
+            listen=MemberAddress(listen.host, listen.port),
+            filesystem=filesystem,
+            clock=clock,
+            is_joining=birth.is_joining,
+            advice=advice,
+        )
+        self._service.write_rules = self._write_rules
+
+    def _write_rules(self) -> WriteRules | None:
+        guards = self._guards()
+        return guards.writes if guards is not None and guards.writes else None
+
+    async def leads(self) -> bool:
+        """Whether this gateway leads, as a majority confirms after it was asked: two never both do."""
+        try:
+            member = self._member()
+        except GatewayError:
+            return False
+        if member.leader != member.node or member.doubts is not None:  # then reads confirm no lead
+            return False
+        confirmed: asyncio.Future[bool] = asyncio.get_running_loop().create_future()
+
+        def passed(problem: Refusal | Unknown | None) -> None:
+            if not confirmed.done():
+                confirmed.set_result(problem is None)
+
+        now_ns = self._clock.monotonic_ns()
+        member.read(passed, now_ns, until_ns=now_ns + LEADS_NS)
+        assert self._service is not None
+        self._service.wake()
+        is_leader = await confirmed and member.leader == member.node
+        if not is_leader:
+            return False
+        if member.store.get(COMMANDS) is None:  # a new rule may say so, which the agent has not stored yet
+            guards = self._guards()
+            return guards is None or not guards.has_commands
+        return await self._site_leads(ClusterRequests(self._service, member, self._clock), now_ns)
+
+    async def _site_leads(self, requests: ClusterRequests, asked_ns: int) -> bool:
+        """Whether its agent says so, soon enough for a command: among several sites one leads."""
+        answered: asyncio.Future[Answer] = asyncio.get_running_loop().create_future()
+
+        def answer(found: Answer) -> None:
+            if not answered.done():
+                answered.set_result(found)
+
+        requests.ask_agent(Put(COMMANDS, b""), answer)
+        try:
+            async with asyncio.timeout(LEADS_NS / 1e9):
+                found = await answered
+        except TimeoutError:
+            return False
+        is_soon = self._clock.monotonic_ns() - asked_ns < 2 * LEADS_NS
+        return is_soon and isinstance(found, Outcome) and not found.error
+
+    async def stop(self) -> None:
+        """Have another member lead, where this one does; it takes part until the gateway has ended."""
+        if self._service is not None:
+            await self._service.hand_over()
+
+    async def reload(self, section: ClusterSection) -> bool:
+        """Apply new members and renewed certificates. Return False if another change needs a restart.
+
+        Raises `ConfigError` if the renewed files cannot be used.
+        """
+        if self._service is None:
+            return False
+        if self._tls is not None and self._tls.files == tls_files_of(section, self._home):
+            self._tls.renew()
+        own = section.member
+        if section.model_copy(update={"members": self._section.members}) != self._section:
+            return False
+        if section.listen is None and section.members[own] != self._section.members[own]:
+            return False
+        if self._keys is not None:
+            try:
+                self._keys.learn(read_keys(section, self._home))
+            except ConfigError as error:
+                _log.error("the cluster's members stay as they were", extra={"reason": str(error)})
+                return False
+        self._section = section
+        await self._service.set_places(places_of(section))
+        return True
+
+    def admit(self) -> Pump | None:
+        """For a program on this machine, whose user was judged; None where this is no member."""
+        return None if self._service is None else self._service.incoming.admit()
+
+    def levels(self) -> tuple[Level, ...]:
+        """What is bounded here."""
+        return () if self._service is None else self._service.levels()
+
+    def handlers(self) -> Mapping[str, Handler]:
+        """As `Answering.handlers`."""
+        own = self.large_values()
+        if own is None:
+            why = (
+                self._reason or "members that do not trust each other keep no files, only text of up to 1 MB"
+            )
+            files: Handler = lambda *_: refusal(409, why)  # noqa: E731 - as the other one
+        else:
+            files = own.answer
+        return {FILES: files, PATH: partial(answer_cluster, self)}  # the longer path first
+
+    def large_values(self) -> ClusterFiles | None:
+        """As `ClusterSource.large_values`."""
+        if self._service is None or self._section.algorithm == "pbft":
+            return None
+        return ClusterFiles(self, self._service.files, self._supervisor.launch, check_key=self._check_site)
+
+    def _check_site(self, key: bytes) -> None:
+        if (rules := self._write_rules()) is not None:
+            rules.check_site(key)
+
+    def status(self) -> ClusterView:
+        """For `/v1/status`."""
+        return self.view()
+
+    # ClusterSource
+
+    def view(self) -> ClusterView:
+        """As `ClusterSource.view`."""
+        section, service = self._section, self._service
+        try:
+            member = self._member()
+        except GatewayError as error:
+            reason = self._reason if service is None else service.absence or str(error)
+            return ClusterView(name=section.name, member=section.member, state="stopped", reason=reason)
+        assert service is not None
+        return member_view(section, service, member, self._clock.monotonic_ns())
+
+    def components(self) -> tuple[Component, ...]:
+        """Return this member and the others, as this one sees them."""
+        view, service = self.view(), self._service
+        listener = None if service is None or view.state == "stopped" else service.incoming.listener.load()
+        return tuple(member_components(self._section, view, task=TASK, listener=listener))
+
+    def health(self) -> ServiceHealth:
+        """Ill where this gateway does not do its part, or nobody can."""
+        return member_health(self._section, self._service, self.view())
+
+    def execute(
+        self,
+        request: ClusterRequest,
+        *,
+        done: Callable[[KeyView | KeysView | Applied], None],
+        refused: Callable[[int, str], None],
+    ) -> None:
+        """As `ClusterSource.execute`."""
+        if requests := self._requests(refused):
+            requests.execute(request, done=done, refused=refused)
+
+    def follow(
+        self,
+        interest: Interest,
+        *,
+        done: Callable[[ChangesView], None],
+        refused: Callable[[int, str], None],
+    ) -> None:
+        """As `ClusterSource.follow`."""
+        if requests := self._requests(refused):
+            requests.follow(interest, done=done, refused=refused)
+
+    def _requests(self, refused: Callable[[int, str], None]) -> ClusterRequests | None:
+        """None where no member runs: `refused` is told why."""
+        try:
+            member = self._member()
+        except GatewayError as error:
+            refused(503, str(error))
+            return None
+        assert self._service is not None
+        return ClusterRequests(self._service, member, self._clock, self._guards())
+
+    def _member(self) -> Member:
+        if self._service is None:
+            raise GatewayError(self._reason)
+        return self._service.member(GROUP)

@@ -1,0 +1,49 @@
+"""The TLS contexts of a member or of its client, which follow renewed certificate files."""
+
+from __future__ import annotations
+
+import logging
+import ssl
+from pathlib import Path
+from typing import Final
+
+from gateway.aio.renewable_context import RenewableContext
+from gateway.aio.tls import TlsFiles
+from gateway.cluster.cache.config import CacheSection
+from gateway.cluster.config import ClusterSection
+from gateway.cluster.incoming import contexts
+
+_log = logging.getLogger("gateway.cluster")
+
+
+class MemberTls:
+    """Connect with `client` and listen with `server`."""
+
+    def __init__(self, files: TlsFiles) -> None:
+        """Raises `TlsFault`."""
+        self.files: Final = files
+        self.client: Final = RenewableContext(ssl.PROTOCOL_TLS_CLIENT)
+        self.server: Final = RenewableContext(ssl.PROTOCOL_TLS_SERVER)
+        self._digest = files.digest()
+        self.client.current, self.server.current = contexts(files)
+
+    def renew(self) -> None:
+        """Use changed files for new connections. Raises `TlsFault`, and then keeps the old certificate."""
+        digest = self.files.digest()
+        if digest != self._digest:
+            self.client.current, self.server.current = contexts(self.files)
+            self._digest = digest
+            _log.info("new connections use the renewed certificate", extra={"file": str(self.files.cert)})
+
+
+def tls_files_of(section: ClusterSection | CacheSection, home: Path) -> TlsFiles | None:
+    """Return the certificate files that the section names, or None without TLS."""
+    if section.ca is None or section.cert is None or section.key_file is None:
+        return None
+    return TlsFiles(ca=home / section.ca, cert=home / section.cert, key_file=home / section.key_file)
+
+
+def tls_of(section: ClusterSection | CacheSection, home: Path) -> MemberTls | None:
+    """Load the section's certificates, if it has any. Raises `ConfigError`."""
+    files = tls_files_of(section, home)
+    return None if files is None else MemberTls(files)

@@ -1,0 +1,57 @@
+"""Which site leads which keys, and the writes that a former leader set aside."""
+
+from __future__ import annotations
+
+from typing import Final
+
+import msgspec
+
+from gateway.api.management.access_log import AccessLog
+from gateway.api.management.request import Answer, Request, Route
+from gateway.cluster.storage.api.agreement import LeadsView, SetAsideChange, SetAsideOutcome
+from gateway.cluster.storage.api.applications import AskStorage
+
+LEADS: Final = "/sites/leads"
+SET_ASIDE: Final = "/sites/set-aside"
+
+
+class LeadRoutes:
+    """`/sites/leads` and `/sites/set-aside`. The agent of the site answers both."""
+
+    def __init__(self, ask: AskStorage, log: AccessLog) -> None:
+        self._ask: Final = ask
+        self._log: Final = log
+
+    def routes(self) -> tuple[Route, ...]:
+        """Return the routes."""
+        return (
+            Route(
+                method="GET",
+                path=LEADS,
+                handle=self._list,
+                summary="Which site leads which keys, and the writes that are set aside at this site.",
+                gives=LeadsView,
+            ),
+            Route(
+                method="POST",
+                path=SET_ASIDE,
+                handle=self._settle,
+                summary="Recover or dismiss the set-aside writes of one key, or of all keys.",
+                body=SetAsideChange,
+                gives=SetAsideOutcome,
+            ),
+        )
+
+    async def _list(self, request: Request) -> Answer:
+        return await self._ask("GET", LEADS, b"", request.caller.issuer)
+
+    async def _settle(self, request: Request) -> Answer:
+        change, caller = request.json(SetAsideChange), request.caller
+        did, whom = f"{change.do}-write", change.key or "all keys"
+        await self._log.change(caller, did, whom)
+        answer = await self._ask("POST", SET_ASIDE, msgspec.json.encode(change), caller.issuer)
+        if answer.code >= 400:
+            await self._log.note(
+                caller.issuer, caller.peer, did, whom=whom, why_not=f"refused: {answer.code}"
+            )
+        return answer

@@ -1,0 +1,51 @@
+"""The routes that verify that all sites hold the same keys and content. The storage service does the work."""
+
+from __future__ import annotations
+
+from typing import Final
+
+import msgspec
+
+from gateway.api.management.access_log import AccessLog
+from gateway.api.management.request import Answer, Request, Route
+from gateway.cluster.storage.api.applications import AskStorage
+from gateway.cluster.storage.api.verification import PATH, Verification, VerifyOptions
+
+
+class VerificationRoutes:
+    """`/sites/verify`."""
+
+    def __init__(self, ask: AskStorage, log: AccessLog) -> None:
+        self._ask: Final = ask
+        self._log: Final = log
+
+    def routes(self) -> tuple[Route, ...]:
+        """Return the routes."""
+        return (
+            Route(
+                method="POST",
+                path=PATH,
+                handle=self._start,
+                summary="Compare the keys and content of all sites, and optionally copy what is missing.",
+                body=VerifyOptions,
+                gives=Verification,
+            ),
+            Route(
+                method="GET",
+                path=PATH + "/{id}",
+                handle=self._poll,
+                summary="The result of a verification. Repeat the request while its verdict is `running`.",
+                gives=Verification,
+            ),
+        )
+
+    async def _start(self, request: Request) -> Answer:
+        options = request.json(VerifyOptions)
+        if options.repair:
+            await self._log.change(request.caller, "repair-sites", options.keys)
+        return await self._ask("POST", PATH, msgspec.json.encode(options), request.caller.issuer)
+
+    async def _poll(self, request: Request) -> Answer:
+        return await self._ask(
+            "GET", PATH, msgspec.json.encode(request.variables["id"]), request.caller.issuer
+        )

@@ -1,0 +1,38 @@
+"""`ApplicationService` of the schema: how an application gets in."""
+
+from __future__ import annotations
+
+from typing import Final
+
+import grpc
+
+from gateway.cluster.storage.applications.issuer import TokenIssuer, WrongSecret
+from gateway.cluster.storage.calls import Call
+from gateway.cluster.storage.errors import Failure
+from gateway.cluster.storage.generated import application_service_pb2 as schema
+from gateway.cluster.storage.generated.error_pb2 import REASON_DENIED
+
+
+class ApplicationService:
+    """Anybody may call it."""
+
+    descriptor: Final = schema.DESCRIPTOR.services_by_name["ApplicationService"]
+
+    def __init__(self, issuer: TokenIssuer) -> None:
+        self._issuer: Final = issuer
+
+    async def GetToken(  # noqa: N802 - as in the schema
+        self, request: schema.GetTokenRequest, call: Call
+    ) -> schema.GetTokenResponse:
+        """For at most 10 minutes."""
+        try:
+            issued = await self._issuer.issue(request.id, request.secret, call.context.peer())
+        except WrongSecret as error:
+            raise Failure(REASON_DENIED, str(error), code=grpc.StatusCode.UNAUTHENTICATED) from None
+        return schema.GetTokenResponse(token=issued.token, expires_in={"seconds": issued.expires_in_s})
+
+    async def GetKeys(  # noqa: N802 - as in the schema
+        self, _request: schema.GetKeysRequest, _call: Call
+    ) -> schema.GetKeysResponse:
+        """Of all members."""
+        return schema.GetKeysResponse(jwks=self._issuer.key_set().decode())

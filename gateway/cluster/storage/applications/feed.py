@@ -1,0 +1,36 @@
+"""Keeps the directory of applications as the copy of the store has it."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import aclosing
+from typing import Final
+
+from gateway.cluster.storage.applications.directory import PREFIXES, Directory
+from gateway.cluster.storage.copy import StoreCopy
+from gateway.cluster.wire.changes import end_of
+from gateway.core.errors import GatewayError
+
+AGAIN_S: Final = 0.5
+
+
+async def follow(copy: StoreCopy, directory: Directory) -> None:
+    """Until it is cancelled."""
+    async with asyncio.TaskGroup() as tasks:
+        for prefix in PREFIXES:
+            tasks.create_task(_follow(copy, directory, prefix), name="applications")
+
+
+async def _follow(copy: StoreCopy, directory: Directory, prefix: bytes) -> None:
+    end = end_of(prefix)
+    await copy.reach(1)
+    while True:
+        revision = copy.revision
+        directory.replace(prefix, {key: item.value for key, item in copy.range(prefix, end)})
+        try:
+            async with aclosing(copy.subscribe(prefix, end, from_revision=revision + 1)) as updates:
+                async for update in updates:
+                    for change in update.changes:
+                        directory.take(change.key, None if change.item is None else change.item.value)
+        except GatewayError:  # what changed is forgotten, or too many others wait: all of it is here
+            await asyncio.sleep(AGAIN_S)

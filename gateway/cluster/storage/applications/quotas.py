@@ -1,0 +1,215 @@
+"""How much applications keep in the store: a write above the quota is refused before it is tried.
+
+What all of them have written is counted anew every few seconds, what this process has let through since then
+is added. So several gateways together may let a little more through than the quota says. Before a
+write is refused, its application is counted again, because deletions and failed writes may have made room.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable, Iterable, Mapping
+from typing import Any, Final, TypeAlias
+
+import msgspec
+
+from gateway.cluster.storage.applications.directory import Directory, KnownApplication
+from gateway.cluster.storage.copy import StoreCopy
+from gateway.cluster.storage.entries import quota_bytes
+from gateway.cluster.storage.errors import Failure
+from gateway.cluster.storage.generated.error_pb2 import REASON_FULL
+from gateway.cluster.storage.objects.retention import Retention
+from gateway.core.errors import GatewayError, StorageError
+
+_log = logging.getLogger("gateway.storage")
+
+COUNT_EVERY_S: Final = 5.0
+RECOUNT_S: Final = 2.0  # the longest that a refusal waits for a fresh count
+ADMITTED_MAX: Final = 10_000  # writes remembered since the last count; a retry of a later one counts again
+Written: TypeAlias = Iterable[tuple[str, int]]  # each key, and its size as `quota_bytes` counts it
+Count: TypeAlias = Callable[[], Awaitable[Mapping[str, tuple[int, int, int]]]]
+"""As `EntryIndex.usages`."""
+
+
+def _of_write(write: Any) -> tuple[str, int]:
+    return _sized(write, len(write.value))
+
+
+def _sized(request: Any, content_bytes: int) -> tuple[str, int]:
+    labels = {name: label.text if label.HasField("text") else None for name, label in request.labels.items()}
+    return request.key, quota_bytes(request.key.encode(), content_bytes, labels)
+
+
+def _of_transaction(request: Any) -> Written:
+    """The larger one of its two ways."""
+    ways = [
+        [_of_write(one.write) for one in operations if one.WhichOneof("kind") == "write"]
+        for operations in (request.then, request.otherwise)
+    ]
+    return max(ways, key=lambda way: sum(size for _, size in way))
+
+
+_STORAGE: Final = "edgegateway.v1.StorageService/"
+COMMIT: Final = "edgegateway.v1.ObjectService/Commit"
+WRITTEN: Final[Mapping[str, Callable[[Any], Written]]] = {
+    f"{_STORAGE}Write": lambda request: (_of_write(request.write),),
+    f"{_STORAGE}WriteMany": lambda request: map(_of_write, request.writes),
+    f"{_STORAGE}Transact": _of_transaction,
+    COMMIT: lambda request: (_sized(request, sum(chunk.size for chunk in request.chunks)),),
+}
+_UPLOAD: Final = "edgegateway.v1.ObjectService/PutChunks"
+
+
+class _Reservation(msgspec.Struct):
+    """What a call in progress may add to the store. A count may not include it yet."""
+
+    application: str
+    keys: int = 0
+    size: int = 0
+    has_recounted: bool = False
+
+
+class Quotas:
+    """Asked by the judge for applications that have a quota."""
+
+    def __init__(
+        self, directory: Directory, copy: StoreCopy, count: Count, retention: Retention | None = None
+    ) -> None:
+        self._directory: Final = directory
+        self._copy: Final = copy
+        self._count: Final = count
+        self._retention: Final = retention
+        self._admitted: Final[set[int]] = set()  # hashes of the writes that were added since the last count
+        self._reservations: Final[dict[object, _Reservation]] = {}  # by the task of the call
+        self._overlapping: list[_Reservation] | None = None  # of the calls during the current recount
+        self._counting: Final = asyncio.Lock()
+        self.is_counted = False  # until then, the usage of applications is unknown
+
+    def check(self, application: KnownApplication, method: str, request: Any) -> None:
+        """Raises `Failure`."""
+        limits, usage = application.record.limits, application.usage
+        name, bytes_max, keys_max = application.record.id, limits.stored_bytes_max, limits.keys_max
+        if method == _UPLOAD and 0 < bytes_max <= usage.stored_bytes:  # what comes of it is judged at the end
+            raise _full(f"{name} may store {bytes_max} bytes", usage.stored_bytes, bytes_max)
+        written = WRITTEN.get(method)
+        if written is None or not (keys_max or bytes_max):
+            return
+        entries, identity = tuple(written(request)), request.identity
+        attempt = hash((name, identity.session, identity.serial, entries))
+        if identity.serial and attempt in self._admitted:  # a retry must not be refused for its own size
+            return
+        keys, size, hint = usage.keys, usage.stored_bytes, ""
+        for key, new in entries:
+            old = self._size_of(key, name)
+            keys += old is None
+            size += new - (old or 0)
+            if method == COMMIT and (kept := self._kept_as_version(key.encode(), name, old or 0)):
+                size += kept
+                hint = ", including older versions: delete the key first to drop them" if kept > 0 else ""
+        if keys_max and keys > max(keys_max, usage.keys):
+            raise _full(f"{name} may keep {keys_max} keys", keys, keys_max)
+        if bytes_max and size > max(bytes_max, usage.stored_bytes):
+            raise _full(f"{name} may store {bytes_max} bytes", size, bytes_max, hint)
+        reservation = self._reservation(name)
+        reservation.keys += keys - usage.keys
+        reservation.size += max(0, size - usage.stored_bytes)
+        usage.keys, usage.stored_bytes = keys, size
+        if len(self._admitted) < ADMITTED_MAX:
+            self._admitted.add(attempt)
+
+    def _reservation(self, application: str) -> _Reservation:
+        """Return the reservation of the current call."""
+        task = asyncio.current_task()
+        assert task is not None
+        reservation = self._reservations.get(task)
+        if reservation is None:
+            reservation = self._reservations[task] = _Reservation(application)
+            task.add_done_callback(self._reservations.pop)
+            if self._overlapping is not None:
+                self._overlapping.append(reservation)
+        return reservation
+
+    async def recount(self, application: KnownApplication) -> None:
+        """Lower an application's usage to what it stores now, plus its writes in progress. Once per call."""
+        name, usage = application.record.id, application.usage
+        own = self._reservation(name)
+        if own.has_recounted:
+            return
+        own.has_recounted = True
+        try:
+            async with asyncio.timeout(RECOUNT_S), self._counting:
+                overlapping = self._overlapping = [*self._reservations.values()]
+                try:
+                    await self._copy.catch_up()
+                    keys, size, _ = (await self._count()).get(name, (0, 0, 0))
+                finally:
+                    self._overlapping = None
+        except (TimeoutError, GatewayError) as error:  # the last count decides
+            _log.debug("a quota was not recounted", extra={"reason": repr(error)})
+            return
+        reserved = [reservation for reservation in overlapping if reservation.application == name]
+        usage.keys = min(usage.keys, keys + sum(reservation.keys for reservation in reserved))
+        usage.stored_bytes = min(usage.stored_bytes, size + sum(reservation.size for reservation in reserved))
+
+    def _kept_as_version(self, key: bytes, application: str, current_bytes: int) -> int:
+        """Return by how much the older versions grow when the object at a key is replaced by another."""
+        if self._retention is None or not self._retention.history(key):
+            return 0
+        return current_bytes - sum(
+            quota_bytes(key, old.manifest.size, old.labels)
+            for old in self._retention.displaced(key)
+            if old.manifest is not None and old.application == application
+        )
+
+    def _size_of(self, key: str, application: str) -> int | None:
+        """What a key holds already of the same application; None: it is not its own."""
+        encoded = key.encode()
+        item = self._copy.get(encoded)
+        details = None if item is None else self._copy.details(encoded, item)
+        if item is None or details is None or details.application != application:
+            return None
+        size = len(item.value) if details.manifest is None else details.manifest.size
+        return quota_bytes(encoded, size, details.labels)
+
+    async def run(self) -> None:
+        """Count, until it is cancelled."""
+        await self._copy.reach(0)
+        revision = None
+        while True:
+            if self._copy.revision != revision or self._admitted:  # an admitted write may have failed
+                revision = self._copy.revision
+                self._admitted.clear()
+                try:
+                    async with self._counting:
+                        await self._count_anew()
+                except StorageError as error:  # the index is made anew: what was counted last holds
+                    _log.warning("what applications store is not counted", extra={"reason": str(error)})
+                    revision = None
+            await asyncio.sleep(COUNT_EVERY_S)
+
+    async def _count_anew(self) -> None:
+        before = {one.record.id: (one.usage.keys, one.usage.stored_bytes) for one in self._directory}
+        found = await self._count()
+        for application in self._directory:
+            name, usage = application.record.id, application.usage
+            keys, size, usage.content_bytes = found.get(name, (0, 0, 0))
+            keys_before, size_before = before.get(name, (0, 0))
+            usage.keys = _corrected(usage.keys, counted=keys, before=keys_before)
+            usage.stored_bytes = _corrected(usage.stored_bytes, counted=size, before=size_before)
+        self.is_counted = True
+
+
+def _corrected(assumed: int, *, counted: int, before: int) -> int:
+    """What was let through during a count may be in it or not: the nearest figure that fits both."""
+    least, most = sorted((counted, counted + assumed - before))
+    return min(max(assumed, least), most)
+
+
+def _full(text: str, found: int, expected: int, hint: str = "") -> Failure:
+    return Failure(
+        REASON_FULL,
+        f"{text}, and has or would have {found}{hint}",
+        found=found,
+        expected=f"{expected} at most",
+    )

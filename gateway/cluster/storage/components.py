@@ -1,0 +1,126 @@
+"""The storage platform, its replicas and the other sites as components of the health model."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator
+from typing import Final
+
+from gateway.api.management.wire import ObjectState, SitesState, SiteState, StorageState
+from gateway.core.clock import NS_PER_S
+from gateway.core.components import Component, ComponentKind, ComponentState, component_id
+from gateway.core.fullness import with_tables
+from gateway.pipeline.views.source import ClusterView
+
+SITE_AWAY_S: Final = 60.0  # a site that is unreachable for a shorter time is only reconnecting
+SITE_STALL_NS: Final = 300 * NS_PER_S  # lines between sites may be slow
+OBJECTS_FULL: Final = "the disk has no more room for objects"
+
+
+def member_away(member: str) -> str:
+    """Return the warning about another member's storage platform."""
+    return f"the storage platform of member {member} does not answer: it keeps no objects"
+
+
+def chunks_lost(count: int) -> str:
+    """Return the warning about chunks that no member has."""
+    return f"{count} chunks of objects are on no member that answers"
+
+
+def site_away(site: SiteState) -> str:
+    """Return the warning about an unreachable site."""
+    return f"the site {site.name} is not reached: {site.trouble}"
+
+
+class SiteProgress:
+    """Counts the reports in which data has reached another site, or its backlog is smaller or younger."""
+
+    def __init__(self) -> None:
+        self._backlogs: dict[str, tuple[int, float, int]] = {}
+        self.steps: Final = Counter[str]()
+
+    def update(self, sites: SitesState) -> None:
+        """Compare a new report with the previous one."""
+        for site in sites.others:
+            keys = sum(lag.keys for lag in site.lags)
+            oldest_s = max((lag.oldest_s for lag in site.lags), default=0.0)
+            previous_keys, previous_s, delivered = self._backlogs.get(site.name, (0, 0.0, 0))
+            if keys < previous_keys or oldest_s < previous_s or site.delivered_bytes != delivered:
+                self.steps[site.name] += 1
+            self._backlogs[site.name] = keys, oldest_s, site.delivered_bytes
+
+
+def storage_components(
+    state: StorageState, cluster: ClusterView | None, progress: SiteProgress
+) -> Iterator[Component]:
+    """Yield the components of a storage process. `cluster` is None if this gateway is no member."""
+    for name, load in state.listeners.items():
+        tables = state.tables if name == "grpc" else ()  # shared by all protocols, and reported once
+        yield Component(kind=ComponentKind.SERVER, name=f"storage {name}", listener=with_tables(load, tables))
+    if state.address:
+        yield _index(state)
+    yield from _replicas(state.objects, cluster)
+    yield from _sites(state.sites, progress)
+
+
+def _index(storage: StorageState) -> Component:
+    objects = storage.objects
+    reason = objects.index_failure or objects.index_warning
+    state = ComponentState.DEGRADED if reason else ComponentState.OK
+    return Component(
+        kind=ComponentKind.INDEX,
+        name="storage labels",
+        state=ComponentState.DOWN if objects.index_failure else state,
+        reason=reason,
+        message=reason and f"storage: {reason}",
+        pending=max(0, storage.revision - objects.index_revision) if objects.index_revision >= 0 else 0,
+        unit="revisions",
+        progress=max(0, objects.index_revision),
+    )
+
+
+def _replicas(objects: ObjectState, cluster: ClusterView | None) -> Iterator[Component]:
+    problems = [chunks_lost(objects.lost) if objects.lost else "", OBJECTS_FULL if objects.is_full else ""]
+    reason = "; ".join(filter(None, problems))
+    yield Component(
+        kind=ComponentKind.REPLICA,
+        name="objects",
+        state=ComponentState.DEGRADED if reason else ComponentState.OK,
+        reason=reason,
+        progress=objects.chunks + objects.mended,
+    )
+    members = () if cluster is None else cluster.members
+    down = {str(member.number) for member in members if not member.is_connected}
+    for name in objects.members_away:
+        is_member_down = name in down  # then the member is at fault, not its replica
+        yield Component(
+            kind=ComponentKind.REPLICA,
+            name=f"objects of member {name}",
+            state=ComponentState.STANDBY if is_member_down else ComponentState.DOWN,
+            reason=f"member {name} is down" if is_member_down else "its storage platform does not respond",
+            message=member_away(name),
+            depends_on=(component_id(ComponentKind.MEMBER, name),),
+        )
+
+
+def _sites(sites: SitesState, progress: SiteProgress) -> Iterator[Component]:
+    if sites.own:
+        state = ComponentState.DEGRADED if sites.troubles else ComponentState.OK
+        yield Component(
+            kind=ComponentKind.SITE, name=sites.own, state=state, reason="; ".join(sites.troubles)
+        )
+    for site in sites.others:
+        state = ComponentState.OK
+        if not site.is_reached:
+            state = ComponentState.DOWN if site.since_s > SITE_AWAY_S else ComponentState.STARTING
+        yield Component(
+            kind=ComponentKind.SITE,
+            name=site.name,
+            state=state,
+            reason="" if site.is_reached else site.trouble,
+            message="" if site.is_reached else site_away(site),
+            pending=sum(lag.keys for lag in site.lags if not lag.is_paused),
+            unit="keys",
+            progress=progress.steps[site.name],
+            stall_ns=SITE_STALL_NS,
+        )

@@ -1,0 +1,1 @@
+"""Other stores behind the interface `gateway.cluster.storage.engine.Engine`."""

@@ -1,0 +1,229 @@
+"""Calls to etcd: any of its addresses, with TLS and a user, repeated elsewhere where one does not answer."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from typing import Any, Final, Generic, TypeAlias, TypeVar
+
+import grpc
+import msgspec
+from google.protobuf.message import Message
+
+from gateway.api.management.wire import EtcdSettings
+from gateway.cluster.storage.engine import NoAnswer
+from gateway.cluster.storage.errors import Failure
+from gateway.cluster.storage.generated import etcd_pb2 as m
+from gateway.cluster.storage.generated.error_pb2 import REASON_FULL, REASON_INVALID
+from gateway.core.errors import GatewayError
+
+Q = TypeVar("Q", bound=Message)
+A = TypeVar("A", bound=Message)
+Stream: TypeAlias = Any  # a StreamStreamCall: grpc-stubs do not know that it reads one by one
+
+PATIENCE_S: Final = 10.0  # for a change of leader, and some
+ATTEMPT_S: Final = 3.0  # then another address is asked
+PAUSE_S: Final = 0.05
+MESSAGE_BYTES_MAX: Final = 64 << 20  # of an answer
+_OPTIONS: Final = (
+    ("grpc.max_receive_message_length", MESSAGE_BYTES_MAX),
+    ("grpc.max_send_message_length", -1),  # etcd has a limit of its own, and names it
+    ("grpc.keepalive_time_ms", 10_000),
+    ("grpc.keepalive_timeout_ms", 5_000),
+    ("grpc.initial_reconnect_backoff_ms", 100),
+    ("grpc.min_reconnect_backoff_ms", 100),
+    ("grpc.max_reconnect_backoff_ms", 1_000),
+    ("grpc.enable_http_proxy", 0),
+    ("grpc.enable_retries", 0),
+)
+_ELSEWHERE: Final = frozenset(
+    {
+        grpc.StatusCode.UNAVAILABLE,
+        grpc.StatusCode.DEADLINE_EXCEEDED,
+        grpc.StatusCode.CANCELLED,
+        grpc.StatusCode.UNKNOWN,
+        grpc.StatusCode.INTERNAL,
+    }
+)
+_FULL: Final = "database space exceeded"  # these and the next as etcd says them
+_BUSY: Final = "too many requests"
+_MANY: Final = "too many operations"
+_OLD_TOKENS: Final = (
+    "invalid auth token",
+    "user name is empty",
+    "revision of auth store is old",  # a JWT from before any change of a user or role
+    "revision in header is old",  # the same in older releases
+)
+_NOT_SENT: Final = "failed to connect"  # as gRPC says it
+
+
+class AnswerTooLarge(GatewayError):
+    """An answer would be larger than `MESSAGE_BYTES_MAX`."""
+
+
+class Refused(GatewayError):
+    """By etcd, with its reason."""
+
+    def __init__(self, code: grpc.StatusCode, reason: str) -> None:
+        super().__init__(f"etcd refuses it: {reason}")
+        self.code: Final = code
+        self.reason: Final = reason
+
+
+class Method(msgspec.Struct, Generic[Q, A], frozen=True):
+    """One of etcd's API."""
+
+    path: str
+    answer: type[A]
+
+
+RANGE: Final = Method[m.RangeRequest, m.RangeResponse]("/etcdserverpb.KV/Range", m.RangeResponse)
+TRANSACTION: Final = Method[m.TransactionRequest, m.TransactionResponse](
+    "/etcdserverpb.KV/Txn", m.TransactionResponse
+)
+GRANT: Final = Method[m.GrantRequest, m.GrantResponse]("/etcdserverpb.Lease/LeaseGrant", m.GrantResponse)
+REVOKE: Final = Method[m.LeaseRequest, m.LeaseResponse]("/etcdserverpb.Lease/LeaseRevoke", m.LeaseResponse)
+KEEP_ALIVE: Final = Method[m.LeaseRequest, m.LeaseResponse](
+    "/etcdserverpb.Lease/LeaseKeepAlive", m.LeaseResponse
+)
+WATCH: Final = Method[m.WatchRequest, m.WatchResponse]("/etcdserverpb.Watch/Watch", m.WatchResponse)
+LOG_IN: Final = Method[m.LogInRequest, m.LogInResponse]("/etcdserverpb.Auth/Authenticate", m.LogInResponse)
+
+
+class EtcdClient:
+    """`close` it at the end."""
+
+    def __init__(self, settings: EtcdSettings, *, patience_s: float = PATIENCE_S) -> None:
+        self._settings: Final = settings
+        self._patience_s: Final = patience_s
+        self._channels: Final = [self._open(address) for address in settings.addresses]
+        self._at = 0  # which of them is asked
+        self._token = ""
+
+    def _open(self, address: str) -> grpc.aio.Channel:
+        settings = self._settings
+        if not settings.ca:
+            return grpc.aio.insecure_channel(address, options=_OPTIONS)
+        credentials = grpc.ssl_channel_credentials(
+            settings.ca, settings.certificate_key or None, settings.certificate or None
+        )
+        return grpc.aio.secure_channel(address, credentials, options=_OPTIONS)
+
+    async def close(self) -> None:
+        """All connections."""
+        await asyncio.gather(*[channel.close(None) for channel in self._channels])
+
+    async def ask(self, method: Method[Q, A], request: Q) -> A:
+        """The answer to a request that may be repeated.
+
+        Raises `Refused`, `AnswerTooLarge`, `NoAnswer`, and a `Failure` where etcd is full or takes less.
+        """
+
+        async def once(channel: grpc.aio.Channel) -> A:
+            call = channel.unary_unary(
+                method.path, request_serializer=_to_bytes, response_deserializer=method.answer.FromString
+            )
+            answer: A = await call(request, timeout=ATTEMPT_S, metadata=self._metadata())
+            return answer
+
+        return await self._persist(once)
+
+    async def ask_stream(self, method: Method[Q, A], request: Q) -> A:
+        """As `ask`, for a method that answers one by one in a stream."""
+
+        async def once(channel: grpc.aio.Channel) -> A:
+            call = self._stream(channel, method, timeout_s=ATTEMPT_S)
+            try:
+                await call.write(request)
+                answer: A = await read_one(call)
+                return answer
+            finally:
+                call.cancel()
+
+        return await self._persist(once)
+
+    async def open_stream(self, method: Method[Q, A]) -> Stream:
+        """To the member that is asked now; ends where that one has no leader."""
+        await self._log_in(self._channels[self._at])
+        return self._stream(self._channels[self._at], method, timeout_s=None)
+
+    def _stream(self, channel: grpc.aio.Channel, method: Method[Q, A], *, timeout_s: float | None) -> Stream:
+        call = channel.stream_stream(
+            method.path, request_serializer=_to_bytes, response_deserializer=method.answer.FromString
+        )
+        return call(None, timeout=timeout_s, metadata=(*self._metadata(), ("hasleader", "true")))
+
+    def leave(self) -> None:
+        """Ask another address from now on, and log in anew."""
+        self._at = (self._at + 1) % len(self._channels)
+        self._token = ""
+
+    def _metadata(self) -> tuple[tuple[str, str], ...]:
+        return (("token", self._token),) if self._token else ()
+
+    async def _log_in(self, channel: grpc.aio.Channel) -> None:
+        settings = self._settings
+        if settings.username and not self._token:
+            call = channel.unary_unary(
+                LOG_IN.path, request_serializer=_to_bytes, response_deserializer=LOG_IN.answer.FromString
+            )
+            request = m.LogInRequest(name=settings.username, password=settings.password)
+            self._token = (await call(request, timeout=ATTEMPT_S)).token
+
+    async def _persist(self, once: Callable[[grpc.aio.Channel], Awaitable[A]]) -> A:
+        now_s = asyncio.get_running_loop().time
+        until_s = now_s() + self._patience_s
+        was_sent = False
+        while True:
+            at, token = self._at, ""
+            try:
+                await self._log_in(self._channels[at])
+                token = self._token
+                return await once(self._channels[at])
+            except grpc.aio.AioRpcError as error:
+                reason = error.details() or error.code().name
+                if any(text in reason for text in _OLD_TOKENS) and self._settings.username:
+                    if self._token == token:  # otherwise another call has replaced it already
+                        self._token = ""
+                    if now_s() > until_s:  # a script may change many users, each outdating the new token
+                        raise Refused(error.code(), reason) from None
+                    await asyncio.sleep(PAUSE_S)
+                    continue
+                _check(error.code(), reason)
+                was_sent |= _NOT_SENT not in reason
+                if self._at == at:
+                    self._at = (at + 1) % len(self._channels)
+            if now_s() > until_s:
+                raise NoAnswer(f"etcd does not answer: {reason}", may_have_happened=was_sent)
+            await asyncio.sleep(PAUSE_S)
+
+
+def _check(code: grpc.StatusCode, reason: str) -> None:
+    """Raise where another address would say the same."""
+    if _FULL in reason:
+        raise Failure(REASON_FULL, f"etcd is full: {reason}")
+    if _MANY in reason:
+        raise Failure(
+            REASON_INVALID,
+            "found more keys and conditions in one call than this etcd takes, expected fewer, or an etcd that"
+            " was started with --max-txn-ops=1024",
+            field="request",
+        )
+    if code is grpc.StatusCode.RESOURCE_EXHAUSTED and "Received message larger" in reason:
+        raise AnswerTooLarge(reason)
+    if code not in _ELSEWHERE and _BUSY not in reason:
+        raise Refused(code, reason)
+
+
+def _to_bytes(message: Message) -> bytes:
+    data: bytes = message.SerializeToString()
+    return data
+
+
+async def read_one(stream: Stream) -> Any:
+    """The next answer. Raises `AioRpcError` at the end too."""
+    answer = await stream.read()
+    if answer is grpc.aio.EOF:  # type: ignore[attr-defined]  # grpc-stubs lack it
+        nothing = grpc.aio.Metadata()
+        raise grpc.aio.AioRpcError(await stream.code(), nothing, nothing, await stream.details(), "")
+    return answer

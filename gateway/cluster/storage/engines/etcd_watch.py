@@ -1,0 +1,123 @@
+"""What changes in etcd, from whichever member tells it: each revision once and whole."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncGenerator, Iterable
+from contextlib import aclosing
+from itertools import groupby
+from typing import Any, Final
+
+import grpc
+
+from gateway.cluster.storage.engine import Compacted, NoAnswer, Update
+from gateway.cluster.storage.engines.etcd_client import (
+    PATIENCE_S,
+    PAUSE_S,
+    WATCH,
+    EtcdClient,
+    Stream,
+    read_one,
+)
+from gateway.cluster.storage.engines.etcd_history import NO_MARKER, History, Marker
+from gateway.cluster.storage.engines.etcd_writes import Layout
+from gateway.cluster.storage.generated import etcd_pb2 as m
+from gateway.cluster.wire.changes import Change, Item
+from gateway.core.errors import GatewayError
+
+WORD_S: Final = 1.0  # of silence, then the member is asked whether it is there
+SILENCE_S: Final = 4.0  # after that question, until another one is asked
+
+
+class _Cancelled(GatewayError):
+    """The server has cancelled the watch, or refused to create it."""
+
+
+async def follow(
+    client: EtcdClient, layout: Layout, history: History, first: bytes, end: bytes, *, from_revision: int
+) -> AsyncGenerator[Update, None]:
+    """As `Engine.watch`. Also raises `Compacted` if etcd was restored from a snapshot."""
+    now_s = asyncio.get_running_loop().time
+    after, heard_s = from_revision - 1, now_s()
+    while True:
+        try:
+            stream = await client.open_stream(WATCH)
+            try:
+                async with aclosing(_hear(stream, layout, history, after)) as updates:
+                    async for update in updates:
+                        after, heard_s = max(after, update.revision), now_s()
+                        changes = [one for one in update.changes if _is_in(one.key, first, end)]
+                        yield Update(after, tuple(changes))
+            finally:
+                stream.cancel()
+        except grpc.aio.AioRpcError as error:
+            reason = error.details() or error.code().name
+        except _Cancelled as error:  # etcd rejects an outdated token in this way, too
+            reason = str(error)
+        except TimeoutError:
+            reason = f"a member said nothing for {SILENCE_S:g} s"
+        client.leave()
+        if now_s() - heard_s > PATIENCE_S:
+            raise NoAnswer(f"etcd tells no changes: {reason}", may_have_happened=False)
+        await asyncio.sleep(PAUSE_S)
+
+
+def _is_in(key: bytes, first: bytes, end: bytes) -> bool:
+    return first <= key < end if end else key == first
+
+
+async def _hear(stream: Stream, layout: Layout, history: History, after: int) -> AsyncGenerator[Update, None]:
+    """Until the stream fails. Raises `TimeoutError` where the member stands still."""
+    begin, end = layout.watched
+    create = m.WatchRequest.Create(first=begin, end=end, from_revision=after + 1, may_split=True)
+    await stream.write(m.WatchRequest(create=create))
+    await history.resume(after)  # after connecting: a later restore breaks this stream
+    events: list[m.Event] = []
+    while True:
+        answer = await _read(stream)
+        if answer.oldest_revision:
+            raise Compacted(after + 1, answer.oldest_revision)
+        if answer.is_over:
+            raise _Cancelled(f"etcd ends the watch: {answer.reason}")
+        events += answer.events
+        begun = _revision(events[-1]) if answer.is_split and events else 0  # not whole yet
+        updates = list(_updates(layout, (one for one in events if _revision(one) != begun)))
+        events = [one for one in events if _revision(one) == begun]
+        for update, marker in updates:
+            after = update.revision
+            history.advance(after, marker)
+            yield update
+        if not updates:
+            yield Update(after)
+
+
+async def _read(stream: Stream) -> m.WatchResponse:
+    reading: asyncio.Task[Any] = asyncio.ensure_future(read_one(stream))
+    try:
+        if not (await asyncio.wait([reading], timeout=WORD_S))[0]:
+            await stream.write(m.WatchRequest(progress=m.WatchRequest.Progress()))
+            if not (await asyncio.wait([reading], timeout=SILENCE_S))[0]:
+                raise TimeoutError
+        answer: m.WatchResponse = reading.result()
+        return answer
+    finally:
+        reading.cancel()
+
+
+def _revision(event: m.Event) -> int:
+    return event.item.changed
+
+
+def _updates(layout: Layout, events: Iterable[m.Event]) -> Iterable[tuple[Update, Marker | None]]:
+    """Yield each revision's update, and the marker if that revision wrote it."""
+    for revision, same in groupby(events, key=_revision):
+        changes: list[Change] = []
+        marker = None
+        for event in same:
+            key, one = layout.key_at(event.item.key), event.item
+            if key is not None:
+                item = Item(one.value, one.created, one.changed, one.lease)
+                changes.append(Change(revision, key, item if event.kind == m.Event.PUT else None))
+            elif one.key == layout.changed:
+                marker = (one.changed, one.value) if event.kind == m.Event.PUT else NO_MARKER
+        yield Update(revision, tuple(changes)), marker

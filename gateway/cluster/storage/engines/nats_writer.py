@@ -1,0 +1,111 @@
+"""Brings requests into the log. Those that come while one message is on its way share the next one."""
+
+from __future__ import annotations
+
+import asyncio
+import secrets
+from collections import deque
+from collections.abc import Iterable
+from itertools import count
+from typing import Final
+
+import msgspec
+
+from gateway.cluster.storage.engine import NoAnswer, WriteIdentity
+from gateway.cluster.storage.engines.nats_link import PATIENCE_S, NatsLink
+from gateway.cluster.storage.engines.nats_log import JetStream
+from gateway.cluster.storage.errors import Failure
+from gateway.cluster.storage.generated.error_pb2 import REASON_INVALID
+from gateway.cluster.wire.commands import Operation, Outcome, Request, encode_request
+from gateway.core.errors import GatewayError
+
+_HEAD_BYTES: Final = 1024  # of a message: more than its headers have
+NOBODY: Final = WriteIdentity(0, 0)
+
+
+class LogWriter:
+    """`run` it, and tell it the `answer` to each request that the log has."""
+
+    def __init__(self, link: NatsLink, log: JetStream, subject: str) -> None:
+        self._link: Final = link
+        self._log: Final = log
+        self._subject: Final = subject
+        self._numbers: Final = count(secrets.randbits(62))  # nobody else's
+        self._waiting: Final[dict[int, asyncio.Future[Outcome]]] = {}
+        self._queue: Final[deque[tuple[int, bytes]]] = deque()
+        self._wanted: Final = asyncio.Event()
+
+    async def write(self, operation: Operation, identity: WriteIdentity = NOBODY) -> Outcome:
+        """What became of it. Raises `GatewayError`, and `NoAnswer` where nobody knows."""
+        number = next(self._numbers)
+        request = Request(number, operation, identity.session, identity.serial, identity.settled)
+        answer: asyncio.Future[Outcome] = asyncio.get_running_loop().create_future()
+        self._waiting[number] = answer
+        self._queue.append((number, encode_request(request)))
+        self._wanted.set()
+        try:
+            async with asyncio.timeout(2 * PATIENCE_S):
+                return await answer
+        except TimeoutError:
+            raise NoAnswer("NATS does not tell what became of a write") from None
+        finally:
+            del self._waiting[number]
+
+    def answer(self, number: int, outcome: Outcome) -> bool:
+        """Whether the request was one of ours."""
+        answer = self._waiting.get(number)
+        if answer is not None and not answer.done():
+            answer.set_result(outcome)
+        return answer is not None
+
+    def refuse(self, reason: str) -> None:
+        """Nobody will be answered."""
+        self._fail(self._waiting, NoAnswer(reason))
+
+    async def run(self) -> None:
+        """Until it is cancelled."""
+        while True:
+            await self._wanted.wait()
+            numbers, data = self._take(self._link.payload_bytes_max - _HEAD_BYTES)
+            try:
+                if numbers:
+                    await self._log.append(self._subject, data)
+            except GatewayError as error:
+                self._fail(numbers, error)
+            if not self._queue:
+                self._wanted.clear()
+
+    def _take(self, bytes_max: int) -> tuple[list[int], bytes]:
+        """As many as fit a message."""
+        numbers: list[int] = []
+        requests: list[msgspec.Raw] = []
+        size = 0
+        while self._queue:
+            number, data = self._queue[0]
+            if len(data) > bytes_max:
+                self._queue.popleft()
+                self._fail([number], _too_large(len(data), bytes_max))
+                continue
+            size += len(data)
+            if size > bytes_max:
+                break
+            self._queue.popleft()
+            numbers.append(number)
+            requests.append(msgspec.Raw(data))
+        return numbers, msgspec.msgpack.encode(requests)
+
+    def _fail(self, numbers: Iterable[int], error: GatewayError) -> None:
+        for number in numbers:
+            answer = self._waiting.get(number)
+            if answer is not None and not answer.done():
+                answer.set_exception(error)
+
+
+def _too_large(size: int, bytes_max: int) -> Failure:
+    return Failure(
+        REASON_INVALID,
+        f"found a call of {size} bytes, expected at most {bytes_max}, or NATS servers with max_payload: 4MB",
+        field="request",
+        found=f"{size} bytes",
+        expected=f"at most {bytes_max} bytes",
+    )

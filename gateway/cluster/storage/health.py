@@ -1,0 +1,88 @@
+"""`grpc.health.v1`: whether reading works, and whether writing does. They are asked apart."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+from typing import Final
+
+from grpc_health.v1 import health_pb2 as messages
+
+from gateway.cluster.storage.calls import Call
+from gateway.cluster.storage.copy import StoreCopy
+from gateway.cluster.storage.drain import Drain
+from gateway.cluster.storage.engine import Engine
+from gateway.cluster.storage.errors import Failure
+from gateway.cluster.storage.generated.error_pb2 import REASON_NOT_FOUND
+from gateway.core.errors import GatewayError
+
+READING: Final = "read"  # what may be old, from the copy
+WRITING: Final = "write"
+PROBE_S: Final = 5.0  # how long it holds that a write worked
+PROBE_TIMEOUT_S: Final = 3.0
+
+
+class HealthService:
+    """Any other name is well only where both are: nobody hears "healthy" while writes are refused."""
+
+    descriptor: Final = messages.DESCRIPTOR.services_by_name["Health"]
+
+    def __init__(
+        self, engine: Engine, copy: StoreCopy, names: tuple[str, ...], drain: Drain | None = None
+    ) -> None:
+        """`names`: of the services. `drain`: while it is on, nothing is well."""
+        self._drain: Final = drain or Drain()
+        self._engine: Final = engine
+        self._copy: Final = copy
+        self._names: Final = frozenset(("", READING, WRITING, *names))
+        self._probing: Final = asyncio.Lock()
+        self._probed_s = -PROBE_S
+        self.trouble = ""  # why a write failed, the last time that somebody asked
+
+    async def Check(self, request: messages.HealthCheckRequest, _call: Call) -> messages.HealthCheckResponse:  # noqa: N802
+        """As grpc.health.v1 says."""
+        if request.service not in self._names:
+            raise Failure(
+                REASON_NOT_FOUND,
+                field="service",
+                found=request.service,
+                expected=", ".join(sorted(self._names - {""})),
+            )
+        return messages.HealthCheckResponse(status=await self._status(request.service))
+
+    async def Watch(  # noqa: N802
+        self, request: messages.HealthCheckRequest, _call: Call
+    ) -> AsyncIterator[messages.HealthCheckResponse]:
+        """As grpc.health.v1 says: the status now, then each other one."""
+        told = None
+        while True:
+            status = messages.HealthCheckResponse.SERVICE_UNKNOWN
+            if request.service in self._names:
+                status = await self._status(request.service)
+            if status != told:
+                yield messages.HealthCheckResponse(status=status)
+            told = status
+            await asyncio.sleep(PROBE_S)
+
+    async def _status(self, name: str) -> messages.HealthCheckResponse.ServingStatus:
+        is_well = (name == WRITING or self._copy.is_loaded) and not self._drain.is_on
+        if is_well and name != READING:
+            is_well = await self.can_write()
+        return messages.HealthCheckResponse.SERVING if is_well else messages.HealthCheckResponse.NOT_SERVING
+
+    async def can_write(self) -> bool:
+        """By an empty write, which goes through the disks of a majority like every other one."""
+        async with self._probing:
+            now_s = asyncio.get_running_loop().time()
+            if now_s - self._probed_s >= PROBE_S:
+                try:
+                    async with asyncio.timeout(PROBE_TIMEOUT_S):
+                        await self._engine.probe()
+                except TimeoutError:
+                    self.trouble = f"no write was confirmed within {PROBE_TIMEOUT_S:g} s"
+                except GatewayError as error:
+                    self.trouble = str(error)
+                else:
+                    self.trouble = ""
+                self._probed_s = asyncio.get_running_loop().time()
+        return not self.trouble

@@ -1,0 +1,193 @@
+"""Messages of the schema in MessagePack, for devices without protobuf.
+
+A message is a map from field numbers to values. What is not set is left out, what is not known is skipped.
+Two messages that go everywhere are extension types, whose data is their map: 1 StorageAddress and
+2 ObjectIdentity.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from types import MappingProxyType
+from typing import Any, Final
+
+import msgspec
+from google.protobuf.descriptor import Descriptor, FieldDescriptor
+from google.protobuf.message import Message
+from google.protobuf.message_factory import GetMessageClass
+
+from gateway.cluster.storage.generated import entry_pb2
+from gateway.cluster.storage.http.message_size import exceeds
+from gateway.cluster.storage.limits import LIST_ITEMS_MAX
+from gateway.core.decoding import DECODE_ERRORS
+
+EXTENSIONS: Final = MappingProxyType(
+    {
+        entry_pb2.StorageAddress.DESCRIPTOR.full_name: 1,
+        entry_pb2.ObjectIdentity.DESCRIPTOR.full_name: 2,
+    }
+)
+DEPTH_MAX: Final = 32  # of messages in messages
+# Limit (Storage platform): Values in one MessagePack request, including field numbers.
+# Beyond: 400.
+VALUES_MAX: Final = 500_000
+_ENCODE: Final = msgspec.msgpack.Encoder().encode
+_DECODE: Final = msgspec.msgpack.Decoder().decode
+_INTEGERS: Final = frozenset(
+    {
+        FieldDescriptor.CPPTYPE_INT32,
+        FieldDescriptor.CPPTYPE_INT64,
+        FieldDescriptor.CPPTYPE_UINT32,
+        FieldDescriptor.CPPTYPE_UINT64,
+        FieldDescriptor.CPPTYPE_ENUM,
+    }
+)
+_FLOATS: Final = frozenset({FieldDescriptor.CPPTYPE_DOUBLE, FieldDescriptor.CPPTYPE_FLOAT})
+
+
+class WrongMessage(ValueError):
+    """Bytes that are no such message. `field`: where, as `write.labels[line]`."""
+
+    def __init__(self, field: str, found: str, expected: str) -> None:
+        super().__init__(f"{field + ': ' if field else ''}found {found}, expected {expected}")
+        self.field: Final = field
+        self.found: Final = found
+        self.expected: Final = expected
+
+
+def encode(message: Message) -> bytes:
+    """The bytes of one message."""
+    return _ENCODE(_plain(message))
+
+
+def check_size(data: bytes) -> None:
+    """Raise `WrongMessage` if decoding a request would build too many objects."""
+    if exceeds(data, values_max=VALUES_MAX, items_max=LIST_ITEMS_MAX, nested=EXTENSIONS.values()):
+        raise WrongMessage("", "too many values", f"at most {VALUES_MAX}, and {LIST_ITEMS_MAX} in one list")
+
+
+def decode(data: bytes, kind: Descriptor) -> Message:
+    """The other way. Raises `WrongMessage`."""
+    try:
+        found = _DECODE(data)
+    except DECODE_ERRORS as error:
+        raise WrongMessage("", f"bytes that cannot be read ({error})", "MessagePack") from None
+    return _message(found, kind, "", 0)
+
+
+def _plain(message: Message) -> object:
+    found: dict[int, object] = {}
+    for field, value in message.ListFields():
+        if field.message_type is not None and field.message_type.GetOptions().map_entry:
+            shown = _shown(field.message_type.fields_by_name["value"])
+            found[field.number] = {key: shown(value[key]) for key in sorted(value)}
+        elif field.is_repeated:
+            found[field.number] = [_shown(field)(one) for one in value]
+        else:
+            found[field.number] = _shown(field)(value)
+    code = EXTENSIONS.get(message.DESCRIPTOR.full_name)
+    return found if code is None else msgspec.msgpack.Ext(code, _ENCODE(found))
+
+
+def _shown(field: FieldDescriptor) -> Callable[[Any], object]:
+    return _same if field.message_type is None else _plain
+
+
+def _same(value: object) -> object:
+    return value
+
+
+def _message(found: object, kind: Descriptor, place: str, depth: int) -> Message:
+    if depth > DEPTH_MAX:
+        raise WrongMessage(place, "more messages in messages", f"{DEPTH_MAX} at most")
+    code = EXTENSIONS.get(kind.full_name)
+    if code is not None and isinstance(found, msgspec.msgpack.Ext) and found.code == code:
+        try:
+            found = _DECODE(bytes(found.data))
+        except DECODE_ERRORS as error:
+            raise WrongMessage(place, f"bytes that cannot be read ({error})", "MessagePack") from None
+    if not isinstance(found, dict):
+        expected = "a map of field numbers" if code is None else f"extension type {code}"
+        raise WrongMessage(place, _name_of(found), expected)
+    message = GetMessageClass(kind)()
+    for number, value in found.items():
+        field = kind.fields_by_number.get(number) if type(number) is int else None
+        if field is not None and value is not None:
+            _set(message, field, value, f"{place}.{field.name}" if place else field.name, depth)
+    return message
+
+
+def _set(message: Message, field: FieldDescriptor, value: object, place: str, depth: int) -> None:
+    if field.message_type is not None and field.message_type.GetOptions().map_entry:
+        if not isinstance(value, dict):
+            raise WrongMessage(place, _name_of(value), "a map")
+        key_field, value_field = (field.message_type.fields_by_name[name] for name in ("key", "value"))
+        for key, one in value.items():
+            name = f"{place}[{str(key)[:100]}]"
+            _checked(key, key_field, name)
+            getattr(message, field.name)[key].CopyFrom(
+                _message(one, value_field.message_type, name, depth + 1)
+            )
+    elif field.is_repeated:
+        if not isinstance(value, list):
+            raise WrongMessage(place, _name_of(value), "a list")
+        target = getattr(message, field.name)
+        for number, one in enumerate(value):
+            target.append(_value(one, field, f"{place}[{number}]", depth))
+    elif field.message_type is not None:
+        getattr(message, field.name).CopyFrom(_message(value, field.message_type, place, depth + 1))
+    else:
+        setattr(message, field.name, _checked(value, field, place))
+
+
+def _value(value: object, field: FieldDescriptor, place: str, depth: int) -> object:
+    if field.message_type is not None:
+        return _message(value, field.message_type, place, depth + 1)
+    return _checked(value, field, place)
+
+
+def _checked(value: object, field: FieldDescriptor, place: str) -> object:
+    """A number, text or bytes as the field wants it."""
+    kind = field.cpp_type
+    if kind in _FLOATS and type(value) in {int, float}:
+        return float(value)  # type: ignore[arg-type]  # one of the two
+    if kind in _INTEGERS and type(value) is int:
+        low, high = _RANGES[kind]
+        if low <= value <= high:
+            return value
+        raise WrongMessage(place, str(value), f"a whole number from {low} to {high}")
+    if kind == FieldDescriptor.CPPTYPE_BOOL and type(value) is bool:
+        return value
+    if kind == FieldDescriptor.CPPTYPE_STRING:
+        wanted, name = (bytes, "bytes") if field.type == FieldDescriptor.TYPE_BYTES else (str, "a text")
+        if type(value) is wanted:
+            return value
+        raise WrongMessage(place, _name_of(value), name)
+    names = {FieldDescriptor.CPPTYPE_BOOL: "true or false"} | dict.fromkeys(_FLOATS, "a number")
+    raise WrongMessage(place, _name_of(value), names.get(kind, "a whole number"))
+
+
+_RANGES: Final = MappingProxyType(
+    {
+        FieldDescriptor.CPPTYPE_INT32: (-(1 << 31), (1 << 31) - 1),
+        FieldDescriptor.CPPTYPE_ENUM: (-(1 << 31), (1 << 31) - 1),
+        FieldDescriptor.CPPTYPE_INT64: (-(1 << 63), (1 << 63) - 1),
+        FieldDescriptor.CPPTYPE_UINT32: (0, (1 << 32) - 1),
+        FieldDescriptor.CPPTYPE_UINT64: (0, (1 << 64) - 1),
+    }
+)
+_NAMES: Final = MappingProxyType(
+    {
+        bool: "true or false",
+        int: "a whole number",
+        float: "a number",
+        str: "a text",
+        bytes: "bytes",
+        list: "a list",
+        dict: "a map",
+    }
+)
+
+
+def _name_of(value: object) -> str:
+    return _NAMES.get(type(value), "another type")

@@ -1,0 +1,193 @@
+"""The services of the schema over HTTP, in MessagePack: `POST /v1/StorageService/Read`.
+
+The same methods behind the same judge as over gRPC. A stream is answered as messages one behind the other.
+Where gRPC takes a stream, a request has one message.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
+from types import MappingProxyType
+from typing import Any, Final, NoReturn
+
+import grpc
+import msgspec
+from google.protobuf.descriptor import Descriptor, MethodDescriptor
+from starlette.requests import Request
+from starlette.responses import Response, StreamingResponse
+from starlette.routing import Route
+
+from gateway.api.web_connection import mark_authenticated
+from gateway.cluster.storage.calls import Judge, RpcService, as_failure, handler_of
+from gateway.cluster.storage.errors import Failure, fault_of, invalid
+from gateway.cluster.storage.http.message_pack import WrongMessage, check_size, decode, encode
+from gateway.cluster.storage.limits import MESSAGE_BYTES_MAX
+from gateway.cluster.storage.parsing import Authenticate, too_large
+from gateway.core.errors import GatewayError
+
+TYPE: Final = "application/vnd.msgpack"  # as IANA has it
+_INLINE_BYTES_MAX: Final = 8 << 10  # a larger request may take long to decode, so a thread does it
+_STATUS: Final = MappingProxyType(
+    {
+        grpc.StatusCode.INVALID_ARGUMENT: 400,
+        grpc.StatusCode.OUT_OF_RANGE: 400,
+        grpc.StatusCode.UNAUTHENTICATED: 401,
+        grpc.StatusCode.PERMISSION_DENIED: 403,
+        grpc.StatusCode.NOT_FOUND: 404,
+        grpc.StatusCode.ABORTED: 409,
+        grpc.StatusCode.RESOURCE_EXHAUSTED: 429,
+        grpc.StatusCode.UNIMPLEMENTED: 501,
+        grpc.StatusCode.UNAVAILABLE: 503,
+        grpc.StatusCode.DEADLINE_EXCEEDED: 504,
+    }
+)
+
+
+class _Ended(grpc.aio.AbortError):
+    """A call that failed."""
+
+    def __init__(self, code: grpc.StatusCode, text: str, trailers: tuple[tuple[str, bytes], ...]) -> None:
+        super().__init__(text)
+        self.code: Final = code
+        self.fault: Final = fault_of(trailers)
+
+
+class _HttpCall:
+    """What services and judges use of a gRPC context."""
+
+    def __init__(self, request: Request) -> None:
+        self._request: Final = request
+
+    def invocation_metadata(self) -> tuple[tuple[str, str], ...]:
+        """The headers."""
+        return tuple(self._request.headers.items())
+
+    def peer(self) -> str:
+        """As gRPC writes it."""
+        client = self._request.client
+        if client is None:
+            return "unknown"
+        return (
+            f"ipv6:[{client.host}]:{client.port}"
+            if ":" in client.host
+            else f"ipv4:{client.host}:{client.port}"
+        )
+
+    def time_remaining(self) -> None:
+        """Clients of HTTP do not say how long they wait."""
+
+    async def abort(
+        self, code: grpc.StatusCode, text: str = "", trailers: tuple[tuple[str, bytes], ...] = ()
+    ) -> NoReturn:
+        """End the call."""
+        raise _Ended(code, text, trailers)
+
+
+class RpcEndpoint:
+    """Routes for Starlette: one for each method."""
+
+    def __init__(
+        self, services: Iterable[RpcService], judge: Judge, authenticate: Authenticate | None = None
+    ) -> None:
+        """`authenticate` is called before the body of a request is read."""
+        self._authenticate: Final = authenticate
+        self._decoding: Final = asyncio.Lock()  # one large request at a time, to bound the memory
+        self._services: Final = tuple(services)
+        self._judge: Final = judge
+
+    def routes(self) -> tuple[Route, ...]:
+        """Of all services."""
+        found: dict[str, Route] = {}
+        for descriptor in {
+            service.descriptor.full_name: service.descriptor for service in self._services
+        }.values():
+            handlers = handler_of(self._services, descriptor, self._judge)
+            for method in descriptor.methods:
+                details = _Details(f"/{descriptor.full_name}/{method.name}")
+                handler = handlers.service(details)  # type: ignore[arg-type]  # it reads the method's name alone
+                if handler is not None:
+                    path = f"/v1/{descriptor.name}/{method.name}"
+                    found[path] = Route(path, _endpoint(method, handler, self._read), methods=["POST"])
+        return tuple(found.values())
+
+    async def _read(self, request: Request, kind: Descriptor) -> Any:
+        """Authenticate the caller, then read and decode the message."""
+        if self._authenticate is not None:
+            self._authenticate(_HttpCall(request))
+        mark_authenticated(request.scope)
+        body = await _body_of(request)
+        if len(body) <= _INLINE_BYTES_MAX:
+            return decode(body, kind)
+        async with self._decoding:
+            return await asyncio.to_thread(_decode_large, body, kind)
+
+
+def _decode_large(body: bytes, kind: Descriptor) -> Any:
+    check_size(body)
+    return decode(body, kind)
+
+
+class _Details(msgspec.Struct, frozen=True):
+    method: str
+    invocation_metadata: tuple[()] = ()
+
+
+def _endpoint(
+    method: MethodDescriptor, handler: Any, read: Callable[[Request, Descriptor], Awaitable[Any]]
+) -> Any:
+    async def answer(request: Request) -> Response:
+        call = _HttpCall(request)
+        try:
+            message = await read(request, method.input_type)
+            if handler.unary_unary is not None:
+                return Response(encode(await handler.unary_unary(message, call)), media_type=TYPE)
+            if method.client_streaming:
+                answers = handler.stream_stream(_alone(message), call)
+            else:
+                answers = handler.unary_stream(message, call)
+            first = await anext(answers, None)  # what is refused has a status of its own
+        except WrongMessage as wrong:
+            return _refusal(invalid(wrong.field, wrong.found, wrong.expected))
+        except GatewayError as error:
+            failure = as_failure(error)
+            assert failure is not None
+            return _refusal(failure)
+        except _Ended as ended:
+            return _refused(ended)
+        return StreamingResponse(_encoded(first, answers), media_type=TYPE)
+
+    return answer
+
+
+async def _alone(message: Any) -> AsyncIterator[Any]:
+    yield message
+
+
+async def _encoded(first: Any, answers: AsyncIterator[Any]) -> AsyncIterator[bytes]:
+    """Cut off where it fails: then its end is missing, and nobody takes it for whole."""
+    if first is not None:
+        yield encode(first)
+        async for answer in answers:
+            yield encode(answer)
+
+
+async def _body_of(request: Request) -> bytes:
+    parts, size = [], 0
+    async for part in request.stream():
+        size += len(part)
+        if size > MESSAGE_BYTES_MAX:
+            raise too_large("", f"more than {MESSAGE_BYTES_MAX} bytes")
+        parts.append(part)
+    return b"".join(parts)
+
+
+def _refusal(failure: Failure) -> Response:
+    return _refused(_Ended(failure.code, str(failure), failure.trailers()))
+
+
+def _refused(ended: _Ended) -> Response:
+    """A map: 1 the text for people, 2 the `Fault`."""
+    fault = {} if ended.fault is None else {2: msgspec.Raw(encode(ended.fault))}
+    body = msgspec.msgpack.encode({1: str(ended), **fault})
+    return Response(body, _STATUS.get(ended.code, 500), media_type=TYPE)

@@ -1,0 +1,125 @@
+"""Tokens for applications by OAuth 2.0 client credentials (RFC 6749 §4.4), and the keys that check them."""
+
+from __future__ import annotations
+
+import base64
+import binascii
+from collections.abc import Mapping
+from typing import Final
+from urllib.parse import parse_qs, unquote_plus
+
+import msgspec
+from starlette.requests import Request
+from starlette.responses import Response
+from starlette.routing import Route
+
+from gateway.cluster.storage.applications.issuer import TokenIssuer, WrongSecret
+from gateway.core.errors import GatewayError
+
+TOKEN_PATH: Final = "/oauth2/token"  # noqa: S105 - a path
+KEYS_PATH: Final = "/.well-known/jwks.json"
+BODY_BYTES_MAX: Final = 16 << 10
+_FORM: Final = "application/x-www-form-urlencoded"
+_NOT_KEPT: Final = {"Cache-Control": "no-store", "Pragma": "no-cache"}  # RFC 6749 §5.1
+
+_UNSAID: Final = str.maketrans('"\\', "'/")  # RFC 6749 §5.2: no description has them
+
+
+class _Refusal(Exception):
+    """RFC 6749 §5.2."""
+
+    def __init__(self, error: str, description: str, status: int = 400) -> None:
+        super().__init__(description)
+        self.error: Final = error
+        self.status: Final = status
+
+
+class TokenEndpoint:
+    """Routes for Starlette."""
+
+    def __init__(self, issuer: TokenIssuer) -> None:
+        self._issuer: Final = issuer
+
+    def routes(self) -> tuple[Route, ...]:
+        """Both of them."""
+        return (
+            Route(TOKEN_PATH, self._token, methods=["POST"]),
+            Route(KEYS_PATH, self._keys, methods=["GET"]),
+        )
+
+    async def _token(self, request: Request) -> Response:
+        try:
+            id_, secret = await _credentials_of(request)
+            peer = request.client.host if request.client is not None else ""
+            issued = await self._issuer.issue(id_, secret, peer)
+        except _Refusal as refusal:
+            return _refused(refusal, request)
+        except WrongSecret as error:
+            return _refused(_Refusal("invalid_client", str(error), 401), request)
+        except GatewayError as error:
+            return _refused(_Refusal("temporarily_unavailable", str(error), 503), request)
+        body = {"access_token": issued.token, "token_type": "Bearer", "expires_in": issued.expires_in_s}
+        return _json(body, 200, _NOT_KEPT)
+
+    async def _keys(self, _request: Request) -> Response:
+        headers = {"Cache-Control": "public, max-age=60"}
+        return Response(self._issuer.key_set(), 200, headers, "application/json")
+
+
+async def _credentials_of(request: Request) -> tuple[str, str]:
+    """Id and secret, from the header or from the form (RFC 6749 §2.3.1)."""
+    fields = await _form_of(request)
+    grant = fields.get("grant_type", "")
+    if not grant:
+        raise _Refusal("invalid_request", "grant_type: found nothing, expected client_credentials")
+    if grant != "client_credentials":
+        found = f"grant_type: found {grant!r:.50}, expected client_credentials"
+        raise _Refusal("unsupported_grant_type", found)
+    if "scope" in fields:
+        raise _Refusal("invalid_scope", "scope: an application may what its record says: leave this out")
+    scheme, _, basic = request.headers.get("authorization", "").partition(" ")
+    if not scheme:
+        return fields.get("client_id", ""), fields.get("client_secret", "")
+    if "client_secret" in fields:
+        raise _Refusal("invalid_request", "found a secret in header and form, expected it in one of them")
+    if scheme.lower() != "basic":
+        raise _Refusal("invalid_client", f"found the scheme {scheme!r:.50}, expected Basic", 401)
+    try:
+        id_, _, secret = base64.b64decode(basic, validate=True).decode().partition(":")
+    except (binascii.Error, ValueError):
+        raise _Refusal("invalid_request", "the header Authorization cannot be read") from None
+    return unquote_plus(id_), unquote_plus(secret)
+
+
+async def _form_of(request: Request) -> dict[str, str]:
+    """Fields without a value count as left out (RFC 6749 §3.2)."""
+    kind = request.headers.get("content-type", "").partition(";")[0].strip().lower()
+    if kind != _FORM:
+        raise _Refusal("invalid_request", f"Content-Type: found {kind!r:.50}, expected {_FORM}")
+    body = b""
+    async for part in request.stream():
+        body += part
+        if len(body) > BODY_BYTES_MAX:
+            raise _Refusal("invalid_request", f"found over {BODY_BYTES_MAX} bytes, expected fewer", 413)
+    try:
+        found = parse_qs(body.decode(), errors="strict", max_num_fields=20)
+    except ValueError:
+        raise _Refusal("invalid_request", "the form cannot be read") from None
+    for name, texts in found.items():
+        if len(texts) > 1:
+            raise _Refusal("invalid_request", f"{name:.50}: found {len(texts)} times, expected once")
+    return {name: texts[0] for name, texts in found.items()}
+
+
+def _refused(refusal: _Refusal, request: Request) -> Response:
+    headers = dict(_NOT_KEPT)
+    if refusal.status == 401 and "authorization" in request.headers:
+        headers["WWW-Authenticate"] = 'Basic realm="applications"'
+    if refusal.status == 503:
+        headers["Retry-After"] = "5"
+    description = str(refusal).encode("ascii", "replace").decode().translate(_UNSAID)
+    return _json({"error": refusal.error, "error_description": description}, refusal.status, headers)
+
+
+def _json(body: dict[str, object], status: int, headers: Mapping[str, str]) -> Response:
+    return Response(msgspec.json.encode(body), status, headers, "application/json")

@@ -1,0 +1,415 @@
+"""Entries by their labels, in an SQLite file of this member's own. Blocking.
+
+It is made from the copy of the store and from every change after it. Where the file is missing, damaged or
+behind, it is made anew: nothing is in it that the store does not have.
+"""
+# ruff: noqa: S608 - statements are composed of constants and placeholders
+
+from __future__ import annotations
+
+import math
+import sqlite3
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import ExitStack, suppress
+from pathlib import Path
+from typing import Final, NamedTuple
+
+import msgspec
+
+from gateway.cluster.storage.entries import (
+    DETAILS,
+    OWN,
+    VERSIONS,
+    Details,
+    LabelValue,
+    Time,
+    Version,
+    quota_bytes,
+    split_version_key,
+    version_key,
+)
+from gateway.cluster.wire.changes import Item
+from gateway.cluster.wire.files import FileReference
+from gateway.cluster.wire.watch import Update
+from gateway.core.poison import failure_reason
+from gateway.disk.database import change, open_database, storage_faults
+from gateway.disk.sql_batches import BATCH_ROWS, batches, insert_rows, marks, padded
+
+DIGEST_BYTES: Final = 32
+TEXT, NUMBER, TRUTH, TIME, NO_NUMBER = range(1, 6)
+"""Kinds of label values: those of one kind are compared, and sorted in this order."""
+_INTEGER_MAX: Final = (1 << 63) - 1
+_BATCH_BYTES: Final = 1 << 20  # of the rows that are inserted together
+_FORMAT: Final = 4  # of the tables: another one is made anew
+_TABLES: Final = """
+CREATE TABLE IF NOT EXISTS state (revision INTEGER NOT NULL);
+CREATE TABLE IF NOT EXISTS entries (
+    id INTEGER PRIMARY KEY,
+    is_old INTEGER NOT NULL,       -- a version of before
+    key BLOB NOT NULL,
+    revision INTEGER NOT NULL,
+    created INTEGER NOT NULL,
+    lease INTEGER NOT NULL,
+    value BLOB NOT NULL,
+    details BLOB NOT NULL,
+    size INTEGER NOT NULL,         -- these follow from value and details
+    content_type BLOB,
+    written_ns INTEGER,
+    application TEXT NOT NULL,
+    delete_at_ms INTEGER,
+    quota_bytes INTEGER NOT NULL
+);
+CREATE UNIQUE INDEX IF NOT EXISTS entries_by_key ON entries (is_old, key, revision);
+CREATE TABLE IF NOT EXISTS usages (
+    application TEXT PRIMARY KEY, entries INTEGER NOT NULL, keys INTEGER NOT NULL, bytes INTEGER NOT NULL,
+    content INTEGER NOT NULL
+) WITHOUT ROWID;
+CREATE TRIGGER IF NOT EXISTS entry_added AFTER INSERT ON entries BEGIN
+    INSERT INTO usages VALUES (new.application, 1, 1 - new.is_old, new.quota_bytes, new.size)
+    ON CONFLICT (application) DO UPDATE
+    SET entries=entries + 1, keys=keys + excluded.keys, bytes=bytes + excluded.bytes,
+        content=content + excluded.content;
+END;
+CREATE TRIGGER IF NOT EXISTS entry_removed AFTER DELETE ON entries BEGIN
+    UPDATE usages SET entries=entries - 1, keys=keys - 1 + old.is_old, bytes=bytes - old.quota_bytes,
+        content=content - old.size
+    WHERE application=old.application;
+END;
+CREATE INDEX IF NOT EXISTS entries_by_end ON entries (delete_at_ms) WHERE delete_at_ms IS NOT NULL;
+CREATE TABLE IF NOT EXISTS labels (
+    entry INTEGER NOT NULL, name TEXT NOT NULL, kind INTEGER NOT NULL, value NOT NULL,
+    PRIMARY KEY (entry, name)
+) WITHOUT ROWID;
+CREATE INDEX IF NOT EXISTS labels_by_value ON labels (name, kind, value);
+CREATE TABLE IF NOT EXISTS unused (digest BLOB PRIMARY KEY, since_s INTEGER NOT NULL) WITHOUT ROWID;
+CREATE TABLE IF NOT EXISTS chunks (
+    digest BLOB NOT NULL, entry INTEGER NOT NULL, PRIMARY KEY (digest, entry)
+) WITHOUT ROWID;
+"""
+_ALL: Final = "SELECT id, is_old, key, revision, created, lease, value, details FROM entries"
+_DETAILS: Final = msgspec.msgpack.Decoder(Details)
+_VERSION: Final = msgspec.msgpack.Decoder(Version)
+_ENCODER: Final = msgspec.msgpack.Encoder()
+
+
+class EntryIndex:
+    """Written by one thread, read by others with `reader`. Every method raises `StorageError`.
+
+    An entry that cannot be indexed is left out until it is replaced or deleted, and listed in `set_aside`.
+    """
+
+    def __init__(self, path: Path) -> None:
+        self.path: Final = path
+        self.set_aside: Final[dict[bytes, str]] = {}  # store key → reason; `begin` finds them again
+        self._database = self._open()
+
+    def _open(self) -> sqlite3.Connection:
+        with storage_faults(self.path):
+            with suppress(sqlite3.DatabaseError), ExitStack() as unfit:  # damaged: the store has all of it
+                database = open_database(self.path, "", survives_power_cuts=False)
+                unfit.callback(database.close)
+                (version,) = database.execute("PRAGMA user_version").fetchone()
+                (verdict,) = database.execute("PRAGMA quick_check(1)").fetchone()
+                if version == _FORMAT and verdict == "ok":
+                    unfit.pop_all()
+                    return database
+            _unlink(self.path)
+            database = open_database(self.path, _TABLES, survives_power_cuts=False)
+            database.execute("INSERT INTO state VALUES (0)")
+            database.execute(f"PRAGMA user_version={_FORMAT}")
+            return database
+
+    def reader(self) -> sqlite3.Connection:
+        """A connection for another thread, which only reads."""
+        with storage_faults(self.path):
+            database = sqlite3.connect(
+                f"{self.path.absolute().as_uri()}?mode=ro",
+                uri=True,
+                check_same_thread=False,
+                isolation_level=None,
+            )
+            database.execute("PRAGMA query_only=1")
+            return database
+
+    def close(self) -> None:
+        """What was told is in the file."""
+        self._database.close()
+
+    def remove(self) -> None:
+        """After a fault: the next one is made anew."""
+        self._database.close()
+        _unlink(self.path)
+
+    # What the store says
+
+    def begin(self, revision: int, items: Mapping[bytes, Item]) -> None:
+        """Everything that the store held at a revision. What is in the file already stays there."""
+        with storage_faults(self.path), change(self._database) as database:
+            self.set_aside.clear()
+            stale: list[int] = []
+            for number, *columns in database.execute(_ALL):
+                row = _Row(*columns)
+                item = items.get(row.store_key)
+                if item is None or self._row_of(row.store_key, item, items) != row:
+                    stale.append(number)
+            for numbers in batches(stale):
+                self._remove(f"id IN ({marks(numbers)})", numbers)
+            for rows in _row_batches(self._missing_rows(items)):
+                self._insert(rows)
+            database.execute("UPDATE state SET revision=?", (revision,))
+
+    def _missing_rows(self, items: Mapping[bytes, Item]) -> Iterator[_Row | None]:
+        """Yield the rows that the table lacks. It must have no outdated ones."""
+        for keys in batches(filter(_is_indexed, items)):
+            for where, parameters, selected in _selections(keys):
+                found = self._database.execute(
+                    f"SELECT is_old, key, revision FROM entries WHERE {where}", parameters
+                )
+                known = {version_key(key, revision) if is_old else key for is_old, key, revision in found}
+                yield from (self._row_of(key, items[key], items) for key in selected if key not in known)
+
+    def apply(self, updates: Iterable[Update]) -> None:
+        """What changed since, in order, each revision whole."""
+        revision = 0
+        rows: dict[bytes, _Row | None] = {}  # of a key that was written often, only the last one counts
+        for update in updates:
+            revision = update.revision
+            items = {one.key: one.item for one in update.changes}
+            for key, item in items.items():
+                if _is_indexed(key):
+                    self.set_aside.pop(key, None)
+                    rows[key] = None if item is None else self._row_of(key, item, items)
+        with storage_faults(self.path), change(self._database) as database:
+            for keys in batches(rows):
+                self._forget(keys)
+            for batch in _row_batches(rows.values()):
+                self._insert(batch)
+            database.execute("UPDATE state SET revision=max(revision, ?)", (revision,))
+
+    @property
+    def revision(self) -> int:
+        """Up to which everything is in it."""
+        with storage_faults(self.path):
+            return int(self._database.execute("SELECT revision FROM state").fetchone()[0])
+
+    # What is known of objects
+
+    def used(self, folders: range) -> set[bytes]:
+        """Digests of all objects' chunks whose first byte is one of these."""
+        with storage_faults(self.path):
+            found = self._database.execute(
+                "SELECT DISTINCT digest FROM chunks WHERE digest>=? AND digest<?",
+                _bounds(folders),
+            )
+            return {digest for (digest,) in found}
+
+    def unused_since(self, folders: range, unused: set[bytes], now_s: int) -> dict[bytes, int]:
+        """All chunks whose first byte is one of these and that no object has: since when that is known."""
+        if self.set_aside:  # such an entry may be an object that has them
+            return dict.fromkeys(unused, now_s)
+        with storage_faults(self.path):
+            found = self._database.execute(
+                "SELECT digest, since_s FROM unused WHERE digest>=? AND digest<?",
+                _bounds(folders),
+            )
+            known: dict[bytes, int] = dict(found)
+            new, gone = unused - known.keys(), known.keys() - unused
+            if new or gone:
+                with change(self._database) as database:
+                    database.executemany("DELETE FROM unused WHERE digest=?", [(one,) for one in gone])
+                    database.executemany("INSERT INTO unused VALUES (?, ?)", [(one, now_s) for one in new])
+            return {digest: known.get(digest, now_s) for digest in unused}
+
+    def keys_with(self, digest: bytes) -> list[str]:
+        """Of objects that have a chunk, or had it in an older version."""
+        with storage_faults(self.path):
+            found = self._database.execute(
+                "SELECT DISTINCT key FROM entries JOIN chunks ON entry=id WHERE digest=? LIMIT 1000",
+                (digest,),
+            )
+            return [key.decode() for (key,) in found]
+
+    def usages(self) -> dict[str, tuple[int, int, int]]:
+        """Return each application's keys, the bytes that count against its quota, and those of content."""
+        with storage_faults(self.path):
+            found = self._database.execute(
+                "SELECT application, keys, bytes, content FROM usages WHERE entries>0"
+            )
+            return {application: (count, size, content) for application, count, size, content in found}
+
+    def ended(self, now_ms: int) -> list[tuple[bytes, int]]:
+        """Keys that were to be kept until now, with their revision."""
+        with storage_faults(self.path):
+            found = self._database.execute(
+                "SELECT key, revision FROM entries WHERE is_old=0 AND delete_at_ms<=? LIMIT 1000", (now_ms,)
+            )
+            return found.fetchall()
+
+    def _row_of(self, key: bytes, item: Item, items: Mapping[bytes, Item | None]) -> _Row | None:
+        try:
+            return _row(key, item, items)
+        except Exception as error:  # noqa: BLE001 - one entry must not stop the index
+            self.set_aside[key] = failure_reason(error)
+            return None
+
+    def _insert(self, rows: Sequence[_Row]) -> None:
+        try:
+            self._insert_all(rows)
+        except sqlite3.Error:
+            raise
+        except Exception as error:  # noqa: BLE001 - as above
+            self._forget([row.store_key for row in rows])
+            if len(rows) == 1:
+                self.set_aside[rows[0].store_key] = failure_reason(error)
+                return
+            for row in rows:
+                self._insert([row])
+
+    def _insert_all(self, rows: Sequence[_Row]) -> None:
+        (last,) = self._database.execute("SELECT ifnull(max(id), 0) FROM entries").fetchone()
+        entries: list[tuple[object, ...]] = []
+        labels: list[tuple[object, ...]] = []
+        chunks: list[tuple[object, ...]] = []
+        for number, row in enumerate(rows, last + 1):
+            details = _DETAILS.decode(row.details) if row.details else Details()
+            entries.append((number, *row, *_derived_columns(row, details)))
+            if not row.is_old:
+                labels += [(number, name, *column_of(value)) for name, value in details.labels.items()]
+            if details.manifest:
+                chunks += [(digest, number) for digest in digests_of(details.manifest.chunks)]
+        # OR FAIL needs no statement journal; `change` rolls the whole transaction back.
+        insert_rows(self._database, "INSERT OR FAIL INTO entries", entries)
+        insert_rows(self._database, "INSERT OR FAIL INTO labels", labels)
+        insert_rows(self._database, "INSERT OR IGNORE INTO chunks", chunks)
+
+    def _forget(self, keys: Sequence[bytes]) -> None:
+        for where, parameters, _ in _selections(keys):
+            self._remove(where, parameters)
+
+    def _remove(self, where: str, parameters: Sequence[object]) -> None:
+        """Remove the entries that meet a condition, with their labels and chunks."""
+        database = self._database
+        objects = (
+            f"SELECT id, details FROM entries WHERE {where} AND instr(details, CAST('manifest' AS BLOB))"
+        )
+        for number, data in database.execute(objects, parameters).fetchall():
+            if manifest := _DETAILS.decode(data).manifest:
+                chunks = ((digest, number) for digest in digests_of(manifest.chunks))
+                database.executemany("DELETE FROM chunks WHERE digest=? AND entry=?", chunks)
+        database.execute(
+            f"DELETE FROM labels WHERE entry IN (SELECT id FROM entries WHERE {where})", parameters
+        )
+        database.execute(f"DELETE FROM entries WHERE {where}", parameters)
+
+
+def _unlink(path: Path) -> None:
+    for suffix in ("", "-wal", "-shm"):
+        path.with_name(path.name + suffix).unlink(missing_ok=True)
+
+
+class _Row(NamedTuple):
+    """What the table has as the store says it; the other columns follow from it."""
+
+    is_old: int  # a version of before
+    key: bytes
+    revision: int
+    created: int
+    lease: int
+    value: bytes
+    details: bytes
+
+    @property
+    def store_key(self) -> bytes:
+        return version_key(self.key, self.revision) if self.is_old else self.key
+
+
+def _row(key: bytes, item: Item, items: Mapping[bytes, Item | None]) -> _Row | None:
+    """`items`: among which the details of a key are. None for keys of our own."""
+    if key.startswith(VERSIONS):
+        version = _VERSION.decode(item.value)
+        old, revision = split_version_key(key)
+        return _Row(1, old, revision, version.created, 0, b"", _ENCODER.encode(version.details))
+    if key.startswith(OWN) or not _is_text(key):
+        return None
+    details = items.get(DETAILS + key)
+    if details is None or details.changed != item.changed:
+        return _Row(0, key, item.changed, item.created, item.lease, item.value, b"")
+    return _Row(0, key, item.changed, item.created, item.lease, item.value, details.value)
+
+
+def _derived_columns(row: _Row, details: Details) -> tuple[object, ...]:
+    """Return the columns from `size` on."""
+    file = FileReference.of(row.value)
+    size = details.manifest.size if details.manifest else file.size if file else len(row.value)
+    content_type = details.content_type or (file.content_type if file else "")
+    return (
+        size,
+        content_type.encode() or None,
+        min(details.written_ms * 1_000_000, _INTEGER_MAX) or None,
+        details.application,
+        min(details.delete_at_ms, _INTEGER_MAX) or None,
+        quota_bytes(row.key, size, details.labels),
+    )
+
+
+def _is_indexed(key: bytes) -> bool:
+    return not key.startswith(OWN) or key.startswith(VERSIONS)
+
+
+def _selections(keys: Sequence[bytes]) -> Iterator[tuple[str, Sequence[object], Sequence[bytes]]]:
+    """Yield conditions that select the entries of these store keys, each with its parameters and keys."""
+    current = [key for key in keys if not key.startswith(VERSIONS)]
+    if current:
+        parameters = padded(current)
+        yield f"is_old=0 AND key IN ({marks(parameters)})", parameters, current
+    for key in keys:
+        if key.startswith(VERSIONS):
+            yield "is_old=1 AND key=? AND revision=?", split_version_key(key), (key,)
+
+
+def _row_batches(rows: Iterable[_Row | None]) -> Iterator[list[_Row]]:
+    batch: list[_Row] = []
+    size = 0
+    for row in filter(None, rows):
+        batch.append(row)
+        size += len(row.value) + len(row.details)
+        if len(batch) >= BATCH_ROWS or size >= _BATCH_BYTES:
+            yield batch
+            batch, size = [], 0
+    if batch:
+        yield batch
+
+
+def _is_text(key: bytes) -> bool:
+    try:
+        return bool(key.decode())
+    except UnicodeDecodeError:  # no program can name it
+        return False
+
+
+def column_of(value: LabelValue) -> tuple[int, bytes | int | float]:
+    """Kind and value, as the index has them. Text is bytes: they sort as its characters do."""
+    if isinstance(value, str):
+        return TEXT, value.encode("utf-8", "surrogatepass")
+    if isinstance(value, Time):
+        return TIME, _time_column(value.ns)
+    if isinstance(value, bool):
+        return TRUTH, int(value)
+    return (NO_NUMBER, 0) if math.isnan(value) else (NUMBER, value)
+
+
+def _time_column(ns: int) -> bytes | int | float:
+    """SQLite's integers end in 2262. A later time becomes a blob, which sorts after every number."""
+    if ns > _INTEGER_MAX:
+        return ns.to_bytes(16, "big")
+    return ns if ns >= -_INTEGER_MAX - 1 else -math.inf  # only a query can name such an early time
+
+
+def _bounds(folders: range) -> tuple[bytes, bytes]:
+    end = bytes((folders.stop,)) if folders.stop < 256 else b"\xff" * (DIGEST_BYTES + 1)
+    return bytes((folders.start,)), end
+
+
+def digests_of(chunks: bytes) -> Iterator[bytes]:
+    """Of a manifest, in order."""
+    return (chunks[at : at + DIGEST_BYTES] for at in range(0, len(chunks), DIGEST_BYTES))

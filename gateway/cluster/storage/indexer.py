@@ -1,0 +1,234 @@
+"""Keeps the index of labels up with the copy of the store, and answers from it."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import sqlite3
+from collections.abc import Awaitable, Callable
+from functools import partial
+from pathlib import Path
+from typing import Final, TypeVar
+
+import msgspec
+
+from gateway.aio.threads import Worker
+from gateway.aio.waiting import wait_at_most
+from gateway.cluster.storage.copy import StoreCopy
+from gateway.cluster.storage.engine import Compacted, Update
+from gateway.cluster.storage.entries import VERSIONS, split_version_key
+from gateway.cluster.storage.index import EntryIndex
+from gateway.cluster.storage.queries import Page, Query
+from gateway.core.errors import StorageError, StorageFull
+from gateway.core.poison import PoisonInput, isolated
+from gateway.disk.database import storage_faults
+
+_log = logging.getLogger("gateway.storage")
+
+T = TypeVar("T")
+BATCH_MAX: Final = 10_000  # changes of the store in one transaction; the last revision may exceed it
+PAUSE_S: Final = (
+    0.1  # between two changes, unless somebody waits: of a key that is written often, the last value counts
+)
+AGAIN_S: Final = 1.0  # after a fault of the disk
+FULL_S: Final = 30.0  # until a full disk is tried again
+LAG_S: Final = 10.0  # behind the store, until health shows a warning
+
+
+class Indexer:
+    """`run` it. `revision`: up to which the index knows the store; -1 until there is one."""
+
+    def __init__(self, path: Path, copy: StoreCopy) -> None:
+        self._path: Final = path
+        self._copy: Final = copy
+        self._writer: Final = Worker("storage-index")
+        self._reader: Final = Worker("storage-query")
+        self._index: EntryIndex | None = None
+        self._connection: sqlite3.Connection | None = None  # of the reader
+        self._moved: Final = asyncio.Condition()
+        self._wanted: Final = asyncio.Event()  # somebody waits for a revision
+        self.revision = -1
+        self._loads = 0  # `StoreCopy.loads` of the copy that `revision` refers to
+        self._fault = ""  # that a question met
+        self.trouble = ""  # why it stands still
+        self._left_out = ""  # which entries it leaves out
+        self._goal = (-1, 0.0)  # a revision of the copy, and the loop time at which it was seen
+
+    @property
+    def is_outdated(self) -> bool:
+        """Whether the index must be rebuilt: it may describe a store that a restore has replaced."""
+        return self._copy.is_stale or self._copy.loads != self._loads
+
+    @property
+    def warning(self) -> str:
+        """Why queries may lack entries, or "". Read it regularly: it also samples the lag."""
+        now_s = asyncio.get_running_loop().time()
+        goal, since_s = self._goal
+        built = -1 if self.is_outdated else self.revision
+        if built >= min(goal, self._copy.revision) or not self._copy.is_loaded:
+            self._goal = self._copy.revision if self._copy.is_loaded else -1, now_s
+        elif now_s - since_s > LAG_S:
+            state = "has been under construction" if built < 0 else "has lagged behind the store"
+            return f"the index of labels {state} for more than {LAG_S:g} s: queries lack newer writes or wait"
+        return self._left_out
+
+    async def run(self) -> None:
+        """Until cancelled."""
+        while True:
+            try:
+                with isolated(Compacted, StorageError):
+                    await self._index_and_follow()
+            except Compacted:
+                continue
+            except StorageFull as error:  # nothing is damaged: it goes on once there is room
+                self._note(str(error))
+                await asyncio.sleep(FULL_S)
+            except (StorageError, PoisonInput) as error:
+                self._note(str(error))
+                await self._drop()
+                await asyncio.sleep(AGAIN_S)
+
+    async def _index_and_follow(self) -> None:
+        try:
+            await self._begin()
+            await self._follow()
+        finally:
+            self._copy.holds.pop(self, None)
+
+    def _note(self, trouble: str) -> None:
+        if trouble != self.trouble:
+            _log.error("the index of labels stands still", extra={"reason": trouble})
+        self.trouble = trouble
+
+    def _note_set_aside(self) -> None:
+        """Call this only between two changes of the index, which run on a thread."""
+        warning = ""
+        if self._index is not None and self._index.set_aside:
+            key, reason = next(iter(self._index.set_aside.items()))
+            name = (split_version_key(key)[0] if key.startswith(VERSIONS) else key).decode(errors="replace")
+            count = len(self._index.set_aside)
+            warning = f"the index of labels leaves out {count} of the entries, first {name!r}: {reason}"
+        if warning and not self._left_out:
+            _log.error("queries do not find some entries: replace or delete them", extra={"reason": warning})
+        self._left_out = warning
+
+    async def _begin(self) -> None:
+        await self._copy.reach(0)
+        revision, loads, items = self._copy.revision, self._copy.loads, self._copy.snapshot()
+        self._copy.holds[self] = revision
+
+        def begin() -> None:
+            index = self._index or EntryIndex(self._path)
+            try:
+                index.begin(revision, items)
+            except BaseException:
+                if index is not self._index:
+                    index.close()
+                raise
+            self._index = index  # on the thread: `close` finds it, also where `run` has ended meanwhile
+
+        await self._writer.run(begin)
+        self._loads = loads
+        await self._reached(revision)
+
+    async def _follow(self) -> None:
+        if self._loads != self._copy.loads:  # it was loaded again meanwhile, perhaps from a restored store
+            raise Compacted(self.revision + 1, self._copy.oldest)
+        batch: list[Update] = []
+        changes = 0
+        async for update in self._copy.subscribe(from_revision=self.revision + 1):
+            if self._fault:
+                raise StorageError(self._fault)
+            batch.append(update)
+            changes += len(update.changes)
+            is_newest = update.revision >= self._copy.revision
+            if is_newest or changes >= BATCH_MAX:
+                self._copy.holds[self] = update.revision
+                if changes:  # else the disk has nothing to do
+                    await self._on_index(partial(EntryIndex.apply, updates=batch))
+                await self._reached(update.revision)
+                batch, changes = [], 0
+                if is_newest:
+                    await self._pause()
+
+    async def _pause(self) -> None:
+        await wait_at_most(PAUSE_S, self._wanted)
+        self._wanted.clear()
+
+    async def _reached(self, revision: int) -> None:
+        self.trouble = ""
+        self._note_set_aside()
+        async with self._moved:
+            self.revision = revision
+            self._moved.notify_all()
+
+    async def _drop(self) -> None:
+        """The file may be damaged: nothing of it is used again."""
+        self.revision, self._fault = -1, ""
+        index, self._index = self._index, None
+        connection, self._connection = self._connection, None
+        if connection is not None:
+            await self._reader.run(connection.close)
+        if index is not None:
+            await self._writer.run(index.remove)
+
+    async def reach(self, revision: int) -> None:
+        """Wait until the index is as new as that, and there."""
+        if self.revision < revision:
+            self._wanted.set()
+        async with self._moved:
+            await self._moved.wait_for(lambda: self._has_reached(revision))
+
+    def _has_reached(self, revision: int) -> bool:
+        return self.revision >= max(0, revision) and not self.is_outdated
+
+    async def query(self, query: Query, *, may_read: Callable[[bytes], bool]) -> Page:
+        """Raises `Failure`, `StorageError`."""
+        await self.reach(0)
+        known = self.revision
+
+        def run() -> Page:
+            with storage_faults(self._path):
+                if self._connection is None:
+                    if self._index is None:
+                        raise StorageError(f"the index of labels is made anew: {self.trouble}")
+                    self._connection = self._index.reader()
+                return query.run(self._connection, may_read=may_read)
+
+        page = await self._doubt(self._reader.run(run))
+        return msgspec.structs.replace(page, revision=max(page.revision, known))
+
+    async def ask(self, question: Callable[[EntryIndex], T]) -> T:
+        """Something else that the index knows. Raises `StorageError`."""
+        await self.reach(0)
+        return await self._on_index(question)
+
+    async def usages(self) -> dict[str, tuple[int, int, int]]:
+        """Keys and bytes that each application has written by now. Raises `StorageError`."""
+        await self.reach(self._copy.revision)
+        return await self._on_index(EntryIndex.usages)
+
+    async def _on_index(self, work: Callable[[EntryIndex], T]) -> T:
+        index = self._index
+        if index is None:
+            raise StorageError(f"the index of labels is made anew: {self.trouble}")
+        return await self._doubt(self._writer.run(lambda: work(index)))
+
+    async def _doubt(self, answer: Awaitable[T]) -> T:
+        """After a fault the file is made anew, at the next word of the store."""
+        try:
+            return await answer
+        except StorageFull:
+            raise
+        except StorageError as error:
+            self._fault = str(error)
+            raise
+
+    async def close(self) -> None:
+        """After `run` has ended."""
+        self._writer.close()
+        self._reader.close()
+        if self._connection is not None:
+            self._connection.close()
+        if self._index is not None:
+            self._index.close()

@@ -1,0 +1,33 @@
+"""Programs never write past a new rule of the sites: their calls wait until its guard is in the store."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+from contextlib import aclosing, suppress
+from typing import Final
+
+from gateway.cluster.given_up import PREFIXES, PREFIXES_END
+from gateway.cluster.rule_guards import RuleGuards
+from gateway.cluster.storage.copy import StoreCopy
+from gateway.cluster.storage.engine import Compacted, NoAnswer
+from gateway.cluster.wire.commands import Delete, Put
+
+GUARD_S: Final = 20.0  # how long a call waits for a missing guard
+
+
+async def wait_for_guards(guards: RuleGuards, copy: StoreCopy, changes: Sequence[Put | Delete]) -> None:
+    """Return once the rules of these keys hold. Raises `NoAnswer`."""
+    why = guards.why_not_yet(changes, copy.get)
+    if not why:
+        return
+    try:
+        async with asyncio.timeout(GUARD_S):
+            await copy.catch_up()  # a store without a majority says so itself
+            while why := guards.why_not_yet(changes, copy.get):
+                updates = copy.subscribe(PREFIXES, PREFIXES_END, from_revision=copy.revision + 1)
+                async with aclosing(updates):
+                    with suppress(Compacted):
+                        await anext(updates)
+    except TimeoutError:
+        raise NoAnswer(why, may_have_happened=False) from None

@@ -1,0 +1,262 @@
+"""From receipts to an object: everything is checked, then it is there as a whole at one revision."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Callable, Sequence
+from typing import Final
+
+import msgspec
+
+from gateway.cluster.storage.calls import Application, ProvisionalRefusal
+from gateway.cluster.storage.copy import StoreCopy
+from gateway.cluster.storage.engine import Engine, NoAnswer, SessionEnded, WriteIdentity
+from gateway.cluster.storage.entries import CHUNK_BYTES, DETAILS, Details, Manifest, object_line
+from gateway.cluster.storage.entry_messages import content_type_of, key_of, labels_of
+from gateway.cluster.storage.errors import Failure, invalid
+from gateway.cluster.storage.generated.error_pb2 import REASON_CHANGED, REASON_NOT_FOUND
+from gateway.cluster.storage.generated.object_service_pb2 import ChunkReceipt, CommitRequest
+from gateway.cluster.storage.indexer import Indexer
+from gateway.cluster.storage.objects.chunk_files import DIGEST_BYTES
+from gateway.cluster.storage.objects.receipts import ReceiptSigner
+from gateway.cluster.storage.objects.replicas import Replicas
+from gateway.cluster.storage.objects.retention import Retention, fits
+from gateway.cluster.storage.objects.running_hashes import RunningHashes
+from gateway.cluster.wire.changes import Item
+from gateway.cluster.wire.commands import Check, Put, Transaction
+from gateway.core.clock import Clock
+from gateway.core.errors import GatewayError
+
+CHUNKS_MAX: Final = 16_384  # 16 GiB
+_FOREVER_MS: Final = 1000 * 365 * 86_400_000
+_NO_REVISION: Final = 1 << 62  # no key ever has it
+_encode: Final = msgspec.msgpack.Encoder().encode
+
+
+class Commits:
+    """`commit` is the only way in which an object comes into the store."""
+
+    def __init__(
+        self,
+        engine: Engine,
+        copy: StoreCopy,
+        indexer: Indexer,
+        replicas: Replicas,
+        *,
+        retention: Retention,
+        signer: ReceiptSigner,
+        hashes: RunningHashes,
+        clock: Clock,
+    ) -> None:
+        self.engine = engine  # see `ObjectStorage.write_through`
+        self._copy: Final = copy
+        self._indexer: Final = indexer
+        self._replicas: Final = replicas
+        self._retention: Final = retention
+        self._signer: Final = signer
+        self._hashes: Final = hashes
+        self._clock: Final = clock
+
+    async def commit(
+        self,
+        request: CommitRequest,
+        application: Application,
+        identity: WriteIdentity | None,
+        *,
+        check_quota: Callable[[], None],
+    ) -> tuple[Item, Details]:
+        """Store the object and return its entry. A retry gets the entry of its first attempt.
+
+        Raises `Failure`, and as `Engine.change`.
+        """
+        key = key_of(request.key, "key")
+        details = self._details(request, application)
+        self._check_sizes(request.chunks)
+        await self._copy.catch_up()
+        try:
+            await self._check_receipts(request.chunks, application)
+            before = self._copy.get(key)
+            self._retention.supersede(key, before)  # a locked one is refused before much is read
+            if request.HasField("if_revision") and request.if_revision != (before.changed if before else 0):
+                # The chunks are not claimed, so a later upload can displace them.
+                return await self._write(key, request, details, identity, only_as_retry=True)
+            try:
+                check_quota()
+            except ProvisionalRefusal as provisional:
+                await provisional.recheck()
+            await self._check_content(request, application)
+            return await self._write(key, request, details, identity)
+        except Failure as refusal:
+            if identity is None or refusal.reason == REASON_CHANGED:  # the engine has seen the identity
+                raise
+            first = await self._first_attempt(key, details, identity)
+            if first is None:
+                raise
+            return first
+
+    async def _first_attempt(
+        self, key: bytes, details: Details, identity: WriteIdentity
+    ) -> tuple[Item, Details] | None:
+        """Return what an earlier attempt with this identity stored, or None if there was none.
+
+        That attempt may have set the lock, or used up the quota, that now refuses the retry.
+        """
+        assert details.manifest is not None
+        if not any(
+            (old.application, old.manifest) == (details.application, details.manifest)
+            for _, old in self._retention.history(key)
+        ):
+            return None
+        # The condition never holds, so this succeeds only as a retry. It names the key in order to take the
+        # same route through the sites' rules as the first attempt.
+        put = Put(key, object_line(details.manifest, details.content_type))
+        try:
+            outcome = await self.engine.change(
+                Transaction((Check(key, revision=_NO_REVISION),), (put,)), identity
+            )
+        except (NoAnswer, SessionEnded):
+            raise
+        except GatewayError:  # refused, so it is not a retry; the caller reports the original reason
+            return None
+        return self._stored(key, outcome.revision) if outcome.is_done else None
+
+    def _stored(self, key: bytes, revision: int) -> tuple[Item, Details] | None:
+        return next((found for found in self._retention.history(key) if found[0].changed == revision), None)
+
+    # What the request says
+
+    def _details(self, request: CommitRequest, application: Application) -> Details:
+        if len(request.sha256) != DIGEST_BYTES:
+            raise invalid("sha256", f"{len(request.sha256)} bytes", f"{DIGEST_BYTES}, of the whole content")
+        if request.HasField("if_revision") and request.if_revision < 0:
+            raise invalid("if_revision", request.if_revision, "a revision, or 0: the key is not there")
+        now_ms = self._clock.wall_ns() // 1_000_000
+        times: dict[str, int] = {}
+        for name in ("keep_for", "lock_for"):
+            times[name] = 0
+            if request.HasField(name):
+                given = getattr(request, name)
+                if not 0 < given.ToMilliseconds() < _FOREVER_MS:
+                    raise invalid(name, f"{given.seconds} s", "a time above 0, below 1000 years")
+                times[name] = now_ms + given.ToMilliseconds()
+        if 0 < times["keep_for"] < times["lock_for"]:
+            raise invalid("keep_for", f"{request.keep_for.seconds} s", "at least as long as lock_for")
+        size = sum(chunk.size for chunk in request.chunks)
+        return Details(
+            content_type=content_type_of(request.content_type, "content_type"),
+            labels=labels_of(request.labels, "labels"),
+            written_ms=now_ms,
+            application=application.name,
+            manifest=Manifest(size, request.sha256, b"".join(chunk.sha256 for chunk in request.chunks)),
+            delete_at_ms=times["keep_for"],
+            locked_until_ms=times["lock_for"],
+        )
+
+    def _check_sizes(self, chunks: Sequence[ChunkReceipt]) -> None:
+        if len(chunks) > CHUNKS_MAX:
+            raise invalid("chunks", len(chunks), f"at most {CHUNKS_MAX}: {CHUNKS_MAX * CHUNK_BYTES} bytes")
+        for number, chunk in enumerate(chunks):
+            field = f"chunks[{number}]"
+            if len(chunk.sha256) != DIGEST_BYTES:
+                raise invalid(f"{field}.sha256", f"{len(chunk.sha256)} bytes", f"{DIGEST_BYTES}")
+            is_last = number == len(chunks) - 1
+            if not (0 < chunk.size <= CHUNK_BYTES if is_last else chunk.size == CHUNK_BYTES):
+                expected = (
+                    f"1 to {CHUNK_BYTES}" if is_last else f"{CHUNK_BYTES}: only the last one may be smaller"
+                )
+                raise invalid(f"{field}.size", chunk.size, expected)
+
+    async def _check_receipts(self, chunks: Sequence[ChunkReceipt], application: Application) -> None:
+        """A hash alone opens nothing: who names a chunk has sent it, or may read an object that has it."""
+        signer, now_s = self._signer, self._clock.wall_ns() // 1_000_000_000
+        for number, chunk in enumerate(chunks):
+            is_sent = signer.is_signed(application.name, chunk) and chunk.kept_until.seconds > now_s
+            if not is_sent and not await self._may_read(chunk.sha256, application):
+                raise invalid(
+                    f"chunks[{number}]",
+                    "no receipt that holds" if chunk.signature else "no receipt",
+                    "one that this application got from PutChunks within a day, or a chunk of an object that"
+                    " it may read: send the chunk again",
+                )
+
+    async def _may_read(self, digest: bytes, application: Application) -> bool:
+        keys = await self._indexer.ask(lambda index: index.keys_with(digest))
+        return any(application.may_read(key) for key in keys)
+
+    async def _check_content(self, request: CommitRequest, application: Application) -> None:
+        """All chunks are on enough disks, and together they are what the client says."""
+        digests, size = (
+            b"".join(chunk.sha256 for chunk in request.chunks),
+            sum(chunk.size for chunk in request.chunks),
+        )
+        begun, whole = self._hashes.find(application.name, digests, size)
+        if begun == len(request.chunks) and whole.digest() != request.sha256:  # before the chunks are claimed
+            raise _wrong_hash(request, whole.digest())
+        missing = await self._replicas.claim([chunk.sha256 for chunk in request.chunks])
+        for number, chunk in enumerate(request.chunks):
+            if chunk.sha256 in missing:
+                text = f"chunks[{number}]: no member that answers has this chunk any more: send it again"
+                raise Failure(REASON_NOT_FOUND, text, field=f"chunks[{number}]")
+        found = await self._digest(request.chunks, whole, begun, is_checked=False)
+        if found != request.sha256:  # a damaged chunk, or a wrong request: that takes a second look
+            found = await self._digest(request.chunks, hashlib.sha256(), 0, is_checked=True)
+        if found != request.sha256:
+            raise _wrong_hash(request, found)
+
+    async def _digest(
+        self, chunks: Sequence[ChunkReceipt], whole: hashlib._Hash, begun: int, *, is_checked: bool
+    ) -> bytes:
+        """`whole`: the hash of the first `begun` of them."""
+        for number, chunk in enumerate(chunks[begun:], begun):
+            size = await self._replicas.hash_into(whole, chunk.sha256, is_checked=is_checked)
+            if size != chunk.size and is_checked:
+                raise invalid(f"chunks[{number}].size", chunk.size, f"{size}, as the chunk has")
+        return whole.digest()
+
+    # What the store gets
+
+    async def _write(
+        self,
+        key: bytes,
+        request: CommitRequest,
+        details: Details,
+        identity: WriteIdentity | None,
+        *,
+        only_as_retry: bool = False,
+    ) -> tuple[Item, Details]:
+        """`only_as_retry`: store nothing, and succeed only if an attempt with this identity did."""
+        assert details.manifest is not None
+        before = self._copy.get(key)
+        revision = 0 if before is None else before.changed
+        checks, operations = self._retention.supersede(key, before)
+        if only_as_retry or (request.HasField("if_revision") and request.if_revision != revision):
+            checks.append(Check(key, revision=_NO_REVISION))  # the engine still recognises a retry
+        line = object_line(details.manifest, details.content_type)
+        puts = [Put(key, line), Put(DETAILS + key, _encode(details))]
+        if details.locked_until_ms:
+            operations = [one for one in operations if one.key != self._retention.lock(key, 0).key]
+            puts.append(self._retention.lock(key, details.locked_until_ms))
+        if not fits([*operations, *puts]):  # the older version first: until the object follows, it is none
+            versions = [one for one in operations if isinstance(one, Put)]
+            await self.engine.change(Transaction(tuple(checks), tuple(versions)))
+            operations = [one for one in operations if one not in versions]
+        outcome = await self.engine.change(Transaction(tuple(checks), (*operations, *puts)), identity)
+        if not outcome.is_done:
+            await self._copy.catch_up()
+            raise _changed(request, self._copy.get(key))
+        await self._copy.reach(outcome.revision)  # whoever deletes it next hears of its lock
+        created = outcome.revision if before is None else before.created
+        return self._stored(key, outcome.revision) or (Item(line, created, outcome.revision), details)
+
+
+def _wrong_hash(request: CommitRequest, found: bytes) -> Failure:
+    return invalid("sha256", request.sha256.hex(), f"{found.hex()}, of these chunks in this order")
+
+
+def _changed(request: CommitRequest, item: Item | None) -> Failure:
+    now = "no such key" if item is None else f"revision {item.changed}"
+    if request.HasField("if_revision"):
+        expected = f"revision {request.if_revision}" if request.if_revision else "no such key"
+        text = f"{request.key} has changed: found {now}, expected {expected}"
+        return Failure(REASON_CHANGED, text, field="if_revision", found=now, expected=expected)
+    return Failure(REASON_CHANGED, f"somebody else wrote {request.key} at the same time: commit it again")

@@ -1,0 +1,234 @@
+"""`ObjectService` of the schema: contents of any size, as streams of chunks."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import contextmanager
+from functools import partial
+from typing import Final, Protocol
+
+from gateway.cluster.refusals import WriteDenied
+from gateway.cluster.rule_guards import RuleGuards
+from gateway.cluster.storage.calls import Call
+from gateway.cluster.storage.copy import StoreCopy
+from gateway.cluster.storage.entries import CHUNK_BYTES, Details, Manifest
+from gateway.cluster.storage.entry_messages import entry_of, key_of
+from gateway.cluster.storage.errors import Failure, invalid
+from gateway.cluster.storage.generated import object_service_pb2 as messages
+from gateway.cluster.storage.generated.error_pb2 import REASON_FULL, REASON_NOT_FOUND, REASON_UNAVAILABLE
+from gateway.cluster.storage.given_up_copies import GivenUpCopies
+from gateway.cluster.storage.new_rules import wait_for_guards
+from gateway.cluster.storage.objects.chunk_files import DIGEST_BYTES
+from gateway.cluster.storage.objects.commits import Commits
+from gateway.cluster.storage.objects.pending_chunks import PendingChunks
+from gateway.cluster.storage.objects.receipts import ReceiptSigner
+from gateway.cluster.storage.objects.replicas import Replicas
+from gateway.cluster.storage.objects.retention import Retention
+from gateway.cluster.storage.objects.running_hashes import RunningHashes
+from gateway.cluster.storage.sessions import Sessions
+from gateway.cluster.wire.changes import Item
+from gateway.cluster.wire.commands import Put
+from gateway.cluster.wire.files import PIECE_BYTES_MAX, FileReference
+from gateway.core.clock import Clock
+
+# Limit (Storage platform): Uploads and downloads in progress.
+# Beyond: The call is refused and can be retried.
+STREAMS_MAX: Final = 64  # uploads and downloads at a time: each takes some megabytes of memory
+IDLE_S: Final = 120.0  # until an upload that sends nothing is ended; its receipts still hold
+_KEY_HEADER: Final = "object-key-bin"  # optional metadata of `PutChunks`: the key that will be committed
+_COMMIT: Final = "edgegateway.v1.ObjectService/Commit"
+
+
+class FileReader(Protocol):
+    """Reads what `gateway cluster put --file` wrote."""
+
+    async def read_file(self, reference: FileReference, offset: int, count: int, /) -> bytes:
+        """Up to `count` bytes from an offset. Raises `NoAnswer` where no member has it."""
+        ...
+
+
+class ObjectService:
+    """As in the schema."""
+
+    descriptor: Final = messages.DESCRIPTOR.services_by_name["ObjectService"]
+
+    def __init__(
+        self,
+        copy: StoreCopy,
+        replicas: Replicas,
+        commits: Commits,
+        *,
+        retention: Retention,
+        signer: ReceiptSigner,
+        hashes: RunningHashes,
+        sessions: Sessions,
+        files: FileReader,
+        clock: Clock,
+        given_up: GivenUpCopies | None = None,
+    ) -> None:
+        self._given_up: Final = given_up
+        self._copy: Final = copy
+        self._replicas: Final = replicas
+        self._commits: Final = commits
+        self._retention: Final = retention
+        self._signer: Final = signer
+        self._hashes: Final = hashes
+        self._sessions: Final = sessions
+        self._files: Final = files
+        self._clock: Final = clock
+        self._pending: Final = PendingChunks(replicas)
+        self._streams = 0
+        self.guards: RuleGuards | None = None  # of a site with others
+        self.reading: Callable[[bytes, int], None] | None = None  # called with key and size of each download
+
+    async def PutChunks(  # noqa: N802
+        self, requests: AsyncIterator[messages.PutChunksRequest], call: Call
+    ) -> AsyncIterator[messages.PutChunksResponse]:
+        """As in the schema."""
+        if self.guards is not None:
+            for header, key in call.context.invocation_metadata() or ():
+                if header == _KEY_HEADER:
+                    self.guards.writes.check_site(key if isinstance(key, bytes) else key.encode())
+        with self._stream(), self._pending.upload(call.application.name) as upload:
+            running = self._hashes.begin(call.application.name)
+            while (data := await _next_data(requests)) is not None:
+                if not 0 < len(data) <= CHUNK_BYTES:
+                    raise invalid("data", f"{len(data)} bytes", f"1 to {CHUNK_BYTES}")
+                digest = await self._replicas.disk.reader.run(partial(running.add, data))
+                await self._pending.keep(upload, digest, data, quota_bytes=call.application.quota_bytes)
+                now_s = self._clock.wall_ns() // 1_000_000_000
+                receipt = self._signer.sign(call.application.name, digest, len(data), now_s=now_s)
+                yield messages.PutChunksResponse(receipt=receipt)
+
+    @contextmanager
+    def _stream(self) -> Iterator[None]:
+        if self._streams >= STREAMS_MAX:
+            raise Failure(REASON_FULL, f"{STREAMS_MAX} uploads and downloads are under way: try again later")
+        self._streams += 1
+        try:
+            yield
+        finally:
+            self._streams -= 1
+
+    async def Commit(self, request: messages.CommitRequest, call: Call) -> messages.CommitResponse:  # noqa: N802
+        """As in the schema."""
+        name = call.application.name
+        identity = (
+            await self._sessions.identity(request.identity, name) if request.HasField("identity") else None
+        )
+        key = key_of(request.key, "key")
+        await self._need(key)
+        if self.guards is not None:
+            try:  # first, because the commit keeps the chunks for a day
+                self.guards.writes.check_site(key)
+            except WriteDenied:
+                await self._pending.discard(name, [chunk.sha256 for chunk in request.chunks])
+                raise
+            await wait_for_guards(self.guards, self._copy, [Put(key, b"")])
+        item, details = await self._commits.commit(
+            request, call.application, identity, check_quota=partial(call.judge, _COMMIT, request)
+        )
+        self._pending.committed(name, [chunk.sha256 for chunk in request.chunks])
+        return messages.CommitResponse(entry=entry_of(request.key, item, details))
+
+    async def Download(  # noqa: N802
+        self, request: messages.DownloadRequest, _call: Call
+    ) -> AsyncIterator[messages.DownloadResponse]:
+        """As in the schema. What is no object is read in the same way."""
+        with self._stream():
+            address = request.address
+            revision = address.revision if address.HasField("revision") else None
+            item, details = await self._find(address.key, revision)
+            entry = entry_of(address.key, item, details)
+            size = entry.object.size if entry.HasField("object") else len(item.value)
+            if not 0 <= request.offset <= size:
+                raise invalid("offset", request.offset, f"0 to {size}, the size of {address.key}")
+            if request.length < 0:
+                raise invalid("length", request.length, "a number of bytes, or none for all")
+            end = min(size, request.offset + request.length) if request.HasField("length") else size
+            if self.reading is not None:
+                self.reading(address.key.encode(), end - request.offset)
+            yield messages.DownloadResponse(entry=entry)
+            async for data in self._content(item, details, request.offset, end):
+                yield messages.DownloadResponse(data=data)
+
+    async def _need(self, key: bytes) -> None:
+        if self._given_up is not None:
+            await self._given_up.need(key)
+
+    async def _find(self, name: str, revision: int | None) -> tuple[Item, Details | None]:
+        """A version never changes: one that is named needs no majority."""
+        key, copy = key_of(name, "address.key"), self._copy
+        for is_new in (False, True) if revision is not None else (True,):
+            if is_new:
+                await copy.catch_up()
+            await self._need(key)
+            item = copy.get(key)
+            if item is not None and revision in {None, item.changed}:
+                return item, copy.details(key, item)
+            for older, details in self._retention.versions(key) if revision is not None else ():
+                if older.changed == revision:
+                    return older, details
+        if revision is None:
+            raise Failure(REASON_NOT_FOUND, f"there is no key {name}", field="address.key", found=name)
+        text = f"there is no revision {revision} of {name}, or it is no longer kept"
+        raise Failure(REASON_NOT_FOUND, text, field="address.revision", found=revision)
+
+    async def _content(
+        self, item: Item, details: Details | None, offset: int, end: int
+    ) -> AsyncIterator[bytes]:
+        if details is not None and details.manifest is not None:
+            async for data in self._chunks(details.manifest, offset, end):
+                yield data
+            return
+        file = FileReference.of(item.value) if details is None else None
+        if file is None:
+            if offset < end:
+                yield item.value[offset:end]
+            return
+        while offset < end:
+            data = await self._files.read_file(file, offset, min(PIECE_BYTES_MAX, end - offset))
+            if not data:
+                text = f"the content of this file ends after {offset} of {file.size} bytes"
+                raise Failure(REASON_UNAVAILABLE, text, found=file.digest)
+            offset += len(data)
+            yield data
+
+    async def _chunks(self, manifest: Manifest, offset: int, end: int) -> AsyncIterator[bytes]:
+        while offset < end:
+            number, skip = divmod(offset, CHUNK_BYTES)
+            digest = manifest.chunks[number * DIGEST_BYTES : (number + 1) * DIGEST_BYTES]
+            data = await self._replicas.read(digest)
+            if data is None:
+                text = f"no member that answers has chunk {number} of this object"
+                raise Failure(REASON_UNAVAILABLE, text, found=digest.hex())
+            part = data[skip : skip + end - offset]
+            offset += len(part)
+            yield part
+
+    async def ListVersions(  # noqa: N802
+        self, request: messages.ListVersionsRequest, _call: Call
+    ) -> messages.ListVersionsResponse:
+        """As in the schema."""
+        name, key = request.key, key_of(request.key, "key")
+        await self._copy.catch_up()
+        await self._need(key)
+        item = self._copy.get(key)
+        if item is None:
+            raise Failure(REASON_NOT_FOUND, f"there is no key {name}", field="key", found=name)
+        entries = [entry_of(name, item, self._copy.details(key, item))]
+        entries += [entry_of(name, older, details) for older, details in self._retention.versions(key)]
+        return messages.ListVersionsResponse(entries=entries)
+
+
+async def _next_data(requests: AsyncIterator[messages.PutChunksRequest]) -> bytes | None:
+    """Of the next chunk; None at the end."""
+    try:
+        async with asyncio.timeout(IDLE_S):
+            return (await anext(requests)).data
+    except StopAsyncIteration:
+        return None
+    except TimeoutError:
+        text = f"no chunk came for {IDLE_S:g} s: go on with the receipts that you have, within a day"
+        raise Failure(REASON_UNAVAILABLE, text) from None

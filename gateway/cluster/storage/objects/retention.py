@@ -1,0 +1,105 @@
+"""What happens to an object that is replaced or deleted: nothing before its time, and it leaves versions."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from datetime import UTC, datetime
+from typing import Final
+
+import msgspec
+
+from gateway.cluster.storage.copy import StoreCopy
+from gateway.cluster.storage.entries import (
+    LOCKS,
+    Details,
+    Version,
+    split_version_key,
+    version_key,
+    versions_prefix,
+)
+from gateway.cluster.storage.errors import Failure
+from gateway.cluster.storage.generated.error_pb2 import REASON_DENIED
+from gateway.cluster.wire.changes import Item, end_of
+from gateway.cluster.wire.commands import VALUE_BYTES_MAX, Check, Delete, Put
+from gateway.core.clock import Clock
+
+VERSIONS_MAX: Final = 10  # of before, of one object
+_encode: Final = msgspec.msgpack.Encoder().encode
+_version: Final = msgspec.msgpack.Decoder(Version).decode
+
+
+class Retention:
+    """Asked for every write: as `gateway.cluster.storage.writes.ObjectRetention`."""
+
+    def __init__(self, copy: StoreCopy, *, clock: Clock, versions_max: int = VERSIONS_MAX) -> None:
+        self._copy: Final = copy
+        self._clock: Final = clock
+        self._versions_max: Final = versions_max
+
+    def replace(self, key: bytes, item: Item | None) -> tuple[Sequence[Check], Sequence[Put | Delete]]:
+        """For a value in its place, or none: its older versions go with an object. Raises `Failure`."""
+        checks, operations = self._unlock(key)
+        details = None if item is None else self._copy.details(key, item)
+        if details is not None and details.manifest is not None:
+            prefix = versions_prefix(key)
+            operations.append(Delete(prefix, end_of(prefix)))
+        return checks, operations
+
+    def supersede(self, key: bytes, item: Item | None) -> tuple[list[Check], list[Put | Delete]]:
+        """For another object in its place: what was there becomes a version. Raises `Failure`."""
+        checks, operations = self._unlock(key)
+        checks.append(Check(key, revision=0 if item is None else item.changed))
+        details = None if item is None else self._copy.details(key, item)
+        if item is None or details is None or details.manifest is None:
+            return checks, operations
+        older = [old for old, _ in self.versions(key)]
+        for old in older[max(0, self._versions_max - 1) :]:
+            operations.append(Delete(version_key(key, old.changed)))
+        if self._versions_max:
+            operations.append(Put(version_key(key, item.changed), _encode(Version(item.created, details))))
+        return checks, operations
+
+    def history(self, key: bytes) -> list[tuple[Item, Details]]:
+        """Return the object at a key and its older versions, newest first. Empty if it is not an object."""
+        item = self._copy.get(key)
+        details = None if item is None else self._copy.details(key, item)
+        if item is None or details is None or details.manifest is None:
+            return []
+        return [(item, details), *self.versions(key)]
+
+    def displaced(self, key: bytes) -> list[Details]:
+        """Return the versions that are dropped when another object is committed to a key."""
+        return [details for _, details in self.history(key)[self._versions_max :]]
+
+    def lock(self, key: bytes, until_ms: int) -> Put:
+        """Let nobody replace it before."""
+        return Put(LOCKS + key, b"%d" % until_ms)
+
+    def versions(self, key: bytes) -> list[tuple[Item, Details]]:
+        """Older ones, newest first."""
+        prefix, now = versions_prefix(key), self._copy.get(key)
+        found: list[tuple[Item, Details]] = []
+        for old, item in self._copy.range(prefix, end_of(prefix)):
+            revision = split_version_key(old)[1]
+            if now is None or revision != now.changed:
+                version = _version(item.value)
+                found.append((Item(b"", version.created, revision), version.details))
+        return found[::-1]
+
+    def _unlock(self, key: bytes) -> tuple[list[Check], list[Put | Delete]]:
+        lock = self._copy.get(LOCKS + key)
+        if lock is None:  # also where the copy does not know of one yet: then the write is refused
+            return [Check(LOCKS + key, revision=0)], []
+        until_ms = int(lock.value)
+        if until_ms > self._clock.wall_ns() // 1_000_000:
+            until = datetime.fromtimestamp(until_ms / 1000, UTC).isoformat(" ", "seconds")
+            text = f"{key.decode()} is locked: nobody can replace or delete it before {until}"
+            raise Failure(
+                REASON_DENIED, text, field="key", found=key.decode(), expected=f"a time from {until} on"
+            )
+        return [Check(LOCKS + key, revision=lock.changed)], [Delete(LOCKS + key)]
+
+
+def fits(operations: Sequence[Put | Delete]) -> bool:
+    """Whether the store takes them at once: manifests of many gigabytes are large themselves."""
+    return sum(len(one.value) for one in operations if isinstance(one, Put)) <= VALUE_BYTES_MAX

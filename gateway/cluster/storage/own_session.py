@@ -1,0 +1,48 @@
+"""Gives changes that come without an identity one: an engine may repeat them too."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from typing import Final
+
+from gateway.cluster.storage.engine import NoAnswer, SessionEnded, WriteIdentity
+from gateway.cluster.wire.commands import Operation, Outcome
+
+
+class OwnSession:
+    """Opened with the first change."""
+
+    def __init__(
+        self,
+        open_session: Callable[[], Awaitable[int]],
+        execute: Callable[[Operation, WriteIdentity], Awaitable[Outcome]],
+    ) -> None:
+        self._open_session: Final = open_session
+        self._execute: Final = execute
+        self._number = 0
+        self._serial = 0
+        self._unanswered: Final[dict[int, None]] = {}  # serials, rising
+        self._opening: Final = asyncio.Lock()
+
+    async def change(self, operation: Operation) -> Outcome:
+        """As `Engine.change`."""
+        if not self._number:
+            async with self._opening:
+                if not self._number:
+                    self._number = await self._open_session()
+        session = self._number
+        self._serial += 1
+        serial = self._serial
+        self._unanswered[serial] = None
+        try:
+            settled = next(iter(self._unanswered)) - 1
+            return await self._execute(operation, WriteIdentity(session, serial, settled))
+        except SessionEnded:
+            if self._number == session:
+                self._number = 0  # the next one opens another
+            raise NoAnswer(
+                "the store was replaced meanwhile: nobody knows whether this was written"
+            ) from None
+        finally:
+            del self._unanswered[serial]

@@ -1,0 +1,300 @@
+"""The storage platform's process: serves programs as the gateway's configuration says, until a signal."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import gc
+import logging
+import signal
+from collections.abc import Awaitable, Callable
+from functools import partial
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from gateway.aio.crashes import CrashLog
+from gateway.aio.supervisor import Supervisor
+from gateway.aio.waiting import wait_at_most
+from gateway.api.certificates import CertificateInfo
+from gateway.api.hosts import is_loopback
+from gateway.api.management.wire import Ask, Reply, SitesState, StorageSettings, StorageState
+from gateway.api.server_tls import NoCertificate, ServerTls
+from gateway.cluster.storage.api.agreement import DrainChange, DrainView
+from gateway.cluster.storage.copy import StoreCopy
+from gateway.cluster.storage.drain import CALLS_S, MOVE_S, Drain, DrainingJudge
+from gateway.cluster.storage.drain import others as programs_elsewhere
+from gateway.cluster.storage.engines.choice import open_engine
+from gateway.cluster.storage.engines.monitor import monitor_writes
+from gateway.cluster.storage.health import HealthService
+from gateway.cluster.storage.http.server import HttpServer
+from gateway.cluster.storage.objects.members import MemberRecord
+from gateway.cluster.storage.platform import OfferedServices, Platform, offered
+from gateway.cluster.storage.refusals import refuse
+from gateway.cluster.storage.server import STOP_S, RpcServer
+from gateway.cluster.storage.server_certificate import ServerCertificate
+from gateway.cluster.storage.tag_feed import TagFeed
+from gateway.config.values import HostPort
+from gateway.core.clock import Clock
+from gateway.core.decoding import DECODE_ERRORS
+from gateway.core.errors import GatewayError
+
+_log = logging.getLogger("gateway.storage")
+
+DRAIN_PATH: Final = "/sites/drain"
+DRAINED: Final = "it is taken out of service: `gateway cluster drain --undo` has it serve programs again"
+TELL_S: Final = 2.0  # between two words to the gateway
+AGAIN_S: Final = 2.0  # until it is tried again to listen
+RENEW_S: Final = 24 * 3600.0  # between two looks at the certificate
+
+
+class StorageProcess:
+    """`run` it, once."""
+
+    def __init__(
+        self,
+        gateway: Path,
+        *,
+        files: Path,
+        clock: Clock,
+        offer: Callable[[Platform], OfferedServices] = offered,
+    ) -> None:
+        """`gateway`: its management socket. `files`: what this process keeps."""
+        self._files: Final = files
+        self._clock: Final = clock
+        self._offer: Final = offer
+        self._crashes: Final = CrashLog(clock)
+        self._tls: Final = ServerTls(files)
+        self._settings: StorageSettings | None = None
+        self._changed: Final = asyncio.Event()
+        self._drain: Final = Drain()
+        self._leaving: asyncio.TimerHandle | None = None  # when those are left alone who have not heard
+        self._is_stopping = False
+        self._state = StorageState()
+        self._tags: Final = TagFeed(gateway)
+        self._gateway: Final = self._tags.link
+
+    async def run(self) -> int:
+        """0 after a signal, and where the configuration wants no platform."""
+        loop = asyncio.get_running_loop()
+        for number in (signal.SIGINT, signal.SIGTERM):
+            loop.add_signal_handler(number, self._stop)
+        self._gateway.told_storage = self._told
+        self._gateway.tell(self._state)
+        linking = asyncio.create_task(self._gateway.run())
+        try:
+            while not self._is_stopping:
+                await self._changed.wait()
+                self._changed.clear()
+                settings = self._settings
+                if settings is not None and not self._is_stopping:
+                    if not settings.listen:
+                        _log.info("the configuration of the gateway has no section `storage`")
+                        return 0
+                    if self._drain.is_on:
+                        self._state = StorageState(trouble=DRAINED)
+                        self._gateway.tell(self._state)
+                        self._gateway.answer = partial(self._answer, None, None)
+                        continue
+                    with self._crashes.collecting():
+                        await self._serve(settings)
+        finally:
+            linking.cancel()
+        return 0
+
+    def _stop(self) -> None:
+        self._is_stopping = True
+        self._changed.set()
+
+    def _told(self, settings: StorageSettings) -> None:
+        before, self._settings = self._settings, settings
+        if before is None or _without_certificate(before) != _without_certificate(settings):
+            self._changed.set()
+
+    async def _serve(self, settings: StorageSettings) -> None:
+        """Until something is to be otherwise."""
+        engine = open_engine(settings, self._clock)
+        copy = StoreCopy(engine)
+        try:
+            async with contextlib.AsyncExitStack() as at_end, Supervisor() as supervisor:
+                supervisor.spawn("copy of the store", copy.run)
+                platform = Platform(
+                    settings=settings,
+                    engine=engine,
+                    copy=copy,
+                    gateway=self._gateway,
+                    tags=self._tags,
+                    clock=self._clock,
+                    files=self._files,
+                    supervisor=supervisor,
+                    at_end=at_end,
+                )
+                offer = self._offer(platform)
+                self._gateway.answer = partial(self._answer, copy, self._gateway.answer)
+                names = tuple({one.descriptor.full_name: None for one in (*offer.judged, *offer.open)})
+                health = HealthService(engine, copy, names, self._drain)
+                if settings.etcd is not None or settings.nats is not None:
+                    supervisor.spawn("probe of the store", partial(monitor_writes, health))
+                server = RpcServer(
+                    offer.judged,
+                    judge=DrainingJudge(offer.judge, self._drain),
+                    open_services=(*offer.open, health),
+                    handlers=[offer.objects.handler],
+                    authenticate=offer.applications.judge.authenticate,
+                )
+                http = HttpServer(offer.http)
+                try:
+                    if await self._listen(server, http, settings):
+                        offer.objects.join(self._record(settings))
+                        gc.collect()
+                        gc.freeze()
+                        await self._tell(settings, copy, health, offer, (server, http))
+                finally:
+                    within_s = CALLS_S if self._drain.is_on and not self._is_stopping else STOP_S
+                    await asyncio.gather(server.stop(within_s), http.stop())
+        finally:
+            await engine.close()
+
+    async def _answer(
+        self, copy: StoreCopy | None, others: Callable[[Ask], Awaitable[Reply]] | None, ask: Ask
+    ) -> Reply:
+        """What people want of this gateway alone, and what all others answer too."""
+        if ask.path != DRAIN_PATH:
+            if others is None:
+                return refuse(ask, 503, DRAINED)
+            return await others(ask)
+        if ask.method == "POST":
+            try:
+                wanted = msgspec.json.decode(ask.body, type=DrainChange)
+            except DECODE_ERRORS as error:
+                return refuse(ask, 400, str(error))
+            if wanted.is_drained != self._drain.is_on:
+                self._begin_drain(copy) if wanted.is_drained else self._end_drain()
+        view = DrainView(
+            is_drained=self._drain.is_on, is_serving=copy is not None, elsewhere=tuple(self._drain.elsewhere)
+        )
+        return Reply(ask.number, 200, msgspec.json.encode(view))
+
+    def _begin_drain(self, copy: StoreCopy | None) -> None:
+        assert self._settings is not None
+        self._drain.begin([] if copy is None else programs_elsewhere(copy, self._settings.member))
+        _log.warning("programs are sent to other gateways")
+        self._leaving = asyncio.get_running_loop().call_later(MOVE_S, self._changed.set)
+
+    def _end_drain(self) -> None:
+        self._drain.end()
+        _log.info("programs are served here again")
+        if self._leaving is not None:
+            self._leaving.cancel()
+        self._changed.set()
+
+    async def _listen(self, server: RpcServer, http: HttpServer, settings: StorageSettings) -> bool:
+        """False where something is to be otherwise before it could."""
+        while not self._changed.is_set():
+            try:
+                certificate = await self._certificate(settings)
+                if settings.http and not http.is_listening:
+                    http.start(settings.http, self._tls.context if settings.has_http_tls else None)
+                credentials = certificate.credentials if certificate and settings.has_tls else None
+                port = await server.start(settings.listen, credentials)
+            except (GatewayError, OSError) as error:
+                self._state = StorageState(settings.listen, trouble=str(error))
+                self._gateway.tell(self._state)
+                _log.error("programs cannot be served", extra={"reason": str(error)})
+                await wait_at_most(AGAIN_S, self._changed)
+            else:
+                address = f"{settings.listen.rpartition(':')[0]}:{port}"
+                self._state = StorageState(address)
+                _log.info("storage platform listens", extra={"address": address})
+                return True
+        return False
+
+    async def _certificate(self, settings: StorageSettings) -> ServerCertificate | None:
+        """That of the server, which follows whatever `_tls` has from now on."""
+        if not (settings.has_tls or settings.has_http_tls):
+            return None
+        found = ServerCertificate(await self._prepare_tls(settings))
+
+        def replace() -> None:
+            if self._tls.info is not None:
+                found.replace(self._tls.info)
+
+        self._tls.changed = replace
+        return found
+
+    async def _prepare_tls(self, settings: StorageSettings) -> CertificateInfo:
+        """The certificate that the settings want, made anew in time."""
+        info = await self._tls.prepare(settings.names)
+        if settings.certificate:
+            return await self._tls.install(settings.certificate, settings.certificate_key)
+        return await self._tls.remove_own() if info.is_own else info
+
+    def _record(self, settings: StorageSettings) -> MemberRecord | None:
+        """Where other members reach this process; None where they do not."""
+        host, port = (
+            settings.listen.rpartition(":")[0].strip("[]"),
+            int(self._state.address.rpartition(":")[2]),
+        )
+        if is_loopback(host) and not is_loopback(settings.host):
+            return None
+        info = self._tls.info
+        trust = settings.certificate or self._tls.authority() or b""
+        is_secure = settings.has_tls and info is not None
+        return MemberRecord(
+            str(HostPort(settings.host, port)),
+            certificate=trust.decode() if is_secure else "",
+            name=info.names[0] if is_secure and info is not None else "",
+        )
+
+    async def _tell(
+        self,
+        settings: StorageSettings,
+        copy: StoreCopy,
+        health: HealthService,
+        offer: OfferedServices,
+        servers: tuple[RpcServer, HttpServer],
+    ) -> None:
+        """The gateway, how it is: until something is to be otherwise."""
+        looked_s, unsuited = asyncio.get_running_loop().time(), ""
+        server, http = servers
+        while not self._changed.is_set():
+            loads = {"grpc": await server.sweep(), "http": http.load()}
+            info = self._tls.info
+            self._state = StorageState(
+                self._state.address,
+                trouble=copy.trouble or health.trouble or offer.objects.trouble or unsuited,
+                certificate_ends_ms=0 if info is None else info.ends_ms,
+                revision=copy.revision,
+                keys=len(copy),
+                watches=copy.watches,
+                tables=(copy.watch_load(),),
+                objects=offer.objects.status(),
+                applications=offer.applications.status(),
+                sites=SitesState() if offer.sites is None else offer.sites.status(),
+                listeners={name: load for name, load in loads.items() if load is not None},
+                crashes=tuple([loop.reason for loop in self._crashes.loops()]),
+            )
+            self._gateway.tell(self._state)
+            await wait_at_most(TELL_S, self._changed)
+            is_due = asyncio.get_running_loop().time() - looked_s > RENEW_S
+            newest = self._settings or settings
+            if info is not None and (is_due or newest != settings) and not self._changed.is_set():
+                settings, looked_s = newest, asyncio.get_running_loop().time()
+                unsuited = await self._renew(settings, offer)
+
+    async def _renew(self, settings: StorageSettings, offer: OfferedServices) -> str:
+        """The certificate, where it ends soon or the site has another one. Why that was not possible."""
+        before = self._tls.info
+        try:
+            if await self._prepare_tls(settings) != before:
+                offer.objects.join(self._record(settings))
+        except (NoCertificate, OSError) as error:
+            _log.error("the certificate cannot be renewed", extra={"reason": str(error)})
+            return f"the certificate cannot be renewed: {error}"
+        return ""
+
+
+def _without_certificate(settings: StorageSettings) -> StorageSettings:
+    """What takes listening anew."""
+    return msgspec.structs.replace(settings, certificate=b"", certificate_key=b"")

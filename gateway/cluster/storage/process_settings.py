@@ -1,0 +1,118 @@
+"""What the configuration says to the storage platform's process, with the files that it names read."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Final
+
+from gateway.api.hosts import is_loopback
+from gateway.api.management.wire import (
+    EtcdSettings,
+    NatsSettings,
+    S3Settings,
+    SitesSettings,
+    StorageSettings,
+)
+from gateway.cluster.storage.config import EtcdSection, NatsSection, S3Section, StorageSection
+from gateway.cluster.storage.sites.config import SitesSpec
+from gateway.config.site import Site
+from gateway.config.values import HostPort
+from gateway.config.whole_file import SECRET_BYTES_MAX, read_whole
+from gateway.core.errors import ConfigError
+
+COPIES: Final = 2  # of an object, where nothing else is said and there are as many members
+
+
+def settings_of(site: Site, socket: Path) -> StorageSettings:
+    """For the process. Raises `ConfigError`. Blocks."""
+    section, cluster = site.storage, site.cluster
+    assert section is not None
+    assert cluster is not None  # see `gateway.config.load`
+    http = section.http
+    copies = section.copies or min(COPIES, len(cluster.members))
+    return StorageSettings(
+        listen=str(section.listen),
+        has_tls=_has_tls(section, section.listen),
+        names=tuple(section.names),
+        certificate=_read(section.cert),
+        certificate_key=_read(section.key_file),
+        store=str(socket.absolute()),
+        cluster=cluster.name,
+        member=cluster.member,
+        copies=copies,
+        copies_min=min(section.copies_min or copies, copies),
+        versions=section.versions,
+        host=cluster.members[cluster.member].host,
+        http="" if http is None else str(http),
+        has_http_tls=http is not None and _has_tls(section, http),
+        etcd=None if section.etcd is None else _etcd_settings(section.etcd),
+        s3=None if section.s3 is None else _s3_settings(section.s3),
+        nats=None if section.nats is None else _nats_settings(section.nats),
+        sites=None if site.sites is None else _sites_settings(site.site, site.sites),
+    )
+
+
+def _sites_settings(own: str, spec: SitesSpec) -> SitesSettings:
+    section = spec.section
+    return SitesSettings(
+        own=own,
+        listen=str(section.listen),
+        said=spec.said,
+        ca=_read(section.ca),
+        certificate=_read(section.cert),
+        certificate_key=_read(section.key_file),
+    )
+
+
+def _etcd_settings(section: EtcdSection) -> EtcdSettings:
+    return EtcdSettings(
+        addresses=tuple(map(str, section.addresses)),
+        ca=_read(section.ca),
+        certificate=_read(section.cert),
+        certificate_key=_read(section.key_file),
+        username=section.username or "",
+        password=_secret(section.password_file),
+    )
+
+
+def _nats_settings(section: NatsSection) -> NatsSettings:
+    return NatsSettings(
+        addresses=tuple(map(str, section.addresses)),
+        monitoring=tuple(section.monitoring),
+        ca=_read(section.ca),
+        certificate=_read(section.cert),
+        certificate_key=_read(section.key_file),
+        username=section.username or "",
+        password=_secret(section.password_file),
+    )
+
+
+def _s3_settings(section: S3Section) -> S3Settings:
+    return S3Settings(
+        url=section.url,
+        bucket=section.bucket,
+        region=section.region,
+        access_key=section.access_key,
+        secret=_secret(section.secret_file),
+        ca=_read(section.ca),
+    )
+
+
+def _secret(file: str | None) -> str:
+    try:
+        return _read(file).decode().rstrip("\r\n")
+    except UnicodeDecodeError:
+        raise ConfigError(f"{file}: found other bytes than text, expected UTF-8") from None
+
+
+def _has_tls(section: StorageSection, address: HostPort) -> bool:
+    return section.tls == "always" or (section.tls == "auto" and not is_loopback(address.host))
+
+
+def _read(file: str | None) -> bytes:
+    if file is None:
+        return b""
+    try:
+        return read_whole(Path(file), SECRET_BYTES_MAX)
+    except OSError as error:
+        raise ConfigError(f"{file}: {error.strerror}") from error

@@ -1,0 +1,32 @@
+"""Decides whether a watch may resume, given that a restored store repeats its revisions."""
+
+from __future__ import annotations
+
+from gateway.cluster.storage.copy import StoreCopy
+from gateway.cluster.storage.errors import Failure
+from gateway.cluster.storage.generated.error_pb2 import REASON_COMPACTED
+
+
+def may_be_replaced(copy: StoreCopy, from_revision: int) -> bool:
+    """Return whether the client's last revision may be one of a store that was restored since."""
+    return 0 < from_revision - 1 <= copy.replaced_upto
+
+
+def check_resume(copy: StoreCopy, from_revision: int) -> None:
+    """Raise a COMPACTED `Failure` if the client may hold keys of the store as it was before a restore.
+
+    Until the restored store has passed the old revision, a client that has just listed the keys also names a
+    repeated revision. Refusing it would make it list forever, so that range is accepted for so long. Call
+    this again for each update: such a watch then ends as soon as a new listing is unambiguous.
+    """
+    if not may_be_replaced(copy, from_revision):
+        return
+    if not copy.loaded_at <= from_revision - 1 <= copy.revision <= copy.replaced_upto:
+        raise Failure(
+            REASON_COMPACTED,
+            f"from_revision: found {from_revision}, which may be from before the store was restored or"
+            " compacted. List the keys again, and watch from there",
+            field="from_revision",
+            found=from_revision,
+            oldest_revision=min(copy.revision, copy.replaced_upto + 1) + 1,
+        )

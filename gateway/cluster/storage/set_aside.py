@@ -1,0 +1,66 @@
+"""Writes that lost to another site's version of a led key. They stay until recovered or dismissed."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Iterator
+from typing import Final
+
+import msgspec
+
+from gateway.cluster.storage.copy import StoreCopy
+from gateway.cluster.storage.entries import OWN, Details
+from gateway.cluster.storage.objects.chunk_files import DIGEST_BYTES
+from gateway.cluster.wire.changes import end_of
+from gateway.cluster.wire.commands import Delete, Put
+from gateway.cluster.wire.files import FileReference
+
+SET_ASIDE: Final = OWN + b"sites/agreement/aside/"  # and a hash of key and content
+_FILES: Final = (
+    OWN + b"sites/agreement/aside-files/"
+)  # and the same: the store keeps files that a value names
+
+
+class SetAside(msgspec.Struct, frozen=True, array_like=True):
+    """One write."""
+
+    key: bytes
+    value: bytes | None  # None for a deletion
+    details: bytes = b""  # labels, and the manifest of an object
+    site: str = ""  # that wrote it; empty if the previous release copied it here
+    since_ms: int = 0  # when it was set aside; 0 if unknown
+
+    def decoded_details(self) -> Details:
+        """Return its details."""
+        return msgspec.msgpack.decode(self.details, type=Details) if self.details else Details()
+
+
+def setting_aside(write: SetAside) -> tuple[Put, ...]:
+    """Return the operations that store a write. Repeating them adds no second entry."""
+    name = hashlib.blake2b(msgspec.msgpack.encode((write.key, write.value, write.details)), digest_size=16)
+    stored = Put(SET_ASIDE + name.hexdigest().encode(), msgspec.msgpack.encode(write))
+    if write.value is not None and FileReference.of(write.value):
+        return stored, Put(_FILES + name.hexdigest().encode(), write.value)
+    return (stored,)
+
+
+def dismissing(name: bytes) -> list[Delete]:
+    """Return the operations that remove the write stored under a key."""
+    may_have_file = name.startswith(SET_ASIDE)
+    return [Delete(name), Delete(_FILES + name[len(SET_ASIDE) :])] if may_have_file else [Delete(name)]
+
+
+def set_aside_in(copy: StoreCopy) -> Iterator[tuple[bytes, SetAside]]:
+    """Yield each write, with the key under which it is stored."""
+    for name, item in copy.range(SET_ASIDE, end_of(SET_ASIDE)):
+        yield name, msgspec.msgpack.decode(item.value, type=SetAside)
+
+
+def chunks_set_aside(copy: StoreCopy) -> set[bytes]:
+    """Return the digests of the chunks that objects among them need."""
+    manifests = [write.decoded_details().manifest for _, write in set_aside_in(copy)]
+    return {
+        manifest.chunks[first : first + DIGEST_BYTES]
+        for manifest in filter(None, manifests)
+        for first in range(0, len(manifest.chunks), DIGEST_BYTES)
+    }

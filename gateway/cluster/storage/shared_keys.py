@@ -1,0 +1,39 @@
+"""Secrets that the members of a site share: the first one that needs one makes it, in the store."""
+
+from __future__ import annotations
+
+import os
+from typing import Final
+
+from gateway.cluster.storage.copy import StoreCopy
+from gateway.cluster.storage.engine import Engine
+from gateway.cluster.storage.entries import KEYS
+from gateway.cluster.storage.errors import Failure
+from gateway.cluster.storage.generated.error_pb2 import REASON_UNAVAILABLE
+from gateway.cluster.wire.commands import Check, Put, Transaction
+
+KEY_BYTES: Final = 32
+
+
+class SharedKey:
+    """The same on every member, once it is loaded."""
+
+    def __init__(self, name: bytes, copy: StoreCopy) -> None:
+        self._key: Final = KEYS + name
+        self._copy: Final = copy
+
+    @property
+    def value(self) -> bytes:
+        """Raises `Failure` where it is not there yet."""
+        found = self._copy.get(self._key)
+        if found is None:
+            raise Failure(REASON_UNAVAILABLE, "this member has not heard of the store yet: try again")
+        return found.value
+
+    async def load(self, engine: Engine) -> None:
+        """Have it made where there is none. Raises as `Engine.change`."""
+        await self._copy.reach(0)
+        if self._copy.get(self._key) is None:
+            put = Put(self._key, os.urandom(KEY_BYTES))
+            await engine.change(Transaction((Check(self._key, revision=0),), (put,)))
+            await self._copy.catch_up()

@@ -1,0 +1,196 @@
+"""The store of a site with others, as programs write to it: what needs the agent is asked of it."""
+
+from __future__ import annotations
+
+import asyncio
+import secrets
+from collections.abc import AsyncGenerator, Callable, Sequence
+from contextlib import suppress
+from typing import Final
+
+from gateway.aio.clock import SystemClock
+from gateway.cluster.asked_writes import (
+    ANSWER_S,
+    WRITES,
+    WRITTEN,
+    asking,
+    decode_answer,
+    decode_write,
+    is_for_agent,
+    resuming,
+    taking_back,
+)
+from gateway.cluster.queries import FOUND_MAX
+from gateway.cluster.refusals import RefusalKind, WriteDenied, error_of, kind_of
+from gateway.cluster.rule_guards import ReadKey, RuleGuards
+from gateway.cluster.storage.copy import StoreCopy
+from gateway.cluster.storage.engine import Engine, Found, Gather, NoAnswer, Update, WriteIdentity
+from gateway.cluster.storage.given_up_copies import GivenUpCopies
+from gateway.cluster.storage.new_rules import wait_for_guards
+from gateway.cluster.storage.sites.agreement.asked import wait_for_answer
+from gateway.cluster.storage.sites.agreement.ended_leases import revoke
+from gateway.cluster.storage.sites.agreement.records import Changes, keys_in
+from gateway.cluster.storage.sites.agreement.rules import AgreementRules
+from gateway.cluster.storage.sites.config import SiteRule
+from gateway.cluster.wire.commands import Check, Delete, Operation, Outcome, Put, Revoke, Transaction
+from gateway.core.clock import Clock
+from gateway.core.errors import GatewayError
+
+
+def _random_name() -> str:
+    return secrets.token_hex(8)
+
+
+class AskingEngine:
+    """An `Engine` over that of the site."""
+
+    def __init__(
+        self,
+        engine: Engine,
+        copy: StoreCopy,
+        *,
+        waits: Callable[[Changes, ReadKey], bool] = lambda _changes, _read: False,
+        copies: GivenUpCopies | None = None,
+        guards: RuleGuards | None = None,
+        clock: Clock | None = None,
+        patience_s: float = ANSWER_S,
+        new_name: Callable[[], str] = _random_name,
+    ) -> None:
+        """`waits`: whether another site must have some of it. `new_name`: another one for each call."""
+        self._waits: Final = waits
+        self._copies: Final = copies
+        self._guards: Final = guards
+        self._writes: Final = guards.writes if guards is not None and guards.writes else None
+        self._clock: Final = clock or SystemClock()
+        self._engine: Final = engine
+        self._copy: Final = copy
+        self._patience_s: Final = patience_s
+        self._new_name: Final = new_name
+
+    async def change(self, operation: Operation, identity: WriteIdentity | None = None) -> Outcome:
+        """As `Engine.change`. Also raises `WriteDenied` and `WriteInvalid`."""
+        if isinstance(operation, Put | Delete | Transaction):
+            return await self._write(operation, identity)
+        if isinstance(operation, Revoke) and identity is None:  # a session would remember the refusal
+            return await revoke(self._engine, self._copy, operation, timeout_s=self._patience_s)
+        return await self._engine.change(operation, identity)
+
+    async def _write(self, operation: Put | Delete | Transaction, identity: WriteIdentity | None) -> Outcome:
+        name = b"" if identity is None else b"%d/%d" % (identity.session, identity.serial)
+        if name and self._was_asked(name):
+            return await self._ask(name, operation, is_repeated=True)
+        admitted = None
+        if self._writes is not None:
+            admitted = self._writes.admit(operation, self._clock.wall_ns() // 1_000_000)
+        if self._copies is not None:
+            await self._copies.need_each(keys_in(operation))
+        changes = _changes_of(operation)
+        if self._guards is not None:
+            await wait_for_guards(self._guards, self._copy, changes)
+        if not (isinstance(operation, Transaction) and self._waits(changes, self._copy.get)):
+            try:
+                outcome = await self._engine.change(admitted.operation if admitted else operation, identity)
+            except GatewayError as error:
+                if kind_of(error) is RefusalKind.DENIED:
+                    raise WriteDenied(str(error)) from None
+                if not is_for_agent(str(error)):
+                    raise
+            else:
+                if outcome.is_done or not name or not await self._is_retry(name):
+                    return admitted.outcome(outcome) if admitted else outcome
+        return await self._ask(name or self._new_name().encode(), operation, is_repeated=bool(name))
+
+    def _was_asked(self, name: bytes) -> bool:
+        return self._copy.get(WRITTEN + name) is not None or self._copy.get(WRITES + name) is not None
+
+    async def _is_retry(self, name: bytes) -> bool:
+        """Return whether the agent has made this write, whose own effect may fail its conditions."""
+        await self._copy.catch_up()
+        return self._was_asked(name)
+
+    async def _ask(self, name: bytes, operation: Put | Delete | Transaction, *, is_repeated: bool) -> Outcome:
+        """`is_repeated`: it may be asked again, by the same name."""
+        left = await self._engine.change(asking(name, operation))
+        key = WRITTEN + name
+        try:
+            async with asyncio.timeout(self._patience_s):
+                await self._copy.reach(left.revision)
+                if not left.is_done:
+                    await self._resume(name, operation)
+                answer, revision = await wait_for_answer(self._copy, name, operation, self._engine.change)
+        except TimeoutError:
+            await self._take_back(name)
+            raise AssertionError from None
+        if not is_repeated or (answer.error and answer.is_sure):  # what was refused may be tried again
+            with suppress(GatewayError):  # the agent takes it away some day
+                await self._engine.change(Transaction((Check(key, revision=revision),), (Delete(key),)))
+        if answer.error:
+            if not answer.is_sure:
+                raise NoAnswer(answer.error, may_have_happened=True)
+            raise error_of(answer.error, answer.refusal)
+        return Outcome(answer.revision or revision, is_done=answer.is_done, count=answer.count)
+
+    async def _resume(self, name: bytes, operation: Put | Delete | Transaction) -> None:
+        """Wait again if the first attempt wrote the keys here, and timed out before another site had them."""
+        item = self._copy.get(WRITTEN + name)
+        if item is not None and (answer := decode_answer(item.value)).awaited:
+            whole = operation if isinstance(operation, Transaction) else Transaction((), (operation,))
+            outcome = await self._engine.change(resuming(name, whole, answer, item.changed))
+            await self._copy.reach(outcome.revision)
+
+    async def _take_back(self, name: bytes) -> None:
+        """Raises `NoAnswer` in each case: what was not begun never will be."""
+        item = self._copy.get(WRITES + name)
+        if item is not None and not decode_write(item.value).is_begun:
+            outcome = await self._engine.change(taking_back(name, item.changed))
+            if outcome.is_done:
+                text = (
+                    "no member speaks for this site now, and only its agent writes this: nothing was written"
+                )
+                raise NoAnswer(text, may_have_happened=False)
+        raise NoAnswer("the sites have not answered yet: it may be written still", may_have_happened=True)
+
+    # As it is
+
+    async def look(self, first: bytes, end: bytes = b"", *, limit: int = FOUND_MAX) -> Found:
+        """As `Engine.look`."""
+        return await self._engine.look(first, end, limit=limit)
+
+    async def confirm(self) -> int:
+        """As `Engine.confirm`."""
+        return await self._engine.confirm()
+
+    async def probe(self) -> None:
+        """As `Engine.probe`."""
+        await self._engine.probe()
+
+    async def open_session(self) -> int:
+        """As `Engine.open_session`."""
+        return await self._engine.open_session()
+
+    def watch(
+        self, first: bytes, end: bytes, *, from_revision: int, gather: Gather | None = None
+    ) -> AsyncGenerator[Update, None]:
+        """As `Engine.watch`."""
+        return self._engine.watch(first, end, from_revision=from_revision, gather=gather)
+
+
+def programs_engine(
+    engine: Engine,
+    copy: StoreCopy,
+    rules: Sequence[SiteRule],
+    own: str,
+    *,
+    clock: Clock,
+    copies: GivenUpCopies | None = None,
+    new_name: Callable[[], str] = _random_name,
+) -> AskingEngine:
+    """Return the engine through which programs at the site `own` write under these rules."""
+    waits, guards = AgreementRules(rules, own).waits_by_label(), RuleGuards(rules, own)
+    return AskingEngine(
+        engine, copy, waits=waits, copies=copies, guards=guards, clock=clock, new_name=new_name
+    )
+
+
+def _changes_of(operation: Put | Delete | Transaction) -> Changes:
+    return (*operation.then, *operation.otherwise) if isinstance(operation, Transaction) else (operation,)

@@ -1,0 +1,197 @@
+"""Lets a lease end that holds keys which only the agent may write.
+
+The store refuses to revoke such a lease, so the caller stores `ENDING` and retries. The agent detaches the
+guarded keys, and deletes them once `ENDING` has gone with the lease. Only the store decides that a lease is
+over: a renewal at the last moment keeps all its keys.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Container, Iterator, Sequence
+from contextlib import aclosing, suppress
+from typing import Final, TypeAlias
+
+import msgspec
+
+from gateway.cluster.asked_writes import is_for_agent
+from gateway.cluster.given_up import PREFIXES, PREFIXES_END
+from gateway.cluster.guards import guard_of
+from gateway.cluster.leases import ENDING, ending_key, request_detach
+from gateway.cluster.refusals import KEPT
+from gateway.cluster.rule_guards import LEADS
+from gateway.cluster.storage.copy import StoreCopy
+from gateway.cluster.storage.engine import Compacted, Engine, NoAnswer
+from gateway.cluster.storage.entries import DETAILS
+from gateway.cluster.storage.sites.agent_store import AgentStore, NotAgent
+from gateway.cluster.storage.sites.agreement.leads import Leads
+from gateway.cluster.storage.sites.agreement.rules import AgreementRules
+from gateway.cluster.storage.sites.agreement.store_steps import unchanged
+from gateway.cluster.storage.sites.changes.stream import ChangeStream
+from gateway.cluster.storage.sites.changes.transactions import BYTES_AT_ONCE, bytes_of
+from gateway.cluster.wire.changes import Item, end_of
+from gateway.cluster.wire.commands import Check, Delete, Outcome, Put, Revoke
+from gateway.core.errors import GatewayError
+
+_log = logging.getLogger("gateway.sites")
+
+DETACHED: Final = b"\x00sites/detached/"  # and a key: the number of its lease, at the key's revision
+KEYS_AT_ONCE: Final = 40  # with three operations each, every version of the store accepts them
+SCAN_STEP: Final = 1000  # keys that are read before other tasks have their turn
+RETRY_S: Final = 0.1
+
+Step: TypeAlias = tuple[list[Check], list[Put | Delete]]
+
+
+class EndedLeases:
+    """The agent's side. `run` it."""
+
+    def __init__(
+        self,
+        store: AgentStore,
+        rules: AgreementRules,
+        leads: Leads,
+        stream: ChangeStream,
+    ) -> None:
+        self._store: Final = store
+        self._rules: Final = rules
+        self._leads: Final = leads
+        self._stream: Final = stream
+
+    async def run(self) -> None:
+        """Run until cancelled. Raises `NotAgent`."""
+        copy = self._store.copy
+        while True:
+            seen = copy.revision
+            for work in (self._delete, self._detach):
+                try:
+                    await work()
+                except NotAgent:
+                    raise
+                except GatewayError as error:
+                    _log.info("the keys of a lease are deleted later", extra={"reason": str(error)})
+            # An empty update arrives every two seconds, which retries whatever is left.
+            async with aclosing(copy.subscribe(ENDING, end_of(ENDING), from_revision=seen + 1)) as updates:
+                with suppress(Compacted):
+                    await anext(updates)
+
+    async def _detach(self) -> None:
+        copy = self._store.copy
+        requests = {item.lease: item for _, item in copy.range(ENDING, end_of(ENDING)) if item.value}
+        if not requests:
+            return
+        leased = await self._guarded_keys(requests)
+        await self._stream.catch_up()  # records must note the lease, so that a deletion counts as an expiry
+        locked = {item.lease for key, item in leased.items() if copy.get(guard_of(key)) is not None}
+        await self._apply(
+            [self._detaching(key, item) for key, item in leased.items() if item.lease not in locked]
+        )
+        for lease in sorted(requests.keys() - locked):  # a caller that is still refused asks again
+            key = ending_key(lease)
+            await self._store.change(
+                [Put(key, b"", lease)], checks=[Check(key, revision=requests[lease].changed)]
+            )
+
+    async def _guarded_keys(self, leases: Container[int]) -> dict[bytes, Item]:
+        items, found = self._store.copy.snapshot(), {}
+        for guard, _ in items.range(PREFIXES, PREFIXES_END):
+            prefix = guard[len(PREFIXES) :]
+            for count, (key, item) in enumerate(items.range(prefix or b"\x01", end_of(prefix)), 1):
+                if item.lease in leases:
+                    found[key] = item
+                if count % SCAN_STEP == 0:
+                    await asyncio.sleep(0)
+        return found
+
+    def _detaching(self, key: bytes, item: Item) -> Step:
+        then: list[Put | Delete] = [Put(key, item.value), Put(DETACHED + key, b"%d" % item.lease)]
+        details = self._store.copy.get(DETAILS + key)
+        if details is not None and details.changed == item.changed:
+            then.append(Put(DETAILS + key, details.value))
+        return [Check(key, revision=item.changed)], then
+
+    async def _delete(self) -> None:
+        copy = self._store.copy
+        ended = [
+            (name[len(DETACHED) :], mark)
+            for name, mark in copy.range(DETACHED, end_of(DETACHED))
+            if copy.get(ending_key(int(mark.value))) is None
+        ]
+        for at in range(0, len(ended), KEYS_AT_ONCE):  # decide just before each write: the lead may move
+            steps = [self._deleting(key, mark) for key, mark in ended[at : at + KEYS_AT_ONCE]]
+            await self._apply([step for step in steps if step is not None])
+
+    def _deleting(self, key: bytes, mark: Item) -> Step | None:
+        """Return what deletes a key or leaves it for good; None if that cannot be decided now."""
+        copy, own, rule = self._store.copy, self._rules.own, self._rules.of(key)
+        item, guard = copy.get(key), copy.get(guard_of(key))
+        leaving: Step = [Check(DETACHED + key, revision=mark.changed)], [Delete(DETACHED + key)]
+        if item is None or item.changed != mark.changed:
+            return leaving
+        if guard is not None:
+            return leaving if guard.value.startswith(KEPT) else None
+        checks = [Check(key, revision=item.changed)]
+        if rule is not None and rule.lead and own in rule.at:
+            if self._leads.of(rule).site != own:
+                return leaving
+            if self._leads.hand_over_refusal(rule):
+                return None
+            checks.append(unchanged(copy, LEADS + rule.match.encode()))
+        return checks, [Delete(key), Delete(DETAILS + key), Delete(DETACHED + key)]
+
+    async def _apply(self, steps: Sequence[Step]) -> None:
+        for batch in _batches(steps):
+            await self._store.change(
+                [change for _, then in batch for change in then],
+                checks=[check for checks, _ in batch for check in checks],
+            )
+
+
+def _batches(steps: Sequence[Step]) -> Iterator[list[Step]]:
+    batch, size = list[Step](), 0
+    for step in steps:
+        added = bytes_of(step[1])
+        if batch and (len(batch) == KEYS_AT_ONCE or size + added > BYTES_AT_ONCE):
+            yield batch
+            batch, size = [], 0
+        batch.append(step)
+        size += added
+    if batch:
+        yield batch
+
+
+async def revoke(engine: Engine, copy: StoreCopy, operation: Revoke, *, timeout_s: float) -> Outcome:
+    """Revoke a lease, and wait until the agent has deleted its guarded keys. Raises as `Engine.change`."""
+    outcome, number = await _try_revoke(engine, operation), b"%d" % operation.lease
+    if outcome is not None and copy.get(ending_key(operation.lease)) is None and not _is_marked(copy, number):
+        return outcome
+    try:
+        async with asyncio.timeout(timeout_s):
+            while outcome is None:
+                request = copy.get(ending_key(operation.lease))
+                if request is None or not request.value:
+                    await copy.reach((await engine.change(request_detach(operation.lease))).revision)
+                await asyncio.sleep(RETRY_S)
+                outcome = await _try_revoke(engine, operation)
+            await copy.catch_up()
+            while _is_marked(copy, number):  # noqa: ASYNC110 - usually one round
+                await asyncio.sleep(RETRY_S)
+    except TimeoutError:
+        text = "the agent of this site has not deleted the keys of the lease yet"
+        raise NoAnswer(text, may_have_happened=True) from None
+    return msgspec.structs.replace(outcome, revision=max(outcome.revision, copy.revision))
+
+
+def _is_marked(copy: StoreCopy, lease: bytes) -> bool:
+    return any(mark.value == lease for _, mark in copy.range(DETACHED, end_of(DETACHED)))
+
+
+async def _try_revoke(engine: Engine, operation: Revoke) -> Outcome | None:
+    """Return None if the lease holds a key that only the agent may write."""
+    try:
+        return await engine.change(operation)
+    except GatewayError as error:
+        if is_for_agent(str(error)):
+            return None
+        raise

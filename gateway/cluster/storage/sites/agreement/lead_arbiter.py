@@ -1,0 +1,154 @@
+"""How the stream of changes treats keys that one site leads.
+
+A version replaces those that it has seen. Of two that have not seen each other, the one from the later epoch
+wins unchanged. So a site can tell that the winner's writer never saw its content, and sets that aside.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from msgspec.structs import replace
+
+from gateway.cluster.rule_guards import decode_lead
+from gateway.cluster.storage.copy import StoreCopy
+from gateway.cluster.storage.set_aside import SetAside, setting_aside
+from gateway.cluster.storage.sites.agreement.lead_peers import may_wait
+from gateway.cluster.storage.sites.agreement.lead_records import DEPOSED, FOLLOWED
+from gateway.cluster.storage.sites.agreement.leads import Leads
+from gateway.cluster.storage.sites.changes import versions
+from gateway.cluster.storage.sites.changes.arbiter import Arbiter, Arrival, LocalChange, Merged, Postponed
+from gateway.cluster.storage.sites.changes.records import Version, digest_of, site_of
+from gateway.cluster.storage.sites.changes.stream import ChangeStream
+from gateway.cluster.storage.sites.changes.versions import Side
+from gateway.cluster.storage.sites.config import SiteRule
+from gateway.core.clock import Clock
+
+COPIED: Final = -1  # the epoch of what the previous release copied; its number is the copy's cursor
+UNLED: Final = 0  # the epoch of what no leader wrote: under another rule, or an expiry at a copy
+COPY: Final = "~copy"  # ends the origin of content that had no version at a copy
+OLD: Final = "~old"  # the same at a leader
+
+
+class LeadArbiter(Arbiter):
+    """The arbiter of all rules with `lead`."""
+
+    def __init__(
+        self, copy: StoreCopy, leads: Leads, stream: ChangeStream, *, own: str, clock: Clock
+    ) -> None:
+        self._copy: Final = copy
+        self._leads: Final = leads
+        self._stream: Final = stream
+        self._own: Final = own
+        self._clock: Final = clock
+
+    def stamp(self, change: LocalChange) -> Version:
+        """As `Arbiter.stamp`."""
+        rule = self._leads.rule(change.rule.match)
+        lead, match = self._leads.of(rule), rule.match.encode()
+        if lead.site == self._own:
+            epoch = lead.epoch
+            if not self._leads.is_loaded:
+                return self._undated(change, change.before, epoch, change.revision)
+        elif self._copy.get(FOLLOWED + match) is not None:
+            return self._undated(change, Version(), COPIED, self._leads.standing(rule).unversioned_upto)
+        else:
+            deposed = self._copy.get(DEPOSED + match)
+            if deposed is not None and change.revision <= decode_lead(deposed.value).after:
+                return self._undated(change, Version(), COPIED, 1)
+            epoch = UNLED if change.is_expiry else self._leads.standing(rule).led_epoch
+        version = versions.decide(change.before, change.content, origin=change.origin, now_ms=change.now_ms)
+        return replace(version, epoch=epoch, is_expiry=change.is_expiry)
+
+    def _undated(self, change: LocalChange, before: Version, epoch: int, revision: int) -> Version:
+        """Stamp what an agent finds at its start. That may be from a backup, so later writes must beat it."""
+        origin = self._own + (COPY if epoch == COPIED else OLD)
+        version = versions.decide(before, change.content, origin=origin, now_ms=revision)
+        return replace(version, epoch=epoch, is_expiry=change.is_expiry)
+
+    def merge(self, arrival: Arrival) -> Merged:
+        """As `Arbiter.merge`."""
+        mine, theirs = arrival.mine, arrival.theirs
+        has_seen_theirs = versions.covers(mine.version, theirs.version)
+        has_seen_mine = versions.covers(theirs.version, mine.version)
+        if not theirs.version.paths or (has_seen_theirs and not has_seen_mine):
+            return Merged(mine)
+        rule = self._leads.rule(arrival.rule.match)
+        is_different = mine.content != theirs.content
+        if is_different and not self._admits(rule, arrival):
+            return Merged(self._overruling(rule, mine, theirs.version), send_back=True)
+        if has_seen_mine and not has_seen_theirs:
+            return Merged(theirs)
+        if mine.version.paths and _rank(mine) >= _rank(theirs):
+            return Merged(mine, send_back=is_different)
+        if not is_different or not self._is_worth_keeping(rule, mine, theirs):
+            return Merged(theirs)
+        author = "" if mine.version.epoch == COPIED else site_of(mine.version.last.site)
+        now_ms = self._clock.wall_ns() // 1_000_000
+        write = SetAside(arrival.key, mine.content.value, mine.content.details, author, now_ms)
+        return Merged(theirs, also=setting_aside(write))
+
+    def _admits(self, rule: SiteRule, arrival: Arrival) -> bool:
+        """Whether a version may compete with the one here. Raises `Postponed` if the leader must decide."""
+        lead, version, sender = self._leads.of(rule), arrival.theirs.version, arrival.site
+        author = site_of(version.last.site)
+        if (
+            sender == lead.site
+            or version.epoch > lead.epoch
+            or (version.epoch, author) == (lead.epoch, lead.site)
+        ):
+            return True
+        if lead.site != self._own:
+            raise Postponed(f"{lead.site} leads this key, and has not accepted this change yet")
+        peers, standing = self._leads.peers(rule), self._leads.standing(rule)
+        if peers[sender].agreed_s is None:  # it would take our acknowledgement as a write's confirmation
+            raise Postponed(f"{sender} has not confirmed yet that {self._own} leads this key")
+        if version.epoch == COPIED:
+            # If this store is newer than the copy, a key that it lacks was deleted.
+            return version.last.number > standing.unversioned_upto
+        if version.epoch == UNLED or author == self._own or not standing.is_whole:
+            return True
+        # A deposed leader wrote it. It counts if a third site, or this one before a restore, may have
+        # confirmed it.
+        if may_wait(rule):
+            return version.epoch <= standing.unsure_epoch or any(
+                peer.may_have_confirmed(version.epoch) for site, peer in peers.items() if site != author
+            )
+        return sender != author and sender in self._leads.awaited(rule)
+
+    def _overruling(self, rule: SiteRule, mine: Side, rejected: Version) -> Side:
+        """Return the content here, or its absence, with a version that beats a rejected one."""
+        if mine.version.epoch > rejected.epoch and not versions.covers(rejected, mine.version):
+            return mine
+        now_ms = max(self._clock.wall_ns() // 1_000_000, rejected.last.number + 1)
+        version = versions.decide(mine.version, mine.content, origin=self._stream.origin, now_ms=now_ms)
+        return Side(replace(version, epoch=self._leads.of(rule).epoch), mine.content)
+
+    def _is_worth_keeping(self, rule: SiteRule, mine: Side, winner: Side) -> bool:
+        """Whether content that loses must be set aside. May raise `Postponed`."""
+        if not mine.version.paths or mine.version.is_expiry:
+            return False
+        if mine.content.value is None:
+            return site_of(mine.version.last.site) == self._own and mine.version.epoch > UNLED
+        if mine.version.epoch != COPIED:
+            return True
+        if winner.content.value is None and not any(name.endswith(OLD) for name in winner.version.seen):
+            return True  # the leader lacks the key, and has no record of deleting it
+        if winner.version.epoch == COPIED:  # a newer copy of the same store
+            return False
+        site = self._leads.of(rule).site
+        if site == self._own:  # this copy took over, and a former leader has newer content
+            return False
+        progress = self._leads.peers(rule)[site].progress
+        if progress is None:
+            raise Postponed(f"{site} has not said yet whether its store is newer than the copy here")
+        return mine.version.last.number > progress.standing.unversioned_upto
+
+
+def _rank(side: Side) -> tuple[int, bool, int, str, bytes]:
+    """Order versions that have not seen each other, in the same way at every site.
+
+    Within an epoch an expiry loses: a restored leader ends the leases of its backup after the lost writes.
+    """
+    last = side.version.last
+    return side.version.epoch, not side.version.is_expiry, last.number, last.site, digest_of(side.content)

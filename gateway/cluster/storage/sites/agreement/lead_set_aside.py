@@ -1,0 +1,147 @@
+"""Lists, recovers and dismisses the writes that were set aside at this site."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Iterator
+from contextlib import suppress
+from itertools import chain, islice
+from typing import Final
+
+import msgspec
+
+from gateway.cluster.storage.api.agreement import LeadsView, SetAsideChange, SetAsideOutcome, SetAsideView
+from gateway.cluster.storage.entries import Time
+from gateway.cluster.storage.set_aside import SET_ASIDE, SetAside, dismissing, set_aside_in
+from gateway.cluster.storage.sites.agent_store import AgentStore
+from gateway.cluster.storage.sites.agreement.lead_records import BESIDE
+from gateway.cluster.storage.sites.agreement.passing_on import PassingOn
+from gateway.cluster.storage.sites.changes.records import Content
+from gateway.cluster.storage.sites.ports import AgentAnswer
+from gateway.cluster.wire.changes import end_of
+from gateway.core.decoding import DECODE_ERRORS
+from gateway.core.errors import GatewayError
+from gateway.pipeline.translate.payload import rfc3339
+
+_log = logging.getLogger("gateway.sites")
+
+LISTED_BYTES_MAX: Final = 768 << 10  # of JSON: an answer may travel as one value of the store
+PREVIEW_CHARACTERS: Final = 200
+WORK_S: Final = 20.0  # for one request; the client repeats it for the remaining keys
+AT_ONCE: Final = 16
+FAILURES_MAX: Final = 100  # that an answer names
+NAMED_MAX: Final = 3  # keys in a warning
+_encode: Final = msgspec.json.Encoder().encode
+
+
+class SetAsideWrites:
+    """Answers `/v1/sites/set-aside`."""
+
+    def __init__(self, store: AgentStore, passing: PassingOn, *, own: str) -> None:
+        self._store: Final = store
+        self._passing: Final = passing
+        self._own: Final = own
+
+    def _stored(self) -> Iterator[tuple[bytes, SetAside]]:
+        """Those of the previous release have a value only."""
+        for name, item in self._store.copy.range(BESIDE, end_of(BESIDE)):
+            yield name, SetAside(name[len(BESIDE) :], item.value, site=self._own)
+        yield from set_aside_in(self._store.copy)
+
+    def _sorted(self) -> list[tuple[bytes, SetAside]]:
+        return sorted(self._stored(), key=lambda stored: (stored[1].key, stored[1].since_ms))
+
+    def _count(self) -> int:
+        ranges = [self._store.copy.range(prefix, end_of(prefix)) for prefix in (BESIDE, SET_ASIDE)]
+        return sum(1 for _ in chain(*ranges))
+
+    def troubles(self) -> Iterator[str]:
+        """Yield a warning that names the first keys."""
+        if names := sorted({_text(write.key) for _, write in islice(self._stored(), NAMED_MAX)}):
+            count = self._count()
+            what = (
+                "a write that the leading site does not have is"
+                if count == 1
+                else (f"{count} writes that the leading site does not have are")
+            )
+            more = ", …" if count > NAMED_MAX else ""
+            yield f"{what} set aside ({', '.join(names)}{more}): see `gateway cluster leads`"
+
+    def listed_in(self, view: LeadsView) -> LeadsView:
+        """Return the view with as many writes as fit an answer."""
+        stored, listed, beside = self._sorted(), list[SetAsideView](), dict[str, str]()
+        left = LISTED_BYTES_MAX
+        for _, write in stored:
+            entry, value = _view_of(write), _text(write.value or b"")
+            if len(_encode(value)) > left // 2:
+                value = entry.value
+            left -= len(_encode((entry, entry.key, value)))
+            if left < 0:
+                break
+            listed.append(entry)
+            if write.value is not None:
+                beside[entry.key] = value
+        return msgspec.structs.replace(
+            view, beside=beside, set_aside=tuple(listed), set_aside_count=len(stored)
+        )
+
+    async def answer(self, method: str, body: bytes, by: str) -> AgentAnswer:
+        """POST: recover or dismiss the writes of one key, or all. Raises `GatewayError`."""
+        if method != "POST":
+            return AgentAnswer(code=405, fault=f"found {method}, expected POST; /v1/sites/leads has the list")
+        try:
+            wanted = msgspec.json.decode(body, type=SetAsideChange)
+        except DECODE_ERRORS as error:
+            return AgentAnswer(code=400, fault=str(error))
+        if bool(wanted.key) == wanted.is_all:
+            return AgentAnswer(code=400, fault="expected either `key` or `is_all`")
+        by_key: dict[bytes, list[tuple[bytes, SetAside]]] = {}
+        for name, write in self._sorted():
+            if wanted.is_all or _text(write.key) == wanted.key:
+                by_key.setdefault(write.key, []).append((name, write))
+        if wanted.key and not by_key:
+            return AgentAnswer(code=404, fault=f"no write of {wanted.key} is set aside at this site")
+        _log.warning("set-aside writes are settled", extra={"do": wanted.do, "keys": len(by_key), "by": by})
+        waiting, done, failed = iter(by_key.items()), list[bytes](), dict[str, str]()
+
+        async def work() -> None:
+            for key, writes in waiting:
+                try:
+                    if wanted.do == "recover":
+                        _, newest = writes[-1]
+                        await self._passing.recover(key, Content(newest.value, newest.details))
+                    for name, _ in writes:
+                        await self._store.change(dismissing(name))
+                except GatewayError as error:
+                    failed[_text(key)] = str(error)
+                else:
+                    done.append(key)
+
+        with suppress(TimeoutError):
+            async with asyncio.timeout(WORK_S):
+                await asyncio.gather(*[work() for _ in range(AT_ONCE)])
+        named = dict(islice(failed.items(), FAILURES_MAX))
+        return AgentAnswer(
+            _encode(SetAsideOutcome(done=len(done), left=len(by_key) - len(done), failed=named))
+        )
+
+
+def _view_of(write: SetAside) -> SetAsideView:
+    details = write.decoded_details()
+    return SetAsideView(
+        key=_text(write.key),
+        kind="deletion" if write.value is None else "value" if details.manifest is None else "object",
+        value=_text(write.value or b"")[:PREVIEW_CHARACTERS],
+        size=len(write.value or b"") if details.manifest is None else details.manifest.size,
+        labels={
+            name: (rfc3339(value.ns) or value.ns) if isinstance(value, Time) else value
+            for name, value in details.labels.items()
+        },
+        site=write.site,
+        since_ms=write.since_ms,
+    )
+
+
+def _text(data: bytes) -> str:
+    return data.decode(errors="backslashreplace")

@@ -1,0 +1,363 @@
+"""Who leads the keys of each rule with a leader, as this site knows it."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Sequence
+from contextlib import suppress
+from typing import Final
+
+from msgspec.structs import replace
+
+from gateway.cluster.asked_writes import AGENT_WRITES
+from gateway.cluster.guards import guard_of_prefix
+from gateway.cluster.rule_guards import COMPARING, LEADS, Lead, decode_lead, guard_text, lead_of, prefix_of
+from gateway.cluster.storage.sites.agent_store import AgentStore
+from gateway.cluster.storage.sites.agreement.lead_peers import Peer, Peers
+from gateway.cluster.storage.sites.agreement.lead_records import (
+    DEPOSED,
+    FOLLOWED,
+    STANDINGS,
+    Announce,
+    Grant,
+    Renew,
+    Standing,
+    decode_cursor,
+    decode_standing,
+    encode,
+    is_same,
+)
+from gateway.cluster.storage.sites.agreement.rules import AgreementRules
+from gateway.cluster.storage.sites.agreement.store_steps import persist, unchanged
+from gateway.cluster.storage.sites.agreement.witness import DRIFT, LEASE_S
+from gateway.cluster.storage.sites.changes.records import IDENTITY
+from gateway.cluster.storage.sites.changes.stream import ChangeStream
+from gateway.cluster.storage.sites.config import SiteRule
+from gateway.cluster.storage.sites.ports import SiteLines, SiteRefused, SiteSilent
+from gateway.cluster.wire.changes import end_of
+from gateway.cluster.wire.commands import Delete, Put
+from gateway.core.clock import Clock
+from gateway.core.errors import GatewayError
+
+_log = logging.getLogger("gateway.sites")
+
+ASK_S: Final = 5.0
+READY_S: Final = 3.0  # that a change of the lead waits until the new leader accepts writes
+LOOK_S: Final = 0.05
+COMMAND_S: Final = 4.0  # from the answer that this site leads until a command has left
+_HANDED_OVER: Final = "is about to lead these keys: try again"
+
+
+class Leads:
+    """What is `adopt`ed counts at once: only the agent writes keys that another site leads."""
+
+    def __init__(
+        self,
+        lines: SiteLines,
+        store: AgentStore,
+        rules: AgreementRules,
+        stream: ChangeStream,
+        *,
+        clock: Clock,
+    ) -> None:
+        """Create it before the stream runs: it notes whether the store ever had an agent."""
+        self._stream: Final = stream
+        self._peers: Final = Peers(lines)
+        self._lines: Final = lines
+        self._store: Final = store
+        self._rules: Final = rules
+        self._clock: Final = clock
+        self._until_ns: Final[dict[str, int]] = {}  # by match: so long the witness lends it for certain
+        self._turns: Final[dict[str, int]] = {}  # by match: so that no late answer counts
+        self._heirs: Final[dict[str, str]] = {}  # by match: the site to which the lead is being handed over
+        self._changed = asyncio.Event()
+        self.is_loaded = False  # whether all that was written before this agent started has a version
+        self.rules: Final[Sequence[SiteRule]] = [
+            rule for rule in rules.all if rule.lead and rules.own in rule.at
+        ]
+        self._first_standings: Final = {rule.match: self._first_standing(rule) for rule in self.rules}
+
+    def rule(self, match: str) -> SiteRule:
+        """Raises `GatewayError` where there is none."""
+        for rule in self.rules:
+            if rule.match == match:
+                return rule
+        known = ", ".join(rule.match for rule in self.rules) or "rules with `lead`, of which there are none"
+        raise GatewayError(f"found {match}, expected one of {known}")
+
+    def of(self, rule: SiteRule) -> Lead:
+        """Who leads it."""
+        return lead_of(rule, self._store.copy.get)
+
+    def is_overridden(self, rule: SiteRule) -> bool:
+        """Whether the rule's `lead` was changed, but another site still leads."""
+        lead = self.of(rule)
+        is_changed = lead.epoch == 1 or self.standing(rule).configured not in {"", rule.lead}
+        return is_changed and lead.site != rule.lead
+
+    def is_own(self, rule: SiteRule) -> bool:
+        """Whether this site writes these keys now."""
+        if self.of(rule).site != self._rules.own:
+            return False
+        if rule.take_over != "automatic":
+            return True
+        return self._clock.monotonic_ns() < self._until_ns.get(rule.match, 0)
+
+    def refusal(self, rule: SiteRule, since: int = 0) -> str:
+        """Why this site does not write these keys, or has not since a revision; empty where it does."""
+        if not rule.lead:
+            return ""
+        if self.is_own(rule):
+            if not since and (stopped := self.hand_over_refusal(rule)):
+                return stopped
+            item = self._store.copy.get(LEADS + rule.match.encode())
+            is_unbroken = not since or item is None or item.changed < since
+            return "" if is_unbroken else "another site led meanwhile"
+        lead = self.of(rule)
+        if lead.site != self._rules.own:
+            return f"{lead.site} leads these keys"
+        return f"{rule.witness} has not confirmed that this site still leads these keys"
+
+    @property
+    def commanding(self) -> SiteRule | None:
+        """The rule whose leader commands devices, if that matters: the first one that says so."""
+        return next((rule for rule in self.rules if rule.commands), None)
+
+    def command_refusal(self) -> str:
+        """Why this site does not command devices now; empty where it does, for `COMMAND_S` at least."""
+        rule = self.commanding
+        if rule is None:
+            return ""
+        if self.of(rule).site == self._rules.own and rule.take_over == "automatic":
+            left_ns = self._until_ns.get(rule.match, 0) - self._clock.monotonic_ns()
+            return (
+                "" if left_ns > COMMAND_S * 1e9 else f"{rule.witness} has not confirmed that this site leads"
+            )
+        return self.refusal(rule)
+
+    # Other sites
+
+    def peers(self, rule: SiteRule) -> dict[str, Peer]:
+        """Return what is known of the rule's other sites under the present lead."""
+        return self._peers.of(rule, self.of(rule))
+
+    def awaited(self, rule: SiteRule) -> list[str]:
+        """Return the sites whose keys this site needs before it accepts writes; none unless it leads."""
+        lead = self.of(rule)
+        if lead.site != self._rules.own or rule.match not in self._first_standings:
+            return []
+        return self._peers.awaited(rule, lead, self.standing(rule))
+
+    async def learn(self, rule: SiteRule, site: str, lead: Lead) -> None:
+        """Note who leads according to another site. Raises `GatewayError`."""
+        if site not in self.peers(rule):
+            raise GatewayError(f"found {site}, expected another site that has {rule.match}")
+        await self.adopt(rule, lead)
+        if is_same(lead, self.of(rule)):
+            self.peers(rule)[site].agreed_s = asyncio.get_running_loop().time()
+
+    async def hear(self, sender: str, request: Announce) -> Lead:
+        """Answer `Announce`."""
+        rule = self.rule(request.match)
+        await self.learn(rule, sender, request.lead)
+        if sender == self.standing(rule).previous:  # it may be completing a hand-over
+            await self.wait_until_ready(rule)
+        return self.of(rule)
+
+    async def wait_until_ready(self, rule: SiteRule) -> None:
+        """If this site leads, wait a moment until it accepts writes. Raises as `AgentStore.change`."""
+        now_s = asyncio.get_running_loop().time
+        until_s = now_s() + READY_S
+        while self.awaited(rule) and now_s() < until_s:  # noqa: ASYNC110 - also depends on timeouts
+            await asyncio.sleep(LOOK_S)
+        await self.store_guard(rule)
+
+    async def announce(self, rule: SiteRule, site: str) -> None:
+        """Exchange who leads with another site, if that answers."""
+        try:
+            request = Announce(rule.match, self.of(rule))
+            found: Lead = await self._lines.ask(site, request, within_s=ASK_S)
+        except (SiteSilent, SiteRefused):
+            return
+        await self.learn(rule, site, found)
+
+    # The copy here
+
+    def standing(self, rule: SiteRule) -> Standing:
+        """Return what this site remembers about its copy."""
+        item = self._store.copy.get(STANDINGS + rule.match.encode())
+        return self._first_standings[rule.match] if item is None else decode_standing(item.value)
+
+    def _first_standing(self, rule: SiteRule) -> Standing:
+        """Derive it from what the previous release stored, if anything."""
+        copy, match, lead = self._store.copy, rule.match.encode(), self.of(rule)
+        if (followed := copy.get(FOLLOWED + match)) is not None:
+            return Standing(is_whole=True, unversioned_upto=decode_cursor(followed.value).after)
+        if (deposed := copy.get(DEPOSED + match)) is not None:
+            return Standing(is_whole=True, led_epoch=decode_lead(deposed.value).epoch - 1)
+        if lead.site == self._rules.own and copy.get(IDENTITY) is not None:
+            return Standing(is_whole=lead.after > 0, unversioned_upto=copy.revision)
+        return Standing()
+
+    async def migrate(self) -> None:
+        """Store the first standings, and drop those of former rules. Raises as `AgentStore.change`."""
+        copy = self._store.copy
+        wanted = {STANDINGS + rule.match.encode() for rule in self.rules}
+        for rule in self.rules:
+            key, standing = STANDINGS + rule.match.encode(), self.standing(rule)
+            if not standing.configured or self.of(rule).site == rule.lead:
+                standing = replace(standing, configured=rule.lead)
+            if copy.get(key) is None or standing != self.standing(rule):
+                await self._store.change([Put(key, encode(standing))], checks=[unchanged(copy, key)])
+        old = [key for key, _ in copy.range(STANDINGS, end_of(STANDINGS)) if key not in wanted]
+        old += [key for prefix in (FOLLOWED, DEPOSED) for key, _ in copy.range(prefix, end_of(prefix))]
+        if self.rules:
+            await self._stream.catch_up()  # the arbiter reads these to give the old keys their versions
+        self.is_loaded = True
+        if old:
+            await self._store.change([Delete(key) for key in old])
+
+    async def note_whole(self, rule: SiteRule) -> None:
+        """Remember it once this site has a complete copy. Raises as `AgentStore.change`."""
+        copy, match = self._store.copy, rule.match.encode()
+        lead, standing, peers = self.of(rule), self.standing(rule), self.peers(rule)
+        is_whole = all(peer.is_caught_up for peer in peers.values())
+        if (leader := peers.get(lead.site)) is not None and leader.is_caught_up and leader.progress:
+            is_whole |= leader.progress.standing.is_whole or lead.epoch == 1
+        if is_whole and not standing.is_whole:
+            then = [Put(STANDINGS + match, encode(replace(standing, is_whole=True)))]
+            await self._store.change(then, checks=[unchanged(copy, LEADS + match)])
+
+    # Guards
+
+    def guard(self, rule: SiteRule, lead: Lead | None = None) -> bytes:
+        """Return the text of the guard of these keys, now or under a new lead; empty for no guard."""
+        own = self._rules.own
+        for other in self._rules.all:
+            if prefix_of(other) != prefix_of(rule):  # `a` and `a*` share a guard
+                continue
+            is_new = lead is not None and other is rule
+            leader = lead.site if lead is not None and is_new else self.of(other).site
+            if leader == own and other.match in self._heirs:
+                return f"{AGENT_WRITES}, and {self._heirs[other.match]} {_HANDED_OVER}".encode()
+            if text := guard_text(other, own, leader):
+                return text
+            if leader == own and (is_new or self.awaited(other)):
+                return COMPARING
+        return b""
+
+    async def store_guard(self, rule: SiteRule) -> None:
+        """Bring the guard of these keys up to date. Raises as `AgentStore.change`."""
+        copy, key = self._store.copy, guard_of_prefix(prefix_of(rule))
+        while (text := self.guard(rule)) != (b"" if (item := copy.get(key)) is None else item.value):
+            checks = [unchanged(copy, key), unchanged(copy, LEADS + rule.match.encode())]
+            await self._store.change([Put(key, text) if text else Delete(key)], checks=checks)
+
+    # Changes
+
+    async def adopt(self, rule: SiteRule, lead: Lead, *, is_taken: bool = False) -> None:
+        """Store a lead if it is newer than the one known here. Raises as `AgentStore.change`.
+
+        `is_taken`: this site has just taken it from the leader that it followed.
+        """
+        copy, match = self._store.copy, rule.match.encode()
+        if lead.is_newer(self.of(rule)):
+            self._end_lease(rule)
+            await self._stream.catch_up()  # local changes get the epoch in which they were written
+        while lead.is_newer(self.of(rule)):
+            self._end_lease(rule)
+            standing = self._standing_under(rule, lead, is_taken=is_taken)
+            guard, text = guard_of_prefix(prefix_of(rule)), self.guard(rule, lead)
+            then: list[Put | Delete] = [
+                Put(LEADS + match, encode(lead)),
+                Put(guard, text) if text else Delete(guard),
+                Put(STANDINGS + match, encode(standing)),
+            ]
+            if await self._store.change(then, checks=[unchanged(copy, LEADS + match)]) is not None:
+                facts = {"keys": rule.match, "site": lead.site, "epoch": lead.epoch}
+                _log.warning("another site leads", extra=facts)
+                self._changed.set()
+                self._changed = asyncio.Event()
+                return
+
+    def _standing_under(self, rule: SiteRule, lead: Lead, *, is_taken: bool) -> Standing:
+        """Return the standing to store with a new lead."""
+        before, own = self.of(rule), self._rules.own
+        leader, has_skipped = self.peers(rule).get(before.site), lead.epoch > before.epoch + 1
+        standing = replace(self.standing(rule), previous=before.site, configured=rule.lead)
+        if before.site == own:
+            standing = replace(standing, led_epoch=before.epoch)
+        # An agent cannot tell a restart from a restore until it has caught up with the leader.
+        if has_skipped or (before.site != own and not (leader is not None and leader.is_caught_up)):
+            standing = replace(standing, unsure_epoch=max(before.epoch, lead.epoch - 1))
+        # A restored site also learns that it leads, but lacks what was written since its backup.
+        has_followed = leader is not None and (is_taken or leader.agreed_s is not None)
+        if lead.site == own and (has_skipped or not has_followed):
+            standing = replace(standing, is_whole=False)
+        return standing
+
+    async def wait_for_change(self, rule: SiteRule, lead: Lead, timeout_s: float) -> None:
+        """Return when `lead` has been replaced, or after the timeout."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(timeout_s):
+                while is_same(self.of(rule), lead):
+                    await self._changed.wait()
+
+    # The lease
+
+    async def renew(self, rule: SiteRule, *, is_wanted: bool = False) -> None:
+        """Ask the witness for the lead, or to keep it."""
+        before, asked_ns = self.of(rule), self._clock.monotonic_ns()
+        turn = self._turns.get(rule.match, 0)
+        since_s = asyncio.get_running_loop().time() - ASK_S
+        is_undisputed = before.site == self._rules.own and all(
+            peer.agreed_s is not None and peer.agreed_s > since_s for peer in self.peers(rule).values()
+        )
+        try:
+            request = Renew(rule.match, before.epoch, is_wanted, is_undisputed=is_undisputed)
+            grant: Grant = await self._lines.ask(rule.witness, request, within_s=ASK_S)
+        except (SiteSilent, SiteRefused):
+            return
+        if self._turns.get(rule.match, 0) != turn:
+            return
+        found = grant.lead
+        if found.site != self._rules.own:
+            if found.is_newer(before):  # that site knows what it had when it began
+                self._end_lease(rule)
+                await self.announce(rule, found.site)
+            return
+        await self.adopt(rule, found, is_taken=grant.is_taken)
+        if is_same(self.of(rule), found):
+            self._until_ns[rule.match] = asked_ns + int(LEASE_S * (1 - DRIFT) * 1e9)
+
+    async def give(self, rule: SiteRule, site: str) -> Lead:
+        """Give the lead to a site that has everything. Call `stop` first. Raises `GatewayError`."""
+        lead = Lead(self.of(rule).epoch + 1, site)
+        if rule.take_over == "automatic":
+            self._end_lease(rule)  # nobody knows who leads if there is no answer
+            request = Renew(rule.match, lead.epoch, to=site)
+            grant: Grant = await self._lines.ask(rule.witness, request, within_s=ASK_S)
+            if grant.site != site:
+                raise GatewayError(f"{rule.witness} says that {grant.site or 'nobody'} leads {rule.match}")
+            lead = grant.lead
+        await self.adopt(rule, lead)
+        return lead
+
+    def hand_over_refusal(self, rule: SiteRule) -> str:
+        """Return the refusal for writes and further hand-overs during a hand-over; otherwise empty."""
+        return f"{self._heirs[rule.match]} {_HANDED_OVER}" if rule.match in self._heirs else ""
+
+    async def stop(self, rule: SiteRule, heir: str) -> None:
+        """Refuse all writes of these keys until `go_on`. Raises as `AgentStore.change`."""
+        self._heirs[rule.match] = heir
+        await self.store_guard(rule)
+
+    async def go_on(self, rule: SiteRule) -> None:
+        """End a `stop`."""
+        self._heirs.pop(rule.match, None)
+        await persist(self._store.copy, lambda: self.store_guard(rule))
+
+    def _end_lease(self, rule: SiteRule) -> None:
+        self._until_ns.pop(rule.match, None)
+        self._turns[rule.match] = self._turns.get(rule.match, 0) + 1

@@ -1,0 +1,382 @@
+"""What a site promises to another one: its keys are locked until it hears the decision."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable, Collection, Iterator
+from contextlib import suppress
+from functools import partial
+from typing import Final
+
+import msgspec
+
+from gateway.cluster.guards import guard_of
+from gateway.cluster.refusals import KEPT
+from gateway.cluster.storage.copy import StoreCopy
+from gateway.cluster.storage.engine import Compacted
+from gateway.cluster.storage.entries import DETAILS
+from gateway.cluster.storage.sites.agent_store import AgentStore
+from gateway.cluster.storage.sites.agreement.agreed_keys import AgreedKeys, is_after, recorded
+from gateway.cluster.storage.sites.agreement.messages import (
+    AskStates,
+    DecideWrite,
+    DecisionStored,
+    Prepare,
+    Promised,
+    State,
+    States,
+)
+from gateway.cluster.storage.sites.agreement.records import (
+    CONFLICTS,
+    DECISIONS,
+    OTHER_RULES,
+    PROMISES,
+    Changes,
+    Conflict,
+    Decision,
+    Promise,
+    Versions,
+    content_of,
+    decode_conflict,
+    decode_decision,
+    decode_promise,
+    encode,
+    keys_of,
+    name_of,
+    open_step,
+    subject_of,
+    unlocking,
+)
+from gateway.cluster.storage.sites.agreement.rules import AgreementRules
+from gateway.cluster.storage.sites.agreement.store_steps import persist, unchanged
+from gateway.cluster.storage.sites.agreement.write_plan import check_not_kept
+from gateway.cluster.storage.sites.changes.agreed import contents_of
+from gateway.cluster.storage.sites.changes.records import Version, digest_of
+from gateway.cluster.storage.sites.changes.rules import ALL_OR_NONE
+from gateway.cluster.storage.sites.changes.stream import ChangeStream
+from gateway.cluster.storage.sites.changes.versions import covers
+from gateway.cluster.storage.sites.ports import SiteLines, SiteRefused, SiteSilent
+from gateway.cluster.storage.sites.retention import SINCE
+from gateway.cluster.wire.changes import end_of
+from gateway.cluster.wire.commands import Check, Delete, Put
+from gateway.core.clock import Clock
+from gateway.core.errors import GatewayError
+
+_log = logging.getLogger("gateway.sites")
+
+ASK_S: Final = 5.0  # between two questions what became of promises
+PATIENCE_S: Final = 15.0  # for their answers
+NAMES_MAX: Final = 1000  # in one question
+LATE_S: Final = 30.0  # from when on people hear of a promise that is not decided
+
+
+class Participant:
+    """`run` it."""
+
+    def __init__(
+        self,
+        lines: SiteLines,
+        store: AgentStore,
+        rules: AgreementRules,
+        stream: ChangeStream,
+        *,
+        clock: Clock,
+        own_state: Callable[[str], State],
+        is_committed: Callable[[str], bool] = lambda _name: False,
+    ) -> None:
+        """`own_state` and `is_committed`: of a write that this site coordinates."""
+        self._lines: Final = lines
+        self._store: Final = store
+        self._rules: Final = rules
+        self._clock: Final = clock
+        self._own_state: Final = own_state
+        self._is_committed: Final = is_committed
+        self._stream: Final = stream
+        stream.register(ALL_OR_NONE, AgreedKeys(store.copy))
+
+    # What there is
+
+    def promises(self) -> Iterator[tuple[str, Promise]]:
+        """Those that are not decided, by name."""
+        for key, item in self._store.copy.range(PROMISES, end_of(PROMISES)):
+            yield key[len(PROMISES) :].decode(), decode_promise(item.value)
+
+    def conflicts(self) -> Iterator[tuple[str, Conflict]]:
+        """What people settled otherwise than the coordinator."""
+        for key, item in self._store.copy.range(CONFLICTS, end_of(CONFLICTS)):
+            yield key[len(CONFLICTS) :].decode(), decode_conflict(item.value)
+
+    def troubles(self) -> Collection[str]:
+        """As `Part.troubles`."""
+        now_ms = self._clock.wall_ns() // 1_000_000
+        late = [
+            f"{_names(keys_of(promise.changes))}: locked until {promise.coordinator} says what became of "
+            f"{name}; gateway cluster settle decides by hand"
+            for name, promise in self.promises()
+            if promise.changes and now_ms - promise.since_ms > LATE_S * 1000
+        ]
+        return late + [
+            f"{_names(conflict.keys)}: {conflict.by} decided {name} otherwise than its coordinator, so "
+            f"{'all sites get the write' if conflict.versions else 'the sites may differ'}: check these keys "
+            "and write them again"
+            for name, conflict in self.conflicts()
+        ]
+
+    # Questions of other sites
+
+    async def prepare(self, sender: str, request: Prepare) -> Promised:
+        """Raises `GatewayError` where it cannot be."""
+        copy, name = self._store.copy, request.name.encode()
+        keys = keys_of(request.changes)
+        for key in keys:
+            rule = self._rules.of(key)
+            if rule is None or not rule.all_or_none or {sender, self._rules.own} - {*rule.at}:
+                raise GatewayError(
+                    f"found {name_of(key)}, which the rules of {self._rules.own} do not share so with "
+                    f"{sender}: {OTHER_RULES}"
+                )
+        if request.versions and not await self._stream.has_content(contents_of(request.changes).values()):
+            return Promised(f"{self._rules.own} lacks the content of a file")  # lost since it was sent
+        with suppress(Compacted):  # then the stream reads all keys again by itself
+            await self._stream.catch_up()
+        now_ms = self._clock.wall_ns() // 1_000_000
+        promise = Promise(sender, request.sites, request.changes, now_ms, versions=request.versions)
+        lock = _lock(sender, request.name)
+        checks = [unchanged(copy, guard_of(key)) for key in keys]
+        locked = next((copy.get(check.key) for check in checks if check.revision), None)
+        if copy.get(PROMISES + name):
+            return Promised()
+        if copy.get(DECISIONS + name):
+            raise GatewayError(f"{request.name} is decided")
+        check_not_kept(copy, keys)
+        if locked is not None:
+            return Promised(locked.value.decode(errors="replace"))
+        if step := open_step(copy, keys):
+            return Promised(f"{step} may still be undone")
+        if newer := self._newer(request):
+            return Promised(f"{_names(tuple(newer))} has a version that {sender} has not received yet", newer)
+        if request.is_step:
+            return await self._take_step(name, msgspec.structs.replace(promise, changes=()), request.changes)
+        checks += [unchanged(copy, key) for key in keys]  # the stream may be about to apply a newer version
+        then = [Put(PROMISES + name, encode(promise)), *[Put(guard_of(key), lock) for key in keys]]
+        checks += [unchanged(copy, PROMISES + name), unchanged(copy, DECISIONS + name)]
+        if await self._store.change(then, checks=checks) is None:
+            return Promised("somebody changed it in the same instant")
+        return Promised()
+
+    def _newer(self, request: Prepare) -> Versions:
+        """Return the versions of this site that the coordinator has not seen.
+
+        The new versions alone cannot show this: each one covers all earlier changes of its own site, even
+        those that the site has lost in a restore.
+        """
+        newer = {}
+        for key in sorted({*request.versions, *request.seen}):
+            if not self._rules.others_of(key):
+                continue
+            mine = recorded(self._stream, key)
+            is_unseen = key in request.seen and not covers(Version(request.seen[key]), mine)
+            if is_unseen or (key in request.versions and not is_after(request.versions[key], mine)):
+                newer[key] = mine
+        return newer
+
+    async def _take_step(self, name: bytes, promise: Promise, changes: Changes) -> Promised:
+        """Make the changes now. Raises `GatewayError` where a key is locked."""
+        copy = self._store.copy
+        undo = tuple([change for key in keys_of(changes) for change in _restoring(copy, key)])
+        removed = tuple([change.key for change in changes if isinstance(change, Delete)])
+        taken = msgspec.structs.replace(promise, undo=undo, removed=removed)
+        then = [*changes, Put(PROMISES + name, encode(taken))]
+        checks = [unchanged(copy, change.key) for change in changes]
+        checks += [unchanged(copy, PROMISES + name), unchanged(copy, DECISIONS + name)]
+        is_done = await self._store.change(then, checks=checks) is not None
+        return Promised("" if is_done else "somebody changed it in the same instant")
+
+    async def decide(self, _sender: str, request: DecideWrite) -> DecisionStored:
+        """Raises `NoAnswer`: then it is told again."""
+        while (found := await self._settle(request.name, is_done=request.is_done, by="")) is None:
+            pass
+        return DecisionStored(found)
+
+    async def states(self, _sender: str, request: AskStates) -> States:
+        """As far as it is known here."""
+        states = tuple(map(self._state_of, request.names))
+        over = [name for name, state in zip(request.names, states, strict=True) if state is State.OVER]
+        return States(states, tuple(filter(self._is_committed, over)))
+
+    def _state_of(self, name: str) -> State:
+        item = self._store.copy.get(DECISIONS + name.encode())
+        if item is not None:
+            return State.DONE if decode_decision(item.value).is_done else State.DROPPED
+        return self._own_state(name)
+
+    # Decisions
+
+    async def _settle(self, name: str, *, is_done: bool, by: str) -> bool | None:
+        """Whether it was known here. None where something changed meanwhile: try again."""
+        copy, key = self._store.copy, name.encode()
+        item, decided = copy.get(PROMISES + key), copy.get(DECISIONS + key)
+        checks = [unchanged(copy, PROMISES + key), unchanged(copy, DECISIONS + key)]
+        if item is None:
+            if decided is None:
+                if is_done:  # the store is from a backup, or all is over
+                    return False
+                put = Put(DECISIONS + key, encode(Decision(False, name.rsplit("-", 2)[0])))
+                return None if await self._store.change([put], checks=checks) is None else True
+            return await self._compare(name, decode_decision(decided.value), is_done=is_done)
+        promise = decode_promise(item.value)
+        keys = keys_of(promise.changes)
+        decision = Decision(is_done, promise.coordinator)
+        if by:
+            decision = Decision(
+                is_done, promise.coordinator, by, keys or keys_of(promise.undo), promise.versions
+            )
+        changes = promise.changes if is_done else tuple(self._undoing(promise, item.changed))
+        then = [*changes, *unlocking(keys), Delete(PROMISES + key), Put(DECISIONS + key, encode(decision))]
+        checks += [unchanged(copy, guard_of(locked)) for locked in keys]
+        if not is_done:
+            then += self._freeing(keys_of(changes), checks)
+        versions = self._versions_of(promise) if is_done else {}
+        return None if await self._stream.commit(then, versions, checks=checks) is None else True
+
+    def _versions_of(self, promise: Promise) -> Versions:
+        """Return the versions to record. A key that was changed since its step is a change of this site."""
+        return {
+            key: version
+            for key, version in promise.versions.items()
+            if promise.changes or digest_of(content_of(self._store.copy, key)) == version.last.value
+        }
+
+    def _freeing(self, keys: tuple[bytes, ...], checks: list[Check]) -> Iterator[Delete]:
+        """Remove the `keep` locks that a step caused, and add the checks that allow this."""
+        for key in keys:
+            guard = self._store.copy.get(guard_of(key))
+            if guard is not None and guard.value.startswith(KEPT):
+                checks.append(Check(guard_of(key), revision=guard.changed))
+                yield from (Delete(guard_of(key)), Delete(SINCE + key))
+
+    def _undoing(self, promise: Promise, taken: int) -> Iterator[Put | Delete]:
+        """What takes a step back. What somebody has changed since the revision of the step stays."""
+        for change in promise.undo:
+            key = subject_of(change.key)
+            item = self._store.copy.get(key)
+            if key in promise.removed if item is None else item.changed == taken:
+                yield change
+
+    async def _compare(self, name: str, decision: Decision, *, is_done: bool) -> bool | None:
+        """What somebody settled by hand, with what the coordinator says."""
+        if decision.is_done == is_done or not decision.by:
+            return True
+        copy, key = self._store.copy, name.encode()
+        conflict = Conflict(decision.is_done, decision.by, decision.keys, decision.versions)
+        then = [
+            Put(CONFLICTS + key, encode(conflict)),
+            Put(DECISIONS + key, encode(Decision(is_done, decision.coordinator))),
+        ]
+        _log.warning("a write was settled otherwise than its coordinator decided", extra={"write": name})
+        outcome = await self._store.change(then, checks=[unchanged(copy, DECISIONS + key)])
+        return None if outcome is None else True
+
+    async def settle(self, name: str, *, is_done: bool, by: str) -> None:
+        """By hand. Raises `GatewayError` where this site has not promised it."""
+        copy = self._store.copy
+        while True:
+            if copy.get(PROMISES + name.encode()) is None:
+                raise GatewayError(f"found no promise {name} that waits here")
+            if await self._settle(name, is_done=is_done, by=by) is not None:
+                return
+
+    # What nobody tells
+
+    async def run(self) -> None:
+        """Ask what became of promises, until cancelled."""
+        while True:
+            await asyncio.sleep(ASK_S)
+            names: dict[str, list[str]] = {}
+            copy = self._store.copy
+            for name, promise in list(self.promises()):
+                names.setdefault(promise.coordinator, []).append(name)
+            for key, item in copy.range(DECISIONS, end_of(DECISIONS)):
+                name = key[len(DECISIONS) :].decode()
+                names.setdefault(decode_decision(item.value).coordinator, []).append(name)
+            await asyncio.gather(*[self._ask(site, some[:NAMES_MAX]) for site, some in names.items()])
+            await persist(copy, self._forget_conflicts)
+
+    async def _ask(self, coordinator: str, names: list[str]) -> None:
+        try:
+            found = await self._lines.ask(coordinator, AskStates(tuple(names)), within_s=PATIENCE_S)
+        except (SiteSilent, SiteRefused):
+            found = States((State.UNKNOWN,) * len(names))
+        for name, state in zip(names, found.states, strict=False):
+            promise = self._store.copy.get(PROMISES + name.encode())
+            if state is State.UNKNOWN and promise is not None:
+                state = await self._ask_others(name, decode_promise(promise.value))
+            elif name in found.committed and promise is not None and decode_promise(promise.value).versions:
+                state = State.DONE  # the store is from a backup that was made before the decision arrived
+            await persist(self._store.copy, partial(self._hear, name, state))
+
+    async def _ask_others(self, name: str, promise: Promise) -> State:
+        """One that knows the decision counts for all. Without one, nobody decides."""
+
+        async def ask(site: str) -> State:
+            try:
+                found: States = await self._lines.ask(site, AskStates((name,)), within_s=PATIENCE_S)
+            except (SiteSilent, SiteRefused):
+                return State.UNKNOWN
+            return found.states[0]
+
+        others = [site for site in promise.sites if site not in {self._lines.own, promise.coordinator}]
+        known = {State.DONE, State.DROPPED} & {*await asyncio.gather(*map(ask, others))}
+        return known.pop() if len(known) == 1 else State.UNKNOWN
+
+    async def _hear(self, name: str, state: State) -> None:
+        copy, key = self._store.copy, name.encode()
+        if state in {State.DONE, State.DROPPED}:
+            while await self._settle(name, is_done=state is State.DONE, by="") is None:
+                pass
+        elif state is State.OVER:  # a promise that is still here is from a late request, or from a backup
+            item = copy.get(PROMISES + key)
+            if item is not None and decode_promise(item.value).undo:
+                await self._settle(name, is_done=False, by="")
+                return
+            keys = () if item is None else keys_of(decode_promise(item.value).changes)
+            checks = [unchanged(copy, PROMISES + key), *[unchanged(copy, guard_of(one)) for one in keys]]
+            then = [*unlocking(keys), Delete(PROMISES + key), Delete(DECISIONS + key)]
+            await self._store.change(then, checks=checks)
+
+    async def _forget_conflicts(self) -> None:
+        """Forget the conflicts whose keys have all been written again."""
+        copy = self._store.copy
+
+        def is_rewritten(key: bytes, conflict: Conflict, revision: int) -> bool:
+            if key in conflict.versions:
+                mine = recorded(self._stream, key)
+                return bool(mine.paths) and is_after(mine, conflict.versions[key])
+            return (now := copy.get(key)) is not None and now.changed > revision
+
+        over = []
+        for name, item in copy.range(CONFLICTS, end_of(CONFLICTS)):
+            conflict = decode_conflict(item.value)
+            if all(is_rewritten(key, conflict, item.changed) for key in conflict.keys):
+                over.append(name)
+        if over:
+            await self._store.change([Delete(key) for key in over])
+
+
+def _restoring(copy: StoreCopy, key: bytes) -> Changes:
+    """Return the changes that give a key its present value and labels again."""
+    content = content_of(copy, key)
+    return (
+        Delete(key) if content.value is None else Put(key, content.value),
+        Put(DETAILS + key, content.details) if content.details else Delete(DETAILS + key),
+    )
+
+
+def _lock(coordinator: str, name: str) -> bytes:
+    return f"{coordinator} writes it at all its sites or at none ({name})".encode()
+
+
+def _names(keys: tuple[bytes, ...]) -> str:
+    names = [name_of(key) for key in keys[:3]]
+    return f"{', '.join(names)}{' and more' * (len(keys) > 3)}"

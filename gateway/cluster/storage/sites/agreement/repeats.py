@@ -1,0 +1,45 @@
+"""Decides whether a leader may apply a forwarded write that it may have received before.
+
+The leader recognises a repeated write by its stored answer. A restore loses that answer, while the copies
+keep the write and its successors: applying it again would replace them with an older value.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Collection
+from typing import Final
+
+from gateway.cluster.storage.sites.agreement.leads import LOOK_S, Leads
+from gateway.cluster.storage.sites.agreement.rules import AgreementRules
+from gateway.cluster.storage.sites.changes.records import site_of
+from gateway.cluster.storage.sites.changes.stream import ChangeStream
+from gateway.core.errors import GatewayError
+
+
+class MaybeApplied(GatewayError):
+    """A repeated write is not applied, because its first attempt may have been."""
+
+
+class RepeatedWrites:
+    """Runs at the leader."""
+
+    def __init__(self, rules: AgreementRules, leads: Leads, stream: ChangeStream) -> None:
+        self._rules: Final = rules
+        self._leads: Final = leads
+        self._stream: Final = stream
+
+    async def check(self, sender: str, origin: str, keys: Collection[bytes]) -> None:
+        """Raise `MaybeApplied` if this site may have applied the write and lost its answer.
+
+        `origin` is that of this site when the write was first sent. Only other sites can reveal a restore,
+        so this waits until they are compared; the caller sets the timeout.
+        """
+        stream, own = self._stream, self._rules.own
+        rules = [rule for key in keys if (rule := self._rules.of(key)) is not None]
+        while not stream.is_compared(sender) or any(map(self._leads.awaited, rules)):  # noqa: ASYNC110 - also depends on timeouts
+            await asyncio.sleep(LOOK_S)
+        records = [entry.record for key in keys if (entry := stream.entry(key)) is not None]
+        has_come_back = any(record.source and site_of(record.version.last.site) == own for record in records)
+        if stream.origin != origin or has_come_back:
+            raise MaybeApplied("it was restored or replaced, and cannot tell whether it has made this write")

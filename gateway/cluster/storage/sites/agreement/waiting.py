@@ -1,0 +1,184 @@
+"""Writes that are confirmed once another site has stored them."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Collection
+from contextlib import suppress
+from typing import Final
+
+from gateway.cluster.asked_writes import WRITES, AskedWrite, WriteAnswer, answering
+from gateway.cluster.refusals import WriteDenied
+from gateway.cluster.storage.engine import Compacted
+from gateway.cluster.storage.sites.agent_store import AgentStore
+from gateway.cluster.storage.sites.agreement.records import Changes, content_of, keys_of, name_of
+from gateway.cluster.storage.sites.agreement.rules import AgreementRules
+from gateway.cluster.storage.sites.agreement.store_steps import unchanged
+from gateway.cluster.storage.sites.changes.records import site_of
+from gateway.cluster.storage.sites.changes.stream import ChangeStream
+from gateway.cluster.storage.sites.config import SiteRule
+from gateway.cluster.storage.sites.ports import SiteLines
+from gateway.cluster.wire.commands import Put
+from gateway.core.both_changed import IN_PARTS
+from gateway.core.errors import GatewayError
+
+WAIT_S: Final = 10.0  # for another site to store a write
+POLL_S: Final = 0.2  # between two checks whether other sites still answer
+ALONE_MAX: Final = 1000  # keys that are remembered for a warning
+_UNCONFIRMED: Final = "it is written here, but no other site has confirmed it yet"
+_RESOLVE: Final = "several sites changed it, see `gateway cluster conflicts`"
+
+
+class WaitingWrites:
+    """Answers the writes that are stored at this site, and at no other yet."""
+
+    def __init__(
+        self,
+        lines: SiteLines,
+        store: AgentStore,
+        rules: AgreementRules,
+        stream: ChangeStream,
+        *,
+        unled: Callable[[Changes, int], str],
+    ) -> None:
+        """`unled`: why this site does not lead some of these keys, or has not since a revision (0: now)."""
+        self._lines: Final = lines
+        self._store: Final = store
+        self._rules: Final = rules
+        self._stream: Final = stream
+        self._unled: Final = unled
+        self._alone: Final[dict[bytes, str]] = {}  # keys that were confirmed without another site: their rule
+
+    def concerns(self, changes: Changes) -> bool:
+        """Return whether a write is confirmed later than it is stored.
+
+        Raises `GatewayError` if it could not be confirmed, and `WriteDenied` if the reason is a lasting one.
+        """
+        if trouble := self._unled(changes, 0):
+            raise GatewayError(f"nothing was written: {trouble}")
+        waiting = self._rules.waiting(changes, self._store.copy.get)
+        for key, rule in waiting.items():
+            if rule.alone == "refuse":
+                self._check_confirmable(key, rule)
+        return bool(waiting) or any(map(self._is_lent, keys_of(changes)))
+
+    def _check_confirmable(self, key: bytes, rule: SiteRule) -> None:
+        name, others = name_of(key), self._others(rule)
+        if all(self._stream.accepts(site, key) is False for site in others):
+            raise WriteDenied(
+                f"nothing was written: {name} must also be stored at {' or '.join(others)}, which does not "
+                f"accept it: expected the rule {rule.match} and the same release there"
+            )
+        if self._is_in_conflict(key):  # the other site would keep its own value
+            raise WriteDenied(f"nothing was written: no other site would store {name}: {_RESOLVE}")
+        if not self._has_partner(key, rule):
+            raise GatewayError(f"nothing was written: no other site answers that may have {name}")
+
+    def _is_lent(self, key: bytes) -> bool:
+        """Return whether this site may learn later that it had lost the lead when it wrote the key."""
+        rule = self._rules.of(key)
+        return rule is not None and rule.take_over == "automatic"
+
+    def _others(self, rule: SiteRule) -> list[str]:
+        return [site for site in rule.at if site != self._rules.own]
+
+    def _has_partner(self, key: bytes, rule: SiteRule) -> bool:
+        return any(
+            self._lines.is_reached(site) and self._stream.accepts(site, key) is not False
+            for site in self._others(rule)
+        )
+
+    def _is_in_conflict(self, key: bytes) -> bool:
+        entry = self._stream.entry(key)
+        return entry is not None and entry.record.version.is_open
+
+    async def wait(self, name: bytes, asked: AskedWrite) -> None:
+        """Wait until another site has the write, as long as the rules allow, and store its answer."""
+        copy, written = self._store.copy, asked.written
+        assert written is not None
+        item = copy.get(WRITES + name)
+        if item is None:
+            return
+        then = asked.operation.then if written.is_done else asked.operation.otherwise
+        revision = written.revision or item.changed
+        keys = written.awaited or self._rules.waiting(then, copy.get)
+        waiting = {key: rule for key in keys if (rule := self._rules.of(key)) is not None}
+        error, awaited = await self._wait_for(waiting, then) if waiting else ("", ())
+        if trouble := self._unled(then, revision):
+            error, awaited = f"it is written here, but this site may lead no more: {trouble}", ()
+        answer = WriteAnswer(
+            written.is_done, written.count, error, is_sure=not error, revision=revision, awaited=awaited
+        )
+        await self._store.change(answering(name, answer), checks=[unchanged(copy, WRITES + name)])
+
+    async def _wait_for(self, waiting: dict[bytes, SiteRule], then: Changes) -> tuple[str, tuple[bytes, ...]]:
+        """Return why the write is not confirmed (empty if it is), and the keys that a retry waits for."""
+        now_s, start = asyncio.get_running_loop().time, self._stream.place
+        until_s = now_s() + WAIT_S
+        values = {change.key: change.value if isinstance(change, Put) else None for change in then}
+        places: dict[bytes, int] = {}
+        with suppress(Compacted):  # then the stream reads all keys again by itself
+            await self._stream.catch_up()
+        while True:
+            for key, rule in waiting.items():
+                if rule.alone == "refuse" and (site := self._overruled_by(key, rule, values.get(key))):
+                    return f"it was written here, but {site} changed {name_of(key)} at the same time", ()
+            waiting = {
+                key: rule for key, rule in waiting.items() if not self._is_stored(key, rule, places, start)
+            }
+            if not waiting:
+                return "", ()
+            is_late = now_s() > until_s
+            if all(rule.alone == "continue" for rule in waiting.values()):
+                if is_late or not any(
+                    self._has_partner(key, rule) and not self._is_in_conflict(key)
+                    for key, rule in waiting.items()
+                ):
+                    self._go_on_alone(waiting)
+                    return "", ()
+            elif is_late:
+                conflict = next(filter(self._is_in_conflict, waiting), None)
+                reason = "" if conflict is None else f": {name_of(conflict)}: {_RESOLVE}"
+                return _UNCONFIRMED + reason, tuple(waiting)
+            await self._stream.changed(POLL_S)
+
+    def _is_stored(self, key: bytes, rule: SiteRule, places: dict[bytes, int], start: int) -> bool:
+        """Return whether another site has the write or a later one.
+
+        `places` remembers the first record of each key that includes the write. Records after the place
+        `start` always do.
+        """
+        if key not in places:
+            entry, content = self._stream.entry(key), content_of(self._store.copy, key)
+            if entry is None:
+                return content.value is None  # it was never shared, so there is nothing to delete
+            if entry.record.place <= start and entry.content != content:
+                return False
+            places[key] = entry.record.place
+        return any(self._stream.holds(site, key, places[key]) for site in self._others(rule))
+
+    def _overruled_by(self, key: bytes, rule: SiteRule, value: bytes | None) -> str:
+        """Return the site whose value has won against the write, which it therefore never stored."""
+        entry = self._stream.entry(key)
+        if entry is None or entry.content.value == value or rule.both_changed in IN_PARTS:
+            return ""
+        if entry.content != content_of(self._store.copy, key):
+            return ""
+        authors = [site_of(change.site) for change in entry.record.version.changes]
+        return "" if self._rules.own in authors or not authors else authors[-1]
+
+    def _go_on_alone(self, waiting: dict[bytes, SiteRule]) -> None:
+        for key, rule in waiting.items():
+            if len(self._alone) < ALONE_MAX:
+                self._alone[key] = rule.match
+
+    def troubles(self) -> Collection[str]:
+        """As `Part.troubles`."""
+        stream, copy = self._stream, self._store.copy
+        for key in list(self._alone):
+            if stream.is_elsewhere(key) or (stream.entry(key) is None and copy.get(key) is None):
+                del self._alone[key]
+        return [
+            f"{match}: writes go on without another site that has them"
+            for match in sorted({*self._alone.values()})
+        ]

@@ -1,0 +1,118 @@
+"""Turns a requested write into the changes of each site, or refuses it."""
+
+from __future__ import annotations
+
+from typing import Final
+
+import msgspec
+
+from gateway.cluster.asked_writes import WRITES, WriteAnswer
+from gateway.cluster.given_up import PREFIXES, PREFIXES_END, given_up
+from gateway.cluster.guards import guard_of, refusal
+from gateway.cluster.refusals import KEPT, WriteDenied, WriteInvalid
+from gateway.cluster.storage.copy import StoreCopy
+from gateway.cluster.storage.entries import DETAILS, OWN, VERSIONS, Details
+from gateway.cluster.storage.sites.agreement.records import (
+    KEYS_MAX,
+    Changes,
+    Versions,
+    keys_in,
+    keys_of,
+    subject_of,
+)
+from gateway.cluster.storage.sites.agreement.rules import AgreementRules
+from gateway.cluster.storage.sites.agreement.store_steps import holds, unchanged
+from gateway.cluster.wire.commands import Check, Delete, Put, Transaction
+from gateway.core.errors import GatewayError
+
+_decode_details: Final = msgspec.msgpack.Decoder(Details).decode
+
+
+class WritePlan(msgspec.Struct, frozen=True):
+    """The effect of a write on the store as it is now."""
+
+    then: Changes
+    is_done: bool
+    checks: tuple[Check, ...]  # hold as long as the plan is valid
+    shares: dict[str, Changes]  # of the other sites
+    is_stepwise: bool = False  # one site after the other, without locks
+    versions: Versions = {}  # set once the keys are locked
+
+    @property
+    def keys(self) -> tuple[bytes, ...]:
+        """The keys that other sites must agree on."""
+        return keys_of(self.shared)
+
+    @property
+    def checked(self) -> tuple[bytes, ...]:
+        """The keys that the write has conditions on."""
+        return keys_of(tuple([Delete(check.key) for check in self.checks]))
+
+    @property
+    def shared(self) -> Changes:
+        """The changes of those keys."""
+        subjects = {subject_of(change.key) for share in self.shares.values() for change in share}
+        return tuple([change for change in self.then if subject_of(change.key) in subjects])
+
+    def answer(self) -> WriteAnswer:
+        """Return the answer for the writer, once the plan has been executed."""
+        return WriteAnswer(self.is_done, len(self.then))
+
+
+def plan_write(copy: StoreCopy, rules: AgreementRules, name: bytes, operation: Transaction) -> WritePlan:
+    """Plan the request `name`. Raises `GatewayError` if it cannot be executed."""
+    for key in keys_in(operation):
+        if found := given_up(copy.range(PREFIXES, PREFIXES_END), key):
+            raise GatewayError(f"nothing was written: {', '.join(found.values())}")
+    is_done = all(holds(copy, check) for check in operation.checks)
+    needs = operation.then_needs if is_done else operation.otherwise_needs
+    if not all(holds(copy, check) for check in needs):
+        raise GatewayError("a key that this needs has changed")
+    then = operation.then if is_done else operation.otherwise
+    check_not_kept(copy, keys_of(then))
+    checked = {check.key for check in (*operation.checks, *needs)} | {WRITES + name}
+    plan = WritePlan(
+        then, is_done, tuple([unchanged(copy, key) for key in sorted(checked)]), _shares(rules, then)
+    )
+    kinds = {rule.all_or_none for key in plan.keys if (rule := rules.of(key)) is not None}
+    if len(kinds) > 1:
+        raise WriteInvalid("found keys whose rules undo a write beside others, expected one write for each")
+    if len(plan.keys) > KEYS_MAX:
+        raise WriteInvalid(
+            f"found {len(plan.keys)} keys for several sites, expected at most {KEYS_MAX} at once"
+        )
+    return msgspec.structs.replace(plan, is_stepwise=kinds == {"undo"})
+
+
+def _shares(rules: AgreementRules, changes: Changes) -> dict[str, Changes]:
+    shares: dict[str, list[Put | Delete]] = {}
+    for change in changes:
+        # The older versions of an object go with it. They exist at this site only.
+        if isinstance(change, Delete) and change.end and not change.key.startswith(VERSIONS):
+            raise WriteInvalid("found a range of keys, expected one key after the other")
+        subject = subject_of(change.key)
+        for site in () if subject.startswith(OWN) else rules.others_of(subject):
+            check_portable(change)
+            shares.setdefault(site, []).append(change)
+    return {site: tuple(share) for site, share in shares.items()}
+
+
+def check_not_kept(copy: StoreCopy, keys: tuple[bytes, ...]) -> None:
+    """Raise `WriteDenied` if `keep` protects one of the keys."""
+    for key in keys:
+        guard = copy.get(guard_of(key))
+        if guard is not None and guard.value.startswith(KEPT):
+            raise WriteDenied(refusal(key, guard.value))
+
+
+def check_portable(change: Put | Delete) -> None:
+    """Raise `WriteInvalid` if another site cannot apply the change as it is."""
+    if isinstance(change, Delete):
+        return
+    if change.lease:
+        raise WriteInvalid("found a key with a lease, which other sites do not know")
+    if change.key.startswith(DETAILS) and _decode_details(change.value).manifest is not None:
+        raise WriteInvalid(
+            "found an object, expected a value or a file (`gateway cluster put --file`): "
+            "`all_or_none` takes no objects, and under `lead` only the leading site takes them"
+        )

@@ -1,0 +1,191 @@
+"""The part of a site's agent by which all sites have what changed at one of them."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import secrets
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+from typing import Final
+
+from gateway.cluster.storage.sites.agent_store import AgentStore, NotAgent
+from gateway.cluster.storage.sites.changes import conflicts
+from gateway.cluster.storage.sites.changes.chunks import ChunkExchange, ChunkStore, Keep, Lacks
+from gateway.cluster.storage.sites.changes.comparison import Compare
+from gateway.cluster.storage.sites.changes.conflicts import Conflicts, PreferYours
+from gateway.cluster.storage.sites.changes.copies import LocalCopies
+from gateway.cluster.storage.sites.changes.copy_source import CopySource, Fetch, Holds
+from gateway.cluster.storage.sites.changes.files import FileStore, KeepFilePiece
+from gateway.cluster.storage.sites.changes.keeper import RecordKeeper
+from gateway.cluster.storage.sites.changes.messages import Changed, Greet
+from gateway.cluster.storage.sites.changes.receiver import Receiver
+from gateway.cluster.storage.sites.changes.rules import KeyRules, Rule
+from gateway.cluster.storage.sites.changes.sender import SiteSender
+from gateway.cluster.storage.sites.changes.stream import ChangeStream
+from gateway.cluster.storage.sites.changes.stuck import warnings_of
+from gateway.cluster.storage.sites.changes.table import Entry, stream_of
+from gateway.cluster.storage.sites.changes.upkeep import REMOVALS_KEPT, Upkeep, told
+from gateway.cluster.storage.sites.ports import (
+    AgentAnswer,
+    Backlog,
+    Handler,
+    SendPolicy,
+    SiteLines,
+    SiteRequest,
+)
+from gateway.core.clock import Clock
+from gateway.core.errors import GatewayError
+
+_log = logging.getLogger("gateway.sites")
+
+AGAIN_S: Final = 1.0
+
+
+class Changes:
+    """A `Part`."""
+
+    def __init__(
+        self,
+        store: AgentStore,
+        lines: SiteLines,
+        rules: Sequence[Rule],
+        *,
+        clock: Clock,
+        chunks: ChunkStore | None = None,
+        files: FileStore | None = None,
+        send_policy: SendPolicy | None = None,
+        run: str = "",
+        removals_kept: int = REMOVALS_KEPT,
+    ) -> None:
+        """`chunks`: of objects. `files`: their content. `run`: a name that no agent of this site ever had.
+
+        `removals_kept`: how many are remembered although all sites know them.
+        """
+        self._store: Final = store
+        self._lines: Final = lines
+        self._rules: Final = KeyRules(rules, lines.own)
+        self._clock: Final = clock
+        self._send_policy: Final = send_policy
+        self._keeper: Final = RecordKeeper(
+            store,
+            self._rules,
+            own=lines.own,
+            run=run or secrets.token_hex(4),
+            clock=clock,
+            is_known=self._is_known,
+        )
+        self._receiver: Final = Receiver(store, lines, self._keeper, self._rules, clock=clock, met=self._meet)
+        self._senders: Final[dict[str, SiteSender]] = {}
+        self._chunks: Final = None if chunks is None else ChunkExchange(chunks, lines, files)
+        self.stream: Final = ChangeStream(
+            self._keeper, self._receiver, self._rules, self._senders, chunks=self._chunks
+        )
+        self._conflicts: Final = Conflicts(
+            self._keeper, lines, bring=self.stream.send_now, stream=self.stream
+        )
+        self._upkeep: Final = Upkeep(
+            store, self._keeper, self._rules, self._senders, clock=clock, removals_kept=removals_kept
+        )
+        self._copies: Final = LocalCopies(store, lines, self._keeper, self._rules, self._senders)
+        self._source: Final = CopySource(
+            store, self._keeper, self._rules, chunks=self._chunks, ready=self._receiver.ready
+        )
+
+    @property
+    def handlers(self) -> Mapping[type[SiteRequest], Handler]:
+        """As `Part.handlers`."""
+        content: dict[type[SiteRequest], Handler] = {}
+        if self._chunks is not None:
+            content = {
+                Lacks: self._chunks.hear_lacks,
+                Keep: self._chunks.hear_keep,
+                KeepFilePiece: self._chunks.files.hear,
+            }
+        return {
+            **content,
+            Greet: self._receiver.greet,
+            Changed: self._receiver.take,
+            Compare: self._receiver.compare,
+            PreferYours: self._conflicts.hear,
+            Holds: self._source.holds,
+            Fetch: self._source.fetch,
+        }
+
+    @property
+    def answers(self) -> Mapping[str, Callable[[str, bytes, str], Awaitable[AgentAnswer]]]:
+        """As `Part.answers`."""
+        return {
+            "conflicts": lambda method, body, _who: conflicts.answer(self._conflicts, method, body),
+        }
+
+    def troubles(self) -> Collection[str]:
+        """As `Part.troubles`."""
+        found = [f"{site}: {sender.trouble}" for site, sender in self._senders.items() if sender.trouble]
+        found += [
+            f"{site} sends {key.decode(errors='backslashreplace')}, which may not lie here by its rules"
+            for site, key in self._receiver.refused.items()
+        ]
+        found += [
+            f"which change is the newest cannot be told beside {site}: {why}"
+            for site, why in self._receiver.merger.timeless.items()
+        ]
+        found += [text for sender in self._senders.values() for text in sender.peer.paused.values()]
+        found += warnings_of(self.stream.stuck())
+        found += [*self._receiver.oddities(), *self._copies.troubles.values()]
+        if count := len({*self._keeper.table.conflicts, *self._keeper.table.lost_fields}):
+            keys = "a key that" if count == 1 else f"{count} keys that"
+            found.append(f"{keys} several sites changed: see `gateway cluster conflicts`")
+        return found
+
+    def _is_known(self, entry: Entry) -> bool:
+        return all(
+            entry.record.place <= sender.place(stream_of(entry.record)) for sender in self._senders.values()
+        )
+
+    def is_elsewhere(self, key: bytes) -> bool:
+        """Whether another site has what the key holds here now."""
+        return self.stream.is_elsewhere(key)
+
+    def backlogs(self) -> Sequence[Backlog]:
+        """What each other site lacks, by rule."""
+        return self.stream.backlogs()
+
+    def _meet(self, site: str) -> None:
+        if site in self._senders:
+            self._senders[site].meet()
+
+    async def run(self) -> None:
+        """As `Part.run`."""
+        try:
+            await self._run()
+        finally:
+            self._store.copy.holds.pop(self._keeper, None)
+
+    async def _run(self) -> None:
+        while True:
+            try:
+                await self._keeper.load()
+                break
+            except NotAgent:
+                raise
+            except GatewayError as error:
+                _log.info("changes of this site are read later", extra={"reason": str(error)})
+                await asyncio.sleep(AGAIN_S)
+        for site in sorted(self._rules.partners() & set(self._lines.others)):
+            self._senders[site] = SiteSender(
+                site,
+                self._lines,
+                self._keeper,
+                self._rules,
+                clock=self._clock,
+                send_policy=self._send_policy,
+                chunks=self._chunks,
+                streams=told(self._store, site),
+            )
+        self._receiver.ready.set()
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(self._keeper.follow())
+            tasks.create_task(self._upkeep.run())
+            tasks.create_task(self._copies.run())
+            for sender in self._senders.values():
+                tasks.create_task(sender.run())

@@ -1,0 +1,207 @@
+"""Keys that several sites changed without knowing of each other, until somebody decides."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from datetime import UTC, datetime
+from typing import ClassVar, Final
+
+import msgspec
+
+from gateway.cluster.storage.api.conflicts import Choice, Conflict, Decision, FieldConflict, StuckChange
+from gateway.cluster.storage.sites.changes import versions
+from gateway.cluster.storage.sites.changes.fields import LostField
+from gateway.cluster.storage.sites.changes.keeper import Pending, RecordKeeper
+from gateway.cluster.storage.sites.changes.records import digest_of, site_of
+from gateway.cluster.storage.sites.changes.stream import ChangeStream
+from gateway.cluster.storage.sites.changes.table import Entry
+from gateway.cluster.storage.sites.ports import AgentAnswer, SiteLines, SiteRequest, SiteSilent
+from gateway.core.both_changed import ELEMENT
+from gateway.core.decoding import DECODE_ERRORS
+from gateway.core.errors import GatewayError
+from gateway.core.replica import Change
+
+TEXT_MAX: Final = 1000  # characters of a value that people see
+RESOLVE_S: Final = 20.0  # timeout for the site whose value wins
+
+
+class Preferred(msgspec.Struct, frozen=True, array_like=True):
+    """It is written down here, and at the site that asked."""
+
+
+class PreferYours(SiteRequest, frozen=True, array_like=True):
+    """What you have of a key is to count for all."""
+
+    answer: ClassVar = Preferred
+    key: bytes
+
+
+class Conflicts:
+    """Lists them, and writes down what people decide."""
+
+    def __init__(
+        self,
+        keeper: RecordKeeper,
+        lines: SiteLines,
+        *,
+        bring: Callable[[str, bytes], Awaitable[None]],
+        stream: ChangeStream,
+    ) -> None:
+        """`bring`: has another site know of a key what this one knows, and of all that belongs to it.
+
+        `stream` knows the stuck keys, and the fields in which a change has lost.
+        """
+        self._stream: Final = stream
+        self._keeper: Final = keeper
+        self._lines: Final = lines
+        self._bring: Final = bring
+
+    def __len__(self) -> int:
+        return len(self._keeper.table.conflicts)
+
+    def listed(self) -> list[Conflict]:
+        """All of them, by key."""
+        table = self._keeper.table
+        found = [(key, table.get(key)) for key in sorted(table.conflicts)]
+        views = {key: _view(key, entry) for key, entry in found if entry is not None}
+        for stuck in self._stream.stuck():
+            view = views.get(stuck.key) or Conflict(_text(stuck.key), self._lines.own, ())
+            change = StuckChange(
+                stuck.site or self._lines.own, stuck.since_ms, stuck.reason, stuck.is_incoming
+            )
+            views[stuck.key] = msgspec.structs.replace(view, stuck=(*view.stuck, change))
+        for lost in self._stream.lost_fields():
+            view = views.get(lost.key) or Conflict(_text(lost.key), site_of(lost.winner.site), ())
+            views[lost.key] = msgspec.structs.replace(view, fields=(*view.fields, _field_view(lost)))
+        return [views[key] for key in sorted(views)]
+
+    async def decide(self, key: bytes, site: str) -> None:
+        """Have the value of a site count for all. Raises `GatewayError`."""
+        entry = self._keeper.table.get(key)
+        if entry is None or not entry.record.version.is_open:
+            if any(lost.key == key for lost in self._stream.lost_fields()):
+                await self._stream.choose_fields(key, site)
+                return
+            if stuck := next((stuck for stuck in self._stream.stuck() if stuck.key == key), None):
+                raise GatewayError(f"{stuck.text}. There is nothing to decide: it is retried automatically")
+            raise GatewayError(f"{_text(key)}: no sites have changed this key without knowing of each other")
+        sites = sorted({site_of(one.site) for one in entry.record.version.changes})
+        if site not in sites:
+            raise GatewayError(f"found the site {site}, expected one that changed it: {', '.join(sites)}")
+        self._check_keep(key, entry, site)
+        if site == site_of(entry.record.version.shown):
+            await self._count_here(key)
+        elif site == self._lines.own:
+            raise GatewayError(f"{_text(key)}: {site} has the value of another site by now: name that one")
+        else:
+            await self._decide_there(key, site)
+
+    def _check_keep(self, key: bytes, entry: Entry, site: str) -> None:
+        """Raises `GatewayError` if the value of `site` would replace one that `keep` still protects."""
+        rule = self._keeper.rule(key)
+        losers = [
+            change
+            for change in entry.record.version.changes
+            if site_of(change.site) != site and not change.is_removed
+        ]
+        if rule is None or not rule.keep_ms or not losers:
+            return
+        until_ms = losers[-1].number + rule.keep_ms
+        if until_ms > self._keeper.next_place():
+            until = datetime.fromtimestamp(until_ms // 1000 + 1, UTC).isoformat(" ", "seconds")
+            raise GatewayError(
+                f"{_text(key)}: the value at {site_of(losers[-1].site)} cannot be replaced: the rule "
+                f"{rule.match} keeps it until {until}. Nothing was changed: resolve the key after that time"
+            )
+
+    async def _decide_there(self, key: bytes, site: str) -> None:
+        """Only the site that has the complete value can record the decision."""
+        problem = f"{_text(key)}: {site} does not answer, and only that site has its value"
+        if not self._lines.is_reached(site):
+            raise GatewayError(f"{problem}. Nothing was changed: retry when it is back")
+        try:
+            await self._lines.ask(site, PreferYours(key), within_s=RESOLVE_S)
+        except SiteSilent as error:
+            outcome = (
+                "It may have recorded the decision" if error.may_have_happened else "Nothing was changed"
+            )
+            raise GatewayError(f"{problem}. {outcome}: see `gateway cluster conflicts`") from error
+
+    async def hear(self, site: str, decide: PreferYours) -> Preferred:
+        """Somebody has decided at another site for what this one has.
+
+        That site knows it before it says so: a decision there on what belongs to the key would be a rival.
+        """
+        await self._count_here(decide.key)
+        await self._bring(site, decide.key)
+        return Preferred()
+
+    async def _count_here(self, key: bytes) -> None:
+        """For the key, and for all that belong to it and wait too."""
+        keeper = self._keeper
+        await keeper.catch_up()
+        async with keeper.lock:
+            entry = keeper.table.get(key)
+            if entry is None or not entry.record.version.is_open:
+                return  # somebody has decided already
+            together = keeper.table.together_with(key, entry, lambda _, other: other.record.version.is_open)
+            for name, other in together.items():
+                self._check_keep(name, other, self._lines.own)
+            sets = (keeper.next_place(),) if len(together) > 1 else ()
+            decided = {one: self._decided(other, sets) for one, other in together.items()}
+            pending = [
+                Pending(one, other.record, other.content, 0, is_new=False) for one, other in decided.items()
+            ]
+            await keeper.commit(pending)
+            for one, other in decided.items():
+                keeper.table.put(one, other)
+
+    def _decided(self, entry: Entry, sets: tuple[int, ...]) -> Entry:
+        place, content = self._keeper.take_place(), entry.content
+        version = versions.decide(entry.record.version, content, origin=self._keeper.origin, now_ms=place)
+        record = msgspec.structs.replace(
+            entry.record,
+            place=place,
+            version=version,
+            digest=digest_of(content),
+            source="",
+            sets=sets,
+            beside={},
+        )
+        return msgspec.structs.replace(entry, record=record)
+
+
+async def answer(conflicts: Conflicts, method: str, body: bytes) -> AgentAnswer:
+    """To `gateway cluster conflicts` and `resolve`."""
+    if method == "GET":
+        return AgentAnswer(msgspec.json.encode(conflicts.listed()))
+    try:
+        decision = msgspec.json.decode(body, type=Decision)
+        await conflicts.decide(decision.key.encode(), decision.site)
+    except (GatewayError, *DECODE_ERRORS) as error:
+        return AgentAnswer(code=409, fault=str(error))
+    return AgentAnswer()
+
+
+def _view(key: bytes, entry: Entry) -> Conflict:
+    record, choices = entry.record, []
+    for one in record.version.changes:
+        value = entry.content.value if one.site == record.version.shown else record.beside.get(one.site)
+        text = None if value is None else value.decode(errors="backslashreplace")[:TEXT_MAX]
+        choices.append(Choice(site_of(one.site), one.number, text, one.is_removed))
+    return Conflict(_text(key), site_of(record.version.shown), tuple(choices))
+
+
+def _field_view(lost: LostField) -> FieldConflict:
+    field = lost.field.partition(f"/{ELEMENT}")[0]  # an element of a set is listed under its list
+    return FieldConflict(field, _field_choice(lost.winner), tuple(map(_field_choice, lost.losers)))
+
+
+def _field_choice(change: Change) -> Choice:
+    value = change.value if isinstance(change.value, bytes) else msgspec.json.encode(change.value)
+    text = None if change.is_removed else _text(value)[:TEXT_MAX]
+    return Choice(site_of(change.site), change.number, text, change.is_removed)
+
+
+def _text(key: bytes) -> str:
+    return key.decode(errors="backslashreplace")

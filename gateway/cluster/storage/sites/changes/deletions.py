@@ -1,0 +1,60 @@
+"""Why a recorded key is missing. Only an explicit deletion of a shared key may remove changes elsewhere."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final
+
+import msgspec
+
+from gateway.cluster.replication.rules import RuleFinder
+from gateway.cluster.storage.copy import StoreCopy
+from gateway.cluster.storage.entries import Details
+from gateway.cluster.storage.sites.changes.records import SHARED, Content, Record
+from gateway.cluster.storage.sites.changes.rules import LEAD, PLAIN, KeyRule, KeyRules, RuleSummary
+from gateway.cluster.wire.commands import Put
+
+_summaries: Final = msgspec.msgpack.Decoder(tuple[RuleSummary, ...]).decode
+_details: Final = msgspec.msgpack.Decoder(Details).decode
+
+
+def is_expiry(rule: KeyRule, record: Record, content: Content | None, now_ms: int) -> bool:
+    """Whether a key may have gone because its lease or its lifetime ended.
+
+    `content`: what it held, if that is still known. In doubt it is an expiry, which only means that a
+    change made independently at another site survives.
+    """
+    if record.is_leased:
+        return True
+    details = _details(content.details) if content is not None and content.details else Details()
+    if 0 < details.delete_at_ms <= now_ms:
+        return True
+    written_ms = min(record.place, details.written_ms or record.version.last.number)
+    return bool(rule.delete_after_ms) and now_ms - written_ms >= rule.delete_after_ms // 2
+
+
+def noting_rules(copy: StoreCopy, rules: KeyRules) -> Put | None:
+    """The operation that stores which keys are shared from now on; None if the store says so already."""
+    item, now = copy.get(SHARED), msgspec.msgpack.encode(rules.summaries())
+    return Put(SHARED, now) if item is None or item.value != now else None
+
+
+def gone_unshared(copy: StoreCopy, rules: KeyRules, records: Mapping[bytes, Record]) -> list[bytes]:
+    """The recorded keys that are missing, and that the rules of the previous agent did not share."""
+    item = copy.get(SHARED)
+    before = rules.summaries() if item is None else _summaries(item.value)
+    finder = RuleFinder([rule.match for rule in before])
+
+    def was_shared(key: bytes) -> bool:
+        at = finder.find(key)
+        if at is None:
+            return False
+        # A release that did not store its rules streamed the plain ones. It copied led keys without updating
+        # their records, and a copy may still have the recorded version of a key that the leader deleted.
+        return before[at].kind in {PLAIN, LEAD} if item is None else bool(before[at].kind)
+
+    return [
+        key
+        for key, record in records.items()
+        if not record.is_removed and copy.get(key) is None and not was_shared(key)
+    ]

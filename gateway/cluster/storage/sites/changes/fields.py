@@ -1,0 +1,121 @@
+"""Fields that several sites changed independently: one change wins, the others stay listed. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+
+import msgspec
+
+from gateway.cluster.storage.sites.changes import versions
+from gateway.cluster.storage.sites.changes.records import UNDATED, Version, site_of
+from gateway.cluster.storage.sites.changes.versions import WHOLE, Side
+from gateway.core.both_changed import ELEMENT, IN_PARTS, is_number, is_same, overflows
+from gateway.core.replica import Change, Changes, Replica, State
+
+
+class LostField(msgspec.Struct, frozen=True):
+    """A field whose value is that of `winner`, although `losers` had not been seen there."""
+
+    key: bytes
+    field: str  # a JSON Pointer; empty for the value as a whole
+    winner: Change
+    losers: Changes
+    is_hidden: bool = False  # `winner` removed or replaced an object or list that contained the field
+
+
+def lost_fields(key: bytes, version: Version, rule: str) -> Iterator[LostField]:
+    """The fields of a key in which a change has lost."""
+    paths = version.paths
+    if rule not in IN_PARTS or WHOLE not in paths:
+        return
+    hidden = _hidden(paths, rule)
+    parents = {path.rpartition("/")[0] for path in hidden}
+    for path, changes in paths.items():
+        if path in hidden:
+            if path not in parents:
+                yield LostField(key, path, hidden[path], _present(changes), is_hidden=True)
+        elif len(changes) > 1 and path != WHOLE and _is_listed(path, changes):
+            winner = _winner(changes, rule)
+            if losers := _losers(changes, winner, rule):
+                yield LostField(key, path, winner, losers)
+
+
+def _is_listed(path: str, changes: Changes) -> bool:
+    """Adding and removing the same element of a set is no conflict, unless their order is unknown."""
+    return f"/{ELEMENT}" not in path or any(change.site.endswith(UNDATED) for change in changes)
+
+
+def _present(changes: Changes) -> Changes:
+    return tuple([change for change in changes if not change.is_removed])
+
+
+def _winner(changes: Changes, rule: str) -> Change:
+    """As `both_changed.read` decides. Under `sum`, a number beats a removal, and other values beat both."""
+    if rule != "sum" or len(changes) == 1:
+        return changes[-1]
+    present = _present(changes)
+    return ([change for change in present if not is_number(change.value)] or present or changes)[-1]
+
+
+def _losers(changes: Changes, winner: Change, rule: str) -> Changes:
+    if rule == "sum" and is_number(winner.value):
+        return _present(changes)[:-1] if overflows(changes) else ()
+    return tuple(
+        change
+        for change in changes
+        if change.is_removed != winner.is_removed or not is_same(change.value, winner.value)
+    )
+
+
+def _hidden(paths: Mapping[str, Changes], rule: str) -> dict[str, Change]:
+    """The parts that have a value but are not in the merged one, each with the change that hides it."""
+    hidden: dict[str, Change] = {}
+    if len({change.site for changes in paths.values() for change in changes}) <= 1:
+        return hidden
+    for path in sorted(paths):  # parents first
+        parent = path.rpartition("/")[0]
+        if not path.startswith("/") or not paths.get(parent) or not paths[path]:
+            continue
+        own = _winner(paths[path], rule)
+        if own.is_removed:
+            continue
+        holder = hidden.get(parent) or _winner(paths[parent], rule)
+        is_replaced = holder.value and own.number < holder.number  # by an object that is kept in one piece
+        if parent in hidden or type(holder.value) is not type(_container_of(path)) or is_replaced:
+            hidden[path] = holder
+    return hidden
+
+
+def _container_of(path: str) -> object:
+    """The empty object or list that the parent of a path must hold."""
+    return [] if path.rpartition("/")[2].startswith(ELEMENT) else {}
+
+
+def choose(side: Side, rule: str, site: str, *, origin: str, now_ms: int) -> Side:
+    """Give each such field the value of a site, or keep the winner if that site did not change the field."""
+    paths = side.version.paths
+    hidden = _hidden(paths, rule)
+    chosen: dict[str, Change] = {}
+    restored: list[str] = []
+    for lost in lost_fields(b"", side.version, rule):
+        of_site = [change for change in (*lost.losers, lost.winner) if site_of(change.site) == site]
+        change = of_site[-1] if of_site else lost.winner
+        if not lost.is_hidden:
+            chosen[lost.field] = change
+        elif change is not lost.winner:
+            chosen[lost.field] = change
+            restored.append(lost.field)
+    values = {path: change.value for path, change in chosen.items() if not change.is_removed}
+    parents = set()
+    for path in restored:
+        while path:
+            container, path = _container_of(path), path.rpartition("/")[0]
+            parents.add(path)
+            shown = _winner(paths[path], rule).value if paths.get(path) else None
+            if path in chosen or path in hidden or type(shown) is not type(container):
+                values[path] = container
+    replica = Replica(State(site=origin, seen=side.version.seen, paths=paths))
+    replica.write(values, now_ms, removed=(chosen.keys() | hidden.keys()) - values.keys(), above=parents)
+    if replaced := _hidden(replica.state().paths, rule):  # the parts of an object or list that lost just now
+        replica.write({}, now_ms, removed=replaced)
+    return versions.sealed(replica, side.content, rule, now_ms)

@@ -1,0 +1,154 @@
+"""Which rule a key has: the first one that matches."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Sequence
+from typing import Final, Protocol
+
+import msgspec
+
+from gateway.cluster.replication.intelligent import NEVER, WAIT, SendBy
+from gateway.cluster.replication.rules import RuleFinder
+from gateway.cluster.replication.semantic import KeySet
+from gateway.cluster.storage.sites.changes.records import Content, Copies
+from gateway.cluster.storage.sites.ports import Urgency
+from gateway.cluster.storage.sites.send_choice import send_of
+
+URGENCIES: Final = {"urgent": Urgency.URGENT, "normal": Urgency.NORMAL, "bulk": Urgency.BULK}
+LEVEL: Final = 1  # of the protocol. 0 streams only plain rules, and neither rejects keys nor transfers files
+PLAIN: Final = "plain"
+LEAD: Final = "lead"
+ALL_OR_NONE: Final = "all_or_none"
+
+
+class RuleSummary(msgspec.Struct, frozen=True, array_like=True):
+    """A rule as other sites learn it. `kind` is empty if the site does not share these keys."""
+
+    match: str
+    at: tuple[str, ...]
+    kind: str
+
+
+class Rule(Protocol):
+    """As the configuration has it: `SiteRule`."""
+
+    @property
+    def match(self) -> str: ...
+    @property
+    def at(self) -> Sequence[str]: ...
+    @property
+    def send(self) -> str: ...
+    @property
+    def send_by(self) -> SendBy | None: ...
+    @property
+    def priority(self) -> str: ...
+    @property
+    def both_changed(self) -> str: ...
+    @property
+    def all_or_none(self) -> bool | str: ...
+    @property
+    def together(self) -> str: ...
+    @property
+    def lead(self) -> str: ...
+    @property
+    def always_at(self) -> Sequence[str]: ...
+    @property
+    def keep_ns(self) -> int: ...
+    @property
+    def delete_after_ns(self) -> int: ...
+
+
+class KeyRule:
+    """A rule, made ready to be asked for each key."""
+
+    def __init__(self, rule: Rule) -> None:
+        self.match: Final = rule.match
+        self.prefix: Final = rule.match.removesuffix("*").encode()
+        self.at: Final = frozenset(rule.at)
+        self.always_at: Final = tuple(rule.always_at or rule.at)
+        self.urgency: Final = URGENCIES[rule.priority]
+        self.both_changed: Final = rule.both_changed
+        self.kind: Final = ALL_OR_NONE if rule.all_or_none else LEAD if rule.lead else PLAIN
+        self.keep_ms: Final = rule.keep_ns // 1_000_000
+        self.delete_after_ms: Final = rule.delete_after_ns // 1_000_000
+        by = rule.send_by
+        is_shared = rule.send != NEVER or (by is not None and bool(by.wait or by.later))
+        self.is_sent: Final = is_shared and len(self.at) > 1
+        self.labels: Final = () if by is None else (by.label, *map(tuple, (by.wait, by.later, by.never)))
+        self._rule: Final = rule
+        self._together: Final = KeySet(rule.together) if rule.together else None
+
+    def stays(self, content: Content) -> bool:
+        """Whether a key that holds this never leaves its site. What becomes of it later is another matter."""
+        return (
+            bool(self.labels) and content.value is not None and send_of(self._rule, content.details) == NEVER
+        )
+
+    def is_awaited(self, content: Content) -> bool:
+        """Whether its writer waits until another site has it."""
+        return send_of(self._rule, content.details) == WAIT
+
+    def set_of(self, key: bytes) -> bytes:
+        """What a key belongs to, of which all shows up together; empty for none."""
+        return self._together.find(key) if self._together else b""
+
+
+class KeyRules:
+    """All rules, as one site has them."""
+
+    def __init__(self, rules: Sequence[Rule], own: str) -> None:
+        self.own: Final = own
+        self.all: Final = tuple(map(KeyRule, rules))
+        self._finder: Final = RuleFinder([rule.match for rule in rules])
+        self._kinds: Final = {PLAIN}
+        self.use(Copies())
+
+    def enable(self, kind: str) -> None:
+        """Share the keys of another kind of rule."""
+        self._kinds.add(kind)
+        self.use(self._copies)
+
+    def summaries(self) -> tuple[RuleSummary, ...]:
+        """For the greeting."""
+        return tuple(
+            RuleSummary(rule.match, tuple(sorted(rule.at)), rule.kind if self.is_shared(rule) else "")
+            for rule in self.all
+        )
+
+    def named(self, match: str) -> KeyRule | None:
+        """The first rule with this `match`."""
+        return next((rule for rule in self.all if rule.match == match), None)
+
+    def use(self, copies: Copies) -> None:
+        """Keys that are given up are shared with nobody. With each change all sites are compared anew."""
+        self._copies = copies
+        self.given_up = frozenset(copies.given_up)
+        merging = [(rule.both_changed, *rule.labels) for rule in self.all]
+        described = msgspec.msgpack.encode((LEVEL, self.summaries(), merging, copies.place))
+        self.digest = hashlib.blake2b(described, digest_size=8).digest()
+
+    def of(self, key: bytes) -> KeyRule | None:
+        """Of a key; None where it has none, and stays at its site."""
+        at = self._finder.find(key)
+        return None if at is None else self.all[at]
+
+    def shared(self, key: bytes) -> KeyRule | None:
+        """The rule of a key that goes from here to others, or comes from them."""
+        rule = self.of(key)
+        return (
+            rule if rule is not None and self.is_shared(rule) and rule.prefix not in self.given_up else None
+        )
+
+    def is_shared(self, rule: KeyRule) -> bool:
+        """Whether the configuration has its keys go from here to others, and come from them."""
+        return rule.is_sent and self.own in rule.at and rule.kind in self._kinds
+
+    def may_give_up(self, rule: KeyRule) -> bool:
+        """Whether this site needs no copy of its keys."""
+        return self.is_shared(rule) and self.own not in rule.always_at
+
+    def partners(self) -> set[str]:
+        """Other sites that share keys with this one."""
+        shared = [rule.at for rule in self.all if self.is_shared(rule)]
+        return {site for at in shared for site in at} - {self.own}

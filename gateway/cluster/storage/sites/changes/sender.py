@@ -1,0 +1,357 @@
+"""Sends changes to one other site: in order within a class, each class from where that site has it."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Iterable, Mapping
+from functools import partial
+from itertools import chain
+from typing import Final
+
+from gateway.cluster.storage.engine import NoAnswer
+from gateway.cluster.storage.sites.agent_store import NotAgent
+from gateway.cluster.storage.sites.changes import identity
+from gateway.cluster.storage.sites.changes.chunks import ChunkExchange
+from gateway.cluster.storage.sites.changes.comparison import differences
+from gateway.cluster.storage.sites.changes.copy_source import Holds
+from gateway.cluster.storage.sites.changes.keeper import RecordKeeper
+from gateway.cluster.storage.sites.changes.ledger import Ledger, Stream
+from gateway.cluster.storage.sites.changes.messages import (
+    BATCH_BYTES,
+    Changed,
+    Greet,
+    Greeting,
+    Received,
+    SentKey,
+    Taken,
+    Unit,
+    cut,
+    encode_units,
+    line_bytes,
+)
+from gateway.cluster.storage.sites.changes.pace import Pace
+from gateway.cluster.storage.sites.changes.peer import Peer
+from gateway.cluster.storage.sites.changes.records import has_content
+from gateway.cluster.storage.sites.changes.rules import LEVEL, PLAIN, KeyRules
+from gateway.cluster.storage.sites.changes.table import STREAMS, Entry, stream_of
+from gateway.cluster.storage.sites.ports import (
+    Sending,
+    SendPolicy,
+    SiteLines,
+    SiteRefused,
+    SiteSilent,
+    Urgency,
+)
+from gateway.core.clock import Clock
+from gateway.core.errors import GatewayError
+
+_log = logging.getLogger("gateway.sites")
+
+WITHIN_S: Final = 30.0
+AGAIN_S: Final = 2.0  # until a site that did not answer is asked again
+MET_S: Final = 0.1  # until a site is greeted that has just greeted this one
+_RETRIES: Final = len(STREAMS)  # in place of the number of a stream
+WORD_S: Final = 60.0  # until the other site is told that there was nothing for it
+
+
+class Stranger(GatewayError):
+    """One of the sites has another agent, or another store: they greet anew."""
+
+
+class SiteSender(Ledger):
+    """`run` it."""
+
+    def __init__(
+        self,
+        site: str,
+        lines: SiteLines,
+        keeper: RecordKeeper,
+        rules: KeyRules,
+        *,
+        clock: Clock,
+        send_policy: SendPolicy | None,
+        chunks: ChunkExchange | None,
+        streams: Mapping[int, int],
+    ) -> None:
+        """`streams`: up to which place the site had each when that was last noted."""
+        super().__init__(site, keeper, rules, clock=clock, streams=streams)
+        self._lines: Final = lines
+        self._keeper: Final = keeper
+        self._rules: Final = rules
+        self._clock: Final = clock
+        self._chunks: Final = chunks
+        self.pace: Final = Pace(site, self.lacking, self.rule_for, clock=clock, send_policy=send_policy)
+        self._greeting = Greeting("", {}, {})
+        self._met: Final = asyncio.Event()
+        self.trouble = ""
+
+    async def run(self) -> None:
+        """Until cancelled."""
+        while True:
+            try:
+                # Python 3.11 forgets time limits in a task whose group was cut off: each gets its own.
+                await asyncio.create_task(self._speak(), name=f"changes for {self.site}")
+            except* (SiteSilent, Stranger, NoAnswer):
+                pass
+            except* SiteRefused as refused:
+                self.trouble = str(refused.exceptions[0])
+            await asyncio.sleep(MET_S if self._met.is_set() else AGAIN_S)
+
+    async def _speak(self) -> None:
+        """Until the line fails, or one of the sites has another agent."""
+        await self._greet()
+        self.trouble = ""
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(self._wait_for_stranger())
+            tasks.create_task(self._retry())
+            for stream in STREAMS:
+                tasks.create_task(self._send(stream))
+
+    def meet(self) -> None:
+        """The other site has another agent, and maybe an older store: ask where the streams are there."""
+        self.is_compared = False
+        self._met.set()
+
+    def compare_again(self) -> None:
+        """Compare all streams, whatever places the other site has."""
+        for stream in self._streams.values():
+            stream.must_compare = True
+        self.meet()
+
+    async def _wait_for_stranger(self) -> None:
+        await self._met.wait()
+        raise Stranger(f"{self.site} has another agent")
+
+    async def _greet(self) -> None:
+        self._met.clear()
+        self.is_compared = False
+        greet = Greet(self._keeper.origin, self._keeper.run, self._rules.digest, LEVEL)
+        greeting: Greeting = await self._lines.ask(self.site, greet, within_s=WITHIN_S)
+        fork = identity.fork_of(self._keeper.identity, greeting.runs)
+        if fork is not None:
+            await self._keeper.take_new_name(fork)
+            raise Stranger("this site was restored from a backup")
+        peer = Peer(self.site, self._rules, greeting)
+        if not greeting.level:
+            await self._probe(peer)
+        # A change gets its place before it is in the table. The lock waits until it can be compared.
+        async with self._keeper.lock:
+            newest = self._table.place
+        self._origin, self._greeting, self.peer = greeting.origin, greeting, peer
+        self._ahead.clear()
+        self._wanted.clear()
+        self._recent.clear()
+        self.stuck.hurry(self.stuck)
+        for number, stream in self._streams.items():
+            stream.missing.clear()
+            stream.confirmed = None if stream.must_compare else greeting.streams.get(number)
+            stream.is_unsure = stream.confirmed is None
+            stream.place = newest if stream.confirmed is None else stream.confirmed
+        if any(stream.is_unsure for stream in self._streams.values()):
+            await self._compare()
+        self.is_compared = not self._met.is_set()
+        self._table.note_progress()
+
+    async def _probe(self, peer: Peer) -> None:
+        """Ask a site of level 0 which rules it shares: it acknowledges the keys that it discards."""
+        for rule in self._rules.all:
+            if rule.kind == PLAIN and self._rules.is_shared(rule) and self.site in rule.at:
+                try:
+                    await self._lines.ask(self.site, Holds(rule.match, ()), within_s=WITHIN_S)
+                except SiteRefused:
+                    peer.unshared.add(rule.match)
+
+    async def _compare(self) -> None:
+        """Find the keys, chunks and files that are missing in streams that begin anew."""
+        shared = {
+            key: entry
+            for key, entry in self._table.items()
+            if (rule := self.rule_for(key)) and not rule.stays(entry.content)
+        }
+        versions = [(key, entry.record.version) for key, entry in shared.items()]
+        differing = await differences(self._lines, self.site, versions)
+        if self._chunks is not None:
+            same = {key: entry.content for key, entry in shared.items() if key not in differing}
+            lacking = await self._chunks.without_content(self.site, same, has_files=bool(self.peer.level))
+            differing |= dict.fromkeys(lacking, True)
+        for key, is_there in differing.items():
+            entry = self._table.get(key)
+            if entry is not None and (stream := self._streams[stream_of(entry.record)]).is_unsure:
+                stream.missing[key] = is_there
+
+    async def _send(self, number: int) -> None:
+        stream = self._streams[number]
+        while True:
+            changed, sent = self._next(number)
+            if changed is None:
+                await self._table.wait(AGAIN_S if stream.is_held else WORD_S)
+            else:
+                await self._exchange(changed, sent)
+
+    async def _retry(self) -> None:
+        """Send stuck keys again. A retry may be slow, so no stream waits for it."""
+        while True:
+            await self.stuck.wait()
+            self._forget_settled()
+            units, taken, _, _ = self._units(self._entries(self.stuck.due()), _RETRIES, 0)
+            if taken:
+                await self._exchange(self._changed(0, None, None, units), taken)
+            else:
+                await asyncio.sleep(AGAIN_S)  # a policy holds them back
+
+    async def _exchange(self, changed: Changed, sent: Mapping[bytes, Entry]) -> None:
+        """Send one message, after the content that it needs, and note the answer."""
+        stream, (_, urgency, _) = self._streams[changed.stream], self.pace.batch(sent)
+        try:
+            if await self._bring_chunks(sent, urgency):
+                return
+            if self.stuck and changed.upto is not None:
+                await self._gaps.update(self._has_gaps)
+            answer: Received = await self._lines.ask(self.site, changed, urgency=urgency, within_s=WITHIN_S)
+        except (NotAgent, SiteRefused):
+            raise
+        except GatewayError as error:
+            _log.debug("changes are sent later", extra={"site": self.site, "reason": str(error)})
+            await asyncio.sleep(AGAIN_S)
+            return
+        if changed.upto is not None:
+            stream.told_s = asyncio.get_running_loop().time()
+        if self._is_taken(stream, changed, answer):
+            self.pace.sent(self._note(sent, answer))
+
+    async def bring(self, key: bytes) -> None:
+        """Send a key, and what must show up with it, whatever the policies say. Raises `GatewayError`."""
+        entry = self._table.get(key)
+        if entry is None or not self.lacks(key, entry):
+            return
+        sent = cut(self._table.together_with(key, entry, self.lacks))
+        _, urgency, _ = self.pace.batch(sent)
+        if reason := await self._bring_chunks(sent, urgency):
+            raise GatewayError(reason)
+        self._wanted.update(sent)
+        number = stream_of(entry.record)
+        unit = tuple([self._sent(*one, number) for one in sent.items()])
+        changed = self._changed(number, None, None, [unit])
+        answer: Received = await self._lines.ask(self.site, changed, urgency=urgency, within_s=WITHIN_S)
+        if answer.taken not in {Taken.YES, Taken.PARTLY}:
+            raise GatewayError(f"{self.site} has another agent by now: it hears of the change later")
+        self._note(sent, answer)
+        if key in answer.rejected:
+            raise GatewayError(f"{self.site} cannot apply it: {answer.rejected[key]}")
+
+    async def _bring_chunks(self, sent: Mapping[bytes, Entry], urgency: Urgency) -> str:
+        """Transfer the content of objects and files before their keys. Returns why one of them is stuck."""
+        for key, entry in sent.items():
+            if self._chunks is None or not has_content(entry.content):
+                continue
+            try:
+                count = partial(self.pace.sent_chunk, key)
+                await self._chunks.bring(
+                    self.site, [entry.content], urgency, count=count, has_files=bool(self.peer.level)
+                )
+            except SiteSilent:
+                raise
+            except GatewayError as error:
+                self._set_aside(key, entry, reason := f"its content cannot be transferred: {error}")
+                for other, sibling in self._table.together_with(key, entry, self.lacks).items():
+                    if other != key:
+                        self.stuck.add_beside(other, key, place=sibling.record.place)
+                return reason
+        return ""
+
+    def _is_taken(self, stream: Stream, changed: Changed, answer: Received) -> bool:
+        """Whether the site has them. Raises `Stranger`."""
+        if answer.taken is Taken.STRANGER:
+            raise Stranger(f"{self.site} has another agent")
+        if answer.taken is Taken.WANTED:
+            self._wanted.update(answer.wanted)
+            return False
+        if answer.taken is Taken.PARTLY:
+            return True
+        if changed.upto is not None:
+            if answer.place is None:
+                raise Stranger(f"{self.site} has forgotten where the stream was")
+            stream.place = stream.confirmed = answer.place
+            stream.is_unsure = False
+            stream.must_compare &= self._met.is_set()
+        if answer.taken is Taken.ELSEWHERE:
+            self._ahead.clear()  # its store may be from a backup
+        return answer.taken is Taken.YES
+
+    def _next(self, number: int) -> tuple[Changed | None, dict[bytes, Entry]]:
+        """The next changes of a stream, and the keys that are in it; None where nothing is to be told."""
+        stream = self._streams[number]
+        if stream.missing:
+            newer = self._table.after(number, stream.place)  # what is missing may have to wait
+            units, taken, _, stream.is_held = self._units(
+                chain(self._entries(stream.missing), newer), number, stream.place
+            )
+            if taken:
+                return self._changed(number, None, None, units), taken
+            if any(
+                key not in self.stuck and self.lacks(key, entry)
+                for key, entry in self._entries(stream.missing)
+            ):
+                return None, {}  # they are not due
+            stream.missing.clear()
+        entries = self._table.after(number, stream.place)
+        units, taken, upto, stream.is_held = self._units(entries, number, stream.place)
+        if not taken and stream.confirmed is not None:
+            stream.place = upto
+            is_word_due = asyncio.get_running_loop().time() - stream.told_s > WORD_S
+            if upto == stream.confirmed or not is_word_due:
+                return None, {}
+        return self._changed(number, stream.confirmed, upto, units), taken
+
+    def _changed(self, number: int, after: int | None, upto: int | None, units: list[Unit]) -> Changed:
+        _, _, is_compressed = self.pace.batch([one.key for unit in units for one in unit])
+        data = encode_units(units, is_compressed=is_compressed) if units else b""
+        return Changed(
+            self._keeper.origin,
+            self._keeper.run,
+            self._origin,
+            number,
+            after,
+            upto,
+            data,
+            is_compressed=is_compressed and bool(units),
+            rules=self._greeting.rules,
+            level=LEVEL,
+        )
+
+    def _units(
+        self, entries: Iterable[tuple[bytes, Entry]], number: int, upto: int
+    ) -> tuple[list[Unit], dict[bytes, Entry], int, bool]:
+        """What goes next; its keys; the place up to which nothing is left; whether a key is not due."""
+        now_ms = self._clock.wall_ns() // 1_000_000
+        units, taken, size = list[Unit](), dict[bytes, Entry](), 0
+        count_max = Sending().batch
+        is_all = True
+        for key, entry in entries:
+            if key not in taken and self.lacks(key, entry):
+                unit = self._table.together_with(key, entry, self.lacks)
+                if size >= BATCH_BYTES or len(taken) >= count_max:
+                    break
+                if self.stuck and number != _RETRIES and self._joins_stuck(unit):
+                    pass
+                elif self.pace.is_due(unit, now_ms, is_relayed=number % 2 == 1):
+                    unit = cut({key: entry for key, entry in unit.items() if key not in taken})
+                    units.append(tuple([self._sent(*pair, number) for pair in unit.items()]))
+                    taken |= unit
+                    size += sum(line_bytes(*pair) for pair in unit.items())
+                    limit = self.pace.batch(unit)[0]
+                    count_max = limit if len(units) == 1 else min(count_max, limit)
+                else:
+                    is_all = False
+            if is_all:
+                upto = max(upto, entry.record.place)
+        return units, taken, upto, not is_all
+
+    def _sent(self, key: bytes, entry: Entry, number: int) -> SentKey:
+        record = entry.record
+        is_there = number != _RETRIES and self._streams[number].missing.get(key, False)
+        is_old = number % 2 == 1 or record.is_agreed or is_there
+        is_offer = is_old and key not in self._wanted and entry.content.value is not None
+        content = None if is_offer else entry.content
+        return SentKey(key, record.version, content, record.urgency, record.sets)

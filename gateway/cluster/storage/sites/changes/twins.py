@@ -1,0 +1,38 @@
+"""Two writes of the same value. Under `keep` they are not a conflict, because neither replaces any data."""
+
+from __future__ import annotations
+
+import msgspec
+
+from gateway.cluster.storage.entries import Details
+from gateway.cluster.storage.sites.changes.records import Content
+from gateway.cluster.storage.sites.changes.versions import Side, covers, overrule
+from gateway.core.decoding import DECODE_ERRORS
+
+
+def merge_twins(mine: Side, theirs: Side) -> Side | None:
+    """The later of two independent writes of the same value; None for all other pairs."""
+    first, second = mine.version, theirs.version
+    if first.is_open or second.is_open or covers(first, second) or covers(second, first):
+        return None
+    if not are_twins(mine.content, theirs.content):
+        return None
+    earlier, later = sorted(
+        (mine, theirs), key=lambda side: (side.version.last.number, side.version.last.site)
+    )
+    return overrule(later, earlier)
+
+
+def are_twins(first: Content, second: Content) -> bool:
+    """Whether two contents differ at most in when and by which application they were written."""
+    if first.value is None or first.value != second.value:
+        return False
+    try:
+        return _without_writer(first.details) == _without_writer(second.details)
+    except DECODE_ERRORS:
+        return False
+
+
+def _without_writer(encoded: bytes) -> Details:
+    details = msgspec.msgpack.decode(encoded, type=Details) if encoded else Details()
+    return msgspec.structs.replace(details, written_ms=0, application="")

@@ -1,0 +1,150 @@
+"""Detects copies that are stuck or stale, with or without an `rpo`, and warns at both sites."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
+from typing import ClassVar, Final, Protocol
+
+import msgspec
+
+from gateway.cluster.replication.decision import REST_S_MAX
+from gateway.cluster.storage.sites.config import SitesSection
+from gateway.cluster.storage.sites.ports import AgentAnswer, Backlog, Handler, SiteLines, SiteRequest
+from gateway.core.errors import GatewayError
+
+_log = logging.getLogger("gateway.sites")
+
+POLL_S: Final = 5.0
+STUCK_S: Final = 150.0  # without progress; longer than the timeout for one chunk
+STUCK_SMALL_S: Final = 45.0  # the same for a backlog of at most `SMALL_BYTES`
+SMALL_BYTES: Final = 64 << 10
+STALE_S: Final = 900.0  # of the oldest missing change, unless the rule has a longer `rpo`
+WARNING_S: Final = 60.0  # lifetime of a warning from another site that is not repeated
+
+
+class Delivery(Protocol):
+    """What the policies know about sending."""
+
+    @property
+    def arrived(self) -> Mapping[tuple[str, str], int]:
+        """Bytes delivered so far, by site and rule."""
+        ...
+
+    def is_paused(self, backlog: Backlog) -> bool:
+        """Return whether a policy holds these changes back on purpose."""
+        ...
+
+
+class LagNoted(msgspec.Struct, frozen=True, array_like=True):
+    """The warnings are shown."""
+
+
+class CopiesBehind(SiteRequest, frozen=True, array_like=True):
+    """The receiver's copies that are stuck or stale, by rule. It replaces the previous list."""
+
+    answer: ClassVar = LagNoted
+    states: dict[str, str]
+
+
+class LagWatch:
+    """A `Part`. Only the sender knows a backlog, so it reports to the site whose copy is behind."""
+
+    def __init__(
+        self,
+        lines: SiteLines,
+        section: SitesSection,
+        *,
+        backlogs: Callable[[], Iterable[Backlog]],
+        delivery: Delivery,
+    ) -> None:
+        self._lines: Final = lines
+        self._rpo_s: Final = {rule.match: rule.rpo_ns / 1e9 for rule in reversed(section.rules)}
+        self._backlogs: Final = backlogs
+        self._delivery: Final = delivery
+        self._progress: dict[tuple[str, str], tuple[int, float]] = {}  # bytes delivered, and since when
+        self._due_since_s: dict[tuple[str, str], float] = {}
+        self._states: dict[tuple[str, str], str] = {}  # "stuck" or "stale", by site and rule
+        self._reported: Final[dict[str, tuple[float, dict[str, str]]]] = {}  # by the site that sent them
+
+    @property
+    def handlers(self) -> Mapping[type[SiteRequest], Handler]:
+        """As `Part.handlers`."""
+        return {CopiesBehind: self._receive}
+
+    @property
+    def answers(self) -> Mapping[str, Callable[[str, bytes, str], Awaitable[AgentAnswer]]]:
+        """As `Part.answers`."""
+        return {}
+
+    def troubles(self) -> Collection[str]:
+        """As `Part.troubles`. The texts contain no figures, so that each remains one alarm."""
+        warnings = [
+            _warning(match, site, self._lines.own, state) for (site, match), state in self._states.items()
+        ]
+        for site, (until_s, states) in self._reported.items():
+            if asyncio.get_running_loop().time() < until_s:
+                warnings += [_warning(match, self._lines.own, site, state) for match, state in states.items()]
+        return warnings
+
+    def status(self, site: str, match: str) -> str:
+        """Return whether changes of a rule for a site are "paused", "overdue" or "due"."""
+        empty = Backlog(site=site, match=match, keys=0, size=0, oldest_s=0.0)
+        backlog = next((lag for lag in self._backlogs() if (lag.site, lag.match) == (site, match)), empty)
+        if self._delivery.is_paused(backlog):
+            return "paused"
+        return "overdue" if self._states.get((site, match)) == "stuck" else "due"
+
+    async def run(self) -> None:
+        """As `Part.run`."""
+        while True:
+            await asyncio.sleep(POLL_S)
+            previous = self._states
+            self._poll()
+            await asyncio.gather(*map(self._report, sorted({site for site, _ in (*previous, *self._states)})))
+
+    def _poll(self) -> None:
+        now_s = asyncio.get_running_loop().time()
+        progress, due_since_s, states = {}, {}, {}
+        for backlog in self._backlogs():
+            name = backlog.site, backlog.match
+            rpo_s = self._rpo_s.get(backlog.match, 0.0)
+            if self._delivery.is_paused(backlog):
+                if backlog.oldest_s > max(rpo_s, REST_S_MAX):
+                    states[name] = "stale"
+                continue
+            # The time during which a copy was paused does not count once it is resumed.
+            due_since_s[name] = self._due_since_s.get(name, now_s)
+            if min(backlog.oldest_s, now_s - due_since_s[name]) > max(rpo_s, STALE_S):
+                states[name] = "stale"
+            if self._lines.is_reached(backlog.site):
+                delivered = self._delivery.arrived.get(name, 0)
+                before, since_s = self._progress.get(name, (delivered, now_s))
+                since_s = since_s if delivered == before else now_s
+                progress[name] = delivered, since_s
+                timeout_s = STUCK_SMALL_S if backlog.size <= SMALL_BYTES else STUCK_S
+                if min(backlog.oldest_s, now_s - since_s) > timeout_s:
+                    states[name] = "stuck"
+        self._progress, self._due_since_s, self._states = progress, due_since_s, states
+
+    async def _report(self, site: str) -> None:
+        states = {match: state for (target, match), state in self._states.items() if target == site}
+        if self._lines.is_reached(site):
+            try:
+                await self._lines.ask(site, CopiesBehind(states), within_s=POLL_S)
+            except GatewayError as error:  # such as an older version; the warning is still shown here
+                _log.debug("a site was not notified of its lag", extra={"site": site, "reason": str(error)})
+
+    async def _receive(self, site: str, request: CopiesBehind) -> LagNoted:
+        states = {match: state for match, state in request.states.items() if match in self._rpo_s}
+        self._reported[site] = asyncio.get_running_loop().time() + WARNING_S, states
+        return LagNoted()
+
+
+def _warning(match: str, site: str, sender: str, state: str) -> str:
+    if state == "stuck":
+        problem = f"is stuck: changes from {sender} do not arrive, although the line works"
+    else:
+        problem = f"is stale: it has lacked changes from {sender} for too long"
+    return f"the copy of {match} at {site} {problem}; see `gateway cluster sites` at {sender}"

@@ -1,0 +1,62 @@
+"""What the agent of a site does, put together: each part is a module of its own."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+import msgspec
+
+from gateway.cluster.storage.objects.object_storage import ObjectStorage
+from gateway.cluster.storage.sites.advisor import Analyst
+from gateway.cluster.storage.sites.agent_store import AgentStore
+from gateway.cluster.storage.sites.agreement.agreement import Agreement
+from gateway.cluster.storage.sites.changes.changes import Changes
+from gateway.cluster.storage.sites.changes.files import FileStore
+from gateway.cluster.storage.sites.config import SitesSection
+from gateway.cluster.storage.sites.policies import Policies
+from gateway.cluster.storage.sites.ports import Part, SiteLines
+from gateway.cluster.storage.sites.retention import Retention
+from gateway.core.clock import Clock
+
+
+class AgentPorts(msgspec.Struct, frozen=True):
+    """What parts are made of."""
+
+    section: SitesSection
+    lines: SiteLines
+    store: AgentStore
+    clock: Clock
+    objects: ObjectStorage
+    analyst: Analyst | None = None
+    files: FileStore | None = None  # None where the store cannot hold files
+
+
+def parts_of(ports: AgentPorts) -> Sequence[Part]:
+    """All there are, in the order in which they start."""
+    store, lines, rules, clock = ports.store, ports.lines, ports.section.rules, ports.clock
+    policies = Policies(store, lines, ports.section, clock=clock, analyst=ports.analyst)
+    changes = Changes(
+        store,
+        lines,
+        rules,
+        clock=clock,
+        chunks=ports.objects.replicas,
+        files=ports.files,
+        send_policy=policies,
+    )
+    agreement = Agreement(
+        store,
+        lines,
+        rules,
+        clock=clock,
+        stream=changes.stream,
+        advised=policies.advisor.send_of,
+    )
+    policies.backlogs = changes.backlogs
+    policies.lead_by(agreement)
+    return (
+        changes,
+        agreement,
+        policies,
+        Retention(store, lines, rules, clock=clock),
+    )

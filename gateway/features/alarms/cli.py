@@ -1,0 +1,100 @@
+"""`gateway alarms`: the list of alarms of a running gateway, and what people do about them."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any, Final
+
+import click
+
+from gateway.terminal.control_options import BY_OPTION, JSON_OPTION, Command, state_option
+from gateway.terminal.text import tell_done, write_out
+
+_STATE: Final = state_option("directory")
+_NAMES: Final = click.argument("names", metavar="NAME...", nargs=-1, required=True)
+_WHY: Final = click.option("--why", default="", help="A comment, in a few words.")
+_REASON: Final = click.option("--why", required=True, help="The reason, in a few words.")
+
+
+def _person(command: Command, why: Callable[[Command], Command] = _WHY) -> Command:
+    for option in (_STATE, BY_OPTION, why, _NAMES):
+        command = option(command)
+    return command
+
+
+def _person_with_reason(command: Command) -> Command:
+    return _person(command, _REASON)
+
+
+@click.group(invoke_without_command=True, short_help="List alarms; acknowledge, comment and shelve them.")
+@JSON_OPTION
+@_STATE
+@click.pass_context
+def alarms(context: click.Context, as_json: bool, directory: Path | None) -> None:  # noqa: FBT001 - as click hands it over
+    """List the alarms of a running gateway, the highest priority first, then the newest.
+
+    NAME is that of an alarm in the list, such as tank/level:high. A tag or a device stands for all its
+    alarms, and `*` for any text: 'tank-*'.
+    """
+    if context.invoked_subcommand is None:
+        from gateway.features.alarms.cli_client import listed
+
+        write_out("\n".join(listed(directory, as_json=as_json)))
+
+
+@alarms.command(short_help="Say that somebody has seen it.")
+@_person
+def acknowledge(names: tuple[str, ...], **person: Any) -> None:
+    """Say that you have seen alarms. Those that have cleared leave the list."""
+    _ask("acknowledge", names, person)
+
+
+@alarms.command(short_help="Say that the cause was dealt with.")
+@_person
+def confirm(names: tuple[str, ...], **person: Any) -> None:
+    """Say that the cause of acknowledged alarms was dealt with."""
+    _ask("confirm", names, person)
+
+
+@alarms.command(short_help="Add a comment.")
+@_person
+def comment(names: tuple[str, ...], **person: Any) -> None:
+    """Add the comment of --why to alarms. Nothing else changes."""
+    _ask("comment", names, person)
+
+
+@alarms.command(short_help="Silence alarms for some time.")
+@click.option("--for", "duration", metavar="DURATION", default="8h", show_default=True, help="How long.")
+@_person_with_reason
+def shelve(names: tuple[str, ...], duration: str, **person: Any) -> None:
+    """Silence alarms for some time. Their tags are read and sent as before."""
+    _ask("shelve", names, person, **{"for": duration})
+
+
+@alarms.command(short_help="End shelving.")
+@_person
+def unshelve(names: tuple[str, ...], **person: Any) -> None:
+    """End the shelving of alarms before its time."""
+    _ask("unshelve", names, person)
+
+
+@alarms.command("out-of-service", short_help="Silence alarms until they are returned to service.")
+@_person
+def out_of_service(names: tuple[str, ...], **person: Any) -> None:
+    """Silence alarms until `gateway alarms in-service`. Their tags are read and sent as before."""
+    _ask("out-of-service", names, person)
+
+
+@alarms.command("in-service", short_help="Return alarms to service.")
+@_person
+def in_service(names: tuple[str, ...], **person: Any) -> None:
+    """Return alarms to service."""
+    _ask("in-service", names, person)
+
+
+def _ask(action: str, names: tuple[str, ...], person: dict[str, Any], **fields: str) -> None:
+    from gateway.features.alarms.cli_client import ask
+
+    directory = person.pop("directory")
+    tell_done(*ask(action, names, directory, {**person, **fields}))

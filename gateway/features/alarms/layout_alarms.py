@@ -1,0 +1,197 @@
+"""The alarms of one layout: whole scans are compared with the range in which no alarm changes.
+
+As long as every value is within its range, a scan costs a comparison a value, and nothing for an alarm.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Sequence
+from itertools import compress
+from operator import ne
+from typing import Any, Final, NamedTuple, TypeAlias
+
+from gateway.core.batch import Batch, Cause
+from gateway.core.clock import NS_PER_S
+from gateway.core.quality import BAD, INVALID, Quality
+from gateway.features.alarms.alarm import Alarm, Change, ClockReading, Limit, Rate, Reading, State
+from gateway.features.alarms.register import AlarmRegister
+from gateway.pipeline.flow.report import picker
+
+Range: TypeAlias = tuple[Any, Any]
+_NUMBERS: Final[Range] = (math.inf, -math.inf)  # no number is in it
+_TEXTS: Final[Range] = ("\U0010ffff", "")  # no text
+_BURST_NS: Final = 5 * NS_PER_S  # older events that arrive within this time of each other form a sequence
+
+
+class _LateOnset(NamedTuple):
+    """An alarm's condition that holds in a sequence of older events."""
+
+    reading: Reading  # the first event that met it
+    seen_ns: int  # monotonic: when the last one arrived
+    is_raised: bool
+
+
+class LayoutAlarms:
+    """`alarms[place]` are those of the layout's column `columns[place]`; none of them is about silence."""
+
+    def __init__(
+        self, register: AlarmRegister, columns: Sequence[int], alarms: Sequence[Sequence[Alarm]]
+    ) -> None:
+        self._register: Final = register
+        self._alarms: Final = tuple(map(tuple, alarms))
+        self._columns: Final = tuple(columns)
+        self._place: Final = {column: place for place, column in enumerate(columns)}
+        self._pick: Final = picker(self._columns)
+        self._changes: Final = {
+            place: [(one, Change(one.spec.check.over_ns)) for one in own if isinstance(one.spec.check, Rate)]
+            for place, own in enumerate(self._alarms)
+            if any(isinstance(one.spec.check, Rate) for one in own)
+        }
+        self._lows: Final[list[Any]] = [_NUMBERS[0]] * len(columns)
+        self._highs: Final[list[Any]] = [_NUMBERS[1]] * len(columns)
+        # Of the last scan, if nothing came after it: all values of the layout, and ours.
+        self._whole: tuple[Any, ...] | None = None
+        self._values: tuple[Any, ...] | None = None
+        self._quality: Quality | tuple[Quality, ...] = 0
+        self._late: Final[dict[Alarm, _LateOnset]] = {}
+        self.has_begun = False  # it has seen a value
+
+    def take(self, batch: Batch, clock: Callable[[], ClockReading]) -> bool:
+        """A batch of the layout. Whether any alarm was looked at."""
+        if batch.columns is not None:
+            return self._take_part(batch, batch.columns, clock)
+        if batch.values is self._whole and batch.quality == self._quality and not self._changes:
+            return False
+        pick, before = self._pick, self._values
+        values = pick(batch.values)
+        quality = pick(batch.quality) if isinstance(batch.quality, tuple) else batch.quality
+        if before is None:
+            rows = list(range(len(values)))
+        else:
+            rows = [] if values == before else self._outside(values, before)
+            if quality != self._quality:  # what was bad may be good again
+                rows = sorted({*rows, *_differing(quality, self._quality, len(values))})
+        self._whole, self._values, self._quality = batch.values, values, quality
+        if self._changes:
+            rows = sorted({*rows, *self._changes})
+        if not rows:
+            return False
+        now = clock()
+        for row in rows:
+            self._look(row, reading_at(batch, self._columns[row]), now)
+        return True
+
+    def _take_part(self, batch: Batch, columns: Sequence[int], clock: Callable[[], ClockReading]) -> bool:
+        """Single points, in their order."""
+        rows = [
+            (row, place)
+            for row, column in enumerate(columns)
+            if (place := self._place.get(column)) is not None
+        ]
+        if not rows:
+            return False
+        self._whole = self._values = None
+        now = clock()
+        look = self._look_late if batch.cause is Cause.HISTORY else self._look
+        for row, place in rows:
+            look(place, reading_at(batch, row), now)
+        return True
+
+    def _look_late(self, place: int, reading: Reading, now: ClockReading) -> None:
+        """Judge an event that is older than the current value. It can raise an alarm, but never clears one.
+
+        The current value follows in the next batch. `on_delay` is measured with the times of the events.
+        """
+        value = None if reading.quality & BAD else reading.value
+        for alarm in self._alarms[place]:
+            check, onset = alarm.spec.check, self._late.pop(alarm, None)
+            if onset is not None and now.monotonic_ns - onset.seen_ns > _BURST_NS:
+                onset = None
+            if isinstance(check, Limit) and isinstance(value, int | float):
+                holds = check.holds(value, is_active=onset is not None)
+            else:
+                holds = isinstance(check, State) and value is not None and check.holds(value)
+            if onset is None and not holds:
+                continue
+            first, is_raised = (reading, False) if onset is None else (onset.reading, onset.is_raised)
+            held_ns = (reading.source_time_ns or 0) - (first.source_time_ns or 0)
+            if not is_raised and held_ns >= alarm.spec.on_delay_ns:
+                self._register.raise_late(alarm, first, now)
+                is_raised = True
+            if holds:
+                self._late[alarm] = _LateOnset(first, now.monotonic_ns, is_raised)
+
+    def each_second(self, now: ClockReading) -> None:
+        """A value that comes only when it changes stands still meanwhile."""
+        for place, changes in self._changes.items():
+            if any(alarm.state.is_active for alarm, _ in changes):
+                self._look(place, changes[0][0].reading, now)
+
+    def _outside(self, values: Sequence[Any], before: Sequence[Any]) -> list[int]:
+        """Where an alarm may change. Few values differ from those before, and few leave their range."""
+        lows, highs = self._lows, self._highs
+        differing = compress(range(len(values)), map(ne, values, before))
+        try:
+            return [
+                place
+                for place in differing
+                if (value := values[place]) is not None and not lows[place] <= value <= highs[place]
+            ]
+        except TypeError:  # a text where a number was, or the other way round
+            return list(range(len(values)))
+
+    def _look(self, place: int, reading: Reading, now: ClockReading) -> None:
+        """Have each alarm of a point judged, and work out the range in which they stay as they are."""
+        self.has_begun = True
+        value = reading.value
+        if reading.quality & BAD or value is None or value != value:
+            if not reading.quality & BAD:  # no number, whatever was said of it
+                reading = Reading(quality=BAD | INVALID, source_time_ns=reading.source_time_ns)
+            for alarm in self._alarms[place]:
+                self._register.doubt(alarm, reading, now)
+            for _, change in self._changes.get(place, ()):
+                change.forget()
+            return
+        low, high = -math.inf, math.inf
+        calm: Range | None = None
+        is_pending = False
+        for alarm in self._alarms[place]:
+            check = alarm.spec.check
+            if isinstance(check, Limit) and isinstance(value, int | float):
+                holds = check.holds(value, is_active=alarm.state.is_active)
+                self._register.judge(alarm, reading, now, holds=holds)
+                is_active = alarm.state.is_active
+                own = check.calm(is_active=is_active, holds=is_active)
+                low, high = max(low, own[0]), min(high, own[1])
+            elif isinstance(check, State):
+                self._register.judge(alarm, reading, now, holds=check.holds(value))
+                calm = (value, value)
+            is_pending = is_pending or alarm.turned_ns is not None
+        for alarm, change in self._changes.get(place, ()):
+            check = alarm.spec.check
+            if isinstance(check, Rate) and isinstance(value, int | float):
+                moved = change.add(value, now.monotonic_ns)
+                self._register.judge(alarm, reading, now, holds=moved > check.limit)
+        if is_pending:  # until its delay is over, each value counts
+            calm = _TEXTS if isinstance(value, str) else _NUMBERS
+        self._lows[place], self._highs[place] = calm or (low, high)
+
+
+def _differing(
+    new: Quality | tuple[Quality, ...], old: Quality | tuple[Quality, ...], count: int
+) -> list[int]:
+    one = new if isinstance(new, tuple) else (new,) * count
+    other = old if isinstance(old, tuple) else (old,) * count
+    return [place for place, (now, before) in enumerate(zip(one, other, strict=True)) if now != before]
+
+
+def reading_at(batch: Batch, row: int) -> Reading:
+    """One value of a batch."""
+    quality, time = batch.quality, batch.source_time_ns
+    value = batch.values[row]
+    return Reading(
+        value=value if isinstance(value, bool | int | float | str) else None,
+        quality=quality[row] if isinstance(quality, tuple) else quality,
+        source_time_ns=time[row] if isinstance(time, tuple) else time,
+    )

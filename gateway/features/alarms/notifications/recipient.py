@@ -1,0 +1,177 @@
+"""One recipient at run time: its ledgers, and its status and health. No I/O.
+
+A recipient normally has one ledger. If a mail server accepts some addresses and rejects others, the rejected
+ones get a copy of it, so that each address is sent exactly what it has missed. The copies are joined again
+when they have caught up.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Final
+
+import msgspec
+
+from gateway.core.alarms import AlarmState
+from gateway.core.components import (
+    PROCESS_NAME,
+    STALL_NS,
+    Component,
+    ComponentKind,
+    ComponentState,
+    component_id,
+)
+from gateway.features.alarms.api import RecipientStatus
+from gateway.features.alarms.config import Recipient
+from gateway.features.alarms.notifications.ledger import Find, Ledger, Now, SavedLedger
+from gateway.features.alarms.notifications.mail import Rejection
+from gateway.pipeline.views.source import rfc3339
+
+FAILING_AFTER: Final = 2  # consecutive failures that raise an alarm
+MQTT_STALL_NS: Final = 2 * STALL_NS  # so that its uplink notices a silent broker first
+
+
+class RecipientState:
+    """What one recipient has been sent, and what it is still owed."""
+
+    def __init__(self, name: str, config: Recipient, saved: SavedLedger | None, now: Now) -> None:
+        """Restore `saved`, which may be from another configuration. Call `reconcile` next."""
+        self.name: Final = name
+        self.config: Final = config
+        self.source: Final = f"notify {name}"  # of the alarm about this recipient
+        self.ledgers = list(self._restore(saved or SavedLedger(), now))
+        self.sent = 0
+        self._uplink_fault = ""  # the last `fault` that its uplink caused
+        self.last_sent_ns: int | None = None
+
+    def _restore(self, saved: SavedLedger, now: Now) -> Iterator[Ledger]:
+        new = tuple(dict.fromkeys(self.config.mail)) or ("",)  # a webhook or topic is one unnamed address
+        inherited = SavedLedger()
+        for one in (saved, *saved.others):
+            kept = tuple([address for address in new if one.addresses is None or address in one.addresses])
+            new = tuple([address for address in new if address not in kept])
+            if kept:
+                yield Ledger(self.config, kept, one, now)
+            elif len(one.waiting) > len(inherited.waiting):
+                inherited = one.undelivered()  # a corrected address gets what the wrong one missed
+        if new:
+            yield Ledger(self.config, new, inherited, now)
+
+    def saved(self, now: Now) -> SavedLedger:
+        """Return a snapshot of all ledgers."""
+        first, *others = [ledger.saved(now) for ledger in self.ledgers]
+        return msgspec.structs.replace(first, others=tuple(others))
+
+    def set_local_time(self, *, weekday: int, minute: int) -> None:
+        """Apply `hours` and `days`. Monday is 0, and `minute` counts from midnight."""
+        is_on_duty = self.config.is_told_at(weekday, minute)
+        for ledger in self.ledgers:
+            ledger.is_on_duty = is_on_duty
+
+    def observe(self, state: AlarmState, now: Now) -> None:
+        """Reconcile one alarm."""
+        for ledger in self.ledgers:
+            if self._concerns(ledger, state):
+                ledger.observe(state, now)
+
+    def reconcile(self, current: Sequence[AlarmState], find: Find, now: Now) -> None:
+        """Reconcile all alarms."""
+        for ledger in self.ledgers:
+            ledger.reconcile([state for state in current if self._concerns(ledger, state)], find, now)
+
+    def _concerns(self, ledger: Ledger, state: AlarmState) -> bool:
+        """The alarm about this recipient goes only to those of its addresses that work."""
+        if state.source != self.source or not state.is_active:
+            return True
+        return len(self.ledgers) > 1 and not ledger.outbox.failures
+
+    def finish(self, ledger: Ledger, rejected: Mapping[str, Rejection], now: Now) -> None:
+        """Record that the message in flight reached all of the ledger's addresses except `rejected`."""
+        ledger.has_changed = True
+        reasons = "; ".join(dict.fromkeys([one.reason for one in rejected.values()]))
+        is_permanent = all(one.is_permanent for one in rejected.values())
+        accepted = tuple([address for address in ledger.addresses if address not in rejected])
+        if not accepted:
+            ledger.outbox.failed(reasons, now.monotonic_ns, is_permanent=is_permanent)
+            if any(rejection.is_about_uplink for rejection in rejected.values()):
+                self._uplink_fault = reasons
+                ledger.outbox.limit_backoff()  # the uplink has a backoff of its own
+            return
+        if rejected:
+            behind = Ledger(self.config, tuple(rejected), ledger.saved(now), now)
+            behind.is_on_duty = ledger.is_on_duty
+            behind.outbox.failed(reasons, now.monotonic_ns, is_permanent=is_permanent)
+            self.ledgers.append(behind)
+            ledger.addresses = accepted
+        ledger.outbox.delivered(now.monotonic_ns)
+        self.count_delivery(now)
+        for other in [one for one in self.ledgers if one is not ledger and one.is_level_with(ledger)]:
+            ledger.addresses += other.addresses
+            self.ledgers.remove(other)
+
+    def count_delivery(self, now: Now) -> None:
+        """Count a message that reached at least one address."""
+        self.sent += 1
+        self.last_sent_ns = now.wall_ns
+
+    @property
+    def fault(self) -> str:
+        """Why the last attempts failed; empty if they did not."""
+        return "; ".join(
+            dict.fromkeys([ledger.outbox.fault for ledger in self.ledgers if ledger.outbox.fault])
+        )
+
+    @property
+    def failure_text(self) -> str:
+        """The text of the alarm and the health warning; empty unless delivery fails repeatedly."""
+        is_failing = any(ledger.outbox.failures >= FAILING_AFTER for ledger in self.ledgers)
+        return f"{self.name} cannot be told of alarms: {self.fault}" if is_failing else ""
+
+    @property
+    def waiting(self) -> int:
+        """The number of undelivered entries of the address that is furthest behind."""
+        return max(len(ledger.outbox) for ledger in self.ledgers)
+
+    def status(self, warning: str) -> RecipientStatus:
+        """Return the row for the API and the console."""
+        return RecipientStatus(
+            name=self.name,
+            by=self.config.ways[0],
+            waiting=self.waiting,
+            sent_total=self.sent,
+            last_sent=None if self.last_sent_ns is None else rfc3339(self.last_sent_ns),
+            fault=self.fault,
+            warning=warning,
+        )
+
+    def component(self, now_ns: int) -> Component:
+        """Return the facts for the health model. Entries that wait for their turn are not pending."""
+        outboxes, mqtt = [ledger.outbox for ledger in self.ledgers], self.config.mqtt
+        state = ComponentState.OK
+        message = self.failure_text
+        is_blocked = bool(message) and self.fault == self._uplink_fault  # it stalls if the uplink is ok
+        if message and not is_blocked:
+            state = (
+                ComponentState.DOWN
+                if all(outbox.failures for outbox in outboxes)
+                else ComponentState.DEGRADED
+            )
+        pending = [
+            len(outbox)
+            for outbox in outboxes
+            if outbox.failures or outbox.is_sending or outbox.is_due(now_ns)
+        ]
+        uplinks = () if mqtt is None else (component_id(ComponentKind.UPLINK, mqtt.uplink),)
+        return Component(
+            kind=ComponentKind.RECIPIENT,
+            name=self.name,
+            state=state,
+            reason=self.fault,
+            message=message,
+            pending=max(pending, default=0),
+            unit="alarms",
+            progress=self.sent,
+            stall_ns=STALL_NS if mqtt is None else MQTT_STALL_NS,
+            is_blocked=is_blocked,
+            depends_on=(*uplinks, component_id(ComponentKind.SERVICE, PROCESS_NAME)),  # it starts each send
+        )

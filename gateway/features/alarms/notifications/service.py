@@ -1,0 +1,288 @@
+"""The `notify` service: connects the recipients to the alarms, the clock, the disk and the network."""
+
+from __future__ import annotations
+
+import asyncio
+import datetime
+import logging
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from gateway.aio.threads import Worker
+from gateway.config.site import Site
+from gateway.config.values import duration_text
+from gateway.config.zones import zone_of
+from gateway.core.alarms import AlarmPriority, Alarms, AlarmState, Fault, FaultSources, ReportedAlarms
+from gateway.core.bounded import Bound, Level
+from gateway.core.clock import NS_PER_S, Clock
+from gateway.core.components import Component
+from gateway.core.errors import ConfigError, GatewayError, StorageError
+from gateway.core.service import Service, ServiceHealth
+from gateway.core.tasks import Launch
+from gateway.disk.filesystem import FileSystem
+from gateway.disk.whole import WholeFile
+from gateway.features.alarms.api import RecipientStatus
+from gateway.features.alarms.notifications.coverage import Coverage, coverage_of
+from gateway.features.alarms.notifications.delivery import Courier, Message
+from gateway.features.alarms.notifications.ledger import Ledger, Now, SavedLedger
+from gateway.features.alarms.notifications.outbox import new_message_id
+from gateway.features.alarms.notifications.recipient import RecipientState
+from gateway.features.alarms.notifications.text import Sender
+from gateway.features.alarms.notifications.uplink_message import Publish
+from gateway.features.alarms.notifications.warnings import notify_warnings, warning_text
+
+_log = logging.getLogger("gateway.notify")
+
+FILE: Final = "notifications.json"
+SAVE_NS_PER_BYTE: Final = 2_000  # a large file is saved less often: at most 500 kB per second
+_REPORTED_ALARMS: Final = 10_000  # the most faults and system alarms that the alarm engine holds
+WAITING: Final = Bound(
+    noun="notification_waiting",
+    unit="alarms",
+    what="undelivered notifications by mail, webhook or MQTT",
+    beyond="not reached: at most two entries wait per alarm and recipient",
+)
+
+
+class Notifications(Service[Site]):
+    """Notifies recipients of alarms. Undelivered notifications wait on disk and block nothing."""
+
+    def __init__(
+        self,
+        *,
+        alarms: Callable[[], Alarms | None],
+        clock: Clock,
+        filesystem: FileSystem,
+        state: Path,
+        launch: Launch,
+        publish: Publish,
+    ) -> None:
+        self._publish: Final = publish
+        self._alarms: Final = alarms
+        self._clock: Final = clock
+        self._launch: Final = launch
+        self._file: Final = WholeFile(filesystem, state / FILE)
+        self._worker: Final = Worker("notify")
+        self._recipients: dict[str, RecipientState] = {}
+        self._unsubscribe: Callable[[], None] = lambda: None
+        self._courier: Courier
+        self._coverage: Coverage
+        self._warnings: tuple[str, ...] = ()
+        self._reported: dict[str, str] = {}  # the text of each recipient's `failing` alarm
+        self._is_saving = False
+        self._save_ns = 0  # earliest time of the next save
+        self._save_fault = ""
+
+    # Life cycle
+
+    async def start(self, section: Site) -> None:
+        """Restore the ledgers and reconcile them with the alarms."""
+        await self._configure(section, await self._worker.run(self._read))
+
+    async def reload(self, section: Site) -> bool:
+        """Apply a new configuration. Recipients that keep their name keep their ledgers."""
+        await self._configure(section, {})
+        return True
+
+    async def stop(self) -> None:
+        """Save the ledgers."""
+        self._unsubscribe()
+        if self._is_unsaved():
+            await self._save()
+        self._worker.close()
+
+    async def _configure(self, site: Site, saved: Mapping[str, SavedLedger]) -> None:
+        spec, alarms = site.notify, self._alarms()
+        if spec is None or alarms is None:
+            raise GatewayError("this site has no alarms to notify of")
+        sources = alarms.fault_sources() if isinstance(alarms, FaultSources) else ()
+        zone, coverage = await self._worker.run(lambda: (zone_of(site.time_zone), coverage_of(site, sources)))
+        sender = Sender(gateway=site.name, site=site.site, zone=zone, console=spec.console)
+        self._courier, self._coverage = Courier(sender, spec.server, self._publish), coverage
+        self._warnings = tuple(map(warning_text, notify_warnings(spec, coverage)))
+        now, previous, self._recipients = self._now(), self._recipients, {}
+        for name, config in spec.to.items():
+            one = previous.get(name)
+            if one is None or one.config != config:
+                one = RecipientState(name, config, saved.get(name) if one is None else one.saved(now), now)
+            self._recipients[name] = one
+            for ledger in one.ledgers:  # the server, an uplink or a secret may have been corrected
+                ledger.outbox.end_backoff()
+        self._reported = {}
+        self._unsubscribe()
+        self._unsubscribe = alarms.subscribe(self._on_change)
+        for one in self._recipients.values():  # a reload can change priorities without a change of state
+            one.reconcile(alarms.current(), alarms.find, self._now())
+            self._report(one)
+            await asyncio.sleep(0)
+        self._set_local_time(now)
+
+    # The disk
+
+    def _read(self) -> dict[str, SavedLedger]:
+        try:
+            return self._file.read_json(dict[str, SavedLedger], default={})
+        except StorageError as error:
+            _log.error("undelivered notifications are lost", extra={"reason": str(error)})
+            return {}
+
+    def _is_unsaved(self) -> bool:
+        ledgers = (ledger for one in self._recipients.values() for ledger in one.ledgers)
+        return bool(self._save_fault) or any(ledger.has_changed for ledger in ledgers)
+
+    async def _save(self) -> None:
+        now = self._now()
+        data = msgspec.json.encode({name: one.saved(now) for name, one in self._recipients.items()})
+        for one in self._recipients.values():
+            for ledger in one.ledgers:
+                ledger.has_changed = False
+        self._save_ns = now.monotonic_ns + len(data) * SAVE_NS_PER_BYTE
+        try:
+            await self._worker.run(lambda: self._file.write(data))
+            self._save_fault = ""
+        except StorageError as error:
+            if not self._save_fault:
+                _log.error("notifications cannot be saved", extra={"reason": str(error)})
+            self._save_fault = f"notifications cannot be saved for a restart: {error}"
+            self._save_ns += 10 * NS_PER_S
+        finally:
+            self._is_saving = False
+
+    # Alarms and time
+
+    def _now(self) -> Now:
+        return Now(self._clock.wall_ns(), self._clock.monotonic_ns())
+
+    def _set_local_time(self, now: Now) -> None:
+        local = datetime.datetime.fromtimestamp(now.wall_ns / 1e9, self._courier.sender.zone)
+        for one in self._recipients.values():
+            one.set_local_time(weekday=local.weekday(), minute=local.hour * 60 + local.minute)
+
+    def _on_change(self, state: AlarmState) -> None:
+        now = self._now()
+        for one in self._recipients.values():
+            one.observe(state, now)
+
+    def each_second(self) -> None:
+        """Queue what has become due, start deliveries, and save changes."""
+        alarms = self._alarms()
+        if alarms is None or not self._recipients:
+            return
+        now = self._now()
+        self._set_local_time(now)
+        for one in self._recipients.values():
+            for ledger in one.ledgers:
+                ledger.advance(alarms.find, now)
+                if ledger.outbox.is_due(now.monotonic_ns):
+                    self._launch("notify", self._send(one, ledger, self._next_message(one, ledger, now)))
+            if self._reported.get(one.name) and not one.failure_text:  # its last entry was cancelled
+                self._report(one)
+        if not self._is_saving and now.monotonic_ns >= self._save_ns and self._is_unsaved():
+            self._is_saving = True
+            self._launch("notify", self._save())
+
+    def _next_message(self, one: RecipientState, ledger: Ledger, now: Now) -> Message:
+        outbox = ledger.outbox
+        pieces = outbox.take(lambda pieces: self._courier.fits(one.config, pieces))
+        more = len(outbox) - len(pieces)
+        return Message(id=outbox.message_id(pieces), wall_ns=now.wall_ns, pieces=pieces, more=more)
+
+    async def _send(self, one: RecipientState, ledger: Ledger, message: Message) -> None:
+        courier = self._courier
+        rejected = await courier.send(one.config, ledger.addresses, message)
+        previous, now = one.fault, self._now()
+        if refusal := next((each for each in rejected.values() if each.is_about_content), None):
+            ledger.outbox.refused(refusal.reason, now.monotonic_ns)  # this concerns all addresses
+            ledger.has_changed = True
+        else:
+            one.finish(ledger, rejected, now)
+        if courier is not self._courier:  # the attempt used the configuration from before a reload
+            for each in one.ledgers:
+                each.outbox.end_backoff()
+        self._after_attempt(one, previous)
+
+    def _after_attempt(self, one: RecipientState, previous_fault: str) -> None:
+        if self._recipients.get(one.name) is not one:
+            return  # a reload has replaced it
+        if one.fault and one.fault != previous_fault:
+            _log.warning("a recipient cannot be notified", extra={"recipient": one.name, "reason": one.fault})
+        elif previous_fault and not one.fault:
+            _log.info("a recipient can be notified again", extra={"recipient": one.name})
+        self._report(one)
+
+    def _report(self, one: RecipientState) -> None:
+        alarms: object = self._alarms()
+        if isinstance(alarms, ReportedAlarms):
+            text = self._reported[one.name] = one.failure_text
+            faults = [Fault(code="failing", text=text, priority=AlarmPriority.HIGH)] if text else []
+            alarms.report(one.source, faults)
+
+    # The API
+
+    async def test(self, name: str) -> str:
+        """Send a test message, and return why it failed, or "".
+
+        Raises `KeyError` for an unknown recipient, and `ConfigError` if its filter lets no alarm through.
+        """
+        one = self._recipients[name]
+        if (problem := self._coverage.unmatched.get(name)) is not None:
+            raise ConfigError(f"no test was sent: {warning_text(problem)}")
+        message = Message(id=new_message_id(), wall_ns=self._clock.wall_ns(), test_text=self._test_text(one))
+        addresses = [address for ledger in one.ledgers for address in ledger.addresses]
+        rejected = await self._courier.send(one.config, addresses, message)
+        previous = one.fault
+        for ledger in one.ledgers:
+            own = [rejected[address].reason for address in ledger.addresses if address in rejected]
+            ledger.outbox.tested("; ".join(dict.fromkeys(own)))
+        if len(rejected) < len(addresses):
+            one.count_delivery(self._now())
+        self._after_attempt(one, previous)
+        return "; ".join(dict.fromkeys([rejection.reason for rejection in rejected.values()]))
+
+    def _test_text(self, one: RecipientState) -> str:
+        config, coverage = one.config, self._coverage
+        lines = [
+            "This is a test.",
+            f"You get alarms with priority {config.priority} or higher that match {', '.join(config.match)}.",
+            f"That is {coverage.accepted[one.name]} of the {coverage.configured} alarms of tags and devices.",
+        ]
+        if config.after_ns:
+            lines.append(f"An alarm is sent if it stays unacknowledged for {duration_text(config.after_ns)}.")
+        if not one.ledgers[0].is_on_duty:
+            lines.append("It is outside your hours now, so a real alarm would wait until they begin.")
+        return "\n".join(lines) + "\n"
+
+    def warnings(self) -> tuple[str, ...]:
+        """Return the warnings that `gateway check` prints about the `notify` section."""
+        return self._warnings
+
+    def recipients(self) -> list[RecipientStatus]:
+        """Return the status of each recipient."""
+        unmatched = self._coverage.unmatched if self._recipients else {}
+        return [
+            one.status(warning_text(unmatched[name]) if name in unmatched else "")
+            for name, one in self._recipients.items()
+        ]
+
+    def status(self) -> object:
+        """As `recipients`."""
+        return self.recipients()
+
+    def levels(self) -> Iterable[Level]:
+        """Return the undelivered entries of all recipients together."""
+        recipients = self._recipients.values()
+        limit = sum(2 * (self._coverage.accepted[one.name] + _REPORTED_ALARMS) for one in recipients)
+        return (WAITING.at(sum(one.waiting for one in recipients), limit),)
+
+    def components(self) -> Iterator[Component]:
+        """Yield one component per recipient."""
+        now_ns = self._clock.monotonic_ns()
+        return (one.component(now_ns) for one in self._recipients.values())
+
+    def health(self) -> ServiceHealth:
+        """Warn of recipients that cannot be reached, and of a failure to save."""
+        texts = (*(one.failure_text for one in self._recipients.values()), self._save_fault)
+        return ServiceHealth(warnings=tuple(filter(None, texts)))

@@ -1,0 +1,101 @@
+"""Messages posted as JSON, signed as Standard Webhooks 1.0 has it. Blocking: for a thread."""
+
+from __future__ import annotations
+
+import base64
+import binascii
+import hashlib
+import hmac
+import http.client
+import string
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Final
+from urllib.parse import quote, unquote_to_bytes, urlsplit
+
+from gateway.aio.outgoing import send
+from gateway.config.whole_file import SECRET_BYTES_MAX, read_whole
+from gateway.features.alarms.config import port_fault
+from gateway.features.alarms.notifications.mail import ContentRefused, NotSent
+
+# Limit (Notifications): Time for a request to a webhook, from the name lookup to the response.
+# Beyond: The attempt fails and is retried.
+TIMEOUT_S: Final = 15.0
+_PREFIX: Final = "whsec_"
+_ABOUT_CONTENT: Final = frozenset({400, 413, 422, 431})  # 431: a header can contain `{text}`
+
+
+def post(
+    url: str,
+    secret_file: Path | None,
+    identity: str,
+    body: bytes,
+    *,
+    now_s: int,
+    headers: Mapping[str, str] | None = None,
+    ca: str | None = None,
+) -> None:
+    """Like `post_with_key`, but read the key from a file for each request."""
+    key = None if secret_file is None else read_key(secret_file)
+    post_with_key(url, key, identity, body, now_s=now_s, headers=headers, ca=ca)
+
+
+def post_with_key(
+    url: str,
+    key: bytes | None,
+    identity: str,
+    body: bytes,
+    *,
+    now_s: int,
+    headers: Mapping[str, str] | None = None,
+    ca: str | None = None,
+) -> None:
+    """Post `body`. Raises `NotSent` unless the status is 2xx.
+
+    A user name and password in `url` are sent with Basic authentication. `headers` override the defaults.
+    """
+    fields = {
+        "Content-Type": "application/json",
+        "User-Agent": "edge-gateway",
+        "webhook-id": identity,
+        "webhook-timestamp": str(now_s),
+    }
+    if key is not None:
+        fields["webhook-signature"] = signature(key, identity, now_s, body)
+    parts = urlsplit(url)
+    if parts.username is not None:
+        login = unquote_to_bytes(parts.username) + b":" + unquote_to_bytes(parts.password or "")
+        fields["Authorization"] = f"Basic {base64.b64encode(login).decode()}"
+    given = {name.lower() for name in headers or ()}
+    fields = {name: value for name, value in fields.items() if name.lower() not in given} | {
+        **(headers or {})
+    }
+    if fault := port_fault(url):
+        raise NotSent(f"{parts.hostname}: {fault}")
+    # Encode spaces and non-ASCII characters here: http.client's error would quote the path, often a secret.
+    path, query = (quote(part, safe=string.punctuation) for part in (parts.path, parts.query))
+    target = parts._replace(path=path, query=query).geturl()
+    try:
+        reply = send("POST", target, body, fields, timeout_s=TIMEOUT_S, bytes_max=4096, ca=ca)
+    except (OSError, UnicodeError, http.client.HTTPException) as error:
+        raise NotSent(f"{parts.hostname}: {str(error) or type(error).__name__}") from error
+    if not 200 <= reply.status < 300:
+        failure = ContentRefused if reply.status in _ABOUT_CONTENT else NotSent
+        raise failure(f"{parts.hostname} answers {reply.status} {reply.reason}")
+
+
+def signature(key: bytes, identity: str, now_s: int, body: bytes) -> str:
+    """Of id, time and body together, so that an old message cannot be sent again as a new one."""
+    signed = f"{identity}.{now_s}.".encode() + body
+    return "v1," + base64.b64encode(hmac.new(key, signed, hashlib.sha256).digest()).decode()
+
+
+def read_key(file: Path) -> bytes:
+    """Of a file with a secret in base64. Raises `NotSent`."""
+    try:
+        text = read_whole(file, SECRET_BYTES_MAX).decode("utf-8-sig").strip().removeprefix(_PREFIX)
+        return base64.b64decode(text, validate=True)
+    except OSError as error:
+        raise NotSent(f"{file}: {error.strerror}") from error
+    except (binascii.Error, UnicodeDecodeError):
+        raise NotSent(f"{file}: found no secret in base64, as `openssl rand -base64 32` gives one") from None

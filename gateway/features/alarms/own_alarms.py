@@ -1,0 +1,111 @@
+"""System alarms: passes lasting findings of the health model to the alarm engine."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from typing import Any, Final
+
+import msgspec
+
+from gateway.config.site import Site
+from gateway.core.alarms import ActiveFaults, Fault, ReportedAlarms
+from gateway.core.clock import NS_PER_S, Clock
+from gateway.core.service import Part
+from gateway.features.alarms.compiling import has_own_alarms
+from gateway.features.alarms.restored_alarms import Group, Key, RestoredAlarms
+from gateway.features.alarms.system_faults import (
+    HOLD_NS,
+    SystemFault,
+    backlog_faults,
+    component_faults,
+    site_faults,
+    unwell_components,
+)
+from gateway.pipeline.status.model import HealthReport
+
+CHECK_EVERY_NS: Final = 5 * NS_PER_S
+CLOCK_NS: Final = 900 * NS_PER_S  # synchronising the clock takes a while after a start
+
+
+class _Seen(msgspec.Struct):
+    since_ns: int
+    last_ns: int
+    fault: SystemFault
+
+    @property
+    def is_alarm(self) -> bool:
+        return self.last_ns - self.since_ns >= self.fault.after_ns
+
+
+class OwnAlarms(Part):
+    """Reads the health model every few seconds."""
+
+    def __init__(
+        self,
+        *,
+        site: Callable[[], Site],
+        report: Callable[[], HealthReport],
+        service: Callable[[str], object],
+        alarms: Callable[[], ReportedAlarms | None],
+        clock: Clock,
+    ) -> None:
+        """`service(name)` returns the status of a service."""
+        self._site: Final = site
+        self._report: Final = report
+        self._service: Final = service
+        self._alarms: Final = alarms
+        self._clock: Final = clock
+        self._seen: dict[Key, _Seen] = {}
+        self._check_ns = 0
+        self._restored: Final = RestoredAlarms()
+
+    def each_second(self) -> None:
+        """Report the current faults to the engine, if a check is due."""
+        now_ns, alarms = self._clock.monotonic_ns(), self._alarms()
+        if now_ns < self._check_ns or alarms is None or not has_own_alarms(self._site()):
+            return
+        self._check_ns = now_ns + CHECK_EVERY_NS
+        if isinstance(alarms, ActiveFaults):
+            self._restored.adopt(alarms, self._site(), now_ns, raised=self._raised())
+        groups: dict[Group, list[Fault]] = {group: [] for group, _ in self._seen}
+        groups |= {group: [] for group, _ in self._restored.faults()}
+        report = self._report()
+        self._update(report, now_ns)
+        raised = self._raised()
+        current = {key: seen.fault for key, seen in self._seen.items() if seen.last_ns == now_ns}
+        self._restored.update(report, now_ns, faults=current, raised=raised)
+        for group, fault in self._restored.faults():
+            groups[group].append(fault)
+        for (group, code), found in raised.items():
+            groups.setdefault(group, []).append(Fault(code=code, text=found.text, priority=found.priority))
+        for (source, part), faults in groups.items():
+            alarms.report(source, faults, part=part)
+
+    def _raised(self) -> dict[Key, SystemFault]:
+        return {key: seen.fault for key, seen in self._seen.items() if seen.is_alarm}
+
+    def _update(self, report: HealthReport, now_ns: int) -> None:
+        for fault in self._faults(report):
+            key = (fault.source, fault.part), fault.code
+            known = self._seen.get(key)
+            self._seen[key] = _Seen(now_ns if known is None else known.since_ns, now_ns, fault)
+        # A component that alternates between failing states has not recovered. Its fault keeps its start
+        # time, and its alarm stays active, until the component works or has another alarm.
+        current = [seen for seen in self._seen.values() if seen.last_ns == now_ns]
+        unreported = unwell_components(report) - {seen.fault.component for seen in current if seen.is_alarm}
+        for key, seen in list(self._seen.items()):
+            if seen.fault.component in unreported and not seen.fault.is_outage:
+                continue
+            if seen.last_ns < now_ns and (not seen.is_alarm or now_ns - seen.last_ns >= HOLD_NS):
+                del self._seen[key]
+
+    def _faults(self, report: HealthReport) -> Iterator[SystemFault]:
+        site = self._site()
+        yield from component_faults(report, site)
+        uplinks: Any = self._service("uplinks") or ()
+        yield from backlog_faults(uplinks)
+        if (sites := getattr(self._service("storage"), "sites", None)) is not None:
+            yield from site_faults(sites.own, sites.troubles)
+        if not self._clock.is_synchronised() and site.journal.unsynchronised != "trust":
+            text = "the clock is not synchronised: times of values may be wrong"
+            yield SystemFault(source=site.name, code="clock", text=text, after_ns=CLOCK_NS)

@@ -1,0 +1,87 @@
+"""What of alarms is on disk: their states, and who did what to them. Every method blocks."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from gateway.core.alarms import AlarmState
+from gateway.core.errors import StorageError
+from gateway.disk.filesystem import FileSystem
+from gateway.disk.whole import WholeFile
+from gateway.features.alarms.reported import SavedFault
+from gateway.pipeline.flow.audit import FILE_BYTES_MAX, FILES_MAX, Series
+
+FILE: Final = "alarms"
+
+
+class SavedAlarms(msgspec.Struct, frozen=True, omit_defaults=True):
+    """Those in the list, and the sequence of the last change."""
+
+    sequence: int = 0
+    alarms: tuple[AlarmState, ...] = ()
+    faults: tuple[SavedFault, ...] = ()
+    flood: tuple[tuple[int, int], ...] = ()  # during a flood: (wall-clock time, number of new alarms)
+
+
+class AlarmLine(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """One thing that somebody did to one alarm: a line of JSON in `audit/alarms-*`."""
+
+    time: str
+    by: str
+    alarm: str
+    did: str
+    comment: str = ""
+    until: str = ""  # of shelving
+
+
+class AlarmStorage:
+    """In the state directory."""
+
+    def __init__(self, filesystem: FileSystem, state: Path) -> None:
+        self._filesystem: Final = filesystem
+        self._directory: Final = state / "audit"
+        self._file: Final = WholeFile(filesystem, state / FILE)
+        self._audit: Final = Series(
+            filesystem, self._directory, "alarms", file_bytes_max=FILE_BYTES_MAX, files_max=FILES_MAX
+        )
+        self._is_open = False
+
+    def read(self) -> SavedAlarms:
+        """What was saved last. Raises `StorageError`."""
+        return self._file.read_json(SavedAlarms, default=SavedAlarms())
+
+    def save(self, saved: SavedAlarms) -> int:
+        """Durable when it returns; its size. Raises `StorageError`."""
+        body = msgspec.json.encode(saved)
+        self._file.write(body)
+        return len(body)
+
+    def save_actions(self, lines: Iterable[AlarmLine], saved: SavedAlarms) -> None:
+        """First who did what, then what follows from it. Raises `StorageError`: then nothing was done."""
+        lines = tuple(lines)
+        self._write(lines)
+        try:
+            self.save(saved)
+        except StorageError:
+            self._write(
+                [msgspec.structs.replace(one, did=f"not {one.did}: it could not be kept") for one in lines]
+            )
+            raise
+
+    def _write(self, lines: Iterable[AlarmLine]) -> None:
+        if not self._is_open:
+            try:
+                self._filesystem.make_directory(self._directory)
+            except OSError as error:
+                raise StorageError(f"{self._directory}: cannot be made: {error.strerror or error}") from error
+            self._audit.open()
+            self._is_open = True
+        self._audit.append(b"".join([msgspec.json.encode(one) + b"\n" for one in lines]), sync=True)
+
+    def close(self) -> None:
+        """Give the audit file back."""
+        self._audit.close()

@@ -1,0 +1,196 @@
+"""Factory reset: deletes configuration, users, keys and everything that was stored.
+
+The gateway deletes what its user may, and then writes a request for root. On an installed gateway a path unit
+sees the request and runs `finish_reset`. The request has no content, so it cannot direct root anywhere.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import re
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+from typing import Final
+
+from gateway.config.credentials import FOLDER as CREDENTIALS
+from gateway.config.files import MAIN_FILE
+from gateway.config.inventory import read_inventory
+from gateway.config.maps import FLEET_DIRECTORY
+from gateway.config.yaml_files import yaml_files
+from gateway.core.errors import ConfigError, GatewayError
+from gateway.disk.file_set import BY_HAND
+from gateway.disk.filesystem import RealFileSystem
+from gateway.disk.state_directory import (
+    ASIDE,
+    CONSOLE,
+    CONSOLE_FILES,
+    CONTROL,
+    INSTALLED_CONFIG,
+    JOURNAL,
+    LOCK,
+    RESET_REQUEST,
+    RESTORE_REQUEST,
+    STAGED,
+    STORE,
+    journal_home,
+    storage_home,
+)
+from gateway.disk.whole import UNFINISHED
+from gateway.features.backup.keeping import is_key_file
+from gateway.features.backup.machine import console_home
+from gateway.features.backup.replaced_configuration import readable_files, secret_files
+from gateway.features.backup.root_writes import open_file, pinned, real_path
+from gateway.features.backup.swap import locked, remove_tree
+from gateway.features.backup.without_secrets import copies_of
+from gateway.fleet.locations import Locations
+from gateway.pipeline.plan.kinds import kinds
+
+DELIVERED: Final = Path(__file__).with_name("as_delivered.yaml")
+FOR_ROOT: Final = f"{ASIDE}reset"  # suffix of what the gateway's user could rename but not delete
+_STAYS: Final = frozenset({LOCK, CONTROL, CONSOLE, CONSOLE_FILES, STORE, RESTORE_REQUEST})
+_COPY_OF_YAML: Final = re.compile(r"(?i).*\.ya?ml[\W_].*")  # x.yaml.bak, x.yaml~, .x.yaml.swp, #x.yaml#
+_OF_THE_IMAGE: Final = frozenset({"formats.env", "rauc.json"})  # of a system image on trial; no site data
+
+
+def back_to_as_delivered(config: Path, state: Path) -> list[str]:
+    """Do the gateway's part of a factory reset. Return what it could not delete and has left to root.
+
+    The configuration goes last, because it says where the journal is. Root's folder `credentials` stays.
+    Unrelated files in the configuration's directory stay too, except in that of the installed gateway.
+    """
+    home = real_path(config)
+    locations = Locations.of(state)
+    with locked(state):
+        files = list(_files(home, state))
+        faults = _remove([*_stored(home, state), *files])
+        for path in files:
+            _leave_to_root(path, home)
+        for path in _entries(real_path(state), but=_STAYS):
+            _leave_to_root(path, path.parent)
+        for folder in sorted({above for path in files for above in path.parents if home in above.parents})[
+            ::-1
+        ]:
+            if folder.is_dir() and not any(folder.iterdir()):
+                faults += _remove([folder])
+        if not locations.is_installed:
+            faults += _remove([*_entries(state / CONSOLE_FILES), *_copies_of(home)])
+        _replace(home / MAIN_FILE, DELIVERED.read_bytes(), 0o644)
+        if locations.is_installed or faults:
+            _replace(state / RESET_REQUEST, b"", 0o640)
+    return faults
+
+
+def finish_reset(config: Path, state: Path) -> list[str] | None:
+    """Do root's part of a factory reset. Return what could not be deleted; None if none was requested."""
+    request = state / RESET_REQUEST
+    if not os.path.lexists(request):
+        return None
+    locations = Locations.of(state)
+    try:
+        home = real_path(config)
+        paths = [*_copies_of(home), *home.glob(f"*{FOR_ROOT}*"), *state.glob(f"*{FOR_ROOT}*")]
+        if locations.is_installed:  # elsewhere these are inside the state
+            paths += [locations.identity, *_entries(real_path(locations.updates), but=_OF_THE_IMAGE)]
+            paths += [*_entries(real_path(console_home(state))), *_entries(real_path(storage_home(state)))]
+            paths += [locations.agent, locations.firmware, locations.unpacked]
+    except OSError as error:  # the request stays, so that the command can be repeated
+        return [f"{error.filename}: {error.strerror}"]
+    faults = _remove(paths)
+    if locations.is_installed and locations.store.is_dir():
+        faults += _collect_store(locations)
+    os.sync()  # after a power cut, nothing may return once the request is gone
+    return faults + _remove([request])
+
+
+def _collect_store(locations: Locations) -> list[str]:
+    """Delete the site's maps and firmware from the store of updates. Releases stay."""
+    from gateway.fleet.content.store import FileStore
+    from gateway.fleet.releases.releases import Releases
+
+    try:
+        FileStore(locations.store).collect(Releases(locations).trees_in_use())
+    except (GatewayError, OSError) as error:
+        return [str(error)]
+    return []
+
+
+def _replace(path: Path, data: bytes, mode: int) -> None:
+    """Replace a file atomically. Unlike `replace_file`, it sets the mode through the descriptor."""
+    new = path.with_name(path.name + UNFINISHED)
+    remove_tree(new)
+    with open(open_file(new, os.O_WRONLY | os.O_CREAT | os.O_EXCL), "wb") as file:
+        os.fchmod(file.fileno(), mode)
+        file.write(data)
+        file.flush()
+        os.fsync(file.fileno())
+    with pinned(new) as alias:
+        alias.replace(alias.with_name(path.name))
+    RealFileSystem().sync_directory(path.parent)
+
+
+def _remove(paths: Iterable[Path]) -> list[str]:
+    faults = []
+    for path in paths:
+        try:
+            remove_tree(path)
+        except OSError as error:
+            faults.append(f"{path}: {error.strerror or error}")
+    return faults
+
+
+def _leave_to_root(path: Path, home: Path) -> None:
+    """Rename the entry of `home` that contains a path that could not be deleted, so that nothing uses it."""
+    if os.path.lexists(path):
+        entry = home / path.relative_to(home).parts[0]
+        with contextlib.suppress(OSError), pinned(entry) as alias:  # the failed deletion is reported already
+            alias.rename(alias.with_name(f".{entry.name}{FOR_ROOT}"))
+
+
+def _entries(directory: Path, *, but: frozenset[str] = frozenset()) -> list[Path]:
+    is_directory = directory.is_dir() and not directory.is_symlink()
+    return sorted(path for path in directory.iterdir() if path.name not in but) if is_directory else []
+
+
+def _copies_of(path: Path) -> list[Path]:
+    """Return the copies that restores have left next to a directory."""
+    prefixes = (path.name + ASIDE, path.name + STAGED)
+    return [other for other in path.parent.glob("*") if other.name.startswith(prefixes)]
+
+
+def _stored(home: Path, state: Path) -> Iterator[Path]:
+    yield from _entries(real_path(state), but=_STAYS)
+    try:
+        directory = read_inventory(home, kinds(state=state)).journal_directory
+    except ConfigError:  # a journal elsewhere is unknown then
+        return
+    if directory is not None:
+        journal = journal_home(state, directory) / JOURNAL
+        yield from (journal, *_copies_of(journal))
+
+
+def _files(home: Path, state: Path) -> Iterator[Path]:
+    """Yield the configuration: YAML files, the files that they name, keys, and earlier versions of all."""
+    if home == INSTALLED_CONFIG:
+        yield from _entries(home, but=frozenset({CREDENTIALS}))
+        return
+    yield from _leftovers(home, home, state.resolve())
+    yield from yaml_files(home, state)
+    try:
+        named = [file.path for file in read_inventory(home, kinds(state=state)).named]
+    except ConfigError:
+        named = secret_files(readable_files(home, state))
+    for path in map(Path.resolve, named):
+        if path.is_relative_to(home) and path.is_file() and home / CREDENTIALS not in path.parents:
+            yield from (path, *copies_of(path))
+
+
+def _leftovers(directory: Path, home: Path, state: Path) -> Iterator[Path]:
+    """Yield keys that nothing names any more, and what updates, restores and editors have left."""
+    for path in _entries(directory):
+        is_copy = any(mark in path.name for mark in (BY_HAND, ASIDE, STAGED))
+        is_copy = is_copy or (_COPY_OF_YAML.fullmatch(path.name) is not None and not path.is_dir())
+        if is_copy or path in {home / FLEET_DIRECTORY, home / "outside"} or is_key_file(path):
+            yield path
+        elif path not in {home / CREDENTIALS, state} and not path.name.startswith("."):
+            yield from _leftovers(path, home, state) if os.access(path, os.R_OK) else ()

@@ -1,0 +1,401 @@
+"""What goes into a backup: files opened at one moment, each as long as it is then.
+
+Logs only grow at their end and start with what their readers need, so a log's files opened in order are a
+valid state of it, however much is written or deleted meanwhile; at worst its last record is torn. SQLite
+writes anywhere in its file, so that a copy of one moment stands for a database.
+"""
+
+from __future__ import annotations
+
+import os
+import pwd
+import resource
+import sqlite3
+import stat
+import tempfile
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import closing, nullcontext
+from grp import getgrgid
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from gateway.config.credentials import FOLDER as CREDENTIALS
+from gateway.config.inventory import Inventory
+from gateway.config.kinds import Kinds
+from gateway.config.left_out_secrets import leave_out as leave_out_inline
+from gateway.config.maps import FLEET_DIRECTORY, OWN_DIRECTORY
+from gateway.core.errors import StorageError
+from gateway.disk.root_reads import DENIED, RootReads
+from gateway.disk.secret_files import secret_file, with_drivers
+from gateway.disk.state_directory import (
+    DOCUMENTS,
+    JOBS,
+    JOURNAL,
+    PATIENTS,
+    VERSION_CONTROL,
+    is_backed_up,
+    is_ours,
+    journal_home,
+)
+from gateway.features.backup.archive import BackupError
+from gateway.features.backup.summed import CHUNK_BYTES
+from gateway.features.backup.without_secrets import (
+    KEY_SUFFIXES,
+    copies_of,
+    has_private_key,
+    is_yaml_name,
+    shadows_without_secrets,
+    undeclared_secret,
+)
+from gateway.features.shadows.storage import FILE as SHADOWS
+
+DATABASE: Final = b"SQLite format 3\0"
+BESIDE_DATABASES: Final = ("-wal", "-shm")  # what they say is in the copy
+ATTEMPTS_MAX: Final = 100  # to open all files of a directory before one of them is gone
+_STORE: Final = ("state/cluster", "state/cluster-files")
+_FLEET_IN_STORE: Final = "state/fleet-server/in-cluster"  # the store has the key of the fleet's authority
+_MAPS: Final = (f"config/{OWN_DIRECTORY}", f"config/{FLEET_DIRECTORY}")
+
+
+class OpenFile(msgspec.Struct, frozen=True, kw_only=True):
+    """One file as it was when it was opened."""
+
+    name: str  # in the backup
+    descriptor: int
+    size: int
+    mode: int
+    owner: str = ""
+
+    def chunks(self) -> Iterator[bytes]:
+        """Exactly `size` bytes; zeros for what was cut off meanwhile, which nobody had been promised."""
+        offset = 0
+        while offset < self.size:
+            chunk = os.pread(self.descriptor, min(CHUNK_BYTES, self.size - offset), offset)
+            if not chunk:
+                chunk = bytes(min(CHUNK_BYTES, self.size - offset))
+            offset += len(chunk)
+            yield chunk
+
+
+class Collected:
+    """Opened files, directories with their permissions, and what was left out."""
+
+    def __init__(self, reads: RootReads | None = None) -> None:
+        self.reads: Final = reads or RootReads(Path("/"))
+        self.files: list[OpenFile] = []
+        self.directories: dict[str, int] = {}
+        self.outside: dict[str, str] = {}  # member → path
+        self.secrets: dict[str, str] = {}  # left out: path → where it is named
+        self.inline: dict[str, tuple[str, ...]] = {}  # member → keys whose secrets became placeholders
+        self.personal: tuple[str, ...] = ()  # left out: directories and files with patients' data
+
+    def close(self) -> None:
+        """Give every file back."""
+        for file in self.files:
+            os.close(file.descriptor)
+        self.files.clear()
+
+
+def allow_many_files() -> None:
+    """A journal of many segments needs as many descriptors as it has: as many as we may have."""
+    _soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
+
+
+def collect_config(
+    into: Collected,
+    config: Path,
+    inventory: Inventory,
+    *,
+    with_secrets: bool,
+    leave_out: Callable[[Path], bool],
+) -> None:
+    """The whole configuration directory, and what the configuration reads outside of it.
+
+    `leave_out(path)`: what lies in it and is none of it, such as the state. Raises `BackupError`, `OSError`.
+    """
+    wanted: dict[str, Path] = {}
+    if config.is_dir():
+        for path in _below(config, leave_out, into, "config"):
+            wanted[f"config/{path.relative_to(config)}"] = path
+    directory = config if config.is_dir() else config.parent
+    inside = {_identity(path) for path in wanted.values()}
+    for path in (*inventory.files, *(file.path for file in inventory.named)):
+        if _identity(path) in inside or not path.is_file():
+            continue
+        inside.add(_identity(path))
+        absolute = Path(os.path.normpath(path.absolute()))
+        if absolute.is_relative_to(directory.absolute()):
+            wanted[f"config/{absolute.relative_to(directory.absolute())}"] = path
+        else:
+            wanted[f"outside/{str(absolute).lstrip('/')}"] = path
+    _open_config(into, wanted, inventory, with_secrets=with_secrets)
+
+
+def _open_config(
+    into: Collected, wanted: dict[str, Path], inventory: Inventory, *, with_secrets: bool
+) -> None:
+    """Open the files of `wanted`, which are paths by member name, or note them as secrets."""
+    secrets = {_identity(file.path): file.key for file in inventory.named if file.is_secret}
+    for copy in [copy for named in inventory.named if named.is_secret for copy in copies_of(named.path)]:
+        secrets.setdefault(_identity(copy), "is a copy of a secret")
+    for name, path in wanted.items():  # also the targets of links in that folder
+        if name.startswith(f"config/{CREDENTIALS}/"):
+            secrets.setdefault(_identity(path), "is a credential")
+    maps = set(map(_identity, inventory.maps))
+    own = set(map(_identity, inventory.files)) - maps
+    for name, path in wanted.items():
+        reason = "" if with_secrets else secrets.get(_identity(path), "")
+        if not reason:  # a declared secret is not opened: it may be readable only by root
+            reason = _add_config_file(into, name, path, with_secrets=with_secrets)
+        if reason:
+            into.secrets[name.removeprefix("config/") if name.startswith("config/") else str(path)] = reason
+            continue
+        if name.startswith("outside/"):
+            into.outside[name] = str(path)
+        is_map = _identity(path) in maps or _is_in(name, _MAPS)
+        if not with_secrets and (_identity(path) in own or (is_yaml_name(name) and not is_map)):
+            file = into.files[-1]
+            data, keys = leave_out_inline(b"".join(file.chunks()), inventory.kinds)
+            into.files[-1] = _with_content(file, data)  # what was searched, even if the file changes now
+            if keys:
+                into.inline[name] = keys
+
+
+def _add_config_file(into: Collected, name: str, path: Path, *, with_secrets: bool) -> str:
+    """Add a file to `into`, or return why it is left out."""
+    try:
+        file = _open(name, path, has_owner=True, reads=into.reads)
+    except BackupError:
+        if path in into.reads.denied:
+            return DENIED
+        raise
+    into.files.append(file)
+    if reason := "" if with_secrets else undeclared_secret(name, file.descriptor):
+        os.close(into.files.pop().descriptor)
+    return reason
+
+
+def collect_state(
+    into: Collected,
+    state: Path,
+    inventory: Inventory,
+    *,
+    with_secrets: bool,
+    leave_out: Callable[[Path], bool],
+) -> None:
+    """Everything in the state directory and in the journal's, opened now. Raises `BackupError`, `OSError`."""
+    journal = journal_home(state, inventory.journal_directory) / JOURNAL
+    found = len(into.files)
+    if journal.is_dir():
+        _collect_tree(into, journal, JOURNAL)
+    journal_files = len(into.files)
+    if state.is_dir():
+        for path in into.reads.entries(state):
+            entry = path.name
+            if entry == JOBS:  # earlier backups; the gateway empties it at each start
+                continue
+            if is_backed_up(entry) and _identity(path) != _identity(journal) and not leave_out(path):
+                if path.is_dir():
+                    _collect_tree(into, path, f"state/{entry}")
+                elif path.is_file():
+                    into.files.append(_open(f"state/{entry}", path, has_owner=False, reads=into.reads))
+    if len(into.files) == found:
+        where = str(state) if journal.parent == state else f"{state} and {journal}"
+        raise BackupError(f"no state in {where}: say where it is with --state")
+    if not with_secrets:
+        _leave_out_secrets(into, journal_files, inventory.kinds)
+
+
+def _leave_out_secrets(into: Collected, begin: int, kinds: Kinds) -> None:
+    """Close the secret files of the state. The files before `begin` are the journal's."""
+    declared = with_drivers(kinds.secret_files())
+    files, kept = into.files[begin:], []
+    # A cluster's log and snapshots are valid only together, and a key can be anywhere in them.
+    store = [file for file in files if _is_in(file.name, _STORE)]
+    keeps_fleet = any(file.name == _FLEET_IN_STORE for file in files) and bool(store)
+    is_store_secret = keeps_fleet or any(has_private_key(file.descriptor, file.size) for file in store)
+    if is_store_secret:
+        into.secrets[f"{_STORE[0]}/"] = "the cluster's store holds a private key"
+    for file in files:
+        entry = secret_file(file.name.removeprefix("state/"), declared)
+        if _is_in(file.name, _STORE):
+            is_secret = is_store_secret
+        elif entry is not None:
+            is_secret = True
+            if entry.is_needed:
+                into.secrets[file.name] = entry.reason
+        elif is_secret := bool(reason := undeclared_secret(file.name, file.descriptor)):
+            into.secrets[file.name] = reason
+        if is_secret:
+            os.close(file.descriptor)
+        else:
+            kept.append(file)
+    into.files[begin:] = kept
+    for name in list(into.directories) if is_store_secret else ():
+        if _is_in(name, _STORE):
+            del into.directories[name]
+    for index, file in enumerate(into.files):
+        if file.name == f"state/{SHADOWS}":
+            try:
+                data = shadows_without_secrets(b"".join(file.chunks()), kinds)
+            except StorageError:
+                into.secrets[file.name] = "is damaged, so it cannot be searched for secrets"
+                os.close(into.files.pop(index).descriptor)
+            else:
+                into.files[index] = _with_content(file, data)
+            break
+
+
+def _with_content(file: OpenFile, data: bytes) -> OpenFile:
+    """Return `file` with other content, which is in memory. Closes its descriptor."""
+    with open(os.memfd_create("backup"), "wb") as memory:
+        memory.write(data)
+        descriptor = os.dup(memory.fileno())
+    os.close(file.descriptor)
+    return msgspec.structs.replace(file, descriptor=descriptor, size=len(data))
+
+
+def leave_out_personal(into: Collected, drivers: Iterable[str]) -> None:
+    """Documents and what tells of patients: only an encrypted backup may have them.
+
+    `drivers`: those of documents. What such a driver keeps in the state is in a folder of its name.
+    """
+    folders = [f"{JOURNAL}/{DOCUMENTS}", f"state/{PATIENTS}", *(f"state/{name}" for name in drivers)]
+    if any(_is_in(file.name, [f"state/{PATIENTS}"]) for file in into.files):
+        folders.append("state/refused")  # the payloads of refused messages can name patients
+    found: dict[str, None] = {}
+    for file in list(into.files):
+        place = next((one for one in folders if _is_in(file.name, [one])), None)
+        if place is not None and not file.name.endswith(KEY_SUFFIXES):
+            found[place] = None
+            os.close(file.descriptor)
+            into.files.remove(file)
+    into.personal = tuple(found)
+    left = {str(parent) for file in into.files for parent in Path(file.name).parents}
+    for name in [one for one in into.directories if one not in left and _is_in(one, found)]:
+        del into.directories[name]
+
+
+def _is_in(name: str, folders: Iterable[str]) -> bool:
+    return any(name == one or name.startswith(f"{one}/") for one in folders)
+
+
+def _collect_tree(into: Collected, directory: Path, name: str) -> None:
+    """Names first, sorted, so that the files of a log are opened in its order."""
+    into.directories[name] = stat.S_IMODE(directory.stat().st_mode) & 0o777
+    for path in _open_all(into, directory, name):
+        _collect_tree(into, path, f"{name}/{path.name}")
+
+
+def _open_all(into: Collected, directory: Path, name: str) -> list[Path]:
+    """The files in a directory, all of those that were there at one moment; its directories are returned.
+
+    What is gone before it is opened was deleted because nobody wants it any more, or because another file
+    stands for it now: then the names are read again.
+    """
+    for _ in range(ATTEMPTS_MAX):
+        opened: list[OpenFile] = []
+        below: list[Path] = []
+        try:
+            for path in into.reads.entries(directory):
+                if not is_ours(path.name) or path.is_socket():
+                    continue
+                if path.is_dir():
+                    below.append(path)
+                elif not path.name.endswith(BESIDE_DATABASES):
+                    opened.append(_open(f"{name}/{path.name}", path, has_owner=False, reads=into.reads))
+        except FileNotFoundError:
+            for file in opened:
+                os.close(file.descriptor)
+            continue
+        into.files += opened
+        return below
+    raise BackupError(f"{directory}: its files come and go faster than they can be opened: try again")
+
+
+def _open(name: str, path: Path, *, has_owner: bool, reads: RootReads) -> OpenFile:
+    try:
+        descriptor = reads.open(path, os.O_RDONLY | os.O_CLOEXEC | os.O_NONBLOCK, with_credentials=True)
+    except FileNotFoundError:
+        raise  # for who knows what that means
+    except OSError as error:
+        raise BackupError(f"{path}: cannot be read: {error.strerror or error}") from error
+    status = os.fstat(descriptor)
+    if not stat.S_ISREG(status.st_mode):
+        os.close(descriptor)
+        raise BackupError(f"{path}: found no regular file, expected only files and directories there")
+    if not has_owner and os.pread(descriptor, len(DATABASE), 0) == DATABASE:  # one of the state
+        os.close(descriptor)
+        with reads.user.acting() if status.st_uid else nullcontext():  # SQLite opens it again, by name
+            copy = _copy_of_database(path)
+        descriptor = reads.open(path, os.O_RDONLY | os.O_CLOEXEC | os.O_NONBLOCK) if copy is None else copy
+    return OpenFile(
+        name=name,
+        descriptor=descriptor,
+        size=os.fstat(descriptor).st_size,
+        mode=stat.S_IMODE(status.st_mode) & 0o777,
+        owner=_owner(status) if has_owner else "",
+    )
+
+
+def _copy_of_database(path: Path) -> int | None:
+    """Return a descriptor of a consistent copy that includes the write-ahead log; None if it is damaged."""
+    name = f"{path.absolute().as_uri()}?mode=ro"
+    with tempfile.NamedTemporaryFile() as copy:
+        try:
+            with (
+                closing(sqlite3.connect(name, uri=True, timeout=10)) as source,
+                closing(sqlite3.connect(copy.name)) as target,
+            ):
+                source.backup(target)
+        except sqlite3.Error:
+            return None
+        return os.open(copy.name, os.O_RDONLY | os.O_CLOEXEC)
+
+
+def _owner(status: os.stat_result) -> str:
+    try:
+        return f"{pwd.getpwuid(status.st_uid).pw_name}:{getgrgid(status.st_gid).gr_name}"
+    except KeyError:  # a number without a name means nothing elsewhere
+        return ""
+
+
+def _below(directory: Path, leave_out: Callable[[Path], bool], into: Collected, name: str) -> Iterator[Path]:
+    """Every file below, links followed, each directory once.
+
+    The folder with credentials is root's: a backup that the service itself makes says that it has none.
+    """
+    seen: set[tuple[int, int]] = set()
+    ways = [(directory, name)]
+    while ways:
+        here, member = ways.pop()
+        status = here.stat()
+        if (status.st_dev, status.st_ino) in seen:
+            continue
+        seen.add((status.st_dev, status.st_ino))
+        try:
+            entries = into.reads.entries(here)
+        except PermissionError:
+            is_denied = here in into.reads.denied
+            if here.name != CREDENTIALS and not is_denied:
+                raise
+            into.secrets[f"{member.removeprefix('config/')}/"] = (
+                DENIED if is_denied else "only root may read it"
+            )
+            continue
+        into.directories[member] = stat.S_IMODE(status.st_mode) & 0o777
+        for path in entries:
+            entry = path.name
+            if entry in VERSION_CONTROL or leave_out(path):
+                continue
+            if path.is_dir():
+                ways.append((path, f"{member}/{entry}"))
+            elif path.is_file():
+                yield path
+
+
+def _identity(path: Path) -> Path:
+    return path.resolve()

@@ -1,0 +1,96 @@
+"""What is in an uploaded backup. Reading some gigabytes is a process of its own, beside the gateway."""
+
+from __future__ import annotations
+
+import sys
+import time
+from collections.abc import Callable
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from gateway.core.errors import GatewayError
+
+TOLD_EVERY_S: Final = 1.0
+
+
+class BackupContents(msgspec.Struct, frozen=True, kw_only=True):
+    """What is in a backup, after all of it was read and found sound."""
+
+    gateway: str
+    version: str
+    created_ms: int
+    files: int
+    size: int
+    missing: tuple[str, ...]  # secrets that are not in it
+    lacks_documents: bool
+    warnings: tuple[
+        str, ...
+    ] = ()  # about access that a restore would give back, and a fleet that is not in it
+
+
+def contents_of(
+    file: Path, passphrase: str, *, told: Callable[[int, int], None], state: Path | None = None
+) -> BackupContents:
+    """Read all of a backup. Raises `BackupError`.
+
+    `told(done, size)` is called often with the bytes read. `state`: of the gateway that would be replaced.
+    """
+    # Imported here: the gateway itself needs only `BackupContents`.
+    from gateway.features.backup.accounts import merge_accounts
+    from gateway.features.backup.missing import lacks_fleet
+    from gateway.features.backup.restore import fleet_warnings, verify
+
+    warnings: list[str] = []
+
+    def compare(member: str, data: bytes) -> None:
+        if state is not None:
+            warnings.extend(merge_accounts(member, data, state).warnings)
+
+    read = verify(file, passphrase=passphrase, told=told, on_accounts=compare)
+    assert read.manifest is not None
+    items, head = read.manifest.files, read.head
+    warnings += fleet_warnings(read.manifest)
+    if lacks_fleet(head):
+        warnings.append("the fleet is not in it, because it was made without secrets")
+    return BackupContents(
+        gateway=head.gateway or "",
+        version=head.version,
+        created_ms=head.created_ns // 1_000_000,
+        files=len(items),
+        size=sum(item.size for item in items),
+        missing=(*head.secrets, *(key for keys in head.inline.values() for key in keys)),
+        warnings=tuple(warnings),
+        lacks_documents=bool(head.personal),
+    )
+
+
+class _Progress:
+    """A line each second."""
+
+    def __init__(self) -> None:
+        self._due_s = time.monotonic() + TOLD_EVERY_S
+
+    def tell(self, done: int, size: int) -> None:
+        """So much was read."""
+        if time.monotonic() >= self._due_s:
+            self._due_s = time.monotonic() + TOLD_EVERY_S
+            sys.stdout.write(f"{done / 1e6:.0f} of {size / 1e6:.0f} MB are read\n")
+            sys.stdout.flush()
+
+
+def main() -> int:
+    """`FILE FOUND STATE`: write the contents of FILE to FOUND as JSON. Reads the passphrase from stdin."""
+    file, found, state = map(Path, sys.argv[1:])
+    try:
+        contents = contents_of(file, sys.stdin.readline().rstrip("\n"), told=_Progress().tell, state=state)
+    except (GatewayError, OSError) as error:
+        sys.stdout.write(str(error).replace(f"{file}: ", "") + "\n")
+        return 1
+    found.write_bytes(msgspec.json.encode(contents))
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())

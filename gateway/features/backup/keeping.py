@@ -1,0 +1,205 @@
+"""Decides what a restore keeps from this machine: secrets, and what else a backup leaves out."""
+
+from __future__ import annotations
+
+import os
+import ssl
+import stat
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+from typing import Final
+
+from gateway.config.credentials import FOLDER as CREDENTIALS
+from gateway.config.inventory import Inventory
+from gateway.config.yaml_files import SUFFIXES as YAML_SUFFIXES
+from gateway.disk.secret_files import secret_file
+from gateway.disk.state_directory import (
+    ASIDE,
+    CONFIGURATION,
+    DOCUMENTS,
+    JOBS,
+    JOURNAL,
+    LOCK,
+    PATIENTS,
+    RESTORE_REQUEST,
+    STAGED,
+    VERSION_CONTROL,
+    is_backed_up,
+    journal_home,
+)
+from gateway.features.backup.archive import Head, Manifest
+from gateway.features.backup.layout import CONFIG, STATE, Layout, is_within
+from gateway.features.backup.machine import FLEET_MEMBER, FLEET_RECORDS
+from gateway.pipeline.plan.kinds import kinds, state_secrets
+
+KEY_BYTES_MAX: Final = 1 << 16  # larger files are neither keys nor their certificates
+_KEY_SUFFIXES: Final = (".key", ".p12", ".pfx")
+_HISTORY: Final = f"{STATE}/{CONFIGURATION}"
+# The files in each of these depend on each other. All come from the backup, or all stay.
+_CLUSTER: Final = (f"{STATE}/cluster", f"{STATE}/cluster-files")
+_UNITS: Final = (FLEET_MEMBER, _HISTORY, *_CLUSTER)
+_NEVER_KEPT: Final = (f"{STATE}/{JOBS}", f"{STATE}/{RESTORE_REQUEST}")
+
+
+def left_out_names(head: Head) -> list[str]:
+    """Return the secrets that a backup lists as left out, as member names. Those outside are omitted."""
+    return [
+        name.rstrip("/") if name.startswith(f"{STATE}/") else f"{CONFIG}/{name.rstrip('/')}"
+        for name in head.secrets
+        if not name.startswith("/")
+    ]
+
+
+def units_that_stay(head: Head, manifest: Manifest, state: Path) -> list[str]:
+    """Return the directories of the state that are not restored, because the backup lacks all or part."""
+    members, left_out = {item.name for item in manifest.files}, left_out_names(head)
+    found = [] if members.intersection(FLEET_RECORDS) else [FLEET_MEMBER]
+    if not any(is_within(name, [_HISTORY]) for name in members):
+        found.append(_HISTORY)
+    if any(is_within(name, _CLUSTER) for name in left_out) and (state / "cluster").exists():
+        found += _CLUSTER
+    return found
+
+
+def config_entries(config: Path) -> list[Path]:
+    """Return the entries that a restore in place replaces: all but root's credentials and earlier copies."""
+    found = [path for path in config.iterdir() if path.name != CREDENTIALS]
+    return sorted(path for path in found if ASIDE not in path.name and STAGED not in path.name)
+
+
+class Keeping:
+    """What stays of the gateway that is replaced. Adds targets to `layout` where needed. Raises `OSError`."""
+
+    def __init__(
+        self,
+        layout: Layout,
+        head: Head,
+        current: Inventory | None,
+        *,
+        units: list[str],
+        is_encrypted: bool,
+        secret_files: Iterable[Path],
+    ) -> None:
+        """`current`: of the configuration on this machine, if it is readable. `units`: `units_that_stay`.
+
+        `secret_files`: those that this configuration names.
+        """
+        self.copies: Final[dict[str, Path]] = {}  # by name: what is staged along with the backup's files
+        self.untouched: Final[set[Path]] = {layout.path(unit) for unit in units}
+        self.secrets: Final[list[Path]] = []  # the secret files among both, for the report
+        self._layout: Final = layout
+        self._coming: Final = set(layout.files.values())
+        self._declared: Final = state_secrets()
+        self._listed: Final = [*left_out_names(head), f"{CONFIG}/{CREDENTIALS}"]
+        for file in secret_files:
+            path = Path(os.path.normpath(file))
+            if path.is_relative_to(layout.config):
+                self._listed.append(f"{CONFIG}/{path.relative_to(layout.config)}")
+        drivers = [f"{STATE}/{name}" for name in (PATIENTS, *kinds().documents)]
+        self._personal: Final = [] if is_encrypted else [*head.personal, f"{JOURNAL}/{DOCUMENTS}", *drivers]
+        journal = journal_home(layout.state, (current or head).journal_directory) / JOURNAL
+        self._consider(JOURNAL, journal)
+        if not layout.in_place:
+            self._consider(CONFIG, layout.config)
+        for path in config_entries(layout.config) if layout.in_place else ():
+            self._consider(f"{CONFIG}/{path.name}", path)
+        for path in sorted(layout.state.iterdir()):
+            name = f"{STATE}/{path.name}"
+            if is_backed_up(path.name) and path.name != JOURNAL and name not in (*_UNITS, *_NEVER_KEPT):
+                self._consider(name, path)
+
+    def obsolete(self) -> list[Path]:
+        """Return what must leave a directory that stays: a pending rollback would undo the restore."""
+        history = self._layout.path(_HISTORY)
+        if history not in self.untouched:
+            return []
+        found = [*history.glob("change*"), *history.glob("trial*")]
+        return sorted(path for path in found if ASIDE not in path.name)
+
+    def _consider(self, top: str, source: Path) -> None:
+        if not os.path.lexists(source):
+            return
+        found = dict(_entries(top, source))
+        absent = {name: path for name, path in found.items() if name not in self._coming}
+        secrets = {name: path for name, path in absent.items() if self._is_secret(name, path)}
+        kept = secrets | {name: path for name, path in absent.items() if self._is_left_out(name)}
+        keys = [path for path in secrets.values() if _is_pem_key(path)]
+        if keys:  # a certificate from the backup is useless with a key that was renewed since
+            replaced = [path for name, path in found.items() if name in self._coming and _is_pem_key(path)]
+            for name, path in found.items():
+                if _certifies(path, keys) and not _certifies(path, replaced):
+                    kept[name] = path
+        self.secrets.extend(path for path in secrets.values() if not path.is_dir())
+        if not kept:
+            return
+        if top not in self._layout.targets and all(
+            name in kept or path.is_dir() for name, path in found.items()
+        ):
+            self.untouched.add(source)
+        else:
+            self._layout.add(top)
+            self.copies.update(kept)
+
+    def _is_secret(self, name: str, path: Path) -> bool:
+        root, _, below = name.partition("/")
+        if root == JOURNAL:
+            return False
+        if is_within(name.removesuffix("-wal"), self._listed):
+            return True
+        if path.is_symlink() and any(is_within(other, [name]) for other in {*self._listed} - self._coming):
+            return True
+        if root == STATE and secret_file(below, self._declared) is not None:
+            return True
+        return is_key_file(path)
+
+    def _is_left_out(self, name: str) -> bool:
+        return is_within(name, self._personal) or not VERSION_CONTROL.isdisjoint(name.split("/"))
+
+
+def is_key_file(path: Path) -> bool:
+    """Return whether a file that nothing declares looks like a private key. Raises `OSError`."""
+    return (path.name.lower().endswith(_KEY_SUFFIXES) and not path.is_dir()) or _is_pem_key(path)
+
+
+def _entries(name: str, path: Path) -> Iterator[tuple[str, Path]]:
+    """Yield a path and everything in it, parents first, without following links."""
+    mode = path.lstat().st_mode
+    if stat.S_ISDIR(mode):
+        yield name, path
+        for entry in sorted(path.iterdir()):
+            if entry.name != LOCK and STAGED not in entry.name and ASIDE not in entry.name:
+                yield from _entries(f"{name}/{entry.name}", entry)
+    elif stat.S_ISREG(mode) or stat.S_ISLNK(mode):
+        yield name, path
+
+
+def _small_file(path: Path) -> bytes:
+    """Return the content of a small regular file; nothing for others, and for those of other users."""
+    status = path.lstat()
+    is_small = stat.S_ISREG(status.st_mode) and status.st_size <= KEY_BYTES_MAX
+    return path.read_bytes() if is_small and os.access(path, os.R_OK) else b""
+
+
+def _is_pem_key(path: Path) -> bool:
+    data = b"" if path.suffix in YAML_SUFFIXES else _small_file(path)
+    return b"PRIVATE KEY-----" in data and b"\0" not in data
+
+
+def _certifies(path: Path, keys: list[Path]) -> bool:
+    """Return whether a file is the certificate, in PEM or DER, of one of these keys."""
+    data = _small_file(path)
+    if data.startswith(b"\x30\x82"):  # an ASN.1 sequence
+        data = ssl.DER_cert_to_PEM_cert(data).encode()
+    if b"-----BEGIN CERTIFICATE-----" not in data:
+        return False
+    with open(os.memfd_create("certificate"), "wb", buffering=0) as file:
+        file.write(data)
+        return any(_is_pair(f"/proc/self/fd/{file.fileno()}", key) for key in keys)
+
+
+def _is_pair(certificate: str, key: Path) -> bool:
+    try:
+        ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).load_cert_chain(certificate, key, password=lambda: b"")
+    except ssl.SSLError:
+        return False
+    return True

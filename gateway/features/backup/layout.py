@@ -1,0 +1,121 @@
+"""Where each member of a backup goes on this machine."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Collection
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from gateway.config.credentials import FOLDER as CREDENTIALS
+from gateway.disk.state_directory import JOURNAL, is_backed_up, journal_home
+from gateway.features.backup.archive import BackupError, Head, Manifest
+from gateway.features.backup.machine import CONSOLE_MEMBER, console_home, may_write
+from gateway.features.backup.objects import is_object
+from gateway.features.backup.root_writes import real_path
+from gateway.features.backup.swap import staged_path
+
+CONFIG: Final = "config"
+STATE: Final = "state"
+CONSOLE: Final = "console"  # the console's own directory, which is not in the state of an installed gateway
+_OUTSIDE: Final = "outside"
+
+
+class RestoreTarget(msgspec.Struct, frozen=True, kw_only=True):
+    """A file or directory that is replaced as a whole."""
+
+    member: str  # config, journal, state/audit …
+    path: Path
+
+
+class Layout:
+    """Maps the members of a backup to targets. Raises `BackupError` for a member that belongs nowhere.
+
+    A *name* is a member's name after this mapping: `config/…`, `journal/…`, `state/…` or `console/…`.
+    """
+
+    def __init__(
+        self,
+        head: Head,
+        manifest: Manifest,
+        *,
+        config: Path,
+        state: Path,
+        in_place: bool,
+        skipped: Collection[str] = (),
+    ) -> None:
+        """`in_place`: replace the entries of `config`, not the directory. `skipped`: members to ignore."""
+        self.config: Final = real_path(config)
+        self.state: Final = real_path(state)
+        self.in_place: Final = in_place
+        self._journal: Final = journal_home(state, head.journal_directory).absolute() / JOURNAL
+        self._skipped: Final = skipped
+        self._takes_console: Final = may_write(console_home(state))
+        members: dict[str, str] = {}
+        # If two members get one name, the one that was moved there wins.
+        for item in sorted(manifest.files, key=lambda item: self._name(item.name) != item.name):
+            if name := self._name(item.name):
+                members[name] = item.name
+        self.files: Final = {member: name for name, member in members.items()}  # member → name
+        self.directories: Final = {
+            member: name for member in manifest.directories if (name := self._name(member)) == member
+        }
+        self.targets: Final[dict[str, RestoreTarget]] = {}
+        for name in (*members, *self.directories):
+            self.add(name)
+        if not any(top.partition("/")[0] == CONFIG for top in self.targets) or JOURNAL not in self.targets:
+            raise BackupError("the backup holds no configuration or no journal: nothing was changed")
+
+    def add(self, name: str) -> None:
+        """Make sure that the target that contains `name` is replaced."""
+        top = self.top(name)
+        if top in self.targets or (top == CONFIG and self.in_place):
+            return
+        path = self.path(top)
+        if os.path.ismount(path):
+            raise BackupError(f"{path} is a mount point and cannot be replaced: unmount it first")
+        self.targets[top] = RestoreTarget(member=top, path=path)
+
+    def top(self, name: str) -> str:
+        """Return the name of the target that contains `name`."""
+        parts = name.split("/")
+        is_whole = parts[0] == JOURNAL or (parts[0] == CONFIG and not self.in_place)
+        return parts[0] if is_whole else "/".join(parts[:2])
+
+    def path(self, name: str) -> Path:
+        """Return where `name` is after the restore."""
+        root, _, below = name.partition("/")
+        homes = {CONFIG: self.config, STATE: self.state, JOURNAL: self._journal}
+        return (console_home(self.state) if root == CONSOLE else homes[root]) / below
+
+    def staged(self, name: str) -> Path:
+        """Return where `name` is before the switch."""
+        top = self.top(name)
+        return staged_path(self.targets[top].path) / name.removeprefix(top).lstrip("/")
+
+    def _name(self, member: str) -> str:
+        """Return the name of a member, or "" if it goes into no target."""
+        root, _, below = member.partition("/")
+        if is_object(member) or is_within(member, self._skipped):
+            return ""
+        if root == _OUTSIDE:
+            return f"{CONFIG}/{member}"
+        if root == CONFIG and self.in_place and is_within(below, [CREDENTIALS]):
+            return f"{STATE}/{below}"  # root's folder cannot be replaced; the gateway looks there next
+        if root in {CONFIG, JOURNAL}:
+            return member
+        if root != STATE or not below:
+            raise BackupError(f"{member!r} in the backup belongs nowhere: nothing was changed")
+        entry = below.partition("/")[0]
+        if not is_backed_up(entry) or entry == JOURNAL:
+            raise BackupError(f"{member!r} in the backup is no part of a state: nothing was changed")
+        if is_within(member, [CONSOLE_MEMBER]):
+            return CONSOLE + member.removeprefix(CONSOLE_MEMBER) if self._takes_console else ""
+        return member
+
+
+def is_within(name: str, folders: Collection[str]) -> bool:
+    """Return whether `name` is one of `folders` or inside one."""
+    return any(name == folder or name.startswith(f"{folder}/") for folder in folders)

@@ -1,0 +1,95 @@
+"""What belongs to the machine of a gateway: its user, its console's certificate, its fleet identity."""
+
+from __future__ import annotations
+
+import hashlib
+import os
+import pwd
+import sys
+from grp import getgrgid, getgrnam
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from gateway.disk.gateway_user import GatewayUser
+from gateway.disk.state_directory import CONSOLE_FILES, FLEET_SERVER, INSTALLED_STATE
+from gateway.fleet.identity import Identity
+from gateway.fleet.locations import Locations
+
+INSTALLED_CONSOLE: Final = Path("/var/lib/edge-gateway-console")
+# Below `state`, because earlier releases refuse a backup with any other top directory.
+CONSOLE_MEMBER: Final = "state/console-certificate"
+FLEET_MEMBER: Final = f"state/{FLEET_SERVER}"
+FLEET_RECORDS: Final = (f"{FLEET_MEMBER}/records.sqlite", f"{FLEET_MEMBER}/in-cluster")  # either will do
+_MACHINE_ID: Final = Path("/etc/machine-id")
+
+
+def console_home(state: Path) -> Path:
+    """Return the directory with the console's certificate and authority."""
+    return INSTALLED_CONSOLE if state.absolute() == INSTALLED_STATE else state / CONSOLE_FILES
+
+
+def console_certificates(home: Path) -> list[Path]:
+    """Return the certificates and keys in the console's directory; none if this user may not look."""
+    if home.is_symlink():  # the gateway's user may have made it
+        return []
+    found = [path for suffix in ("pem", "key") for path in home.glob(f"*.{suffix}")]
+    return sorted(path for path in found if path.is_file() and not path.is_symlink())
+
+
+def may_write(directory: Path) -> bool:
+    """Return whether this process can write into a directory, which it may have to create first."""
+    existing = next(path for path in (directory, *directory.absolute().parents) if os.path.lexists(path))
+    return os.access(existing, os.W_OK | os.X_OK)
+
+
+def origin(state: Path) -> str:
+    """Return a digest that identifies this gateway on this machine; "" if the machine has no id."""
+    try:
+        machine = _MACHINE_ID.read_bytes().strip()
+    except OSError:
+        return ""
+    return hashlib.sha256(machine + os.fsencode(state.resolve())).hexdigest()[:32] if machine else ""
+
+
+def fleet_identity(state: Path) -> Identity | None:
+    """Return the gateway's identity in its fleet; None if it has none that can be used."""
+    try:
+        return msgspec.json.decode(Locations.of(state).identity.read_bytes(), type=Identity)
+    except (OSError, msgspec.DecodeError):
+        return None
+
+
+def service_user(state: Path) -> GatewayUser:
+    """Return the user whose rights apply to what root reads and checks for a gateway.
+
+    That is the owner of the state. If that user cannot reach the state or this program, the gateway is not
+    run that way, and the result is the current user. An installed gateway has no such fallback, because its
+    user could cause it by changing the mode of the state. Raises `OSError`.
+    """
+    user = GatewayUser.of(state)
+    if state.resolve() == INSTALLED_STATE.resolve():
+        return user
+    needed = ((state.absolute(), os.X_OK), (sys.executable, os.X_OK), (__file__, os.R_OK))
+    with user.acting():
+        if all(os.access(path, mode, effective_ids=True) for path, mode in needed):
+            return user
+    return GatewayUser(os.geteuid(), os.getegid())
+
+
+def owner_name(status: os.stat_result) -> str:
+    """Return `user:group`, or "" for ids without names, which mean nothing on another machine."""
+    try:
+        return f"{pwd.getpwuid(status.st_uid).pw_name}:{getgrgid(status.st_gid).gr_name}"
+    except KeyError:
+        return ""
+
+
+def owner_ids(owner: str) -> tuple[int, int] | None:
+    """Return the ids of `user:group`; None if this machine lacks one of them."""
+    user, _, group = owner.partition(":")
+    try:
+        return pwd.getpwnam(user).pw_uid, getgrnam(group).gr_gid
+    except (KeyError, ValueError):
+        return None

@@ -1,0 +1,70 @@
+"""Lists what a gateway still lacks after a restore, and what to do about each."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Collection, Iterator
+from pathlib import Path
+
+from gateway.config.credentials import FOLDER as CREDENTIALS
+from gateway.config.credentials import credential_path
+from gateway.features.backup.archive import Head
+from gateway.features.backup.layout import CONFIG, CONSOLE, STATE, Layout, is_within
+from gateway.features.backup.machine import FLEET_MEMBER, FLEET_RECORDS, fleet_identity, origin
+from gateway.features.backup.start_check import StartCheck
+
+
+def lacks_fleet(head: Head) -> bool:
+    """Return whether a backup is of a fleet server and cannot restore its fleet."""
+    return FLEET_RECORDS[0] in head.secrets or FLEET_RECORDS[1] in head.secrets
+
+
+def still_missing(layout: Layout, head: Head, checked: StartCheck, inline: Collection[str]) -> Iterator[str]:
+    """Yield one line for each thing. Call it after the switch. `inline`: the lines about placeholders."""
+    for name, reason in head.secrets.items():
+        if not is_within(name, [FLEET_MEMBER]) and not _is_here(layout, name):
+            yield f"{name} ({reason})"
+    yield from inline
+    if lacks_fleet(head) and not any(layout.path(name).exists() for name in FLEET_RECORDS):
+        yield (
+            "the fleet (its authority, gateways, roll-outs and audit): restore a backup made --with-secrets,"
+            " or pair all gateways again"
+        )
+    if checked.missing_repository:
+        yield f"the fleet's repository: copy it to {checked.missing_repository} from where you publish"
+    has_certificate = any(name.startswith(f"{CONSOLE}/") for name in layout.targets)
+    if not has_certificate and not is_same_machine(layout.state, head) and _had_console(head, checked):
+        yield (
+            "the console's certificate and authority"
+            + ("" if head.origin else ", if this is another machine")
+            + ": browsers and programs must trust new ones, unless root makes and restores a backup"
+            " --with-secrets"
+        )
+    identity = fleet_identity(layout.state)
+    if head.fleet_key is None:  # an earlier release did not record it
+        is_lost = identity is None and bool(checked.has_fleet)
+    else:
+        is_lost = bool(head.fleet_key) and (identity is None or identity.encryption_key != head.fleet_key)
+    if is_lost:
+        yield "the fleet identity, which no backup contains: pair or join this gateway under its old name"
+
+
+def is_same_machine(state: Path, head: Head) -> bool:
+    """Return whether a backup is known to come from this gateway on this machine."""
+    return bool(head.origin) and head.origin == origin(state)
+
+
+def _had_console(head: Head, checked: StartCheck) -> bool:
+    return checked.has_console is not False if head.has_console is None else head.has_console
+
+
+def _is_here(layout: Layout, name: str) -> bool:
+    """Return whether this machine has a secret that the backup lists as left out."""
+    folder, _, below = name.removeprefix(f"{STATE}/").partition("/")
+    if folder == CREDENTIALS and not below:  # root's folder was unreadable: the check finds what is needed
+        return True
+    if folder == CREDENTIALS:
+        return os.access(credential_path(below, layout.config, own=layout.state / CREDENTIALS), os.F_OK)
+    if name.startswith("/"):
+        return os.path.lexists(name)
+    return os.path.lexists(layout.path(name if name.startswith(f"{STATE}/") else f"{CONFIG}/{name}"))

@@ -1,0 +1,122 @@
+"""A restore that somebody asked for on the console: before anything else is read."""
+
+from __future__ import annotations
+
+import logging
+import os
+import shutil
+import time
+from pathlib import Path
+from typing import Final, Literal
+
+import msgspec
+
+from gateway.api.management.job import EndedJob
+from gateway.core.errors import GatewayError
+from gateway.disk.filesystem import RealFileSystem
+from gateway.disk.state_directory import ASIDE, JOBS, RESTORE_REQUEST, RESTORE_RESULT
+from gateway.features.backup.api import RESET, RestoreRequest
+from gateway.features.backup.as_delivered import back_to_as_delivered
+from gateway.features.backup.restore import Check, is_fixed, restore
+from gateway.pipeline.flow.access_audit import AccessAudit, AccessLine
+from gateway.pipeline.translate.payload import rfc3339
+
+_log = logging.getLogger("gateway.restore")
+
+PASSPHRASE_BYTES_MAX: Final = 4096
+
+
+def restore_at_start(config: Path, state: Path) -> None:
+    """Once. Where it is refused, configuration and state are as before, and the gateway starts with them."""
+    path = state / RESTORE_REQUEST
+    try:
+        request = msgspec.json.decode(path.read_bytes(), type=RestoreRequest)
+    except (OSError, msgspec.MsgspecError) as error:
+        _log.error("nothing is restored", extra={"reason": str(error)})
+        path.unlink(missing_ok=True)
+        return
+    if not request.backup:
+        _reset(config, state, request)
+        _forget(path)  # only now: a power cut in between does not leave half of it
+        return
+    _forget(path)  # whatever comes of it, it is not tried again and again
+    try:
+        done = restore(
+            Path(request.backup),
+            config=config,
+            state=state,
+            force=True,
+            passphrase=_passphrase(),
+            in_place=is_fixed(config),
+            check=Check.STARTS,
+        )
+    except GatewayError as error:
+        _log.error("nothing is restored", extra={"by": request.by, "reason": str(error)})
+        _tell(state, request, "failed", " ".join(f"nothing is restored: {error}".split()))
+        return
+    kept = [place for place in done.aside if not Path(place).name.startswith(f"{JOBS}{ASIDE}")]
+    for place in set(done.aside) - set(kept):  # the uploaded backup, which nobody needs twice
+        shutil.rmtree(place, ignore_errors=True)
+    name = done.head.gateway or "the gateway"
+    notes = [
+        *(f"warning: {warning}" for warning in done.warnings),
+        *(f"still missing: {thing}" for thing in done.missing),
+    ]
+    if done.has_console_certificate:
+        notes.append("restart the console, so that it uses the restored certificate")
+    for note in notes:
+        _log.warning("the restore needs attention", extra={"reason": note})
+    summary = f"{name} is as it was then; secrets and users that the backup lacks have stayed"
+    _tell(state, request, "done", *notes, summary)
+    before = ", ".join(kept)
+    _log.warning("a backup is restored", extra={"by": request.by, "epoch": done.epoch, "before": before})
+
+
+def _forget(request: Path) -> None:
+    """For good: after a power cut it would undo what came since."""
+    request.unlink()
+    RealFileSystem().sync_directory(request.parent)
+
+
+def _tell(state: Path, request: RestoreRequest, how: Literal["done", "failed"], *lines: str) -> None:
+    """Record the result of the job for the console. The last line is its summary."""
+    ended = EndedJob(
+        id=request.job,
+        what="restore",
+        about="uploaded backup",
+        by=request.by,
+        state=how,
+        begun_ms=request.begun_ms,
+        ended_ms=time.time_ns() // 1_000_000,
+        lines=lines,
+    )
+    try:
+        (state / RESTORE_RESULT).write_bytes(msgspec.json.encode(ended))
+    except OSError as error:
+        _log.warning("the console will not know how the restore went", extra={"reason": str(error)})
+
+
+def _reset(config: Path, state: Path, request: RestoreRequest) -> None:
+    """The new audit begins with who wanted it."""
+    try:
+        faults = back_to_as_delivered(config, state)
+        now_ns = time.time_ns()
+        line = AccessLine(
+            time=rfc3339(now_ns) or str(now_ns), by=request.by, peer=request.peer, did=RESET, whom=""
+        )
+        audit = AccessAudit(RealFileSystem(), state / "audit")
+        audit.write(line)
+        audit.close()
+    except (GatewayError, OSError) as error:
+        faults = [str(error)]
+    for fault in faults:
+        _log.error("the factory reset needs root: `gateway restore --finish-reset`", extra={"reason": fault})
+    _log.warning("back to as delivered", extra={"by": request.by, "peer": request.peer})
+
+
+def _passphrase() -> str:
+    number = os.environ.pop("GATEWAY_RESTORE_PASSPHRASE_FD", "")
+    if not number.isdecimal():
+        return ""
+    with os.fdopen(int(number), "rb") as file:
+        return file.read(PASSPHRASE_BYTES_MAX).decode().rstrip("\n")

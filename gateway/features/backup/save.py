@@ -1,0 +1,206 @@
+"""`gateway backup FILE`: configuration and state of a gateway, which may be running, in one file."""
+
+from __future__ import annotations
+
+import fcntl
+import os
+import time
+from collections.abc import Callable
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from gateway.config.inventory import Inventory, read_inventory
+from gateway.core.errors import ConfigError
+from gateway.disk.filesystem import RealFileSystem
+from gateway.disk.number import NumberFile
+from gateway.disk.root_reads import RootReads
+from gateway.disk.state_directory import INTENT, JOURNAL, journal_home, storage_home
+from gateway.features.backup.archive import ArchiveWriter, BackupError, Head, is_backup
+from gateway.features.backup.collect import (
+    Collected,
+    OpenFile,
+    allow_many_files,
+    collect_config,
+    collect_state,
+    leave_out_personal,
+)
+from gateway.features.backup.machine import (
+    CONSOLE_MEMBER,
+    console_certificates,
+    console_home,
+    fleet_identity,
+    origin,
+    owner_name,
+)
+from gateway.features.backup.objects import Copied, copy_objects, size_of
+from gateway.pipeline.plan.kinds import kinds
+
+PARTIAL: Final = ".partial"
+
+
+class Saved(msgspec.Struct, frozen=True, kw_only=True):
+    """What was written."""
+
+    head: Head
+    config_files: int
+    state_files: int
+    raw_bytes: int
+    size: int
+    objects: Copied
+    has_console_certificate: bool
+
+
+def save(
+    file: Path,
+    *,
+    config: Path,
+    state: Path,
+    with_secrets: bool,
+    version: str,
+    passphrase: str = "",
+    with_objects: bool = False,
+    wall_ns: Callable[[], int] = time.time_ns,
+) -> Saved:
+    """Write `file`: under another name first, synced, then renamed. Raises `GatewayError`.
+
+    With a passphrase it is encrypted. Without, documents and patients are left out: see `Head.personal`.
+    `with_objects`: what the storage platform on this machine keeps of them, too.
+    """
+    if file.exists() and not (file.is_file() and (not file.stat().st_size or is_backup(file))):
+        raise BackupError(f"{file} is there and is no backup: choose another name")
+    if (state / INTENT).exists():
+        raise BackupError(f"a restore into {state} is not finished: run `gateway restore --finish` first")
+    known = kinds()
+    reads = RootReads(state, config)
+    try:
+        with reads.applied():
+            inventory = read_inventory(config, known)
+    except ConfigError as error:
+        raise ConfigError(
+            f"{error}\nno backup was made, because the configuration says where the journal and the secrets"
+            " are: correct it (see `gateway check`), or name the right one with --config"
+        ) from error
+    partial = file.with_name(file.name + PARTIAL)
+    collected = Collected(reads)
+    try:
+        created_ns = wall_ns()
+        epoch = max(NumberFile(_journal(state, inventory) / "epoch", filesystem=RealFileSystem()).read())
+        allow_many_files()
+        made = {path.resolve() for path in (file, partial)}
+        own = made | {path.resolve() for path in (state, _journal(state, inventory))}
+        is_config = made | {config.resolve()}
+        collect_state(
+            collected,
+            state,
+            inventory,
+            with_secrets=with_secrets,
+            leave_out=lambda path: path.resolve() in is_config,
+        )
+        collect_config(
+            collected,
+            config,
+            inventory,
+            with_secrets=with_secrets,
+            leave_out=lambda path: path.resolve() in own,
+        )
+        has_console = _collect_console(collected, console_home(state), with_secrets=with_secrets)
+        identity = fleet_identity(state)
+        if not passphrase:
+            leave_out_personal(collected, known.documents)
+        head = Head(
+            version=version,
+            gateway=inventory.gateway,
+            created_ns=created_ns,
+            epoch=epoch,
+            journal_directory=inventory.journal_directory,
+            outside=collected.outside,
+            secrets=collected.secrets,
+            personal=collected.personal,
+            objects_left_out=0 if with_objects else size_of(storage_home(state)),
+            inline=collected.inline,
+            origin=origin(state),
+            service_user=owner_name(state.stat()) if state.exists() else "",
+            has_console=has_console,
+            fleet_key="" if identity is None else identity.encryption_key,
+        )
+        objects = storage_home(state) if with_objects else None
+        return _write(file, partial, head, collected, passphrase, objects, owners=_owners(collected, config))
+    except OSError as error:
+        where = error.filename or file
+        raise BackupError(f"{where}: {error.strerror or error}: no backup was made") from error
+    finally:
+        collected.close()
+
+
+def _journal(state: Path, inventory: Inventory) -> Path:
+    return journal_home(state, inventory.journal_directory) / JOURNAL
+
+
+def _owners(collected: Collected, config: Path) -> dict[str, str]:
+    """Return the owners of the directories of the configuration."""
+    names = [name for name in collected.directories if name.partition("/")[0] == "config"]
+    return {name: owner_name(config.joinpath(*name.split("/")[1:]).stat()) for name in names}
+
+
+def _collect_console(into: Collected, home: Path, *, with_secrets: bool) -> bool | None:
+    """Add the console's certificates and keys. Return whether it has any; None if only root can tell."""
+    if home.is_dir() and not os.access(home, os.R_OK | os.X_OK):
+        return None
+    paths = console_certificates(home)
+    for path in paths if with_secrets else ():
+        descriptor = os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC)
+        size = os.fstat(descriptor).st_size
+        into.files.append(
+            OpenFile(name=f"{CONSOLE_MEMBER}/{path.name}", descriptor=descriptor, size=size, mode=0o600)
+        )
+    return bool(paths)
+
+
+def _write(
+    file: Path,
+    partial: Path,
+    head: Head,
+    collected: Collected,
+    passphrase: str,
+    objects: Path | None,
+    *,
+    owners: dict[str, str],
+) -> Saved:
+    descriptor = os.open(partial, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC | os.O_NOFOLLOW, 0o600)
+    try:
+        try:
+            fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except OSError as error:
+            raise BackupError(f"another backup to {file} is under way: wait for it") from error
+        if os.fstat(descriptor).st_nlink == 0 or not os.path.samestat(os.fstat(descriptor), partial.stat()):
+            raise BackupError(f"another backup to {file} has just ended: try again")
+        os.ftruncate(descriptor, 0)
+        os.fchmod(descriptor, 0o600)
+        try:
+            archive = ArchiveWriter(descriptor, head, passphrase=passphrase)
+            for one in sorted(collected.files, key=lambda one: one.name):
+                archive.add(one.name, one.size, one.mode, one.chunks(), owner=one.owner)
+            own_files = len(archive.items)
+            copied = Copied() if objects is None else copy_objects(archive, objects)
+            archive.finish(collected.directories, owners)
+            os.fsync(descriptor)
+            partial.replace(file)
+        except BaseException:
+            partial.unlink(missing_ok=True)
+            raise
+    finally:
+        os.close(descriptor)
+    RealFileSystem().sync_directory(file.absolute().parent)
+    own = archive.items[:own_files]
+    state_files = sum(1 for item in own if not item.name.startswith(("config/", "outside/")))
+    return Saved(
+        head=head,
+        config_files=len(own) - state_files,
+        state_files=state_files,
+        raw_bytes=archive.raw_bytes,
+        size=archive.size,
+        objects=copied,
+        has_console_certificate=any(item.name.startswith(f"{CONSOLE_MEMBER}/") for item in own),
+    )

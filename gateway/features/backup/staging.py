@@ -1,0 +1,215 @@
+"""Writes the content of a backup next to its targets, with owners and modes, before the switch."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import stat
+import tempfile
+from collections.abc import Iterable
+from pathlib import Path
+from typing import Final
+
+from gateway.config.credentials import FOLDER as CREDENTIALS
+from gateway.core.errors import StorageError
+from gateway.disk.filesystem import RealFileSystem
+from gateway.disk.number import NumberFile
+from gateway.disk.segment import HEADER_BYTES, parse_name, read_header
+from gateway.disk.state_directory import DOCUMENTS, JOURNAL, storage_home
+from gateway.features.backup.archive import ArchiveReader, BackupError, Head, Manifest, Member
+from gateway.features.backup.layout import CONFIG, CONSOLE, Layout
+from gateway.features.backup.machine import owner_ids
+from gateway.features.backup.objects import is_object, restore_object, sync_objects
+from gateway.features.backup.root_writes import (
+    make_directories,
+    make_directory,
+    make_link,
+    open_file,
+    pinned,
+    read_file,
+    status_and_target,
+)
+from gateway.features.backup.summed import write_all
+from gateway.features.backup.swap import remove_tree, staged_path
+
+LINK_FROM_BYTES: Final = 1 << 20  # larger files that stay are linked, so that they need no room twice
+_CREATE: Final = os.O_WRONLY | os.O_CREAT | os.O_EXCL
+
+_files = RealFileSystem()
+
+
+class Staging:
+    """The staged copies of all targets. Methods raise `OSError` and `BackupError`."""
+
+    def __init__(self, layout: Layout, head: Head, manifest: Manifest) -> None:
+        self._layout: Final = layout
+        self._head: Final = head
+        self._manifest: Final = manifest
+        self._modes: Final = {
+            name: manifest.directories[member] for member, name in layout.directories.items()
+        }
+        self._owners: Final = {
+            **manifest.owners,
+            **{layout.files[item.name]: item.owner for item in manifest.files if item.name in layout.files},
+        }
+
+    def discard(self) -> None:
+        """Remove everything that is staged, also by an earlier restore."""
+        for target in self._layout.targets.values():
+            remove_tree(staged_path(target.path))
+
+    def unpack(self, reader: ArchiveReader, epoch: int) -> None:
+        """Stage the members of the backup, and close `reader`. `epoch`: that of the next run."""
+        layout, objects = self._layout, storage_home(self._layout.state)
+        try:
+            for target in layout.targets.values():
+                self._make_parent(target.member)
+            for name in sorted(self._modes):
+                if layout.top(name) in layout.targets:
+                    self._make_directory(name)
+            for member in reader.members():
+                if is_object(member.name):  # unused until its key is there, and collected after a day if not
+                    restore_object(objects, member, reader)
+                elif member.name in layout.files:
+                    self._unpack_file(layout.files[member.name], member, reader)
+                else:
+                    for _chunk in reader.checked(member):
+                        pass
+        finally:
+            reader.close()
+        if reader.manifest != self._manifest or reader.head != self._head:
+            raise BackupError("the backup changed while it was read: nothing was changed")
+        sync_objects(objects)
+        for log in (JOURNAL, f"{JOURNAL}/{DOCUMENTS}"):
+            if layout.staged(log).is_dir():
+                self._write_epoch(f"{log}/epoch", epoch - 1)
+
+    def read(self, name: str) -> bytes:
+        """Return the content of a staged file."""
+        return read_file(self._layout.staged(name))
+
+    def rewrite(self, name: str, data: bytes) -> None:
+        """Give a staged file of the backup other content."""
+        mode = next(item.mode for item in self._manifest.files if self._layout.files.get(item.name) == name)
+        remove_tree(self._layout.staged(name))
+        self._write(name, (data,), mode)
+
+    def keep(self, name: str, source: Path) -> None:
+        """Stage a file, link or directory of this machine, with owner and mode but without entries."""
+        path = self._layout.staged(name)
+        status, target = status_and_target(source)
+        if name != self._layout.top(name) and not path.parent.is_dir():
+            self.keep(name.rpartition("/")[0], source.parent)
+        if stat.S_ISDIR(status.st_mode):
+            if not path.is_dir():
+                make_directory(path, stat.S_IMODE(status.st_mode) | 0o700, _ids(status))
+            return
+        remove_tree(path)
+        if target:
+            make_link(path, target, _ids(status))
+        elif status.st_size < LINK_FROM_BYTES or not _link(source, path):
+            _copy(source, path)
+
+    def sync(self) -> None:
+        """Make the names of all staged files durable."""
+        for target in self._layout.targets.values():
+            for directory, _folders, _names in os.walk(staged_path(target.path)):
+                _files.sync_directory(Path(directory))
+            _files.sync_directory(target.path.parent)
+
+    def _make_parent(self, top: str) -> None:
+        parent = self._layout.targets[top].path.parent
+        if parent.is_dir():
+            return
+        # systemd gives the directory of an installed console to its own user.
+        is_users = top != CONFIG and (top == JOURNAL or parent.is_relative_to(self._layout.state))
+        owner = _ids(self._layout.state.stat()) if is_users else None
+        make_directories(parent, None if top == CONFIG else 0o700, owner)
+
+    def _make_directory(self, name: str) -> None:
+        path = self._layout.staged(name)
+        if path.is_dir():
+            return
+        if name != self._layout.top(name):
+            self._make_directory(name.rpartition("/")[0])
+        owner = self._owner(name) if os.geteuid() == 0 else None
+        make_directory(path, self._modes.get(name, 0o750) & 0o777 | 0o700, owner)
+
+    def _unpack_file(self, name: str, member: Member, reader: ArchiveReader) -> None:
+        if name != self._layout.top(name):
+            self._make_directory(name.rpartition("/")[0])
+        path = self._write(name, reader.checked(member), member.mode)
+        if self._layout.top(name) == JOURNAL and parse_name(path.name) is not None:
+            with open(open_file(path, os.O_RDONLY), "rb") as file:
+                header = file.read(HEADER_BYTES)
+            try:
+                read_header(header, path)
+            except StorageError as error:
+                raise BackupError(f"{member.name}: {error}: nothing was changed") from error
+
+    def _write(self, name: str, chunks: Iterable[bytes], mode: int) -> Path:
+        path = self._layout.staged(name)
+        descriptor = open_file(path, _CREATE)
+        try:
+            for chunk in chunks:
+                write_all(descriptor, chunk)
+            if os.geteuid() == 0:
+                os.fchown(descriptor, *self._owner(name))
+            os.fchmod(descriptor, mode)
+            os.fsync(descriptor)
+        finally:
+            os.close(descriptor)
+        return path
+
+    def _write_epoch(self, name: str, epoch: int) -> None:
+        with tempfile.TemporaryDirectory() as private:  # `NumberFile` follows links
+            draft = Path(private, "epoch")
+            NumberFile(draft, filesystem=_files).write(epoch)
+            remove_tree(self._layout.staged(name))
+            self._write(name, (draft.read_bytes(),), stat.S_IMODE(draft.stat().st_mode))
+
+    def _owner(self, name: str) -> tuple[int, int]:
+        """Return the owner for `name`. Only the configuration has files of several users."""
+        layout, root = self._layout, name.partition("/")[0]
+        if root != CONFIG:
+            return _ids((layout.path(CONSOLE) if root == CONSOLE else layout.state).stat())
+        if recorded := owner_ids(self._owners.get(name, "")):
+            return recorded
+        if name == f"{CONFIG}/{CREDENTIALS}":
+            return 0, 0
+        # Earlier releases recorded no owners of directories, so infer it from the files inside.
+        user = _ids(layout.state.stat())
+        inside = {owner for other, owner in self._owners.items() if other.startswith(f"{name}/")}
+        if name != CONFIG and any((owner_ids(owner) or (-1,))[0] == user[0] for owner in inside):
+            return user
+        path = layout.path(name)
+        existing = next(found for found in (path, *path.parents) if found.exists() and not found.is_symlink())
+        if not existing.is_relative_to(layout.config) or (existing != path and existing.stat().st_uid == 0):
+            return user
+        return _ids(existing.stat())
+
+
+def _ids(status: os.stat_result) -> tuple[int, int]:
+    return status.st_uid, status.st_gid
+
+
+def _link(source: Path, path: Path) -> bool:
+    """Return False where there can be no hard link: across file systems, or to another user's file."""
+    try:
+        with pinned(source) as old, pinned(path) as new:
+            os.link(old, new, follow_symlinks=False)
+    except OSError:
+        return False
+    return True
+
+
+def _copy(source: Path, path: Path) -> None:
+    """Copy content, mode and owner of the file that was really opened."""
+    with open(open_file(source, os.O_RDONLY), "rb") as old, open(open_file(path, _CREATE), "wb") as new:
+        status = os.fstat(old.fileno())
+        shutil.copyfileobj(old, new)
+        new.flush()
+        if os.geteuid() == 0:
+            os.fchown(new.fileno(), *_ids(status))
+        os.fchmod(new.fileno(), status.st_mode & 0o777)
+        os.fsync(new.fileno())

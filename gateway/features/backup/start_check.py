@@ -1,0 +1,201 @@
+"""Checks whether the gateway would start after the switch, in a process with the rights of its user.
+
+That process builds a view of the file system from links, in which the staged files have their final names.
+"""
+
+from __future__ import annotations
+
+import errno
+import os
+import re
+import socket
+import subprocess
+import sys
+import tempfile
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from gateway.config.credentials import FOLDER as CREDENTIALS
+from gateway.config.credentials import PREFIX
+from gateway.config.yaml_files import SUFFIXES as YAML_SUFFIXES
+from gateway.disk.gateway_user import GatewayUser
+from gateway.disk.root_reads import STEP, is_roots
+from gateway.features.backup.archive import BackupError
+from gateway.features.backup.root_writes import descriptor_path, pinned, read_file
+
+CHECK_S: Final = 240.0  # within the time that systemd allows for a start
+_LOOPBACK: Final = frozenset({"127.0.0.1", "::1", "localhost"})
+_IN_MEMORY: Final = Path("/dev/shm")  # noqa: S108 - only the parent of a folder that tempfile makes
+
+
+class _Question(msgspec.Struct, frozen=True, kw_only=True):
+    config: str
+    state: str
+    replaced: dict[str, str | None]
+    starts_now: bool
+
+
+class StartCheck(msgspec.Struct, frozen=True, kw_only=True):
+    """The result. `has_console` and `has_fleet` are None if the configuration has errors."""
+
+    errors: tuple[str, ...] = ()  # as `gateway check` prints them
+    has_console: bool | None = None  # with TLS
+    has_fleet: bool | None = None  # as a member
+    missing_repository: str = ""  # the folder that its fleet server is to serve, if that does not exist
+
+    @property
+    def lacks_only_files(self) -> bool:
+        """Whether each error is a file that the user can supply afterwards, such as a secret."""
+        return all(os.strerror(errno.ENOENT) in error for error in self.errors)
+
+
+def check_start(
+    config: Path, state: Path, replaced: Mapping[Path, Path | None], user: GatewayUser, *, starts_now: bool
+) -> StartCheck:
+    """Check the gateway as if each path in `replaced` were its staged copy, or gone for None.
+
+    `starts_now`: an address that another program uses is an error too. Raises `BackupError`, `OSError`.
+    """
+    question = _Question(
+        config=str(config),
+        state=str(state),
+        replaced={str(path): None if new is None else str(new) for path, new in replaced.items()},
+        starts_now=starts_now,
+    )
+    with tempfile.TemporaryDirectory(dir=_IN_MEMORY if os.access(_IN_MEMORY, os.W_OK) else None) as handed:
+        environment = dict(os.environ)
+        if user.is_another:
+            _hand_credentials((replaced.get(config) or config) / CREDENTIALS, Path(handed), user)
+            environment["CREDENTIALS_DIRECTORY"] = handed
+        try:
+            done = subprocess.run(  # noqa: S603 - this program
+                [sys.executable, "-P", "-B", "-m", __spec__.name],
+                input=msgspec.json.encode(question),
+                capture_output=True,
+                check=False,
+                timeout=CHECK_S,
+                env=environment,
+                user=user.uid if user.is_another else None,
+                group=user.gid if user.is_another else None,
+                extra_groups=user.groups if user.is_another else None,
+            )
+        except subprocess.TimeoutExpired:
+            return StartCheck(errors=(f"the check did not end within {CHECK_S:g} s",))
+        if done.returncode:
+            lines = done.stderr.decode(errors="replace").strip().splitlines() or [f"code {done.returncode}"]
+            raise BackupError(
+                f"the restored configuration cannot be checked: {lines[-1]}: nothing was changed"
+            )
+        output = done.stdout.replace(f"{handed}/{PREFIX}".encode(), f"{config / CREDENTIALS}/".encode())
+    return msgspec.json.decode(output, type=StartCheck)
+
+
+def _hand_credentials(folder: Path, handed: Path, user: GatewayUser) -> None:
+    """Copy root's credentials for the user, as systemd does. Links are followed only in root's own folder."""
+    if folder.is_symlink() or not folder.is_dir():
+        return
+    with pinned(folder) as alias:
+        descriptor = os.open(alias, STEP | os.O_DIRECTORY)
+    try:
+        follows_links = is_roots(descriptor)
+        for path in descriptor_path(descriptor).iterdir():
+            if path.is_file() and (follows_links or not path.is_symlink()):
+                copy = handed / f"{PREFIX}{path.name}"
+                copy.write_bytes(path.read_bytes() if follows_links else read_file(folder / path.name))
+                copy.chmod(0o400)
+                os.chown(copy, user.uid, user.gid)
+    finally:
+        os.close(descriptor)
+    handed.chmod(0o711)
+
+
+class _View:
+    """A copy of the file system, made of links, as it will be after the switch."""
+
+    def __init__(self, question: _Question, root: Path) -> None:
+        self._root: Final = root
+        self._config: Final = Path(question.config)
+        self._homes: Final = (self._config, Path(question.state))
+        self._replaced: Final = {
+            Path(path): None if new is None else Path(new) for path, new in question.replaced.items()
+        }
+        self._ways: Final = {folder for home in self._homes for folder in (home, *home.parents)}
+        self._mirror(Path("/"), Path("/"))
+
+    def of(self, path: Path) -> Path:
+        """Return where an absolute path is in the view."""
+        return Path(self._root, *path.parts[1:])
+
+    def _mirror(self, path: Path, source: Path) -> None:
+        try:
+            names = {entry.name for entry in source.iterdir()}
+        except (FileNotFoundError, PermissionError):  # the check reports the files that it misses there
+            names = set()
+        names |= {other.name for other in (*self._replaced, *self._ways) if other.parent == path != other}
+        for name in names:
+            entry = path / name
+            real = self._replaced.get(entry, source / name)
+            if real is None:
+                continue
+            is_config = entry.is_relative_to(self._config)
+            is_open = is_config and os.access(real, os.R_OK) and not real.is_symlink()
+            if entry in self._ways or (is_open and real.is_dir()):  # `**` in an include follows no link
+                self.of(entry).mkdir()
+                self._mirror(entry, real)
+            elif is_open and entry.suffix in YAML_SUFFIXES and real.is_file():
+                self.of(entry).write_bytes(self._redirected(real.read_bytes()))
+            else:
+                self.of(entry).symlink_to(real)
+
+    def _redirected(self, text: bytes) -> bytes:
+        """Make absolute paths into the configuration or the state point into the view."""
+        homes = b"|".join(re.escape(os.fsencode(home)) for home in self._homes)
+        return re.sub(rb"(?<![\w./-])(?=(?:%s)/)" % homes, lambda _: os.fsencode(self._root), text)
+
+
+def _answer(question: _Question, root: Path) -> StartCheck:
+    from gateway.config.load import ConfigErrors, load
+    from gateway.pipeline.plan.compiled import compile_site
+    from gateway.pipeline.plan.kinds import kinds
+
+    view = _View(question, root)
+    try:
+        site = load(view.of(Path(question.config)), kinds(state=view.of(Path(question.state))))
+        compile_site(site)
+    except ConfigErrors as found:
+        return StartCheck(errors=tuple(error.replace(str(root), "") for error in found.errors))
+    fault = _listen_fault(site.http.host, site.http.port, starts_now=question.starts_now)
+    server = None if site.fleet is None else site.fleet.section.server
+    repository = "" if server is None or os.path.lexists(server.repository) else server.repository
+    return StartCheck(
+        errors=(fault,) if fault else (),
+        has_console=site.console.tls == "auto" and site.console.listen.host not in _LOOPBACK,
+        has_fleet=site.fleet is not None and server is None,
+        missing_repository=repository.removeprefix(str(root)),
+    )
+
+
+def _listen_fault(host: str, port: int, *, starts_now: bool) -> str:
+    """Return why the HTTP service could not listen, which ends a start; "" if it can."""
+    try:
+        family, kind, _protocol, _name, address = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)[0]
+        with socket.socket(family, kind) as probe:
+            probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            probe.bind(address)
+    except OSError as error:
+        if starts_now or error.errno not in {errno.EADDRINUSE, errno.EACCES}:  # the service may use low ports
+            return f"http: cannot listen on {host}:{port}: {error.strerror}"
+    return ""
+
+
+def _main() -> None:
+    question = msgspec.json.decode(sys.stdin.buffer.read(), type=_Question)
+    with tempfile.TemporaryDirectory() as root:
+        sys.stdout.buffer.write(msgspec.json.encode(_answer(question, Path(root).resolve())))
+
+
+if __name__ == "__main__":
+    _main()

@@ -1,0 +1,32 @@
+"""`gateway demo` on the command line."""
+
+from __future__ import annotations
+
+import click
+
+from gateway.terminal.parameters import parse_duration_ns
+
+
+@click.command(short_help="Run a simulated plant, a broker and the gateway between them.")
+@click.argument("which", metavar="[plant]", type=click.Choice(["plant"]), required=False)
+@click.option("--for", "duration", metavar="DURATION", help="End after this time, such as 20s.")
+@click.option(
+    "--broker",
+    type=click.Choice(["mosquitto", "iotcore"]),
+    help="Which broker. Default: mosquitto if it is installed, otherwise the embedded one.",
+)
+def demo(which: str | None, duration: str | None, broker: str | None) -> None:
+    """Run a simulated plant, a broker and the gateway between them, and show a live table.
+
+    `gateway demo` has a boiler, a tank and a meter. `gateway demo plant` has a device of every protocol, and
+    checks every value and document: the exit code is 1 if one is wrong or missing.
+    """
+    from gateway.features.demo.broker import BrokerKind
+
+    if which is None:
+        from gateway.features.demo.run import demo as run_demo
+    else:
+        from gateway.features.demo.whole_plant.run import whole_plant as run_demo  # type: ignore[assignment]  # called alike
+
+    kind = None if broker is None else BrokerKind(broker)
+    raise SystemExit(run_demo(None if duration is None else parse_duration_ns(duration) / 1e9, broker=kind))

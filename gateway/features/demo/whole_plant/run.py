@@ -1,0 +1,237 @@
+"""`gateway demo plant`: a device of every protocol, the gateway, and a subscriber that checks every value.
+
+Simulators and subscriber run in this process. The broker, the gateway and its console are processes of their
+own that end with this one.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+import os
+import shutil
+import signal
+import tempfile
+import time
+from collections.abc import Callable
+from pathlib import Path
+from typing import Final
+
+from gateway.aio.clock import SystemClock
+from gateway.client.simulate.site import SimulatedSite
+from gateway.config.load import load
+from gateway.config.site import Site
+from gateway.core.clock import TrustedClock
+from gateway.core.errors import GatewayError, LinkError
+from gateway.core.figures import count, duration
+from gateway.features.demo import broker as brokers
+from gateway.features.demo.child import Child, ChildFailed
+from gateway.features.demo.mqtt_client import MqttClient
+from gateway.features.demo.ports import HOST, copy_with_free_ports, demo_config
+from gateway.features.demo.run import CONSOLE, admit_visitor, gateway_command
+from gateway.features.demo.whole_plant.checker import TOPICS, Checker, Counts
+from gateway.features.demo.whole_plant.simulators import require_extras, simulators_of
+from gateway.pipeline.plan.kinds import kinds
+from gateway.terminal.console import Console
+from gateway.terminal.table import TableView, glyphs_for
+from gateway.terminal.watch import GatewayClient, Screen, open_screen, refresh
+
+STEP_NS: Final = 10**9
+MESSAGE_EVERY_NS: Final = 5 * 10**9
+IMAGE_EVERY_NS: Final = 15 * 10**9
+PATIENCE_S: Final = 120.0  # for a part to start, and for the last values to arrive: also on a small machine
+LOOK_S: Final = 0.5
+
+
+def whole_plant(
+    for_s: float | None = None,
+    *,
+    config: Path | None = None,
+    broker: brokers.BrokerKind | None = None,
+    console: Console | None = None,
+) -> int:
+    """Run until Ctrl-C or SIGTERM, or for `for_s` seconds; show a live table, then a summary.
+
+    Returns 1 if something arrived wrong or not at all, or a part failed; the logs are kept then. Raises
+    `GatewayError` where an extra or a broker is not installed.
+    """
+    require_extras()
+    kind, console = broker or brokers.choose(), console or Console()
+    directory = Path(tempfile.mkdtemp(prefix="gateway-plant-"))
+    failures: list[str] = []
+    try:
+        copy_with_free_ports(config or demo_config("plant"), copy_to=directory / "config")
+        logging.basicConfig(filename=directory / "simulators.log")
+        plant = _Plant(load(directory / "config", kinds()), directory, console)
+        try:
+            asyncio.run(plant.run(kind, for_s))
+        except* (GatewayError, OSError) as errors:
+            failures.append(str(_first(errors)))
+        finally:
+            failures += plant.stop()
+        failures += plant.checker.faults
+        plant.print_summary(failures)
+    finally:
+        if not failures:
+            shutil.rmtree(directory, ignore_errors=True)
+    return 1 if failures else 0
+
+
+class _Plant:
+    """The parts, and what was seen of them."""
+
+    def __init__(self, site: Site, directory: Path, console: Console) -> None:
+        self._clock: Final = TrustedClock(SystemClock())  # as the gateway of the plant trusts it
+        self.checker: Final = Checker(site, self._clock, step_ns=STEP_NS)
+        self._site: Final = site
+        self._directory: Final = directory
+        self._console: Final = console
+        self._children: Final[dict[str, Child]] = {}
+        self._client: Final = GatewayClient(f"http://{site.http}", timeout_s=10.0)
+        [uplink] = site.uplinks.values()
+        self._broker_port: Final = int(dict(uplink.model)["url"].address.port)
+        self._subscriber: Final = MqttClient(host=HOST, port=self._broker_port, client_id="checker")
+        self._view: Final = TableView(glyphs=glyphs_for(console))
+        self._began_s = time.monotonic()
+        self._ran_s = 0.0
+
+    async def run(self, broker: brokers.BrokerKind, for_s: float | None) -> None:
+        """A signal ends it at once: what is on its way then is not waited for, and not counted as missing."""
+        simulated = SimulatedSite(
+            site=self._site,
+            clock=self._clock,
+            witness=self.checker,
+            directory=self._directory,
+            step_ns=STEP_NS,
+            message_every_ns=MESSAGE_EVERY_NS,
+            image_every_ns=IMAGE_EVERY_NS,
+        )
+        async with asyncio.TaskGroup() as group:
+            work = group.create_task(self._work(simulated, broker, for_s))
+            for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+                asyncio.get_running_loop().add_signal_handler(number, work.cancel)
+
+    async def _work(self, simulated: SimulatedSite, broker: brokers.BrokerKind, for_s: float | None) -> None:
+        simulators = simulators_of(self._site)
+        self._start_broker(broker)
+        async with asyncio.TaskGroup() as group:
+            tasks = [group.create_task(simulate(simulated)) for simulate in simulators.values()]
+            tasks.append(group.create_task(self._subscribe()))
+            self._say(f"simulated  {', '.join(simulators)}")
+            try:
+                await self._start_gateway()
+                with open_screen(self._console) as screen:
+                    await self._watch(screen, for_s)
+                await self._await_the_rest()
+            finally:
+                await asyncio.to_thread(self._children["gateway"].stop)  # while its devices are still there
+            for task in tasks:
+                task.cancel()
+
+    def _start_broker(self, kind: brokers.BrokerKind) -> None:
+        broker = brokers.start(kind, directory=self._directory, port=self._broker_port)
+        self._children["broker"] = broker.child
+        broker.wait_ready()
+        self._subscriber.connect(timeout_s=PATIENCE_S)
+        for topic in TOPICS:
+            self._subscriber.subscribe(topic, timeout_s=PATIENCE_S)
+        self._say(f"broker     {broker.description}, topics {' and '.join(TOPICS)}")
+
+    async def _start_gateway(self) -> None:
+        state, config = self._directory / "state", self._site.directory
+        state.mkdir()
+        os.environ["STATE_DIRECTORY"] = str(state)  # as systemd would give it
+        visitor = admit_visitor(state)
+        gateway = await self._start(
+            "gateway", gateway_command(config), lambda _child: self._gateway_answers()
+        )
+        self._say(f"gateway    pid {gateway.pids()[0]}, {self._client.url}/v1/status, {config}")
+        command = [*CONSOLE, "--state", str(state)]
+        await self._start("console", command, lambda child: b"console listens" in child.log.read_bytes())
+        self._say(f"look at it in a browser: http://{self._site.console.listen}/display#{visitor}")
+
+    async def _start(self, name: str, command: list[str], is_ready: Callable[[Child], bool]) -> Child:
+        child = self._children[name] = Child(name, command, log=self._directory / f"{name}.log")
+        ends_s = time.monotonic() + PATIENCE_S
+        while not await asyncio.to_thread(is_ready, child):
+            child.require_running()
+            if time.monotonic() > ends_s:
+                raise ChildFailed(f"{name} is not ready after {PATIENCE_S:g} s:\n{child.last_words()}")
+            await asyncio.sleep(0.1)
+        return child
+
+    def _gateway_answers(self) -> bool:
+        try:
+            self._client.status()
+        except LinkError:
+            return False
+        return True
+
+    async def _subscribe(self) -> None:
+        while True:
+            for message in await asyncio.to_thread(self._subscriber.messages, wait_s=LOOK_S):
+                self.checker.take(message.topic, message.payload)
+            await asyncio.sleep(0.05)  # fewer and larger reads
+
+    async def _watch(self, screen: Screen, for_s: float | None) -> None:
+        self._began_s = time.monotonic()
+        while for_s is None or self._ran_s < for_s:
+            for child in self._children.values():
+                child.require_running()
+            await asyncio.to_thread(refresh, self._view, self._client)
+            checker = self.checker
+            text = f"values: {_said(checker.values)}; documents: {_said(checker.items)}"
+            self._view.note(text, style="bold red" if checker.faults else "green", key="checked")
+            screen.show(self._view)
+            await asyncio.sleep(LOOK_S)
+            self._ran_s = time.monotonic() - self._began_s
+
+    async def _await_the_rest(self) -> None:
+        """Everything that the gateway and the simulators have made until now must arrive."""
+        status = await asyncio.to_thread(self._client.status)
+        self.checker.close_at({status.epoch: status.seq})
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(PATIENCE_S):
+                while self.checker.outstanding():  # noqa: ASYNC110 - it depends on the time, too
+                    await asyncio.sleep(0.1)
+        self.checker.finish()
+
+    def stop(self) -> list[str]:
+        """End the processes; returns what went wrong with that."""
+        self._subscriber.close()
+        self._client.close()
+        codes = {name: child.stop() for name, child in reversed(self._children.items())}
+        if not codes.get("gateway") or not self._ran_s:
+            return []
+        words = self._children["gateway"].last_words()
+        return [f"the gateway ended with exit code {codes['gateway']}, expected 0\n{words}"]
+
+    def print_summary(self, failures: list[str]) -> None:
+        """Counts, and what is wrong."""
+        checker = self.checker
+        if self._console.is_terminal and self._ran_s:
+            self._console.print(self._view)  # what was on the screen stays to be read
+            self._console.print()
+        self._say(f"plant ended after {duration(self._ran_s)}")
+        unchecked = "without a value, partial, or of " + ", ".join(checker.calculations.unknown)
+        self._say(f"  values     {_said(checker.values)}")
+        self._say(f"             {count(checker.values.unchecked)} not checked: {unchecked}")
+        self._say(f"  bridged    {checker.bridged.right} right, {checker.bridged.wrong} wrong")
+        self._say(f"  alarms     {checker.alarms.right} right, {checker.alarms.wrong} wrong")
+        self._say(f"  documents  {_said(checker.items)} (results and images, at each destination)")
+        for failure in failures:
+            self._say(f"  failed     {failure}", style="red")
+        if failures:
+            self._say(f"logs are kept in {self._directory}")
+
+    def _say(self, text: str, *, style: str = "") -> None:
+        self._console.print(text, markup=False, highlight=False, soft_wrap=True, style=style)
+
+
+def _said(counts: Counts) -> str:
+    return f"{count(counts.right)} right, {counts.wrong} wrong, {counts.missing} missing"
+
+
+def _first(error: BaseException) -> BaseException:
+    return _first(error.exceptions[0]) if isinstance(error, BaseExceptionGroup) else error

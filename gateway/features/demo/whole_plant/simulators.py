@@ -1,0 +1,37 @@
+"""The simulators that a site needs: one of each of its drivers."""
+
+from __future__ import annotations
+
+from importlib.util import find_spec
+
+from drivers.kinds import DRIVER_LIBRARIES
+from gateway.client.simulate.site import SiteSimulator
+from gateway.config.installing import how_to_install
+from gateway.config.site import Site
+from gateway.core.errors import GatewayError
+from gateway.pipeline.plan.plugins import part_of
+
+
+def require_extras() -> None:
+    """Raises `GatewayError` with the extras that are not installed, and the command that installs them."""
+    missing = sorted({extra for module, (_, extra) in DRIVER_LIBRARIES.items() if find_spec(module) is None})
+    if missing:
+        command = how_to_install(*missing)
+        raise GatewayError(f"the plant needs extras that are not installed ({', '.join(missing)}): {command}")
+
+
+def simulators_of(site: Site) -> dict[str, SiteSimulator]:
+    """By the kind of driver. Raises `GatewayError` for one that has none."""
+    kinds = [link.driver for link in site.links.values() if not link.is_server]
+    if site.documents is not None:
+        kinds += [end.driver for end in site.documents.sources.values()]
+        kinds += [end.driver for end in site.documents.destinations.values()]
+    found = {}
+    for kind in kinds:
+        simulator = part_of(kind, lambda driver: driver.site_simulator())
+        if simulator is None:
+            raise GatewayError(
+                f"{site.directory}: found driver {kind}, expected one that simulates its devices"
+            )
+        found[kind] = simulator
+    return found

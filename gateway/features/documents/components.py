@@ -1,0 +1,94 @@
+"""Sources and destinations of documents as components of the health model."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from typing import Protocol, runtime_checkable
+
+from gateway.core.clock import NS_PER_S
+from gateway.core.components import Component, ComponentKind, ComponentState, ListenerLoad, component_id
+from gateway.core.document_transport import DocumentSource
+from gateway.features.documents.api import DocumentQueueView
+from gateway.features.documents.router import QueueStatus
+from gateway.features.documents.views import STILL_S, queue_warnings, source_warning
+
+
+@runtime_checkable
+class HasLoad(Protocol):
+    """A source that accepts connections itself, or the `listener` attribute of a source."""
+
+    def load(self) -> ListenerLoad:
+        """Return how many connections it has and may have."""
+        ...
+
+
+@runtime_checkable
+class HasComponents(Protocol):
+    """A source with parts that can fail by themselves, such as an index."""
+
+    def components(self, source: str) -> Iterable[Component]:
+        """Return these parts, named after the source."""
+        ...
+
+
+@runtime_checkable
+class HasWarnings(Protocol):
+    """A source that can have problems which do not stop it from receiving."""
+
+    def warnings(self) -> tuple[str, ...]:
+        """Return the current problems, without patient data."""
+        ...
+
+
+def source_components(
+    name: str, transport: DocumentSource, *, handled: int, task: str
+) -> Iterator[Component]:
+    """Yield a source and its parts. `handled` counts the documents that it has accepted or refused."""
+    trouble = transport.trouble
+    listener: object = getattr(transport, "listener", transport)
+    yield Component(
+        kind=ComponentKind.SOURCE,
+        name=name,
+        state=ComponentState.DOWN if trouble else ComponentState.OK,
+        reason=trouble,
+        warnings=transport.warnings() if isinstance(transport, HasWarnings) else (),
+        unit="documents",
+        progress=handled,
+        tasks=(task,),
+        listener=listener.load() if isinstance(listener, HasLoad) else None,
+        message=source_warning(name, trouble) if trouble else "",
+    )
+    if isinstance(transport, HasComponents):
+        yield from transport.components(name)
+
+
+def destination_component(
+    queue: QueueStatus, view: DocumentQueueView, *, task: str, is_uplink: bool
+) -> Component:
+    """Return a destination. A failed attempt alone is no finding: the model notices a queue that stalls."""
+    warnings = list(queue_warnings(view))
+    is_stopped = view.state in {"held", "removed"}
+    state, reason = ComponentState.OK, view.reason
+    if is_stopped:
+        reason = f"held: {reason}" if view.state == "held" else reason
+        state = ComponentState.DOWN if queue.waiting else ComponentState.STANDBY
+    elif queue.trouble and queue.waiting and (view.oldest_s or 0) >= STILL_S:
+        state = ComponentState.STANDBY if is_uplink else ComponentState.DOWN  # an uplink reports itself
+    if queue.refused and not state.is_finding:
+        state = ComponentState.DEGRADED
+        reason = f"{queue.refused} set aside: see `gateway documents list --outcome refused`"
+    # Confirmations may take hours, and the destination has its own timeout for them.
+    awaiting = 0 if queue.trouble else queue.awaiting_confirmation
+    return Component(
+        kind=ComponentKind.DESTINATION,
+        name=queue.name,
+        state=state,
+        reason="; ".join(warnings) if len(warnings) > 1 else reason,  # the model finds both texts there
+        pending=0 if is_stopped else max(0, queue.waiting - awaiting),
+        pending_age_ns=0 if awaiting else round((view.oldest_s or 0) * NS_PER_S),
+        unit="documents",
+        progress=queue.delivered + queue.refused + queue.lost + awaiting,
+        tasks=(task,),
+        depends_on=(component_id(ComponentKind.UPLINK, queue.name),) if is_uplink else (),
+        message=warnings[0] if len(warnings) == 1 else "",
+    )

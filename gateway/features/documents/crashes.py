@@ -1,0 +1,89 @@
+"""Decides when a document on which a destination's driver fails, or the process dies, is set aside."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from typing import Final
+
+from gateway.core.document_transport import ConfirmationFollows, OrderKeys
+from gateway.core.errors import LinkError, RemoteProtocolError, StorageError
+from gateway.core.poison import PoisonInput, isolated
+from gateway.disk.record import Position
+from gateway.features.documents.fatal_attempts import FatalAttempts
+from gateway.features.documents.records import StoredDocument, id_text
+
+# Limit (Documents): Attempts to send a document on which the destination's driver fails unexpectedly.
+# Beyond: The document is set aside with the reason, and the next one is sent.
+CRASHES_MAX: Final = 3
+
+_HANDLED: Final = (LinkError, RemoteProtocolError, StorageError, OSError, ConfirmationFollows)
+
+
+class CrashGuard:
+    """Counts the unexpected exceptions of each document in one queue."""
+
+    def __init__(self, queue: str, fatal: FatalAttempts | None) -> None:
+        self._queue: Final = queue
+        self._fatal: Final = fatal
+        self._crashes: Final[dict[Position, int]] = {}
+        self.unordered: Final[dict[Position, str]] = {}  # why `order_keys` failed; do not send these
+
+    async def order_keys(self, stored: StoredDocument, keys: Callable[[], Awaitable[OrderKeys]]) -> OrderKeys:
+        """Return a document's keys. If that raises, list the document in `unordered`."""
+        fatal, attempt = self._fatal, (self._queue, stored.position)
+        try:
+            with isolated(*_HANDLED):
+                if fatal is None or not fatal.is_watched(stored.position):
+                    return await keys()
+                if reason := fatal.refusal(attempt):
+                    raise PoisonInput(reason)
+                async with fatal.watch(attempt):
+                    return await keys()
+        except PoisonInput as error:  # without its keys it could overtake a document that it depends on
+            self.unordered[stored.position] = str(error)
+            return frozenset()
+
+    def send(
+        self, stored: StoredDocument, send: Callable[[], Awaitable[str | None]]
+    ) -> Awaitable[str | None]:
+        """Call `send` and return its `answer`, unless the document has killed the process too often."""
+        if self._fatal is None or not self._fatal.is_watched(stored.position):
+            return self.answer(stored, send())
+        return self._send_watched(self._fatal, stored, send)
+
+    async def _send_watched(
+        self, fatal: FatalAttempts, stored: StoredDocument, send: Callable[[], Awaitable[str | None]]
+    ) -> str | None:
+        attempt = self._queue, stored.position
+        if reason := fatal.refusal(attempt):
+            return reason
+        async with fatal.watch(attempt):
+            try:
+                return await self.answer(stored, send())
+            finally:
+                fatal.forget(attempt)
+
+    async def answer(self, stored: StoredDocument, answer: Awaitable[str | None]) -> str | None:
+        """Await a destination's answer.
+
+        An unexpected exception is raised as `LinkError`, so that the document is retried. After
+        `CRASHES_MAX` of them, it is returned as the reason for a refusal.
+        """
+        try:
+            with isolated(*_HANDLED):
+                return await answer
+        except TimeoutError:
+            raise
+        except OSError as error:  # the network or the disk, not the document; a file name may be a patient's
+            raise LinkError(error.strerror or type(error).__name__) from None
+        except PoisonInput as error:
+            self._crashes[stored.position] = crashes = self._crashes.get(stored.position, 0) + 1
+            if crashes < CRASHES_MAX:  # the cause may pass, as a shortage of memory does
+                raise LinkError(f"document {id_text(stored.id)}: {error}") from None
+            return str(error)
+
+    def forget(self, stored: StoredDocument) -> None:
+        """Drop the count of a document that is settled."""
+        self._crashes.pop(stored.position, None)
+        if self._fatal is not None:
+            self._fatal.forget((self._queue, stored.position))

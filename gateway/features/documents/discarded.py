@@ -1,0 +1,48 @@
+"""Which records `forget` discarded. The journal cannot tell them from delivered ones after a restart."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from pathlib import Path
+from typing import Final
+
+from gateway.core.errors import StorageError
+from gateway.disk.filesystem import FileSystem
+from gateway.disk.record import Position
+from gateway.features.documents.held import read_held, write_held
+from gateway.features.documents.records import id_of, id_text
+from gateway.features.documents.repetitions import Repetitions
+
+RANGES_MAX: Final = 100  # for each destination
+
+
+class DiscardedQueues:
+    """For each destination, the ranges of positions that were waiting when its queue was discarded."""
+
+    def __init__(self, path: Path, filesystem: FileSystem, repetitions: Repetitions) -> None:
+        self._path: Final = path
+        self._filesystem: Final = filesystem
+        self._repetitions: Final = repetitions
+        self._ranges: dict[str, str] = {}
+
+    def load(self) -> None:
+        """Read the file, once `repetitions` has the journal's records. Blocking. Raises `StorageError`."""
+        self._ranges = dict(read_held(self._path, self._filesystem))
+        for name, text in self._ranges.items():
+            try:
+                for one in text.split(","):
+                    after, last = map(id_of, one.split())
+                    self._apply(name, after, last)
+            except ValueError as error:
+                raise StorageError(f"{self._path}: is damaged") from error
+
+    def add(self, name: str, *, after: Position, last: Position) -> Callable[[], None]:
+        """Note a discarded queue, and return the blocking function that saves the file."""
+        self._apply(name, after, last)
+        earlier = self._ranges[name].split(",") if name in self._ranges else []
+        self._ranges[name] = ",".join([*earlier, f"{id_text(after)} {id_text(last)}"][-RANGES_MAX:])
+        return partial(write_held, self._path, self._filesystem, dict(self._ranges))
+
+    def _apply(self, name: str, after: Position, last: Position) -> None:
+        self._repetitions.discard(name, lambda position: after < position <= last)

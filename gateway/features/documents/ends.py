@@ -1,0 +1,378 @@
+"""A source of documents at work, and a destination."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from functools import partial
+from types import MappingProxyType
+from typing import Final, TypeAlias
+
+from gateway.aio.patient_thread import PatientThread
+from gateway.config.document_models import PATIENTS, UPLINK, DestinationModel, EndSpec, SourceModel
+from gateway.core.document import Document
+from gateway.core.document_transport import (
+    ArchivedDocument,
+    DocumentDestination,
+    DocumentIntake,
+    DocumentSource,
+    KeepsRefusals,
+    OrderKeys,
+    OrdersDocuments,
+    OutgoingDocument,
+    RefusingSource,
+)
+from gateway.core.errors import LinkError, StorageError
+from gateway.core.poison import isolated
+from gateway.disk.record import Position
+from gateway.features.documents.acknowledgements import apply_acknowledgement
+from gateway.features.documents.api import DocumentRefusal
+from gateway.features.documents.fields import FieldReader, shown_label
+from gateway.features.documents.queue import Delivery
+from gateway.features.documents.records import TAKEN_OVER, StoredDocument, id_of, id_text
+from gateway.features.documents.route_translations import DocumentTranslations, PartialDelivery
+from gateway.features.documents.router import DocumentService
+from gateway.features.documents.split_files import FileSplitter, Origin
+from gateway.features.documents.translation import Translation
+from gateway.pipeline.plan.plugins import destination_of, source_of
+
+Publish: TypeAlias = Callable[[str, bytes, bytes], Awaitable[str | None]]
+"""(uplink, topic, payload) → as `DocumentPublisher.publish_document`"""
+ALWAYS_NS: Final = 1 << 62
+NO_FIELDS: Final[Mapping[str, str]] = MappingProxyType({})
+NO_MAPS: Final = frozenset[str]()
+BRIEF_BYTES_MAX: Final = 20_000  # a larger one is parsed on a thread
+SIZE_CHECK_BYTES: Final = 200_000  # a smaller document cannot exceed a limit of maps
+
+
+class RunningSource:
+    """One source, and the place where its documents are taken."""
+
+    def __init__(
+        self,
+        spec: EndSpec[SourceModel],
+        service: DocumentService,
+        reader: Callable[[], FieldReader],
+        translations: DocumentTranslations,
+        destinations: Callable[[], Mapping[str, DocumentDestination]] = dict,
+    ) -> None:
+        """`destinations` returns the running destinations by name, for acknowledgements that arrive here."""
+        self._destinations: Final = destinations
+        self._translations: Final = translations
+        self.spec: Final = spec
+        self.transport: Final[DocumentSource] = (
+            UplinkSource() if spec.driver == UPLINK else source_of(spec.driver)(spec.model)
+        )
+        self._accepted = 0
+        self._refused = 0
+        self._service: Final = service
+        self._thread: Final = PatientThread("documents-in")
+        self._reader: Final = reader  # of today's routes
+        self._files: Final = FileSplitter(service, self._thread, self._looked_into)
+
+    @property
+    def accepted(self) -> int:
+        """Documents that were stored since the start."""
+        return self._accepted + self._files.stored
+
+    @property
+    def refused(self) -> int:
+        """Documents that were not accepted since the start, and never will be."""
+        transport = self.transport
+        return self._refused + (transport.refused if isinstance(transport, RefusingSource) else 0)
+
+    async def run(self) -> None:
+        """As `DocumentSource.run`."""
+        await self.transport.run(self)
+
+    def close(self) -> None:
+        """Once `run` has ended."""
+        self.transport.close()
+        self._thread.close()
+
+    async def accept(
+        self,
+        chunks: Iterable[bytes] | bytes,
+        *,
+        sender: str = "",
+        file_name: str = "",
+        is_repetition_possible: bool = False,
+        may_be_several: bool = False,
+        label: str = "",
+        not_to: Collection[str] = (),
+    ) -> None:
+        """As `DocumentIntake.accept`. `not_to`: destinations to leave out."""
+        whole = await self._service.receive(self.spec.model.type, chunks, thread=self._thread)
+        origin = Origin(self.spec.name, sender, file_name, ALWAYS_NS if is_repetition_possible else 0, not_to)
+        try:
+            with isolated(ValueError, StorageError, OSError):
+                if may_be_several and await self._files.accept(whole, self._reader().kind, origin):
+                    return
+                title, fields, unfit = (
+                    (shown_label(label), NO_FIELDS, NO_MAPS)
+                    if not may_be_several and self._is_known(label)
+                    else await self._look(whole)
+                )
+                await self._service.accept(whole, fields=fields, label=title, unfit=unfit, **origin._asdict())
+        except ValueError:
+            self._refused += 1
+            self._service.opened()[0].discard(whole)
+            raise
+        self._accepted += 1
+
+    async def resend(self, data: bytes, *, sender: str) -> None:
+        """As `ResendingIntake.resend`."""
+        store, _ = self._service.opened()
+        digest = (await self._thread.run(partial(Document.of, self.spec.model.type, data))).digest
+        configured = (name for name, queue in store.queues.items() if queue.is_configured)
+        if store.repetitions.is_missing(digest, configured):
+            await self.accept(data, sender=sender, is_repetition_possible=True)
+
+    async def accept_acknowledgement(
+        self, data: bytes, *, sender: str, is_repetition_possible: bool, label: str
+    ) -> bool:
+        """As `AcknowledgementIntake.accept_acknowledgement`."""
+        with isolated(ValueError):
+            origins = apply_acknowledgement(self._destinations(), data, sender=sender)
+        await self.accept(
+            data, sender=sender, is_repetition_possible=is_repetition_possible, label=label, not_to=origins
+        )
+        return len(origins) == 1
+
+    def accept_short(
+        self, data: bytes, *, sender: str, label: str, then: Callable[[StorageError | None], None]
+    ) -> bool:
+        """As `DocumentIntake.accept_short`."""
+        service = self._service
+        if len(data) > BRIEF_BYTES_MAX or not service.has_room:
+            return False
+
+        def settle(error: StorageError | None) -> None:
+            self._accepted += error is None
+            then(error)
+
+        document = service.in_memory(self.spec.model.type, data)
+        try:
+            title, fields, unfit = (
+                (shown_label(label), NO_FIELDS, NO_MAPS)
+                if self._is_known(label)
+                else self._looked_into(document)
+            )
+            service.put(
+                document,
+                fields=fields,
+                label=title,
+                source=self.spec.name,
+                sender=sender,
+                repeated_within_ns=ALWAYS_NS,
+                unfit=unfit,
+                then=settle,
+            )
+        except Exception:  # noqa: BLE001 - `accept` meets the same exception, and reports it
+            return False
+        return True
+
+    def archived(self, *, after: str) -> Iterator[ArchivedDocument]:
+        """As `DocumentArchive.archived`."""
+        start = id_of(after) if after else (0, 0)
+        for stored in self._service.documents(after=start):
+            if stored.document.type == self.spec.model.type and stored.origin is None:
+                yield ArchivedDocument(id=id_text(stored.position), fields=stored.fields)
+
+    def content(self, document: str, *, by: str = "") -> Iterator[bytes]:
+        """As `DocumentArchive.content`."""
+        epoch, number = id_of(document)
+        found = next(self._service.documents(after=(epoch, number - 1)), None)
+        if found is None or found.position != (epoch, number):
+            raise StorageError(f"document {document} is not there any more")
+        store, _ = self._service.opened()
+        self._service.trail.read(found.position, source=self.spec.name, by=by)
+        return store.spool.chunks(found.document)
+
+    def searched(self, places: Sequence[str], *, by: str) -> None:
+        """As `DocumentArchive.searched`."""
+        self._service.trail.searched(places, source=self.spec.name, by=by)
+
+    async def accessed(
+        self, did: str, *, by: str, resources: Sequence[str] = (), places: Sequence[str] = ()
+    ) -> None:
+        """As `AccessAudit.accessed`."""
+        trail = self._service.trail
+        await trail.accessed(did, source=self.spec.name, by=by, resources=resources, places=places)
+
+    def _load(self, document: Document, most: int = 0) -> bytes:
+        store, _ = self._service.opened()
+        return store.spool.read(document, most)
+
+    def _is_known(self, label: str) -> bool:
+        """Whether nobody asks for more than a source said."""
+        return bool(label) and not self._translations and not self._reader().paths
+
+    async def _look(self, document: Document) -> tuple[str, Mapping[str, str], frozenset[str]]:
+        is_long = document.size_bytes > BRIEF_BYTES_MAX
+        if is_long or document.data is None:
+            return await self._thread.run(partial(self._looked_into, document))
+        return self._looked_into(document)
+
+    def _looked_into(self, document: Document) -> tuple[str, Mapping[str, str], frozenset[str]]:
+        """Its label, what routes ask of it, and the maps that are for other documents."""
+        load = partial(self._load, document)
+        label, fields = self._reader().read(document, load)
+        unfit = self._translations.unfit(document, load)
+        if document.size_bytes > SIZE_CHECK_BYTES and self._translations:
+            routed = self._service.routed(document.type, fields, source=self.spec.name, unfit=unfit)
+            self._translations.check_size(
+                document, load, [name for one in routed.values() for name in one.maps]
+            )
+        return label, fields, unfit
+
+
+class UplinkSource:
+    """Implements `DocumentSource`: an uplink brings its messages itself, see `Documents.accept_document`."""
+
+    trouble: Final = ""
+
+    async def run(self, intake: DocumentIntake) -> None:  # noqa: ARG002 - as above
+        """Nothing has to be done."""
+        await asyncio.Event().wait()
+
+    def close(self) -> None:
+        """The uplink goes on."""
+
+
+class UplinkDestination:
+    """Implements `DocumentDestination`: what maps write are messages of an uplink."""
+
+    def __init__(self, name: str, publish: Publish) -> None:
+        self._name: Final = name
+        self._publish: Final = publish
+
+    async def send(self, document: OutgoingDocument) -> str | None:
+        """As `DocumentDestination.send`."""
+        return await self._publish(self._name, document.topic, b"".join(document.chunks()))
+
+    def close(self) -> None:
+        """The uplink goes on."""
+
+
+class AdmissionsDestination:
+    """Implements `DocumentDestination`: the gateway learns from ADT messages who lies where."""
+
+    def __init__(self, take: Callable[[bytes], Awaitable[None]]) -> None:
+        self._take: Final = take
+
+    async def send(self, document: OutgoingDocument) -> str | None:
+        """As `DocumentDestination.send`."""
+        try:
+            await self._take(b"".join(document.chunks()))
+        except ValueError as error:
+            return str(error)
+        except StorageError as error:
+            raise LinkError(str(error)) from error
+        return None
+
+    def close(self) -> None:
+        """What it learned stays."""
+
+
+class RunningDestination:
+    """One destination."""
+
+    def __init__(
+        self,
+        spec: EndSpec[DestinationModel],
+        service: DocumentService,
+        translations: DocumentTranslations,
+        publish: Publish,
+        admit: Callable[[bytes], Awaitable[None]],
+    ) -> None:
+        """`publish`: through an uplink, where the destination is one. `admit`: takes an ADT message."""
+        self._translations: Final = translations
+        self._partial: dict[Position, PartialDelivery] = {}  # of documents under way
+        self.spec: Final = spec
+        self.transport: Final[DocumentDestination] = (
+            UplinkDestination(spec.name, publish)
+            if spec.driver == UPLINK
+            else AdmissionsDestination(admit)
+            if spec.driver == PATIENTS
+            else destination_of(spec.driver)(spec.model)
+        )
+        self._service: Final = service
+
+    async def run(self) -> None:
+        """Deliver until cancelled."""
+        transport: object = self.transport
+        await self._service.deliver(
+            self.spec.name,
+            self._send,
+            left=self._left,
+            at_once=self.spec.model.at_once(),
+            keys_of=partial(self._order_keys, transport) if isinstance(transport, OrdersDocuments) else None,
+            is_held_when_refused=self.spec.model.refused == "hold",
+        )
+
+    async def _order_keys(self, transport: OrdersDocuments, delivery: Delivery) -> OrderKeys:
+        translation = delivery.stored.translations.get(self.spec.name)
+        try:
+            if translation is None:
+                return await transport.order_keys(self._outgoing(delivery))
+            parts = (await self._translated(delivery, translation)).unsent
+            return frozenset().union(*[await transport.order_keys(one) for one in parts])
+        except (ValueError, StorageError):  # `_send` fails in the same way, and the document is set aside
+            return frozenset()
+
+    async def _send(self, delivery: Delivery) -> str | None:
+        translation = delivery.stored.translations.get(self.spec.name)
+        if translation is None:
+            return await self.transport.send(self._outgoing(delivery))
+        try:
+            found = await self._translated(delivery, translation)
+        except ValueError as error:
+            return str(error)
+        return await found.send(self.transport)
+
+    def _outgoing(self, delivery: Delivery) -> OutgoingDocument:
+        stored, store = delivery.stored, self._service.opened()[0]
+        return OutgoingDocument(
+            id=id_text(stored.position).replace("/", "-"),
+            origin=id_text(stored.id),
+            document=stored.document,
+            label=stored.label,
+            file_name=stored.file_name,
+            may_be_repeated=_may_be_there(delivery),
+            chunks=lambda: store.spool.chunks(stored.document),
+            file=store.spool.path_of(stored.document),
+        )
+
+    async def _translated(self, delivery: Delivery, translation: Translation) -> PartialDelivery:
+        """Raises `ValueError` if a map refuses the document."""
+        stored, store = delivery.stored, self._service.opened()[0]
+        found = self._partial.get(stored.position)
+        if found is None:
+            chunks = partial(store.spool.chunks, stored.document)
+            parts = await self._translations.written(
+                stored, translation, chunks, needs_topic=self.spec.driver == UPLINK
+            )
+            found = PartialDelivery(parts, may_be_repeated=_may_be_there(delivery))
+            under_way = {position: one for position, one in self._partial.items() if not one.is_tried}
+            self._partial = {**under_way, stored.position: found}
+        return found
+
+    def refusals(self, document: str) -> Iterator[DocumentRefusal]:
+        """What the other system said of a document, for who may look at it. Blocks."""
+        transport: object = self.transport
+        if isinstance(transport, KeepsRefusals):
+            with suppress(OSError):  # the reason is in the lists all the same
+                for text in transport.refusals(document):
+                    yield DocumentRefusal(destination=self.spec.name, text=text)
+
+    def _left(self, stored: StoredDocument) -> tuple[int, ...]:
+        found = self._partial.get(stored.position)
+        return () if found is None else found.left
+
+
+def _may_be_there(delivery: Delivery) -> bool:
+    """Also where somebody has it sent again, whatever became of it."""
+    stored = delivery.stored
+    return delivery.may_be_repeated or stored.origin is not None or stored.note == TAKEN_OVER

@@ -1,0 +1,124 @@
+"""Who did what to documents: a line before, and a line with what became of it. No patient's data."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Final, Literal
+
+import msgspec
+
+from gateway.core.clock import Clock
+from gateway.core.tasks import RunInThread
+from gateway.disk.filesystem import FileSystem
+from gateway.features.documents.api import ContentRequest, DocumentRequest
+from gateway.features.documents.records import id_text
+from gateway.features.documents.search import DocumentQuery
+from gateway.pipeline.flow.audit import FILE_BYTES_MAX, FILES_MAX, Series
+from gateway.pipeline.views.source import rfc3339
+
+
+class DocumentLine(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """One step of one request, one line of JSON in `audit/documents-*`."""
+
+    time: str
+    by: str
+    peer: str = ""  # the address of a browser or program
+    did: str
+    destination: str
+    outcome: Literal["asked", "done", "failed"]
+    why: str = ""
+    ids: tuple[str, ...] = ()
+    since: str = ""
+    until: str = ""
+    types: tuple[str, ...] = ()
+    places: tuple[str, ...] = ()  # that were searched; what for may be a patient's
+    documents: int = 0  # how many it was done to
+    reason: str = ""  # why it failed
+
+
+class DocumentAudit:
+    """For the event loop."""
+
+    def __init__(
+        self,
+        filesystem: FileSystem,
+        state: Path,
+        *,
+        clock: Clock,
+        run_in_thread: RunInThread,
+    ) -> None:
+        self._filesystem: Final = filesystem
+        self._directory: Final = state / "audit"
+        self._clock: Final = clock
+        self._run_in_thread: Final = run_in_thread
+        self._series: Final = Series(
+            filesystem, self._directory, "documents", file_bytes_max=FILE_BYTES_MAX, files_max=FILES_MAX
+        )
+
+    async def open(self) -> None:
+        """Raises `StorageError`."""
+
+        def open_series() -> None:
+            self._filesystem.make_directory(self._directory)
+            self._series.open()
+
+        await self._run_in_thread(open_series)
+
+    async def write(
+        self,
+        request: DocumentRequest,
+        outcome: Literal["asked", "done", "failed"],
+        *,
+        documents: int = 0,
+        reason: str = "",
+    ) -> None:
+        """On disk when this returns. Raises `StorageError`."""
+        line = self._line(request.query, by=request.by, did=request.action, outcome=outcome)
+        await self._append(
+            msgspec.structs.replace(
+                line,
+                destination=request.destination,
+                why=request.why,
+                peer=request.peer,
+                documents=documents,
+                reason=reason,
+            )
+        )
+
+    async def write_search(
+        self, query: DocumentQuery, *, by: str, peer: str = "", outcome: Literal["asked", "failed"] = "asked"
+    ) -> None:
+        """Somebody looks for text in documents, or may not. As `write`."""
+        line = self._line(query, by=by, did="search", outcome=outcome)
+        await self._append(msgspec.structs.replace(line, peer=peer))
+
+    async def write_look(
+        self, request: ContentRequest, outcome: Literal["done", "failed"], *, reason: str = ""
+    ) -> None:
+        """Somebody looks at a document, or may not. On disk when this returns. Raises `StorageError`."""
+        line = self._line(DocumentQuery(ids=(request.id,)), by=request.by, did="show", outcome=outcome)
+        await self._append(msgspec.structs.replace(line, why=request.why, peer=request.peer, reason=reason))
+
+    def _line(
+        self, query: DocumentQuery, *, by: str, did: str, outcome: Literal["asked", "done", "failed"]
+    ) -> DocumentLine:
+        return DocumentLine(
+            time=rfc3339(self._clock.wall_ns()),
+            by=by,
+            did=did,
+            destination=query.destination,
+            outcome=outcome,
+            ids=tuple(map(id_text, query.ids)),
+            since=rfc3339(query.since_ns) if query.since_ns else "",
+            until=rfc3339(query.until_ns) if query.until_ns < 1 << 63 else "",
+            types=query.types,
+            places=tuple(query.where),
+        )
+
+    async def _append(self, line: DocumentLine) -> None:
+        data = msgspec.json.encode(line) + b"\n"
+        await self._run_in_thread(lambda: self._series.append(data, sync=True))
+
+    def close(self) -> None:
+        """Give the file back."""
+        self._series.close()

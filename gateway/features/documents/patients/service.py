@@ -1,0 +1,210 @@
+"""Patients as a part of the service `documents`: by configuration, ADT messages and people at the bed."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Mapping
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from gateway.api.answers import Handler, Pending, Response, refusal
+from gateway.config.patients import PatientsSection
+from gateway.core.clock import Clock
+from gateway.core.document import DocumentKind
+from gateway.core.errors import StorageError
+from gateway.core.patients import Patient, TellsAdmissions
+from gateway.core.tasks import RunInThread
+from gateway.disk.filesystem import FileSystem
+from gateway.features.documents.patients.api import (
+    PATH,
+    DeviceList,
+    DeviceView,
+    PatientRequest,
+    answer_patients,
+)
+from gateway.features.documents.patients.register import PatientRegister
+from gateway.pipeline.flow.audit import FILE_BYTES_MAX, FILES_MAX, Series
+from gateway.pipeline.views.source import rfc3339
+
+
+class PatientLine(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """Who looked at patients, or said whose values a device measures: a line in `audit/patients-*`."""
+
+    time: str
+    by: str
+    did: str
+    device: str = ""
+    since: str = ""
+
+
+class AssignedDevices:
+    """For the event loop. Without the section there is no register."""
+
+    def __init__(
+        self,
+        *,
+        filesystem: FileSystem,
+        state: Path,
+        clock: Clock,
+        run_in_thread: RunInThread,
+        types: Mapping[str, DocumentKind],
+    ) -> None:
+        self.register: PatientRegister | None = None
+        self._filesystem: Final = filesystem
+        self._state: Final = state
+        self._clock: Final = clock
+        self._run_in_thread: Final = run_in_thread
+        self._types: Final = types
+        self._audit: Series | None = None
+        self._tasks: Final[set[asyncio.Task[None]]] = set()
+
+    async def use(self, section: PatientsSection | None) -> None:
+        """From now on. Raises `StorageError`."""
+        if section is None:
+            self.register = None
+        elif self.register is not None:
+            self.register.section = section
+        else:
+            await self._run_in_thread(lambda: self._open(section))
+
+    def _open(self, section: PatientsSection) -> None:
+        directory = self._state / "audit"
+        self._filesystem.make_directory(directory)
+        audit = Series(
+            self._filesystem, directory, "patients", file_bytes_max=FILE_BYTES_MAX, files_max=FILES_MAX
+        )
+        audit.open()
+        self._audit = audit
+        kinds = (one for one in self._types.values() if isinstance(one, TellsAdmissions))
+        self.register = PatientRegister(
+            section,
+            next(kinds),
+            filesystem=self._filesystem,
+            state=self._state,
+            clock=self._clock,
+            run_in_thread=self._run_in_thread,
+        )
+
+    def close(self) -> None:
+        """Give the audit file back."""
+        if self._audit is not None:
+            self._audit.close()
+            self._audit = None
+        self.register = None
+
+    async def take(self, data: bytes) -> None:
+        """As `PatientRegister.take`."""
+        if self.register is None:
+            raise StorageError("nobody knows of patients now")
+        await self.register.take(data)
+
+    # For people
+
+    def handlers(self) -> Mapping[str, Handler]:
+        """As `Answering.handlers`."""
+        return {} if self.register is None else {PATH: self._answer}
+
+    def _answer(self, method: bytes, path: str, query: str, who: str) -> Response | Pending:
+        return answer_patients(self, self._clock.wall_ns(), method, path, query, who)
+
+    def look(self, *, by: str, answer: Callable[[Response], None]) -> None:
+        """As `PatientSource.look`."""
+        self._spawn(self._look(by, answer))
+
+    async def _look(self, by: str, answer: Callable[[Response], None]) -> None:
+        try:
+            await self._write(PatientLine(time=self._now(), by=by, did="look"))
+        except StorageError as error:
+            answer(refusal(503, f"nobody may look while the audit cannot be written: {error}"))
+        else:
+            answer(Response(200, msgspec.json.encode(self._listed())))
+
+    def _listed(self) -> DeviceList:
+        register = self.register
+        if register is None:
+            return DeviceList(())
+        views = []
+        for bed, devices in register.section.beds.items():
+            lying = register.patient_in(bed)
+            for device in devices:
+                current = register.assignments.current(device)
+                views.append(
+                    DeviceView(
+                        device=device,
+                        bed=bed,
+                        patient="" if current is None else current.patient.number,
+                        authority="" if current is None else current.patient.authority,
+                        since="" if current is None else rfc3339(current.from_ns),
+                        by="" if current is None else current.by,
+                        in_bed="" if lying is None else lying.number,
+                    )
+                )
+        return DeviceList(tuple(views))
+
+    def execute(self, request: PatientRequest, answer: Callable[[Response], None]) -> None:
+        """As `PatientSource.execute`."""
+        self._spawn(self._execute(request, answer))
+
+    async def _execute(self, request: PatientRequest, answer: Callable[[Response], None]) -> None:
+        register = self.register
+        try:
+            if register is None:
+                raise ValueError("this gateway knows of no patients")
+            patient = self._patient(register, request)
+            since = rfc3339(request.at_ns)
+            line = PatientLine(
+                time=self._now(), by=request.by, did=request.action, device=request.device, since=since
+            )
+            await self._write(line)
+            if patient is None:
+                register.assignments.end(request.device, request.at_ns)
+            else:
+                register.assignments.begin(request.device, patient, request.at_ns, by=request.by)
+            await register.save()
+        except ValueError as error:
+            answer(refusal(409, str(error)))
+        except StorageError as error:
+            answer(refusal(503, str(error)))
+        else:
+            await self._look(request.by, answer)
+
+    @staticmethod
+    def _patient(register: PatientRegister, request: PatientRequest) -> Patient | None:
+        """Whom the device measures from then on. Raises ValueError, for people."""
+        bed = register.bed_of(request.device)
+        if not bed:
+            raise ValueError(f"{request.device} stands at no bed: see `beds` in the configuration")
+        if request.action == "release":
+            return None
+        lying = register.patient_in(bed)
+        if not request.number:
+            if lying is None:
+                raise ValueError(f"no admission says who lies in {bed}: name the number of the patient")
+            return lying
+        if (
+            lying is not None
+            and request.number == lying.number
+            and request.authority in {"", lying.authority}
+        ):
+            return lying
+        known = [one for one in register.beds.patients.values() if one.number == request.number]
+        if request.authority:
+            known = [one for one in known if one.authority == request.authority]
+        if len(known) > 1:
+            raise ValueError("several patients have this number: name the authority that gave it, too")
+        return known[0] if known else Patient(number=request.number, authority=request.authority)
+
+    async def _write(self, line: PatientLine) -> None:
+        audit, data = self._audit, msgspec.json.encode(line) + b"\n"
+        if audit is not None:
+            await self._run_in_thread(lambda: audit.append(data, sync=True))
+
+    def _now(self) -> str:
+        return rfc3339(self._clock.wall_ns())
+
+    def _spawn(self, work: Awaitable[None]) -> None:
+        task = asyncio.ensure_future(work)
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)

@@ -1,0 +1,231 @@
+"""Lets the restored configuration deliver the documents that were accepted during a trial."""
+
+from __future__ import annotations
+
+import contextlib
+import hashlib
+import logging
+from collections.abc import AsyncIterator, Callable, Iterable, Mapping, Sequence
+from functools import cache, cached_property, partial
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from gateway.aio.threads import Worker
+from gateway.config.document_models import DocumentsSpec
+from gateway.core.clock import Clock
+from gateway.core.document import DocumentKind
+from gateway.core.errors import StorageError
+from gateway.disk.filesystem import FileSystem
+from gateway.disk.state_directory import DOCUMENT_ROUTING, DOCUMENTS
+from gateway.disk.whole import WholeFile
+from gateway.features.documents.fields import FieldReader
+from gateway.features.documents.records import LANE, StoredDocument, id_text
+from gateway.features.documents.renamed import move_back
+from gateway.features.documents.rerouting import Rerouting, RouteStored
+from gateway.features.documents.route_translations import DocumentTranslations
+from gateway.features.documents.router import DocumentService
+from gateway.features.documents.routes import Route, Routes
+from gateway.features.documents.routing_history import Routing, RoutingHistory, RoutingStep, Trials, step_to
+from gateway.features.documents.sender import committed
+from gateway.features.documents.store import Destination, DocumentStore
+from gateway.features.documents.takeover import take_over
+from gateway.features.documents.translation import Translation
+from gateway.runtime.trials import read_trials
+
+_log = logging.getLogger("gateway.documents")
+
+
+class Routed(msgspec.Struct, frozen=True, kw_only=True):
+    """The destinations and routes that are about to be used."""
+
+    destinations: Sequence[Destination]
+    routes: Sequence[Route]  # each with one destination
+    route: RouteStored
+
+    def digests(self) -> Mapping[str, str]:
+        """Return a digest of each destination's routes. Their patterns may be patient data."""
+        found = {destination.name: hashlib.sha256() for destination in self.destinations}
+        for route in self.routes:
+            found[route.to[0]].update(
+                msgspec.json.encode(msgspec.structs.replace(route, to=()), order="sorted")
+            )
+        return {name: digest.hexdigest() for name, digest in found.items()}
+
+
+class StoredRouter:
+    """Routes stored documents by a section that need not be in use yet."""
+
+    def __init__(
+        self,
+        section: DocumentsSpec,
+        routes: Sequence[Route],
+        types: Mapping[str, DocumentKind],
+        *,
+        places: Callable[[str, str], Iterable[str]],
+    ) -> None:
+        """`places(source, type)` returns the fields that the routes read."""
+        self._section: Final = section
+        self._routes: Final = Routes(routes, destinations=section.destinations)
+        self._types: Final = types
+        self._reader: Final = cache(
+            lambda source, type_: FieldReader(types.get(type_), places(source, type_))
+        )
+
+    @cached_property
+    def _translations(self) -> DocumentTranslations:
+        translations = DocumentTranslations(self._types)
+        translations.use(self._section, None)
+        return translations
+
+    def route(self, store: DocumentStore, stored: StoredDocument) -> Mapping[str, Translation]:
+        """As `RouteStored`. A document that the routes cannot parse goes nowhere."""
+        document, load = stored.document, partial(store.spool.read, stored.document)
+        try:
+            _, fields = self._reader(stored.source, document.type).read(document, load)
+            unfit = self._translations.unfit(document, load)
+        except ValueError:  # its text may have patient data
+            _log.warning("the restored routes cannot parse a document", extra={"id": id_text(stored.id)})
+            return {}
+        return self._routes.destinations(
+            document.type, {**stored.fields, **fields}, source=stored.source, unfit=unfit
+        )
+
+
+def journal_to_take_over(filesystem: FileSystem, state: Path, journal: str) -> str:
+    """Return the directory whose waiting documents this start takes over, or an empty string. Blocks."""
+    history = _read(WholeFile(filesystem, state / DOCUMENT_ROUTING))
+    routing = history.to_take_over(journal, read_trials(filesystem, state))
+    return "" if routing is None else routing.journal
+
+
+def _read(file: WholeFile) -> RoutingHistory:
+    try:
+        return file.read_json(RoutingHistory, default=RoutingHistory())
+    except StorageError as error:
+        _log.error("cannot read how documents were routed", extra={"reason": str(error)})
+        return RoutingHistory()
+
+
+class DocumentRollback:
+    """Follows each change of the routes. A storage error becomes a warning, and the next start retries."""
+
+    def __init__(self, *, journal: Path, state: Path, filesystem: FileSystem, clock: Clock) -> None:
+        self._journal: Final = journal
+        self._clock: Final = clock
+        self._file: Final = WholeFile(filesystem, state / DOCUMENT_ROUTING)
+        self._read_trials: Final = partial(read_trials, filesystem, state)
+        self._history = RoutingHistory()
+        self._stored = self._history
+        self.warnings: Final[dict[str, str]] = {}  # by what failed
+
+    async def start(self, service: DocumentService, routed: Routed) -> None:
+        """Call this before any source or sender runs."""
+        store, worker = service.opened()
+        history = self._stored = await worker.run(partial(_read, self._file))
+        journal = str(await worker.run(self._journal.resolve))
+        trials = await worker.run(self._read_trials)
+        own = history.current or Routing(journal=journal, routes=routed.digests())
+        earlier, other = history.earlier, history.to_take_over(journal, trials)
+        if own.journal != journal:
+            is_return = earlier is not None and earlier.journal == journal and not trials.open
+            own, earlier = (
+                earlier if earlier and is_return else own.moved_to(journal, store.journal.end(LANE)),
+                own,
+            )
+        own = await self._follow(service, own, routed, trials)
+        is_pending = other is not None and not await self._take_over(service, other, routed, trials)
+        await self._save(worker, RoutingHistory(current=own, earlier=earlier, is_earlier_pending=is_pending))
+
+    @contextlib.asynccontextmanager
+    async def switching(self, service: DocumentService, routed: Routed) -> AsyncIterator[None]:
+        """Wrap the switch to other routes. Destinations that `routed` lacks must have no sender."""
+        before, (store, worker) = self._history.current, service.opened()
+        assert before is not None
+        trials = await worker.run(self._read_trials)
+        step = step_to(routed.digests(), before, trials=trials, end=store.journal.end(LANE))
+        for destination in routed.destinations:
+            store.add_queue(destination.name, max_bytes=destination.max_bytes)
+        rerouting = _rerouting(service, step, routed)
+        if rerouting is None and not step.undone:
+            await self._save(worker, msgspec.structs.replace(self._history, current=step.routing))
+            yield
+            return
+        await self._undo(service, step, rerouting)  # first, so that these precede new documents
+        yield
+        is_done = await self._undo(service, step, rerouting)
+        await self._save(
+            worker, msgspec.structs.replace(self._history, current=_after(step, before, is_done=is_done))
+        )
+
+    async def _follow(
+        self, service: DocumentService, before: Routing, routed: Routed, trials: Trials
+    ) -> Routing:
+        step = step_to(routed.digests(), before, trials=trials, end=service.opened()[0].journal.end(LANE))
+        return _after(
+            step, before, is_done=await self._undo(service, step, _rerouting(service, step, routed))
+        )
+
+    async def _undo(self, service: DocumentService, step: RoutingStep, rerouting: Rerouting | None) -> bool:
+        """Return whether the rerouting is complete."""
+        store, _ = service.opened()
+        self.warnings.pop("reroute", None)
+        if rerouting is not None:
+            try:
+                await rerouting.catch_up()
+                await committed(store.journal.save_cursors(LANE), store)
+            except StorageError as error:
+                self._warn("reroute", "not all documents of the rolled-back change are routed again", error)
+        for rename in step.undone:
+            if rename.new in store.queues:
+                await move_back(service, rename)
+        return "reroute" not in self.warnings
+
+    async def _take_over(
+        self, service: DocumentService, routing: Routing, routed: Routed, trials: Trials
+    ) -> bool:
+        """Return whether nothing is left to take over."""
+        directory, (store, worker) = Path(routing.journal), service.opened()
+        other = DocumentService(directory, clock=self._clock, settings=store.settings)
+        try:
+            if not await worker.run((directory / DOCUMENTS).is_dir):
+                return True
+            await other.start(routed.destinations, routed.routes)
+            try:
+                after = await self._follow(other, routing, routed, trials)
+                await take_over(service, other)
+            finally:
+                store.configure(routed.destinations)
+                await other.stop()
+        except (StorageError, OSError) as error:
+            self._warn("take over", f"documents still wait in {directory}", error)
+            return False
+        return after.trial is None or after.trial.id not in trials.rolled_back
+
+    def _warn(self, key: str, what: str, error: Exception) -> None:
+        self.warnings[key] = f"{what}: {error}; correct that and restart the gateway"
+        _log.error(what, extra={"reason": str(error)})
+
+    async def _save(self, worker: Worker, history: RoutingHistory) -> None:
+        self._history = history
+        if history == self._stored:
+            return
+        try:
+            await worker.run(partial(self._file.write, msgspec.json.encode(history)))
+        except StorageError as error:
+            _log.error("cannot store how documents are routed", extra={"reason": str(error)})
+        else:
+            self._stored = history
+
+
+def _rerouting(service: DocumentService, step: RoutingStep, routed: Routed) -> Rerouting | None:
+    if step.reroute_after is None:
+        return None
+    restored = step.routing.routes.keys()
+    return Rerouting(service, routed.route, after=step.reroute_after, restored=restored, undone=step.undone)
+
+
+def _after(step: RoutingStep, before: Routing, *, is_done: bool) -> Routing:
+    """Return what to record. An incomplete rerouting keeps its mark, so that it is retried."""
+    return step.routing if is_done else msgspec.structs.replace(step.routing, trial=before.trial)

@@ -1,0 +1,34 @@
+"""Decides whether a document fits into the queue of a destination."""
+
+from __future__ import annotations
+
+from gateway.features.documents.queue import DocumentQueue
+
+
+def has_room(queue: DocumentQueue, size_bytes: int) -> bool:
+    """Return whether the queue can take a document of this size.
+
+    An empty queue takes any document, because waiting would not help. A queue of refused documents does not
+    drain by itself, so it holds one oversized document in addition to its limit.
+    """
+    if not queue.waiting:
+        return True
+    if not queue.is_aside:
+        return queue.waiting_bytes + size_bytes <= queue.max_bytes
+    if size_bytes > queue.max_bytes:
+        return not queue.oversized_bytes
+    return queue.waiting_bytes - queue.oversized_bytes + size_bytes <= queue.max_bytes
+
+
+def why_full(queue: DocumentQueue, size_bytes: int) -> str:
+    """Explain why a document of this size does not fit, and what to do."""
+    if queue.is_aside:
+        advice = "retry or delete the refused documents"
+    elif size_bytes > queue.max_bytes:
+        advice = f"a document of {size_bytes} bytes has to wait until the queue is empty, or raise its `max`"
+    else:
+        advice = "see why it takes none"
+    return (
+        f"{queue.waiting} documents with {queue.waiting_bytes} bytes wait for {queue.name}, at"
+        f" most {queue.max_bytes} bytes may: {advice}"
+    )

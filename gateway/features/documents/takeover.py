@@ -1,0 +1,86 @@
+"""Moves the waiting documents of another journal into the one that is in use."""
+
+from __future__ import annotations
+
+import logging
+from functools import partial
+
+from gateway.core.document import Document
+from gateway.features.documents.queue import DocumentQueue
+from gateway.features.documents.records import LANE, REFUSED, TAKEN_OVER, StoredDocument, id_text
+from gateway.features.documents.rerouting import next_chunk
+from gateway.features.documents.router import DocumentService
+from gateway.features.documents.sender import committed
+from gateway.features.documents.store import DocumentStore
+
+_log = logging.getLogger("gateway.documents")
+
+
+async def take_over(service: DocumentService, other: DocumentService) -> None:
+    """Move each queue of `other`, in order. Neither service may have senders. Raises `StorageError`.
+
+    The documents get new ids, because two journals can use the same ones. After a crash it can be repeated:
+    what already waits in `service` is not copied again.
+    """
+    (store, worker), (source, _) = service.opened(), other.opened()
+    for opened in (store, source):
+        await committed(opened.journal.save_cursors(LANE), opened)  # only that can be read
+    count = 0
+    for name, queue in source.queues.items():
+        if not queue.waiting:
+            continue
+        store.add_queue(name)
+        present = await worker.run(partial(_keys, store.queues[name]))
+        waiting = queue.each_waiting()
+        while chunk := await worker.run(partial(next_chunk, waiting)):
+            copied = []
+            try:
+                for delivery in chunk:
+                    if _key(delivery.stored) not in present:
+                        await _copy(delivery.stored, name, service, source)
+                        count += 1
+                    copied.append(delivery)
+            finally:
+                await committed(store.journal.save_cursors(LANE), store)
+                for delivery in copied:
+                    queue.acknowledge(delivery, has_arrived=False)
+    await committed(source.journal.save_cursors(LANE), source)
+    if count:
+        facts = {"from": str(source.directory), "documents": count}
+        _log.warning("waiting documents were taken over from the other journal", extra=facts)
+
+
+def _key(stored: StoredDocument) -> tuple[str, int]:
+    return stored.document.digest, stored.document.received_ns
+
+
+def _keys(queue: DocumentQueue) -> set[tuple[str, int]]:
+    return {_key(delivery.stored) for delivery in queue.each_waiting()}
+
+
+async def _copy(stored: StoredDocument, name: str, service: DocumentService, source: DocumentStore) -> None:
+    store, worker = service.opened()
+    document = stored.document
+
+    def spool() -> Document:
+        with store.spool.begin(document.type, received_ns=document.received_ns) as incoming:
+            for chunk in source.spool.chunks(document):
+                incoming.write(chunk)
+            return incoming.finish()
+
+    copy = document if document.data is not None else await worker.run(spool)
+    await service.have_room()
+    store.put(
+        copy,
+        destinations=[name],
+        label=stored.label,
+        source=stored.source,
+        file_name=stored.file_name,
+        fields=stored.fields,
+        note=stored.note if name.endswith(REFUSED) else TAKEN_OVER,
+        translations=stored.translations,
+    )
+    sender = f"document {id_text(stored.id)} of {source.directory}"
+    service.trail.received(
+        store.journal.end(LANE), copy, source=stored.source, sender=sender, label=stored.label
+    )

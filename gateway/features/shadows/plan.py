@@ -1,0 +1,87 @@
+"""From the configuration to the shadows of devices."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+import msgspec
+
+from gateway.config.site import Site
+from gateway.core.both_changed import BothChanged
+from gateway.core.layout_index import LayoutIndex
+from gateway.core.point import Layout
+from gateway.features.shadows.shadow import SyncedTag
+from gateway.pipeline.flow.hub import Stream
+from gateway.pipeline.flow.report import ReportPolicy
+
+STREAM = "sync"
+
+
+class PlannedShadow(msgspec.Struct, frozen=True, kw_only=True):
+    """What one device shares over one topic."""
+
+    uplink: str
+    topic: str
+    device: str
+    tags: dict[str, SyncedTag]
+
+
+class PlannedFolder(msgspec.Struct, frozen=True, kw_only=True):
+    """Documents that are shared over one topic."""
+
+    uplink: str
+    topic: str
+    name: str
+    both_changed: BothChanged
+
+
+class SyncPlan(msgspec.Struct, frozen=True, kw_only=True):
+    """Everything that a configuration says of `sync`."""
+
+    gateway: str
+    shadows: tuple[PlannedShadow, ...]
+    led: frozenset[tuple[str, str]]  # uplink and topic of those that only the leader of a cluster tells
+    folders: tuple[PlannedFolder, ...]
+    stream: Stream
+
+
+def compile_sync(site: Site, layouts: Iterable[Layout]) -> SyncPlan:
+    """The shadows, and what to be told of."""
+    places = LayoutIndex(layouts)
+    columns: dict[Layout, set[int]] = {}
+    shadows: list[PlannedShadow] = []
+    folders: list[PlannedFolder] = []
+    for spec in site.shadows:
+        if spec.documents is not None:
+            name, rule = spec.documents.folder, spec.documents.both_changed
+            folders.append(PlannedFolder(uplink=spec.uplink, topic=spec.topic, name=name, both_changed=rule))
+            continue
+        tags: dict[str, SyncedTag] = {}
+        for one in spec.points:
+            place = places.named(one.point.name)
+            if place is None:  # its device does not run
+                continue
+            layout, column = place
+            columns.setdefault(layout, set()).add(column)
+            tags[one.point.tag] = SyncedTag(
+                point=layout.points[column],
+                both_changed=one.model.both_changed,
+                within_ns=one.model.within_ns,
+                is_led=one.model.when == "leading",
+            )
+        shadows.append(PlannedShadow(uplink=spec.uplink, topic=spec.topic, device=spec.device, tags=tags))
+    led = [
+        (one.uplink, one.topic)
+        for one in site.shadows
+        if any(point.model.when == "leading" for point in one.points)
+        or (one.documents is not None and one.documents.when == "leading")
+    ]
+    stream = Stream(
+        name=STREAM,
+        policy=ReportPolicy(),
+        lane=None,
+        columns={layout: tuple(sorted(own)) for layout, own in columns.items()},
+    )
+    return SyncPlan(
+        gateway=site.name, shadows=tuple(shadows), folders=tuple(folders), led=frozenset(led), stream=stream
+    )

@@ -1,0 +1,300 @@
+"""`/fleet` and `/updates`: audited, and handed on to the fleet server and to this gateway's agent."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Annotated, Final, TypeAlias
+
+import msgspec
+
+from gateway.api.management.access_log import AccessLog
+from gateway.api.management.request import Answer, Refused, Request, Route
+from gateway.fleet.agent.views import AgentView
+from gateway.fleet.diagnostics import FileContent, FileKind, FileView
+from gateway.fleet.errors import FleetError
+from gateway.fleet.local_socket import NotRunning, Question, ask
+from gateway.fleet.locations import Locations
+from gateway.fleet.server.token_views import EnrolmentTokenView, NewEnrolmentToken
+from gateway.fleet.server.views import AuditLine, FleetView, GatewayFilter
+
+Words: TypeAlias = Annotated[str, msgspec.Meta(max_length=500)]
+
+
+class FleetReason(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """For the audit, and for those who look at the roll-out later."""
+
+    why: Words = ""
+
+
+class Resumption(FleetReason, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """`retry`: gateways that failed try once more."""
+
+    retry: bool = False
+
+
+class Admission(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """`code`: what `gateway fleet pair` shows at the new gateway.
+
+    `name` overrides the one that the gateway requests. `replace` accepts other keys for an existing name.
+    """
+
+    code: Words
+    group: Words
+    name: Words = ""
+    replace: bool = False
+
+
+class FileOrder(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """The file that the gateway's agent is to upload."""
+
+    kind: FileKind
+
+
+class StickImport(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """`folder`: of one of the `sticks` in `GET /updates`."""
+
+    folder: Words
+
+
+class FleetRoutes:
+    """Answers are passed on as they come, so a large fleet costs the gateway no time."""
+
+    def __init__(self, locations: Locations, log: AccessLog) -> None:
+        self._log: Final = log
+        self._server: Final = _Process(
+            socket=locations.server_socket,
+            settings=locations.server_settings,
+            name="the fleet server",
+            not_configured="this gateway keeps no fleet: its configuration has no `fleet: server:`",
+        )
+        self._agent: Final = _Process(
+            socket=locations.agent_socket,
+            settings=locations.settings,
+            name="the fleet's agent",
+            not_configured="this gateway is in no fleet: its configuration has no section `fleet`",
+        )
+
+    def routes(self) -> tuple[Route, ...]:
+        """Those of the server, then those of the agent."""
+        rollout = "/fleet/rollouts/{number}"
+        return (
+            Route(
+                method="GET",
+                path="/fleet",
+                handle=self._fleet,
+                summary="Which gateway runs what, and how far each roll-out is.",
+                query=GatewayFilter,
+                gives=FleetView,
+            ),
+            Route(
+                method="GET",
+                path="/fleet/audit",
+                handle=lambda request: self._server.ask(request, "audit"),
+                summary="What people did to the fleet, and what its server decided; oldest first.",
+                gives=tuple[AuditLine, ...],
+            ),
+            Route(
+                method="POST",
+                path=f"{rollout}/stop",
+                handle=lambda request: self._steer(request, "stop", FleetReason),
+                summary="Let no more gateways begin. Those under way end their update.",
+                body=FleetReason,
+            ),
+            Route(
+                method="POST",
+                path=f"{rollout}/resume",
+                handle=lambda request: self._steer(request, "resume", Resumption),
+                summary="Let a stopped roll-out go on. Its failures count from zero again.",
+                body=Resumption,
+            ),
+            Route(
+                method="POST",
+                path=f"{rollout}/return",
+                handle=lambda request: self._steer(request, "return", FleetReason),
+                summary="Send the gateways of a roll-out back to what they ran before.",
+                body=FleetReason,
+            ),
+            Route(
+                method="POST",
+                path="/fleet/gateways",
+                handle=self._admit,
+                summary="Admit the gateway that shows this code.",
+                body=Admission,
+            ),
+            Route(
+                method="POST",
+                path="/fleet/gateways/{name}/shut-out",
+                handle=self._shut_out,
+                summary="Shut a lost gateway out. It comes back only by pairing anew.",
+                body=FleetReason,
+            ),
+            Route(
+                method="GET",
+                path="/fleet/tokens",
+                handle=lambda request: self._server.ask(request, "tokens"),
+                summary="List the enrolment tokens, without their secrets.",
+                gives=tuple[EnrolmentTokenView, ...],
+            ),
+            Route(
+                method="POST",
+                path="/fleet/tokens",
+                handle=self._create_token,
+                summary="Create a token with which gateways pair unattended. It is returned only once.",
+                body=NewEnrolmentToken,
+                gives=EnrolmentTokenView,
+            ),
+            Route(
+                method="DELETE",
+                path="/fleet/tokens/{id}",
+                handle=self._revoke_token,
+                summary="Revoke an enrolment token. Gateways that have paired with it stay.",
+            ),
+            Route(
+                method="POST",
+                path="/fleet/gateways/{name}/files",
+                handle=self._request_file,
+                summary="Request a gateway's log or support file. It arrives after its next report.",
+                body=FileOrder,
+                gives=FileView,
+            ),
+            Route(
+                method="GET",
+                path="/fleet/files",
+                handle=lambda request: self._server.ask(request, "files"),
+                summary="List the requested logs and support files, newest first.",
+                gives=tuple[FileView, ...],
+            ),
+            Route(
+                method="GET",
+                path="/fleet/files/{id}",
+                handle=self._download,
+                summary="Download a log or support file that has arrived.",
+            ),
+            Route(
+                method="GET",
+                path="/updates",
+                handle=lambda request: self._agent.ask(request, "status"),
+                summary="What this gateway runs, and which updates it waits for.",
+                gives=AgentView,
+            ),
+            Route(
+                method="POST",
+                path="/updates/check",
+                handle=lambda request: self._change(request, self._agent, "ask-now", "", {}),
+                summary="Ask for updates now.",
+            ),
+            Route(
+                method="POST",
+                path="/updates/import",
+                handle=self._import,
+                summary="Verify and install the updates on a stick that is plugged in.",
+                body=StickImport,
+            ),
+            Route(
+                method="POST",
+                path="/updates/{number}/install",
+                handle=self._install,
+                summary="Install a roll-out now, without waiting for its turn. Its windows still apply.",
+            ),
+        )
+
+    async def _fleet(self, request: Request) -> Answer:
+        wanted = request.fields(GatewayFilter)
+        arguments = {"find": wanted.find, "attention": str(wanted.attention), "limit": str(wanted.limit)}
+        return await self._server.ask(request, "status", arguments)
+
+    async def _steer(self, request: Request, action: str, body: type[FleetReason]) -> Answer:
+        said, number = request.json(body), request.variables["number"]
+        retry = "yes" if isinstance(said, Resumption) and said.retry else "no"
+        arguments = {"rollout": number, "why": said.why, "retry": retry}
+        return await self._change(request, self._server, action, f"roll-out {number}", arguments)
+
+    async def _admit(self, request: Request) -> Answer:
+        admission = request.json(Admission)
+        replace = "yes" if admission.replace else "no"
+        arguments = {
+            "code": admission.code,
+            "group": admission.group.strip(),
+            "name": admission.name,
+            "replace": replace,
+        }
+        return await self._change(request, self._server, "admit", f"group {admission.group}", arguments)
+
+    async def _create_token(self, request: Request) -> Answer:
+        new = request.json(NewEnrolmentToken)
+        arguments = {field: str(value) for field, value in msgspec.structs.asdict(new).items()}
+        created = await self._audited(request, self._server, "token-create", f"group {new.group}", arguments)
+        return Answer(201, created.body)
+
+    async def _revoke_token(self, request: Request) -> Answer:
+        identifier = request.variables["id"]
+        about = f"token {identifier[:20]}"  # never a whole token that was passed by mistake
+        return await self._change(request, self._server, "token-revoke", about, {"id": identifier})
+
+    async def _request_file(self, request: Request) -> Answer:
+        name, kind = request.variables["name"], request.json(FileOrder).kind
+        arguments = {"gateway": name, "kind": kind}
+        return await self._audited(request, self._server, "request-file", f"{kind} of {name}", arguments)
+
+    async def _download(self, request: Request) -> Answer:
+        key = request.variables["id"]
+        response = await self._audited(request, self._server, "download", f"file {key}", {"id": key})
+        file = msgspec.json.decode(response.body, type=FileContent)
+        headers = (("Content-Disposition", f'attachment; filename="{file.file_name}"'),)
+        return Answer(200, file.data, "application/octet-stream", headers)
+
+    async def _shut_out(self, request: Request) -> Answer:
+        name = request.variables["name"]
+        arguments = {"gateway": name, "why": request.json(FleetReason).why}
+        return await self._change(request, self._server, "shut-out", name, arguments)
+
+    async def _import(self, request: Request) -> Answer:
+        """Only from a stick: people at the console do not choose which folder the agent reads."""
+        folder = request.json(StickImport).folder
+        view = msgspec.json.decode((await self._agent.ask(request, "status")).body, type=AgentView)
+        if folder not in {stick.folder for stick in view.sticks}:
+            raise Refused(404, f"folder: found {folder!r}, expected that of a stick that is plugged in")
+        return await self._change(request, self._agent, "import", folder, {"folder": folder})
+
+    async def _install(self, request: Request) -> Answer:
+        number = request.variables["number"]
+        return await self._change(request, self._agent, "install", f"roll-out {number}", {"rollout": number})
+
+    async def _change(
+        self, request: Request, process: _Process, action: str, whom: str, arguments: Mapping[str, str]
+    ) -> Answer:
+        await self._audited(request, process, action, whom, arguments)
+        return Answer(204, b"")
+
+    async def _audited(
+        self, request: Request, process: _Process, action: str, whom: str, arguments: Mapping[str, str]
+    ) -> Answer:
+        caller, did = request.caller, f"fleet-{action}"
+        await self._log.change(caller, did, whom)
+        try:
+            return await process.ask(request, action, arguments)
+        except Refused as refused:
+            await self._log.note(caller.issuer, caller.peer, did, whom=whom, why_not=str(refused))
+            raise
+
+
+class _Process(msgspec.Struct, frozen=True, kw_only=True):
+    """The server or the agent."""
+
+    socket: Path
+    settings: Path  # there where it is configured
+    name: str
+    not_configured: str
+
+    async def ask(self, request: Request, action: str, arguments: Mapping[str, str] | None = None) -> Answer:
+        """Raises `Refused`."""
+        question = Question(action=action, by=request.caller.issuer, arguments=dict(arguments or {}))
+        try:
+            return Answer(200, bytes(await ask(self.socket, question, msgspec.Raw)))
+        except NotRunning as error:
+            if not self.settings.exists():
+                raise Refused(404, self.not_configured) from None
+            raise Refused(503, f"{self.name} does not answer: {error}") from None
+        except FleetError as error:
+            raise Refused(409, str(error)) from None

@@ -1,0 +1,277 @@
+"""Commands that make and sign a repository."""
+
+from __future__ import annotations
+
+import itertools
+import sys
+from collections.abc import Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final
+
+import click
+
+from gateway.core.figures import size
+from gateway.fleet.cli.repository_add import add, members
+from gateway.fleet.cli.repository_deploy import copy, deploy, extend
+from gateway.fleet.cli.repository_keys import ALGORITHM, group, key, move, renew
+from gateway.fleet.cli.repository_options import (
+    FOLDER,
+    KIND,
+    MONTHS,
+    REPOSITORY,
+    key_options,
+    key_ring,
+    listed,
+    new_passphrase,
+    now_ms,
+    opened,
+    print_outcome,
+    usual_keys,
+)
+from gateway.fleet.cli.repository_policy import policy_options, roll_out, take_policy
+from gateway.fleet.errors import FleetError
+from gateway.fleet.manifest import Kind
+from gateway.terminal.options import FILE
+from gateway.terminal.text import echo
+
+if TYPE_CHECKING:
+    from gateway.fleet.repository.editor import Change
+    from gateway.fleet.repository.keys import Algorithm, KeyRing
+    from gateway.fleet.repository.state import RepositoryState
+
+
+@click.command(short_help="Make a repository and its keys.")
+@REPOSITORY
+@click.option(
+    "--keys", type=FOLDER, metavar="DIR", help="For the private keys. Default: below ~/.config/edge-gateway."
+)
+@ALGORITHM
+@click.option(
+    "--months", type=MONTHS, default=6, show_default=True, help="How long each publication is valid."
+)
+@click.option(
+    "--passphrase-file", type=FILE, help="Read the keys' passphrase from this file, and do not ask."
+)
+def init(
+    *, repository: Path, keys: Path | None, algorithm: Algorithm, months: int, passphrase_file: Path | None
+) -> None:
+    """Make the folder REPO, which any web server or stick can carry, and its private keys outside of it."""
+    from gateway.fleet.trust.verify import require_tuf
+
+    require_tuf()
+    from gateway.fleet.repository.roles import check_new_folder, create_repository
+
+    if keys is None:
+        name = repository.resolve().name
+        numbered = (usual_keys() / f"{name}-{number}" for number in itertools.count(2))
+        keys = next(one for one in itertools.chain([usual_keys() / name], numbered) if not one.exists())
+    check_new_folder(repository, keys)
+    passphrase = new_passphrase(passphrase_file)
+    state = create_repository(
+        repository, keys, now_ms=now_ms(), months=months, algorithm=algorithm, passphrase=passphrase
+    )
+    echo(f"Made the repository {repository}. Its root has the fingerprint {state.first_root}.")
+    echo(f"The private keys are in {keys}{'' if passphrase else ', without a passphrase'}. Keep a copy.")
+    echo(
+        "Move root-1.*, root-2.* and root-3.* to three safe places: two of them can replace every other key."
+    )
+    echo(f"Next: gateway fleet add {repository} maps FOLDER --version 1.0")
+
+
+@click.command(short_help="Roll a version out to groups of gateways.")
+@REPOSITORY
+@click.argument("kind", type=KIND, required=False, metavar="[KIND")
+@click.argument("name", required=False, metavar="NAME")
+@click.argument("version", required=False, metavar="VERSION]")
+@click.option("--to", "groups", multiple=True, metavar="GROUP", help="One or more groups, with commas.")
+@policy_options
+@key_options
+def publish(
+    *,
+    repository: Path,
+    kind: Kind | None,
+    name: str | None,
+    version: str | None,
+    groups: Sequence[str],
+    number: int | None,
+    by: str | None,
+    keys: Sequence[Path],
+    passphrase_file: Path | None,
+    **rules: Any,
+) -> None:
+    """Roll a version out to groups. To go back, publish the old version anew.
+
+    With only REPO, publish the changes that others have signed meanwhile.
+    """
+    given = [field for field, value in rules.items() if field != "no_return" and value not in {None, ()}]
+    if kind is None and not groups and not given:
+        _publish_waiting(repository, keys, passphrase_file)
+        return
+    if kind is None or name is None or version is None or not listed(groups):
+        raise click.UsageError(
+            f"say what and for whom: gateway fleet publish {repository} maps meters 1.4 --to GROUP"
+        )
+    policy = take_policy(rules)
+    with opened(repository, keys, passphrase_file) as editor:
+        roll_out(editor, kind, name, version, listed(groups), policy, by=by, number=number)
+
+
+def _publish_waiting(repository: Path, keys: Sequence[Path], passphrase_file: Path | None) -> None:
+    with opened(repository, keys, passphrase_file) as editor:
+        if not editor.waiting:
+            raise FleetError(f"nothing waits in {repository}. Name a version: KIND NAME VERSION --to GROUP")
+        outcome = editor.conclude(*editor.waiting)
+        if outcome.publication is None:
+            editor.require_keys("snapshot", "timestamp")
+        print_outcome(editor, outcome)
+
+
+@click.command(short_help="Show and sign what waits for your key.")
+@REPOSITORY
+@click.option("--code", help="Sign the change with this code, and do not ask.")
+@click.option("--reject", is_flag=True, help="Drop the change instead.")
+@click.option(
+    "--unpack", type=FOLDER, metavar="DIR", help="Only write the files that would be installed into DIR."
+)
+@key_options
+def approve(
+    *,
+    repository: Path,
+    code: str | None,
+    reject: bool,
+    unpack: Path | None,
+    keys: Sequence[Path],
+    passphrase_file: Path | None,
+) -> None:
+    """Show each change that waits for a key of yours, and sign it if you agree."""
+    ring = key_ring(keys, passphrase_file)
+    from gateway.fleet.repository.editor import editing
+    from gateway.fleet.repository.review import describe_change, unpack_change
+    from gateway.fleet.repository.state import RepositoryState
+
+    state = RepositoryState.load(repository)
+    for change in _to_decide(state, ring, code, needs_key=not reject and unpack is None):
+        echo(f"Change {change.code}")
+        for line in [f"of {', '.join(change.roles)}"] if reject else describe_change(state, change):
+            echo(line)
+        if unpack is not None:
+            for folder in unpack_change(state, change, unpack):
+                echo(f"Unpacked: {folder}")
+        elif code is not None or _agrees("Drop it?" if reject else "Sign it?"):
+            with editing(repository, ring, now_ms()) as editor:  # not locked while a person reads
+                if reject:
+                    editor.reject(change.code)
+                    echo("Dropped.")
+                else:
+                    outcome = editor.approve(change.code)
+                    echo("Signed.")
+                    print_outcome(editor, outcome)
+
+
+def _to_decide(state: RepositoryState, ring: KeyRing, code: str | None, *, needs_key: bool) -> list[Change]:
+    from gateway.fleet.repository.editor import missing_signatures, read_waiting
+    from gateway.fleet.repository.review import describe_waiting
+
+    waiting = [one for one in read_waiting(state) if code is None or one.code == code.strip().lower()]
+    if not waiting:
+        raise FleetError(f"no change{f' with the code {code}' if code else ''} waits in {state.folder}")
+    mine = [
+        change
+        for change in waiting
+        if not needs_key
+        or any(ring.at_hand(keyids) for _, keyids in missing_signatures(state, change).values())
+    ]
+    if not mine:
+        waits = ". ".join(describe_waiting(state, change) for change in waiting)
+        raise FleetError(f"nothing waits for a key of yours: {waits}. --keys names a folder with more keys")
+    return mine
+
+
+def _agrees(question: str) -> bool:
+    if not sys.stdin.isatty():
+        raise FleetError(
+            "nothing was changed: there is no terminal to ask at. Confirm with --code and its code"
+        )
+    return click.confirm(question)
+
+
+@click.command("list", short_help="Show versions, groups, keys, and when signatures expire.")
+@REPOSITORY
+@click.option("--keys", type=FOLDER, multiple=True, metavar="DIR", help="Another folder with private keys.")
+def list_(*, repository: Path, keys: Sequence[Path]) -> None:
+    """Verify the signatures of REPO, and show its versions, groups and keys, and what waits or expires."""
+    ring = key_ring(keys, None)
+    from gateway.fleet.repository.overview import describe_repository
+    from gateway.fleet.repository.state import RepositoryState
+
+    for line in describe_repository(RepositoryState.load(repository), ring, now_ms()):
+        echo(line)
+
+
+@click.command(short_help="Offer something to groups no longer.")
+@REPOSITORY
+@click.argument("kind", type=KIND, metavar="KIND")
+@click.argument("name")
+@click.option(
+    "--from", "groups", multiple=True, required=True, metavar="GROUP", help="One or more, with commas."
+)
+@key_options
+def withdraw(
+    *,
+    repository: Path,
+    kind: Kind,
+    name: str,
+    groups: Sequence[str],
+    keys: Sequence[Path],
+    passphrase_file: Path | None,
+) -> None:
+    """Take a roll-out out of the plans of groups. Gateways keep what they have installed."""
+    with opened(repository, keys, passphrase_file) as editor:
+        from gateway.fleet.repository import plans
+
+        print_outcome(editor, plans.withdraw(editor, kind, name, groups=listed(groups)))
+
+
+@click.command(short_help="Remove old versions from a repository.")
+@REPOSITORY
+@click.argument("kind", type=KIND, required=False, metavar="[KIND")
+@click.argument("name", required=False, metavar="NAME")
+@click.argument("versions", nargs=-1, metavar="VERSION...]")
+@key_options
+def remove(
+    *,
+    repository: Path,
+    kind: Kind | None,
+    name: str | None,
+    versions: Sequence[str],
+    keys: Sequence[Path],
+    passphrase_file: Path | None,
+) -> None:
+    """Remove versions that are published to no group, and delete all files that nothing needs any more."""
+    if kind is not None and not versions:
+        raise click.UsageError(f"say which versions: gateway fleet remove {repository} maps meters 1.2 1.3")
+    with opened(repository, keys, passphrase_file) as editor:
+        from gateway.fleet.repository.versions import remove_unused, remove_versions
+
+        if kind is not None and name is not None:
+            print_outcome(editor, remove_versions(editor, kind, name, versions))
+        echo(f"Deleted {size(remove_unused(editor))} that nothing needs.")
+
+
+COMMANDS: Final[tuple[click.Command, ...]] = (
+    init,
+    deploy,
+    extend,
+    add,
+    publish,
+    copy,
+    approve,
+    list_,
+    withdraw,
+    remove,
+    renew,
+    group,
+    move,
+    key,
+    members,
+)

@@ -1,0 +1,139 @@
+"""Commands of the fleet server, and those by which a gateway joins a fleet or leaves it."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Final
+
+import click
+
+from gateway.fleet.cli.tokens import token
+from gateway.fleet.cli.wait_option import FOREVER, WAIT_S
+from gateway.terminal.control_options import state_option
+
+_STATE: Final = state_option()
+_NAME: Final = click.option("--name", default="", help="Its name in the fleet. Default: the gateway's name.")
+_AGAIN: Final = click.option("--again", is_flag=True, help="Also if it is in a fleet. It keeps its keys.")
+
+
+@click.command(short_help="Serve the repository, and tell gateways when it is their turn.")
+@_STATE
+def serve(state: Path | None) -> None:
+    """Run the fleet server, as `fleet: server:` in the configuration of the gateway on this machine says."""
+    from gateway.fleet.server.main import serve_fleet
+    from gateway.terminal.http_client import usual_state
+
+    serve_fleet(state or usual_state())
+
+
+@click.command(short_help="Have this gateway join the fleet of a fleet server.")
+@click.argument("url", required=False)
+@click.option(
+    "--token-file", metavar="FILE", help="Pair with the enrolment token in FILE; - is standard input."
+)
+@click.option(
+    "--wait",
+    "wait_s",
+    type=WAIT_S,
+    is_flag=False,
+    flag_value=FOREVER,
+    metavar="[DURATION]",
+    help="With a token: retry until the server is reachable, at most for DURATION.",
+)
+@click.option("--remove-token", is_flag=True, help="Remove the token's file once the gateway is paired.")
+@_NAME
+@_AGAIN
+@_STATE
+def pair(
+    url: str | None,
+    token_file: str | None,
+    name: str,
+    state: Path | None,
+    *,
+    again: bool,
+    wait_s: float | None,
+    remove_token: bool,
+) -> None:
+    """Show a code, and wait until somebody types it at the fleet server at URL. Needs root.
+
+    The code is valid once, for ten minutes.
+
+    With --token-file no code is needed, and the token supplies the defaults for URL and --name. A gateway
+    that is in the token's fleet already stays as it is. --name may contain {hostname} and {machine-id}.
+    """
+    from gateway.fleet.cli.server_client import pair_gateway
+    from gateway.fleet.cli.token_pairing import pair_with_token
+
+    if remove_token and token_file in {None, "-"}:
+        raise click.UsageError("--remove-token needs --token-file with the path of a file.")
+    if token_file is not None:
+        pair_with_token(
+            state,
+            token_file,
+            url=url or "",
+            name=name,
+            again=again,
+            wait_s=wait_s or 0,
+            remove_token=remove_token,
+        )
+    elif wait_s is not None:
+        raise click.UsageError("--wait needs --token-file.")
+    elif not url:
+        raise click.UsageError("Missing argument 'URL'.")
+    else:
+        pair_gateway(state, url, name, again=again)
+
+
+@click.command(short_help="Admit the gateway that shows a code.")
+@click.argument("code", nargs=-1)
+@click.option("--group", default="", help="Its group: updates are published to groups.")
+@click.option("--name", default="", help="Its name in the fleet. Default: the one that it asks for.")
+@click.option("--replace", is_flag=True, help="Accept other keys than those registered for this name.")
+@_STATE
+def admit(code: tuple[str, ...], group: str, name: str, state: Path | None, *, replace: bool) -> None:
+    """At the fleet server: admit the gateway at which `gateway fleet pair` shows CODE.
+
+    Without a code, list the gateways that wait.
+    """
+    from gateway.fleet.cli.server_client import admit_gateway, list_waiting
+
+    if not code:
+        list_waiting(state)
+    elif not group:
+        raise click.UsageError("Missing option '--group'.")
+    else:
+        admit_gateway(state, " ".join(code), group=group, name=name, replace=replace)
+
+
+@click.command(short_help="Have this gateway trust a repository on a stick or a web server.")
+@click.argument("source", metavar="FOLDER-OR-URL")
+@click.option("--group", required=True, help="Its group: updates are published to groups.")
+@click.option("--fingerprint", default="", help="Of the repository's root. Default: show it, and ask.")
+@click.option(
+    "--ca",
+    type=click.Path(exists=True, dir_okay=False, path_type=Path),
+    help="CA certificates that verify the web server (PEM). Default: those of the system.",
+)
+@_NAME
+@_AGAIN
+@_STATE
+def join(
+    source: str, group: str, fingerprint: str, ca: Path | None, name: str, state: Path | None, *, again: bool
+) -> None:
+    """Join a fleet without a fleet server: updates come by stick, or from a plain web server. Needs root."""
+    from gateway.fleet.cli.server_client import join_fleet
+
+    join_fleet(state, source, group=group, name=name, fingerprint=fingerprint, ca=ca, again=again)
+
+
+@click.command(short_help="Have this gateway leave its fleet.")
+@click.option("--yes", is_flag=True, help="Do not ask.")
+@_STATE
+def leave(state: Path | None, *, yes: bool) -> None:
+    """Forget the fleet and this gateway's keys. What is installed stays. Needs root."""
+    from gateway.fleet.cli.server_client import leave_fleet
+
+    leave_fleet(state, is_sure=yes)
+
+
+COMMANDS: Final[tuple[click.Command, ...]] = (serve, pair, admit, token, join, leave)

@@ -1,0 +1,141 @@
+"""Answers the fleet's installer: starts the gateway anew, and passes firmware on to boards as commands."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from collections.abc import Callable
+from pathlib import Path
+from typing import Final
+from urllib.parse import parse_qsl
+
+import msgspec
+
+from gateway.api.answers import Response, refusal
+from gateway.config.site import Site
+from gateway.core.command import Outcome
+from gateway.core.firmware import FirmwareDriver, FirmwareLink, FirmwareState
+from gateway.core.quality import LEVEL_MASK
+from gateway.core.tasks import Launch
+from gateway.fleet.update_api import (
+    CONFIGURATION_PATH,
+    FIRMWARE_PATH,
+    LOG_PATH,
+    RESTART_PATH,
+    LoadedConfiguration,
+)
+from gateway.pipeline.commands.dispatcher import CommandDispatcher
+from gateway.pipeline.flow.image import Reading
+from gateway.pipeline.status.recent_logs import keep_recent_logs
+from gateway.pipeline.translate.command import ParsedCommand
+from gateway.pipeline.views.source import rfc3339
+from gateway.runtime.links import Links
+
+ISSUER: Final = "fleet"  # as the audit has it
+
+
+class InstallerRequests:
+    """The routes of `gateway.fleet.update_api`."""
+
+    def __init__(
+        self,
+        *,
+        links: Links,
+        read: Callable[[str, str], Reading | None],
+        commands: CommandDispatcher,
+        launch: Launch,
+        restart: Callable[[], None],
+        site: Callable[[], Site],
+    ) -> None:
+        self._site: Final = site
+        self._links: Final = links
+        self._read: Final = read
+        self._commands: Final = commands
+        self._launch: Final = launch
+        self._restart: Final = restart
+        self._commanded: Final[set[str]] = set()  # devices whose command has no result yet
+        self._refusals: Final[dict[str, str]] = {}  # of the last command, by device
+
+    def answer(self, method: bytes, path: str, query: str, who: str) -> Response:
+        """As `Handler`."""
+        if not who:
+            return refusal(403, "the installer comes by the socket `control` in the state directory")
+        if (method, path) == (b"POST", RESTART_PATH):
+            asyncio.get_running_loop().call_soon(self._restart)
+            return Response(200, b"{}")
+        if (method, path) == (b"GET", CONFIGURATION_PATH):
+            return Response(200, msgspec.json.encode(_loaded_configuration(self._site())))
+        if (method, path) == (b"GET", LOG_PATH):
+            return Response(200, msgspec.json.encode(_log_lines()))
+        if path != FIRMWARE_PATH or method not in {b"GET", b"PUT"}:
+            return refusal(404, f"expected POST of {RESTART_PATH}, or GET or PUT of {FIRMWARE_PATH}")
+        fields = dict(parse_qsl(query))
+        device = fields.get("device", "")
+        driver: object = self._links.driver_of(device)
+        tag = self._firmware_tag(device)
+        if not isinstance(driver, FirmwareDriver) or not tag:
+            return refusal(404, f"found the device {device!r}, expected a board that takes firmware")
+        if method == b"PUT" and device not in self._commanded:
+            self._commanded.add(device)
+            self._refusals.pop(device, None)
+            self._launch("firmware", self._command(device, tag, fields.get("version", "")))
+        return Response(200, msgspec.json.encode(self._state(device, tag, driver.firmware_state())))
+
+    def _firmware_tag(self, device: str) -> str:
+        links = (link.parts for link in self._links.running.values())
+        boards = (one for one in links if isinstance(one, FirmwareLink) and one.board_name == device)
+        return next((one.firmware_tag for one in boards), "")
+
+    def _state(self, device: str, tag: str, of_driver: FirmwareState) -> FirmwareState:
+        if of_driver.is_busy:  # whatever became of the command, the driver tells how the update ends
+            self._refusals.pop(device, None)
+        else:
+            self._links.read_now(device)  # the tag may be of a slow scan class
+        reading = self._read(device, tag)
+        is_good = reading is not None and not reading.quality & LEVEL_MASK
+        return msgspec.structs.replace(
+            of_driver,
+            version=str(reading.value) if reading is not None and is_good else "",
+            is_busy=of_driver.is_busy or device in self._commanded,
+            fault=self._refusals.get(device, of_driver.fault),
+        )
+
+    async def _command(self, device: str, tag: str, version: str) -> None:
+        """Like any other: it is audited, and refused where somebody has inhibited the tag."""
+        said = ParsedCommand(
+            device=device, tag=tag, value=version, id=None, issued_ns=None, ttl_ns=None, reply_topic=None
+        )
+        try:
+            result = await self._commands.execute(said, issuer=ISSUER)
+            if result.outcome in {Outcome.REJECTED, Outcome.EXPIRED}:
+                self._refusals[device] = result.reason
+        finally:
+            self._commanded.discard(device)
+
+
+def _loaded_configuration(site: Site) -> LoadedConfiguration:
+    home = Path(os.path.normpath(site.directory.absolute()))
+    digests = {
+        Path(os.path.normpath(path.absolute())): digest for path, digest in site.sources.digests.items()
+    }
+    return LoadedConfiguration(
+        main_file=_encodable(str(next(iter(digests)))),
+        version=site.version,
+        files={
+            _encodable(str(path.relative_to(home))): digest.hex()
+            for path, digest in digests.items()
+            if digest is not None and path.is_relative_to(home)
+        },
+    )
+
+
+def _log_lines() -> list[str]:
+    return [
+        _encodable(f"{rfc3339(line.time_ms * 1_000_000)} {line.level.upper():<7} {line.text}")
+        for line in reversed(keep_recent_logs().after(0))
+    ]
+
+
+def _encodable(text: str) -> str:
+    """Replace the surrogates of a file name that is not UTF-8."""
+    return text.encode(errors="replace").decode()

@@ -1,0 +1,300 @@
+"""The service `fleet`: the gateway's side of its agent, and of the fleet server if it keeps the fleet."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable, Iterable
+from functools import partial
+from pathlib import Path
+from typing import Any, Final, get_args
+
+import msgspec
+
+from gateway.aio.supervisor import Supervisor
+from gateway.config.values import HostPort
+from gateway.core.clock import NS_PER_S, Clock
+from gateway.core.components import Component, ComponentKind
+from gateway.core.errors import LinkError
+from gateway.core.metrics import Family, Sample
+from gateway.core.service import Service, ServiceHealth
+from gateway.core.tasks import RunInThread
+from gateway.disk.filesystem import FileSystem
+from gateway.disk.whole import replace_file
+from gateway.fleet import news
+from gateway.fleet.agent.views import AgentView
+from gateway.fleet.config import FleetProxy, FleetShare, FleetSpec, FleetWebhook
+from gateway.fleet.errors import FleetError
+from gateway.fleet.local_socket import Question, ask
+from gateway.fleet.locations import Locations
+from gateway.fleet.report import Phase
+from gateway.fleet.server import server_view
+from gateway.fleet.server.server_view import ServerView
+from gateway.fleet.settings import (
+    Address,
+    ClusterSettings,
+    FleetSettings,
+    ProxySettings,
+    ServerSettings,
+    ShareSettings,
+    WebhookSettings,
+)
+from gateway.fleet.store_socket import StoreOffer
+from gateway.pipeline.flow.uplink import CommandMessage
+
+_log = logging.getLogger("gateway.fleet")
+
+LOOK_S: Final = 10.0  # between two questions to the agent
+ABSENT_NS_MAX: Final = 60 * NS_PER_S  # the agent may take so long to start, also after an update
+PAUSE_S: Final = 1.0  # between two notifications, in both directions
+RETRY_S: Final = 5.0  # where the fleet server or the uplink is not there
+_TASKS: Final = ("fleet agent", "fleet news", "fleet server")
+
+
+class FleetService(Service[FleetSpec]):
+    """Writes their settings, passes notifications on, and shows the agent's state."""
+
+    def __init__(
+        self,
+        *,
+        state: Path,
+        filesystem: FileSystem,
+        clock: Clock,
+        supervisor: Supervisor,
+        run_in_thread: RunInThread,
+        publish: Callable[[str, bytes, bytes], Awaitable[str | None]],
+        member: Callable[[], Any],
+    ) -> None:
+        """`publish(uplink, topic, payload)`: as `DocumentPublisher.publish_document`.
+
+        `member()`: the service `cluster`.
+        """
+        self._locations: Final = Locations.of(state)
+        self._filesystem: Final = filesystem
+        self._clock: Final = clock
+        self._supervisor: Final = supervisor
+        self._run_in_thread: Final = run_in_thread
+        self._publish: Final = publish
+        self._store: Final = StoreOffer(self._locations.server_store, member)
+        self._spec: FleetSpec
+        self._notified: Final = asyncio.Event()
+        self._server_warnings: tuple[str, ...] = ()
+        self._view: AgentView | None = None
+        self._absence = ""  # why the agent does not answer; empty also on a gateway that has joined no fleet
+        self._answered_ns = clock.monotonic_ns()
+
+    async def start(self, section: FleetSpec) -> None:
+        """Raises `OSError` where the settings cannot be written."""
+        await self.reload(section)
+        self._supervisor.spawn(_TASKS[0], self._watch_agent)
+
+    async def reload(self, section: FleetSpec) -> bool:
+        """Agent and fleet server notice new settings by themselves."""
+        await self._run_in_thread(partial(self._write_settings, section))
+        self._spec = section
+        if _cluster(section) is None:
+            self._store.close()
+        else:
+            await self._store.open()
+        await self._supervisor.stop(_TASKS[1])
+        await self._supervisor.stop(_TASKS[2])
+        self._server_warnings = ()
+        server = section.section.server
+        if server is not None:
+            self._supervisor.spawn(_TASKS[2], self._watch_server)
+        if server is not None and server.notify is not None:
+            self._supervisor.spawn(
+                _TASKS[1], partial(self._publish_news, server.notify.uplink, server.notify.topic)
+            )
+        return True
+
+    async def stop(self) -> None:
+        """The settings stay: the agent works on without the gateway."""
+        self._store.close()
+        for name in _TASKS:
+            await self._supervisor.stop(name)
+
+    def hear(self, message: CommandMessage) -> None:
+        """As `TakesMessages.hear`. A notification is only a hint, so its content does not matter."""
+        self._notified.set()
+        message.acknowledge()
+
+    def _write_settings(self, spec: FleetSpec) -> None:
+        for path, settings in (
+            (self._locations.settings, agent_settings(spec)),
+            (self._locations.server_settings, server_settings(spec)),
+        ):
+            if settings is None:
+                path.unlink(missing_ok=True)
+                continue
+            data = msgspec.json.encode(settings)
+            if not path.is_file() or path.read_bytes() != data:
+                path.parent.mkdir(mode=0o700, exist_ok=True)
+                replace_file(self._filesystem, path, data, mode=0o600)
+
+    async def _watch_agent(self) -> None:
+        while True:
+            action = "notified" if self._notified.is_set() else "status"
+            self._notified.clear()
+            try:
+                self._view = await ask(self._locations.agent_socket, Question(action=action), AgentView)
+            except FleetError as error:
+                self._view, self._absence = None, str(error) if self._locations.identity.exists() else ""
+            else:
+                self._absence, self._answered_ns = "", self._clock.monotonic_ns()
+            await asyncio.sleep(PAUSE_S)
+            try:
+                async with asyncio.timeout(LOOK_S - PAUSE_S):
+                    await self._notified.wait()
+            except TimeoutError:
+                continue
+
+    async def _watch_server(self) -> None:
+        while True:
+            await asyncio.sleep(LOOK_S)  # it starts only once its settings are written
+            try:
+                view = await ask(
+                    self._locations.server_socket, Question(action=server_view.ACTION), ServerView
+                )
+            except FleetError as error:
+                self._server_warnings = (f"the fleet server does not run: {error}",)
+            else:
+                self._server_warnings = tuple(f"fleet server: {trouble}" for trouble in view.troubles)
+
+    async def _publish_news(self, uplink: str, topic: str) -> None:
+        seen = ""
+        while True:
+            try:
+                question = Question(action=news.ACTION, arguments={"seen": seen})
+                mark = await ask(self._locations.server_socket, question, str)
+                if mark not in {seen, ""}:
+                    refusal = await self._publish(uplink, topic.encode(), msgspec.json.encode({"news": mark}))
+                    if refusal is not None:
+                        _log.warning("the fleet's notification is refused", extra={"reason": refusal})
+                seen = mark
+            except (FleetError, LinkError) as error:
+                _log.debug("the fleet's notification waits", extra={"reason": str(error)})
+                await asyncio.sleep(RETRY_S)
+            await asyncio.sleep(PAUSE_S)
+
+    def components(self) -> tuple[Component, ...]:
+        """Return the service with its tasks. The agent's problems come from `health`."""
+        return (Component(kind=ComponentKind.SERVICE, name="fleet", tasks=_TASKS),)
+
+    def health(self) -> ServiceHealth:
+        """Only warnings: values flow without updates, too."""
+        return ServiceHealth(warnings=(*self._agent_warnings(), *self._server_warnings))
+
+    def _agent_warnings(self) -> Iterable[str]:
+        if self._view is not None:
+            return self._view.warnings(self._clock.wall_ns() // 1_000_000)
+        if self._absence and self._clock.monotonic_ns() - self._answered_ns > ABSENT_NS_MAX:
+            return (f"the agent does not run, so no update comes: {self._absence}",)
+        return ()
+
+    def status(self) -> AgentView:
+        """As the agent told it within the last seconds."""
+        return self._view or AgentView(is_running=False)
+
+    def metrics(self) -> Iterable[Family]:
+        """Of the agent."""
+        view = self.status()
+        phases = [] if view.report is None else [one.phase for one in view.report.updates]
+        yield Family(
+            name="gateway_fleet_agent_up",
+            help="1 while the fleet's agent answers.",
+            kind="gauge",
+            samples=(Sample(int(view.is_running)),),
+        )
+        yield Family(
+            name="gateway_fleet_updates",
+            help="Updates of this gateway, by their phase.",
+            kind="gauge",
+            samples=tuple(Sample(phases.count(phase), (("phase", phase),)) for phase in get_args(Phase)),
+        )
+        yield Family(
+            name="gateway_fleet_unreached_seconds",
+            help="For how long the agent has not reached its server; 0 while it does.",
+            kind="gauge",
+            samples=(Sample(view.unreached_s),),
+        )
+        yield Family(
+            name="gateway_fleet_fetched_bytes_total",
+            help="Updates that the agent has fetched since it started, over the line or from neighbours.",
+            kind="counter",
+            samples=(
+                Sample(view.line_bytes_total, (("source", "line"),)),
+                Sample(view.neighbour_bytes_total, (("source", "neighbours"),)),
+            ),
+        )
+
+
+def agent_settings(spec: FleetSpec) -> FleetSettings:
+    """Reads the proxy's password. Raises `OSError`."""
+    section = spec.section
+    return FleetSettings(
+        gateway=spec.gateway.name,
+        site=spec.gateway.site or "",
+        time_zone=spec.gateway.time_zone,
+        ask_s=section.ask_ns / NS_PER_S,
+        bytes_per_s=section.speed or 0,
+        line=section.line or "",
+        cheap_minutes=None if section.cheap is None else (section.cheap.begin, section.cheap.end),
+        proxy=None if section.proxy is None else _proxy(section.proxy),
+        share=None if section.share is None else _share(section.share),
+        stick=section.stick,
+        stream=None if section.stream is None else _address(section.stream),
+        remote_support=section.remote_support,
+    )
+
+
+def server_settings(spec: FleetSpec) -> ServerSettings | None:
+    """None for a gateway that does not keep the fleet."""
+    server = spec.section.server
+    if server is None:
+        return None
+    return ServerSettings(
+        gateway=spec.gateway.name,
+        site=spec.gateway.site or "",
+        time_zone=spec.gateway.time_zone,
+        listen=_address(server.listen),
+        repository=server.repository,
+        names=tuple(server.names),
+        stream=None if server.stream is None else _address(server.stream),
+        webhooks=tuple(map(_webhook, server.webhooks)),
+        serves_anybody=server.readers == "anybody",
+        cluster=_cluster(spec),
+    )
+
+
+def _cluster(spec: FleetSpec) -> ClusterSettings | None:
+    """Members that do not trust each other do not share the key of the fleet's authority."""
+    if spec.section.server is None or spec.cluster is None or spec.cluster.algorithm == "pbft":
+        return None
+    return ClusterSettings(name=spec.cluster.name, member=spec.cluster.member)
+
+
+def _webhook(webhook: FleetWebhook) -> WebhookSettings:
+    from gateway.features.alarms.notifications.webhook import read_key
+
+    key = None if webhook.secret_file is None else read_key(Path(webhook.secret_file))
+    return WebhookSettings(url=webhook.url, key=key)
+
+
+def _proxy(proxy: FleetProxy) -> ProxySettings:
+    password = "" if proxy.password_file is None else Path(proxy.password_file).read_text("utf-8-sig")
+    return ProxySettings(
+        address=_address(proxy.address), username=proxy.username or "", password=password.rstrip("\r\n")
+    )
+
+
+def _share(share: FleetShare) -> ShareSettings:
+    return ShareSettings(
+        listen=_address(share.listen),
+        neighbours=tuple(map(_address, share.neighbours)),
+        bytes_per_s=share.speed,
+    )
+
+
+def _address(address: HostPort) -> Address:
+    return Address(address.host, address.port)

@@ -1,0 +1,262 @@
+"""What waits for one target device, and what became of it.
+
+A command without an answer is never repeated blindly: the target's own reading says whether it was carried
+out, and only where it shows another value is it sent again.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections import Counter
+from collections.abc import Callable
+from typing import Final, TypeAlias
+
+import msgspec
+
+from gateway.core.clock import Clock
+from gateway.core.command import CommandResult, Outcome, RefusalCause
+from gateway.core.point import Value
+from gateway.core.ports import AutomaticCommands
+from gateway.core.quality import is_good, of_value
+from gateway.core.tasks import Launch
+from gateway.pipeline.bridges.echo import Echo
+from gateway.pipeline.bridges.route import Route
+from gateway.pipeline.flow.image import Reading
+
+_log = logging.getLogger("gateway.bridge")
+
+LOOK_NS: Final = 1_000_000_000  # how often a device that is away is looked for, and one that gave no answer
+AGAIN_NS: Final = 1_000_000_000  # before what only the moment refused is asked for again
+DOUBT_NS_MAX: Final = 60_000_000_000  # for a reading that says what became of a command without an answer
+# Limit (Commands): Attempts of a bridge to write one value to a device that does not respond.
+# Beyond: The value is given up.
+TRIES_MAX: Final = 3  # commands of one value that got no answer and were not carried out
+ROUNDED: Final = 1e-4  # share by which a number may be off for having been stored in a register
+
+Read: TypeAlias = Callable[[str, str], Reading | None]
+
+
+class PendingValue(msgspec.Struct, frozen=True):
+    """A value on its way."""
+
+    value: Value
+    since_ns: int  # monotonic: when it was reported
+
+
+class _Doubt(msgspec.Struct, frozen=True):
+    """A command without an answer."""
+
+    pending: PendingValue
+    since_ns: int
+
+
+class ActiveRoute:
+    """One route at work, and what became of its last value."""
+
+    __slots__ = (
+        "echo",
+        "lane",
+        "last",
+        "not_before_ns",
+        "objection",
+        "outcomes",
+        "replaced",
+        "result",
+        "route",
+        "seen",
+        "state",
+        "tries",
+    )
+
+    def __init__(self, route: Route, lane: Lane) -> None:
+        self.route: Final = route
+        self.lane: Final = lane
+        self.last: Value = None  # asked for last
+        self.seen: Value = None  # of the source, whatever was made of it
+        self.state = "idle"  # held, waiting, sent, verified, rejected, unknown, expired, loop, gone
+        self.result: CommandResult | None = None  # of the last command
+        self.objection = ""  # why it was not written yet, where only the moment speaks against it
+        self.not_before_ns = 0
+        self.outcomes: Final = Counter[Outcome]()
+        self.replaced = 0  # values that gave way to newer ones
+        self.tries = 0  # commands of one value without an answer
+        self.echo = Echo()
+
+    @property
+    def name(self) -> str:
+        """For people."""
+        return f"{self.route.source_name} → {self.route.target.name}"
+
+    @property
+    def trouble(self) -> str:
+        """Why the target does not have what the source shows; empty where it has."""
+        if self.state == "waiting":
+            return self.lane.offline_reason() or self.objection
+        if self.state == "loop":
+            return "what is written there comes back to its source"
+        if self.state == "held":
+            return f"{self.route.source_name} has no value to be written"
+        if self.state == "expired":
+            return "a value waited too long"
+        return "" if self.result is None or self.state in {"sent", "verified"} else self.result.reason
+
+
+class Lane:
+    """One target device: the newest value of each of its tags, one command at a time."""
+
+    def __init__(
+        self,
+        device: str,
+        *,
+        commands: AutomaticCommands,
+        read: Read,
+        clock: Clock,
+        launch: Launch,
+        is_open: bool,
+    ) -> None:
+        """`is_open`: whether tasks may be launched yet; else values wait for `open`."""
+        self.device: Final = device
+        self._is_open = is_open
+        self.waiting: Final[dict[ActiveRoute, PendingValue]] = {}
+        self._commands = commands
+        self._read = read
+        self._doubts: dict[ActiveRoute, _Doubt] = {}
+        self._clock = clock
+        self._launch = launch
+        self._is_running = False
+        self._woken = asyncio.Event()
+        self.idle: Final = asyncio.Event()  # no command is under way
+        self.idle.set()
+
+    def ask(self, active: ActiveRoute, pending: PendingValue) -> None:
+        """Write this next, instead of what still waits for the same tag."""
+        if active in self.waiting:
+            active.replaced += 1
+        active.tries = 0
+        self.waiting[active] = pending
+        self._doubts.pop(active, None)
+        active.state = "waiting"
+        self._woken.set()
+        self._start()
+
+    def forget(self, active: ActiveRoute) -> None:
+        """Write nothing of it that is not on its way."""
+        self.waiting.pop(active, None)
+        self._doubts.pop(active, None)
+        self._woken.set()
+
+    def open(self) -> None:
+        """Begin with what waits."""
+        self._is_open = True
+        self._start()
+
+    def _start(self) -> None:
+        if self._is_open and self.waiting and not self._is_running:
+            self._is_running = True
+            self.idle.clear()
+            self._launch(f"bridge to {self.device}", self._run())
+
+    def offline_reason(self) -> str:
+        """Why the device cannot be written to now; empty while it can."""
+        return self._commands.offline_reason(self.device)
+
+    async def _run(self) -> None:
+        try:
+            while self.waiting or self._doubts:
+                self._woken.clear()
+                now_ns = self._clock.monotonic_ns()
+                self._forget_late(now_ns)
+                self._look_back(now_ns)
+                active = next((one for one in self.waiting if one.not_before_ns <= now_ns), None)
+                if active is None:
+                    await self._pause(now_ns)
+                elif self.offline_reason():
+                    await asyncio.sleep(LOOK_NS / 1e9)
+                else:
+                    await self._write(active, self.waiting.pop(active))
+        finally:
+            self._is_running = False
+            self.idle.set()
+
+    async def _pause(self, now_ns: int) -> None:
+        """Until the first may be written, another is asked for, or a doubt may be cleared."""
+        due_ns = [one.not_before_ns for one in self.waiting]
+        if self._doubts:
+            due_ns.append(now_ns + LOOK_NS)
+        if due_ns:
+            try:
+                async with asyncio.timeout((min(due_ns) - now_ns) / 1e9):
+                    await self._woken.wait()
+            except TimeoutError:
+                pass  # that is what was waited for
+
+    def _look_back(self, now_ns: int) -> None:
+        """See whether the target shows what it was told when there was no answer. Only what it does not is
+        written again."""
+        for active, doubt in list(self._doubts.items()):
+            target = active.route.target
+            reading = self._read(target.device, target.tag)
+            if reading is not None and self.offline_reason():
+                self._doubts[active] = _Doubt(doubt.pending, now_ns)
+            elif reading is None or now_ns - doubt.since_ns > DOUBT_NS_MAX:
+                del self._doubts[active]  # nobody reads it
+            elif reading.monotonic_ns > doubt.since_ns and is_good(of_value(reading.quality)):
+                del self._doubts[active]
+                if _is_same(reading.value, doubt.pending.value):
+                    active.state = Outcome.VERIFIED.value
+                elif active.tries < TRIES_MAX:
+                    self.waiting[active] = doubt.pending
+                    active.state = "waiting"
+
+    async def _write(self, active: ActiveRoute, pending: PendingValue) -> None:
+        route = active.route
+        active.echo.sent(self._clock.monotonic_ns())
+        result = await self._commands.command_automatically(
+            self.device, route.target.tag, pending.value, issuer=f"bridge:{route.source_name}"
+        )
+        if result.is_passing or result.outcome is Outcome.EXPIRED:  # nothing was sent
+            active.echo.acquit()
+            active.not_before_ns = self._clock.monotonic_ns() + AGAIN_NS
+            active.objection = result.reason
+            if active.state == "waiting":  # else the source has no value any more, or the bridge is gone
+                self.waiting.setdefault(active, pending)
+            return
+        active.objection = ""
+        if result.cause is RefusalCause.OVERTAKEN:  # somebody else wrote the tag since: that is what counts
+            active.echo.acquit()
+            active.replaced += 1
+            if active.state == "waiting" and active not in self.waiting:
+                active.state = "idle"
+            return
+        active.outcomes[result.outcome] += 1
+        was_fine = active.result is None or active.result.outcome in {Outcome.SENT, Outcome.VERIFIED}
+        is_fine = result.outcome in {Outcome.SENT, Outcome.VERIFIED}
+        active.result = result
+        if active.state == "waiting" and active not in self.waiting:
+            active.state = result.outcome.value
+            if result.outcome is Outcome.UNKNOWN:
+                self._doubts[active] = _Doubt(pending, self._clock.monotonic_ns())
+                active.tries += 1
+        if was_fine and not is_fine:
+            facts = {"bridge": active.name, "outcome": result.outcome.value, "reason": result.reason}
+            _log.warning("a bridge does not reach its target", extra=facts)
+        elif is_fine and not was_fine:
+            _log.info("a bridge reaches its target again", extra={"bridge": active.name})
+
+    def _forget_late(self, now_ns: int) -> None:
+        late = [
+            active
+            for active, pending in self.waiting.items()
+            if active.route.within_ns is not None and now_ns - pending.since_ns > active.route.within_ns
+        ]
+        for active in late:
+            del self.waiting[active]
+            active.state = "expired"
+            active.outcomes[Outcome.EXPIRED] += 1
+
+
+def _is_same(found: Value, written: Value) -> bool:
+    if isinstance(found, int | float) and isinstance(written, int | float):
+        return abs(found - written) <= ROUNDED * max(abs(found), abs(written))
+    return found == written

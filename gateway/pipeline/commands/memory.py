@@ -1,0 +1,63 @@
+"""Commands that were seen before, so that none is carried out twice."""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+from collections.abc import Iterable
+from typing import Final
+
+from gateway.core.bounded import Bound
+from gateway.core.command import Outcome
+from gateway.pipeline.commands.point_queue import IN_PROGRESS_MAX, WAITING_MAX
+from gateway.pipeline.flow.audit import Key, KnownCommand
+
+TAKEN_MAX: Final = 10_000  # ids of accepted commands remembered; beyond it the oldest are forgotten
+REFUSED_MAX: Final = 1_000  # ids of refused commands remembered
+UNFINISHED_MAX: Final = IN_PROGRESS_MAX * (1 + WAITING_MAX)
+
+TAKEN: Final = Bound(
+    noun="command_taken",
+    unit="commands",
+    what="remembered ids of accepted commands, so that none is carried out twice",
+    beyond="the oldest is forgotten",
+    lost="forgotten",
+    holds=("memory.Memory._known",),
+)
+REFUSED: Final = Bound(
+    noun="command_refused",
+    unit="commands",
+    what="remembered ids of refused commands",
+    beyond="the oldest is forgotten",
+    lost="forgotten",
+)
+
+
+class Memory:
+    """The last commands by key; those under way are never forgotten."""
+
+    __slots__ = ("_known", "forgotten", "limit")
+
+    def __init__(self, known: Iterable[KnownCommand], limit: int) -> None:
+        self._known: OrderedDict[Key, KnownCommand] = OrderedDict()
+        self.limit = limit
+        self.forgotten = 0
+        for one in known:
+            self.remember(one)
+
+    def __len__(self) -> int:
+        return len(self._known)
+
+    def get(self, key: Key) -> KnownCommand | None:
+        return self._known.get(key)
+
+    def remember(self, known: KnownCommand) -> None:
+        self._known[known.key] = known
+        while len(self._known) > self.limit:
+            key, oldest = next(iter(self._known.items()))
+            if oldest.result.outcome is Outcome.ACCEPTED:
+                self._known.move_to_end(key)
+                if len(self._known) <= self.limit + UNFINISHED_MAX:
+                    break
+            else:
+                self.forgotten += 1
+                del self._known[key]

@@ -1,0 +1,185 @@
+"""The budgets of all uplinks: counted each second, kept each minute, with an alarm in time."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from functools import partial
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from gateway.config.site import Site
+from gateway.config.zones import zone_of
+from gateway.core.alarms import AlarmPriority, Fault, ReportedAlarms, uplink_source
+from gateway.core.clock import Clock
+from gateway.core.errors import StorageError
+from gateway.core.figures import size
+from gateway.core.tasks import Launch, RunInThread
+from gateway.disk.filesystem import FileSystem
+from gateway.pipeline.delivery.budget import ALARM_AT, BudgetMeter, BudgetUse
+from gateway.pipeline.delivery.budget_file import BudgetFile
+from gateway.pipeline.delivery.sparing import Sparing
+from gateway.pipeline.flow.outbox import Outbox
+from gateway.pipeline.flow.thinning import Thinning
+from gateway.pipeline.flow.uplink import UplinkReport
+from gateway.pipeline.views.source import BudgetStatus, rfc3339
+
+_log = logging.getLogger("gateway.uplink")
+
+SAVE_EVERY_NS: Final = 60_000_000_000  # what a power cut forgets at most
+MESSAGE_BYTES: Final = 500.0  # of a rule that has sent nothing since the start
+
+
+class Budgets:
+    """By uplink; those without a budget cost nothing."""
+
+    def __init__(
+        self,
+        *,
+        clock: Clock,
+        filesystem: FileSystem,
+        state: Path,
+        run_in_thread: RunInThread,
+        launch: Launch,
+        alarms: Callable[[], object],
+    ) -> None:
+        """`alarms()`: as in `Uplinks`."""
+        self._clock: Final = clock
+        self._file: Final = BudgetFile(filesystem, state)
+        self._run_in_thread: Final = run_in_thread
+        self._launch: Final = launch
+        self._alarms: Final = alarms
+        self._meters: dict[str, BudgetMeter] = {}
+        self._counted: dict[str, int] = {}  # bytes of each uplink when last looked
+        self._known: dict[str, BudgetUse] | None = None  # None: not read yet
+        self._short: set[str] = set()
+        self._next_ns = 0  # to save, and to tell alarms again
+
+    async def set_site(self, site: Site) -> None:
+        """These are the budgets from now on. What was used of them stays."""
+        budgets = {name: one.model.data_budget for name, one in site.uplinks.items()}
+        if self._known is None and any(budgets.values()):
+            await self._run_in_thread(self._read)
+        known = self._uses()
+        if self._known is not None:
+            self._known = known  # also of those whose budget is taken away: it may come back
+        self._meters = {
+            name: BudgetMeter(budget, zone_of(site.time_zone), known.get(name))
+            for name, budget in budgets.items()
+            if budget is not None
+        }
+        self._next_ns = 0
+
+    def _read(self) -> None:
+        try:
+            self._known = self._file.read()
+        except StorageError as error:
+            self._known = {}
+            _log.error("budgets of uplinks begin anew", extra={"reason": str(error)})
+
+    def _uses(self) -> dict[str, BudgetUse]:
+        return {**(self._known or {}), **{name: meter.use for name, meter in self._meters.items()}}
+
+    def look(
+        self, name: str, report: UplinkReport, outboxes: Sequence[Outbox]
+    ) -> tuple[Sparing, Collection[str]]:
+        """Each second: how much the uplink has to spare, and which classes of traffic wait for their hours.
+
+        `outboxes`: all but those of alarms.
+        """
+        meter = self._meters.get(name)
+        if meter is None:
+            return Sparing.NOTHING, ()
+        now_ns, moved = self._clock.wall_ns(), report.ip_bytes or report.bytes_sent + report.bytes_received
+        before, self._counted[name] = self._counted.get(name, 0), moved
+        was_held_back = meter.use.is_held_back
+        size_bytes, is_sure = moved - before if moved >= before else moved, self._clock.is_synchronised()
+        if meter.add(size_bytes, now_ns, is_sure=is_sure) and was_held_back:
+            meter.thin(sum(map(_waiting_bytes, outboxes)))
+        self._thin(meter.use, outboxes)
+        sparing = meter.sparing(now_ns)
+        meter.use.is_held_back |= sparing is not Sparing.NOTHING
+        if meter.is_short is not (name in self._short):
+            self._tell(name, meter)
+        return sparing, meter.closed(now_ns)
+
+    @staticmethod
+    def _thin(use: BudgetUse, outboxes: Iterable[Outbox]) -> None:
+        """Have what was held back sent thinner, until it is through."""
+        if use.keep_one_of == 1:
+            return
+        for box in outboxes:
+            if not box.is_behind:
+                box.thinning = None
+            elif box.thinning is None:
+                box.thinning = Thinning(use.keep_one_of)
+        if not any(box.is_behind for box in outboxes):
+            use.keep_one_of = 1
+
+    def each_second(self) -> None:
+        """Save what was used, and say again what is short: alarms may be new since a reload."""
+        now_ns = self._clock.monotonic_ns()
+        if not self._meters or now_ns < self._next_ns:
+            return
+        self._next_ns = now_ns + SAVE_EVERY_NS
+        for name, meter in self._meters.items():
+            self._tell(name, meter)
+        self._launch("save budgets", self.save())
+
+    async def save(self) -> None:
+        """Also at the end."""
+        if self._meters:
+            as_now = {name: msgspec.structs.replace(use) for name, use in self._uses().items()}
+            await self._run_in_thread(partial(self._write, as_now))
+
+    def _write(self, uses: Mapping[str, BudgetUse]) -> None:
+        try:
+            self._file.write(uses)
+        except StorageError as error:
+            _log.error("what uplinks used of their budgets is not kept", extra={"reason": str(error)})
+
+    # What is said of them
+
+    def _tell(self, name: str, meter: BudgetMeter) -> None:
+        if meter.is_short and name not in self._short:
+            self._short.add(name)
+            _log.warning(
+                "the budget of an uplink is nearly used up", extra={"uplink": name, "used": _said(meter)}
+            )
+        elif not meter.is_short:
+            self._short.discard(name)
+        alarms = self._alarms()
+        if isinstance(alarms, ReportedAlarms):
+            text = f"more than {ALARM_AT:.0%} of the data budget is used"
+            fault = Fault(code="budget", text=text, priority=AlarmPriority.HIGH)
+            alarms.report(uplink_source(name), [fault] if meter.is_short else [])
+
+    def warnings(self) -> list[str]:
+        """For `/healthz`."""
+        return [
+            f"uplink {name} has used {_said(self._meters[name])}"
+            for name in self._meters
+            if name in self._short
+        ]
+
+    def status(self, name: str) -> BudgetStatus | None:
+        """None for an uplink without a budget."""
+        meter = self._meters.get(name)
+        if meter is None:
+            return None
+        return BudgetStatus(
+            used_bytes=meter.use.used, limit_bytes=meter.limit, ends=rfc3339(meter.use.end_ns)
+        )
+
+
+def _waiting_bytes(box: Outbox) -> float:
+    """What waits in an outbox, as messages, about."""
+    records = min(box.backlog, box.offered - box.sent) if box.offered > box.sent else box.backlog
+    return records * (box.sent_bytes / box.sent if box.sent_bytes else MESSAGE_BYTES)
+
+
+def _said(meter: BudgetMeter) -> str:
+    share = meter.use.used / meter.limit
+    return f"{share:.0%} of its budget of {size(meter.limit)}, until {rfc3339(meter.use.end_ns)[:10]}"

@@ -1,0 +1,189 @@
+"""Handles the requests of `gateway uplinks refused`, `resend` and `discard`, and writes their audit."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from gateway.api.answers import Pending, Response, refusal
+from gateway.api.refused import (
+    PATH,
+    RefusedDone,
+    RefusedList,
+    RefusedRequest,
+    RefusedTopicView,
+    parse_request,
+)
+from gateway.core.clock import Clock
+from gateway.core.errors import StorageError
+from gateway.core.tasks import Launch, RunInThread
+from gateway.disk.filesystem import FileSystem
+from gateway.pipeline.delivery.refused import ORPHAN_ADVICE, RefusedMessages
+from gateway.pipeline.flow.audit import FILE_BYTES_MAX, FILES_MAX, Series
+from gateway.pipeline.views.source import rfc3339
+
+# A Sparkplug uplink stores records, not messages. Only this prefix shows the kind of a removed uplink.
+_SPARKPLUG_RECORD: Final = b"\x82\xa7layouts"
+
+
+class RefusedRequests:
+    """Executes one change at a time, after its line is in `audit/uplinks-*`."""
+
+    def __init__(
+        self,
+        stores: Mapping[str, RefusedMessages],
+        *,
+        kinds: Mapping[str, str],
+        clock: Clock,
+        filesystem: FileSystem,
+        state: Path,
+        launch: Launch,
+        run_in_thread: RunInThread,
+    ) -> None:
+        self._stores: Final = stores
+        self._kinds: Final = kinds
+        self._clock: Final = clock
+        self._filesystem: Final = filesystem
+        self._directory: Final = state / "audit"
+        self._launch: Final = launch
+        self._run_in_thread: Final = run_in_thread
+        self._lock: Final = asyncio.Lock()
+
+    def answer(self, method: bytes, path: str, query: str, who: str) -> Response | Pending:
+        """As `Handler`."""
+        if path != PATH:
+            return refusal(404, f"found {path}, expected {PATH}")
+        if method in {b"GET", b"HEAD"}:
+            return Response(200, msgspec.json.encode(self._list()))
+        if method != b"PUT":
+            return refusal(405, "found another method, expected GET or PUT", ("Allow", "GET, PUT"))
+        if not who:
+            return refusal(403, "changes are accepted only over the socket `control` in the state directory")
+        try:
+            request = parse_request(query, who=who)
+        except ValueError as error:
+            return refusal(400, str(error))
+        store = self._stores.get(request.uplink)
+        if store is None:
+            return refusal(
+                400, f"uplink: found {request.uplink!r}, expected {', '.join(self._stores) or 'none'}"
+            )
+        targets = [
+            name
+            for name, other in self._stores.items()
+            if other is not store and not other.is_orphaned and self._kinds.get(name) != "documents"
+        ]
+        if request.via and request.via not in targets:
+            expected = ", ".join(targets) or "another uplink to a broker"
+            return refusal(400, f"via: found {request.via!r}, expected {expected}")
+        if store.is_orphaned and request.action != "discard" and not request.via:
+            return refusal(400, f"uplink {request.uplink} is not configured: {ORPHAN_ADVICE}")
+        for topic in request.topics:
+            if topic.encode() not in store.topics:
+                return refusal(
+                    400, f"topic: found {topic!r}, expected one that `gateway uplinks refused` lists"
+                )
+        pending = Pending()
+        self._launch(f"{request.action} refused messages", self._respond(request, store, pending))
+        return pending
+
+    def _list(self) -> RefusedList:
+        views = [
+            RefusedTopicView(
+                uplink=uplink,
+                topic=topic.text,
+                messages=store.contents.topics[name][0],
+                size_bytes=store.contents.topics[name][1],
+                since=rfc3339(topic.since_ns),
+                reason="the uplink is not configured" if store.is_orphaned else topic.reason,
+                is_resending=topic.is_open,
+            )
+            for uplink, store in self._stores.items()
+            for name, topic in sorted(store.topics.items())
+            if name in store.contents.topics
+        ]
+        return RefusedList(topics=tuple(views))
+
+    async def _respond(self, request: RefusedRequest, store: RefusedMessages, pending: Pending) -> None:
+        target = self._stores.get(request.via)
+        try:
+            async with self._lock:
+                if request.via and (mismatch := await self._check_format(request, store)):
+                    pending.answer(refusal(400, mismatch))
+                    return
+                await self._audit(request, "asked")
+                try:
+                    done = await _execute(request, store, target)
+                except StorageError as error:
+                    await self._audit(request, "failed", reason=str(error))
+                    raise
+                await self._audit(request, "done", messages=done.messages)
+        except StorageError as error:
+            pending.answer(refusal(503, str(error)))
+        else:
+            pending.answer(Response(200, msgspec.json.encode(done)))
+
+    async def _check_format(self, request: RefusedRequest, store: RefusedMessages) -> str:
+        """Return why the uplink `via` cannot send the messages, or an empty string."""
+        takes_records = self._kinds.get(request.via) == "sparkplug"
+        for topic in _topics(request, store):
+            message = await store.peek(topic)
+            if message is not None and message.payload.startswith(_SPARKPLUG_RECORD) != takes_records:
+                expected = "an uplink that is not Sparkplug" if takes_records else "a Sparkplug uplink"
+                name = topic.decode(errors="replace")
+                return f"via: found {request.via!r}, expected {expected} for the messages of {name}"
+        return ""
+
+    async def _audit(self, request: RefusedRequest, outcome: str, **results: object) -> None:
+        fields = {key: value for key, value in msgspec.structs.asdict(request).items() if value}
+        fields["did"] = fields.pop("action")
+        line = {"time": rfc3339(self._clock.wall_ns()), **fields, "outcome": outcome, **results}
+
+        def write() -> None:
+            try:
+                self._filesystem.make_directory(self._directory)
+            except OSError as error:
+                raise StorageError(f"{self._directory}: {error.strerror or error}") from error
+            series = Series(
+                self._filesystem,
+                self._directory,
+                "uplinks",
+                file_bytes_max=FILE_BYTES_MAX,
+                files_max=FILES_MAX,
+            )
+            try:
+                series.open(is_newest_enough=True)
+                series.append(msgspec.json.encode(line) + b"\n", sync=True)
+            finally:
+                series.close()
+
+        await self._run_in_thread(write)
+
+
+def _topics(request: RefusedRequest, store: RefusedMessages) -> list[bytes]:
+    return [topic.encode() for topic in request.topics] or list(store.topics)
+
+
+async def _execute(
+    request: RefusedRequest, store: RefusedMessages, target: RefusedMessages | None
+) -> RefusedDone:
+    topics = _topics(request, store)
+    if request.action == "discard":
+        messages = sum([await store.remove(topic) for topic in topics])
+        if not request.topics:
+            await store.delete_damaged()
+    elif target is not None:
+        messages = sum(
+            [await store.transfer(topic, target, to=request.to.encode() or topic) for topic in topics]
+        )
+    elif request.to:
+        messages = await store.remove(topics[0], to=request.to.encode())
+        store.retry([request.to.encode()])
+    else:
+        messages = sum(store.contents.topics.get(topic, (0, 0))[0] for topic in topics)
+        store.retry(topics)
+    return RefusedDone(topics=len(topics), messages=messages)

@@ -1,0 +1,130 @@
+"""What servers keep over a restart besides values: their notes in the journal, and counters they cleared."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Iterable, Mapping, Sequence
+from functools import partial
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from gateway.core.batch import Batch
+from gateway.core.clock import Clock
+from gateway.core.errors import StorageError
+from gateway.core.ports import Frozen, Receipt
+from gateway.core.quality import SUBSTITUTED
+from gateway.core.tasks import Launch, RunInThread
+from gateway.disk.filesystem import FileSystem
+from gateway.disk.whole import WholeFile
+from gateway.pipeline.flow.hub import Hub
+from gateway.pipeline.flow.resettable_counters import Count, ResettableCounters, TallyBlock
+
+_log = logging.getLogger("gateway.counters")
+FILE: Final = "tallies"
+SAVE_EVERY_NS: Final = 60_000_000_000  # of what counters were last; what was cleared is on disk at once
+
+
+class ServerEventLog:
+    """As `core.ports.ServerEventLog`."""
+
+    def __init__(
+        self,
+        filesystem: FileSystem,
+        state: Path,
+        *,
+        hub: Hub,
+        clock: Clock,
+        run_in_thread: RunInThread,
+        launch: Launch,
+    ) -> None:
+        self._file: Final = WholeFile(filesystem, state / FILE)
+        self._hub: Final = hub
+        self._clock: Final = clock
+        self._run_in_thread: Final = run_in_thread
+        self._launch: Final = launch
+        self._saved: Mapping[str, Count] | None = None  # None: not read yet
+        self._next_ns = clock.monotonic_ns() + SAVE_EVERY_NS
+        self._turn: Final = asyncio.Lock()
+
+    def tallies(self, blocks: Iterable[TallyBlock]) -> ResettableCounters:
+        """Of a configuration, where they stood before a restart or a reload.
+
+        Where that is not known any more each says what its device does, marked as one that began anew.
+        """
+        if self._saved is not None:
+            return ResettableCounters(blocks, self._hub.tallies.counts)
+        self._saved = {}
+        try:
+            body = self._file.read()
+            self._saved = {} if body is None else msgspec.json.decode(body, type=dict[str, Count])
+        except (StorageError, msgspec.MsgspecError) as error:
+            facts = {"file": str(self._file.path), "reason": str(error)}
+            _log.error("counters that masters cleared show what devices say again", extra=facts)
+            return ResettableCounters(blocks, {}, unknown=Count(has_jumped=True))
+        return ResettableCounters(blocks, self._saved)
+
+    # For servers
+
+    def note(self, batch: Batch) -> Receipt:
+        """As `core.ports.ServerEventLog`."""
+        return self._hub.note(batch)
+
+    def frozen(self, point: str) -> Frozen | None:
+        """As `core.ports.ServerEventLog`."""
+        count = self._hub.tallies.counts.get(point)
+        return None if count is None else count.frozen
+
+    async def freeze(self, points: Sequence[str], *, clear: bool) -> Mapping[str, Frozen]:
+        """As `core.ports.ServerEventLog`."""
+        async with self._turn:
+            tallies, at_ns = self._hub.tallies, self._clock.wall_ns()
+            frozen = {point: self._frozen_now(point, at_ns) for point in points}
+            counts = tallies.with_frozen(frozen, clear=clear)
+            await self._run_in_thread(partial(self._write, counts))
+            self._saved = counts
+            tallies = self._hub.tallies  # others after a reload, which go on from the same counts
+            there = [point for point in points if point in tallies.counts]
+            for batch in tallies.set(there, counts, self._clock.wall_ns(), self._clock.monotonic_ns()):
+                self._hub.put(batch)
+        return frozen
+
+    # Care
+
+    def maintain(self) -> None:
+        """Each second: what began anew is saved at once, where counters are now and then."""
+        now_ns, counts = self._clock.monotonic_ns(), self._hub.tallies.counts
+        is_due = now_ns >= self._next_ns
+        if is_due:
+            self._next_ns = now_ns + SAVE_EVERY_NS
+        if not self._turn.locked() and (_standing(counts) != _standing(self._saved or {}) or is_due):
+            self._launch("save tallies", self.save())
+
+    async def save(self) -> None:
+        """Where counters are now; an error in the log where that cannot be."""
+        async with self._turn:
+            counts = dict(self._hub.tallies.counts)
+            if counts == self._saved:
+                return
+            try:
+                await self._run_in_thread(partial(self._write, counts))
+            except StorageError as error:
+                _log.error("counters that masters clear are not kept", extra={"reason": str(error)})
+            self._saved = counts
+
+    def _write(self, counts: Mapping[str, Count]) -> None:
+        self._file.write(msgspec.json.encode(counts))
+
+    def _frozen_now(self, point: str, at_ns: int) -> Frozen:
+        device, _, tag = point.partition("/")
+        reading = self._hub.image.find(device, tag)
+        if reading is None or not isinstance(reading.value, int) or reading.quality & SUBSTITUTED:
+            return Frozen(value=None, quality=0 if reading is None else reading.quality, at_ns=at_ns)
+        has_jumped = self._hub.tallies.counts[point].has_jumped
+        return Frozen(value=reading.value, quality=reading.quality, at_ns=at_ns, has_jumped=has_jumped)
+
+
+def _standing(counts: Mapping[str, Count]) -> list[tuple[str, int]]:
+    return [(name, one.base) for name, one in counts.items()]

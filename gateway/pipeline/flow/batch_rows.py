@@ -1,0 +1,77 @@
+"""Reads and splits the rows of a batch whose device times need attention."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any, Final
+
+from gateway.core import quality as q
+from gateway.core.batch import Batch, Cause, Kind
+from gateway.pipeline.flow.report import part_of
+
+DOUBT: Final = q.UNCERTAIN | q.CLOCK_NOT_SYNCHRONISED
+
+
+def has_repeats_out_of_order(batch: Batch, ordered: list[int]) -> bool:
+    """Return whether a point is in the batch twice while its times are not `ordered`."""
+    columns = batch.columns
+    return columns is not None and tuple(ordered) != batch.source_time_ns and len(set(columns)) < len(columns)
+
+
+def split(batch: Batch, older: list[int], displaced: list[int]) -> list[Batch]:
+    """Return the older events, a copy of the displaced rows with the gateway's time, and the current rows.
+
+    Without the copy, the history of the present would go on showing the previous value as good.
+    """
+    parts: list[Batch] = []
+    if older:
+        parts.append(history := select_rows(batch, older))
+        history.cause, history.is_late = Cause.HISTORY, True
+    if displaced:
+        parts.append(copy := with_gateway_time(batch, displaced))
+        copy.quality = packed([q.worst(quality, DOUBT) for quality in copy.quality_column()])
+    if not older:
+        parts.append(batch)
+    elif rest := sorted(set(range(len(batch.values))).difference(older)):
+        parts.append(select_rows(batch, rest))
+    return parts
+
+
+def doubt_device_times(batch: Batch) -> None:
+    """Mark the time of every row that has a device time as uncertain."""
+    count = len(batch.values)
+    pairs = zip(expanded(batch.source_time_ns, count), expanded(batch.time_quality, count), strict=True)
+    batch.time_quality = packed([old if at is None else q.worst(old, DOUBT) for at, old in pairs])
+
+
+def with_gateway_time(batch: Batch, rows: list[int]) -> Batch:
+    """Return a copy of some rows, dated with the time of their arrival."""
+    copy = select_rows(batch, rows)
+    copy.kind, copy.cause, copy.source_time_ns, copy.time_quality = Kind.EVENT, Cause.INTEGRITY, None, q.GOOD
+    return copy
+
+
+def select_rows(batch: Batch, rows: list[int]) -> Batch:
+    """Return a copy of some rows."""
+    columns = columns_of(batch)
+    return part_of(batch, columns=tuple([columns[row] for row in rows]), rows=rows)
+
+
+def columns_of(batch: Batch) -> Sequence[int]:
+    """Return the layout column of each row."""
+    return range(len(batch.values)) if batch.columns is None else batch.columns
+
+
+def item_at(column: Any, row: int) -> Any:
+    """Return one item of a column that may be a single item for all rows."""
+    return column[row] if isinstance(column, tuple | list) else column
+
+
+def expanded(column: Any, count: int) -> Sequence[Any]:
+    """Return an item for each row."""
+    return column if isinstance(column, tuple | list) else (column,) * count
+
+
+def packed(column: list[Any]) -> Any:
+    """Return one item for a column whose items are all equal."""
+    return column[0] if column and column.count(column[0]) == len(column) else tuple(column)

@@ -1,0 +1,94 @@
+"""Repeats a current value with the gateway's time where the stored records would otherwise end wrongly.
+
+Readers sort records by time, so the newest record of a tag must be its current value.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from typing import Final
+
+from gateway.core import quality as q
+from gateway.core.batch import Batch, Kind
+from gateway.core.clock import NS_PER_S
+from gateway.core.quality import Quality
+from gateway.pipeline.flow.batch_rows import columns_of, item_at
+from gateway.pipeline.flow.image import Snapshot
+
+WAIT_NS: Final = 2 * NS_PER_S  # for a newer value, which makes the repetition unnecessary
+_RESOLUTION_NS: Final = 1_000_000  # of the times in payloads
+
+
+class Corrections:
+    """The pending corrections of one layout. All dictionaries are by column."""
+
+    def __init__(self, snapshot: Snapshot) -> None:
+        self.hidden: Final[dict[int, int]] = {}  # the time of a record that sorts after the current value
+        self.ahead: Final[dict[int, int]] = {}  # a future device time, followed by a gateway time
+        self.doubted: Final[dict[int, tuple[int, Quality]]] = {}  # a far-off time, and the driver's quality
+        self.wrong: Final[dict[int, int]] = {}  # a device time from before a clock was corrected
+        self._snapshot: Final = snapshot
+        self._waits: Final[dict[int, tuple[int, int]]] = {}  # the time of the last repetition, the next wait
+
+    def note_ahead(self, columns: Iterable[int], wall_ns: int) -> None:
+        """Note the last values that will sort after a record with the gateway's time `wall_ns`."""
+        times = self._snapshot.source_ns
+        for column in columns:
+            if (time_ns := item_at(times, column) or 0) > wall_ns:
+                self.ahead[column] = time_ns
+
+    def take_hidden(self, now_ns: int) -> list[int]:
+        """Return the columns that have stopped changing while another record sorts after their value.
+
+        A repetition can hide the next values of a slow clock. The wait then doubles, so that this ends.
+        """
+        snapshot, found = self._snapshot, []
+        for column, floor_ns in list(self.hidden.items()):
+            repeated_ns, wait_ns = self._waits.get(column, (0, 0))
+            if repeated_ns != floor_ns:
+                wait_ns = WAIT_NS
+            time_ns = item_at(snapshot.source_ns, column)
+            if time_ns is None or time_ns >= floor_ns:
+                del self.hidden[column]
+            elif now_ns - item_at(snapshot.monotonic_ns, column) >= wait_ns:
+                del self.hidden[column]
+                self._waits[column] = item_at(snapshot.received_ns, column), 2 * wait_ns
+                found.append(column)
+        return found
+
+    def take_overtaken(self, wall_ns: int) -> list[int]:
+        """Return the columns whose value sorts before a record of a fast clock that is now in the past."""
+        snapshot = self._snapshot
+        passed = [column for column, time_ns in self.ahead.items() if time_ns + _RESOLUTION_NS < wall_ns]
+        return [
+            column
+            for column in passed
+            if self.ahead.pop(column) > item_at(snapshot.received_ns, column)
+            and item_at(snapshot.source_ns, column) is None
+        ]
+
+    def without_doubt(self, wall_ns: int, now_ns: int) -> Iterator[Batch]:
+        """Yield the values that are still uncertain because of a clock that has since been corrected."""
+        times, own = self._snapshot.source_ns, dict[int, Quality]()
+        for column, (time_ns, quality) in self.doubted.items():
+            if item_at(times, column) == time_ns:
+                own[column], self.wrong[column] = quality, time_ns
+        self.doubted.clear()
+        for batch in self.repeated(own):
+            # The gateway's clock may be the one that was set. The result sorts after the uncertain record.
+            batch.received_ns = wall_ns - (now_ns - batch.monotonic_ns) + _RESOLUTION_NS
+            pairs = zip(columns_of(batch), batch.quality_column(), strict=True)
+            batch.quality = tuple([_trusted(shown, own[column]) for column, shown in pairs])
+            yield batch
+
+    def repeated(self, columns: Iterable[int]) -> Iterator[Batch]:
+        """Yield current values, dated with the time of their arrival."""
+        for batch in self._snapshot.told_again(columns):
+            batch.kind, batch.source_time_ns = Kind.EVENT, None
+            yield batch
+
+
+def _trusted(shown: Quality, own: Quality) -> Quality:
+    """Remove the doubt about the clock from a quality. `own` is the quality that the driver gave."""
+    rest = shown & ~q.CLOCK_NOT_SYNCHRONISED
+    return own if rest == q.UNCERTAIN else rest

@@ -1,0 +1,270 @@
+"""What is unusual: detectors that learn from a tag what is normal for it. Pure, with time as an argument.
+
+Each compares a short mean with the long run, in units of what normal days never exceed: above 1
+is unusual. What was unusual is shown for a while, so that it gives one alarm and not twenty.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import math
+from collections.abc import Sequence
+from datetime import datetime, tzinfo
+from typing import Any, Final, Protocol, TypeAlias
+
+import msgspec
+
+from gateway.config.values import duration_text
+from gateway.core.clock import NS_PER_S
+from gateway.core.quality import BAD, INVALID, NOT_YET_READ, PARTIAL, UNCERTAIN, Quality
+from gateway.core.time_spans import DAY_S
+from gateway.pipeline.flow.long_run import MAD_TO_DEVIATION, LongRun, clip, moved, share
+from gateway.pipeline.translate.expression import middle
+
+SHOWN_SHARE: Final = 40  # how long what was unusual is shown: of a week four hours
+GAP_SHARE: Final = 100  # of longer ones nothing is learned but this share
+FIRST_SHARE: Final = 10  # nothing is said before so much was seen
+DEVIATIONS: Final = 4.0  # of the long run that are unusual
+SLOTS: Final = 96  # of a day: quarters of an hour
+SLOT_S: Final = DAY_S / SLOTS
+DAYS_FIRST: Final = 1.9  # nothing is compared with fewer
+SPREAD_SHARED: Final = 0.03  # of the variance of all: a few days say little of each quarter of an hour
+EDGE_DEVIATIONS: Final = 40.0  # the edges of a daily peak can be this far from the interpolated usual value
+SIMILAR: Final = 4.0  # two extreme values are alike if they differ by at most this factor
+SPIKE_OF: Final = 7  # values that are compared with each other
+SPIKE_DEVIATIONS: Final = 3 * MAD_TO_DEVIATION  # in median absolute deviations
+REPEAT_SHARE: Final = 10_000  # a held value is judged again after this share of `learn`
+SPIKE_REPEAT_S: Final = 3.0  # `despike` counts a held value again after this time
+LARGEST: Final = 1e100  # larger values are clipped, so that their squares do not overflow
+
+Judged: TypeAlias = tuple[float | None, Quality]
+_NOT_YET: Final[Judged] = (None, BAD | NOT_YET_READ)
+
+
+class ReadingTime(msgspec.Struct, frozen=True):
+    """When values were read."""
+
+    wall_ns: int
+    seconds: float  # since those before
+
+
+class Detector(Protocol):
+    """It says a number of values, or a quality that tells why it cannot. All it knows are its fields."""
+
+    def judge(self, values: Sequence[float], moment: ReadingTime, setting: Setting) -> Judged:
+        """Say it, and learn."""
+
+
+class Setting(msgspec.Struct, frozen=True):
+    """What users say of a detector."""
+
+    function: str
+    learn_s: float
+    deadband: float  # of the result of `despike`: smaller spikes are none
+    zone: tzinfo | None = None  # in which days begin
+
+
+def learning(setting: Setting) -> str:
+    """When it begins to say something, for people."""
+    begins = {"outlier": "after a tenth of it", "season": "on the third day", "unusual": "after it"}
+    if setting.function not in begins:
+        return ""
+    return f"from {duration_text(int(setting.learn_s * NS_PER_S))}; speaks {begins[setting.function]}"
+
+
+class PeakScore(msgspec.Struct):
+    """The highest score of late."""
+
+    score: float = 0.0
+    rest_s: float = 0.0
+
+    def of(self, score: float, seconds: float, learn_s: float) -> float:
+        """What is shown for a score."""
+        self.rest_s -= seconds
+        if self.rest_s <= 0:
+            self.score = 0.0
+        if score > 1:
+            self.rest_s = learn_s / SHOWN_SHARE
+            self.score = max(self.score, score)
+        return max(self.score, score)
+
+
+class Outlier(msgspec.Struct):
+    """Against the long run."""
+
+    run: LongRun = msgspec.field(default_factory=LongRun)
+    shown: PeakScore = msgspec.field(default_factory=PeakScore)
+
+    def judge(self, values: Sequence[float], moment: ReadingTime, setting: Setting) -> Judged:
+        """See `Detector`."""
+        score = self.run.deviations(values[0], moment.seconds, setting.learn_s) / DEVIATIONS
+        return self._said(score, moment, setting)
+
+    def _said(self, score: float, moment: ReadingTime, setting: Setting) -> Judged:
+        if self.run.seen_s * FIRST_SHARE < setting.learn_s:
+            return _NOT_YET
+        quality = UNCERTAIN | PARTIAL if self.run.seen_s < setting.learn_s else 0
+        return self.shown.of(score, moment.seconds, setting.learn_s), quality
+
+
+class UnconfirmedPeak(msgspec.Struct):
+    """What a slot of `Season` would have learned if an extreme value had not been clipped."""
+
+    usual: float
+    spread: float
+    size: float  # of that value, from the mean of the whole day
+    since_s: float
+
+
+class Season(Outlier):
+    """Against what is usual at this time of the day."""
+
+    usual: list[float] = msgspec.field(default_factory=lambda: [0.0] * SLOTS)
+    spread: list[float] = msgspec.field(default_factory=lambda: [0.0] * SLOTS)  # variances
+    seen_s: list[float] = msgspec.field(default_factory=lambda: [0.0] * SLOTS)
+    level: LongRun = msgspec.field(default_factory=LongRun)  # of the whole day, to recognise extreme values
+    peaks: dict[int, UnconfirmedPeak] = {}  # by slot
+
+    def judge(self, values: Sequence[float], moment: ReadingTime, setting: Setting) -> Judged:
+        """See `Detector`."""
+        local = datetime.fromtimestamp(moment.wall_ns / NS_PER_S, setting.zone)
+        place = (local.hour * 3600 + local.minute * 60 + local.second) / SLOT_S
+        slot, value = int(place), values[0]
+        usual = self._usual(place)
+        spread = math.sqrt(self.spread[slot] + sum(self.spread) / SLOTS * SPREAD_SHARED)
+        self._learn(value, slot, moment.seconds, setting.learn_s)
+        if usual is None:
+            return _NOT_YET
+        if spread:
+            off = (value - usual) / spread
+        else:  # the tag was always constant, so any change is unusual
+            off = 0.0 if math.isclose(value, usual) else math.copysign(DEVIATIONS, value - usual)
+        score = self.run.deviations(off, moment.seconds, setting.learn_s, EDGE_DEVIATIONS) / DEVIATIONS
+        return self._said(score, moment, setting)
+
+    def _learn(self, value: float, slot: int, seconds: float, learn_s: float) -> None:
+        """Update a slot. An extreme value is clipped until a later day has a similar one in this slot."""
+        level = self.level
+        size = value - level.mean
+        clipped = level.learn(value, seconds, learn_s)
+        if not seconds or level.is_starting:
+            return
+        peak = self.peaks.get(slot)
+        if peak is not None and level.seen_s - peak.since_s > max(learn_s, 2 * DAY_S):
+            del self.peaks[slot]
+            peak = None
+        if peak is None and clipped != value:
+            peak = self.peaks[slot] = UnconfirmedPeak(self.usual[slot], self.spread[slot], size, level.seen_s)
+        self.seen_s[slot] += seconds
+        part = max(seconds / self.seen_s[slot], share(seconds, SLOT_S * max(1.0, learn_s / DAY_S)))
+        self.usual[slot], self.spread[slot] = moved(self.usual[slot], self.spread[slot], clipped, part)
+        if peak is None:
+            return
+        is_same_day = level.seen_s - peak.since_s <= 2 * SLOT_S
+        if is_same_day:
+            peak.size = max(peak.size, size, key=abs)
+        is_confirmed = not is_same_day and 1 / SIMILAR <= size / peak.size <= SIMILAR
+        learned = value if is_same_day or is_confirmed else clipped
+        peak.usual, peak.spread = moved(peak.usual, peak.spread, learned, part)
+        if is_confirmed:
+            self.usual[slot], self.spread[slot] = peak.usual, peak.spread
+
+    def _usual(self, place: float) -> float | None:
+        """Between the middles of two quarters of an hour, if both are known."""
+        before = math.floor(place - 0.5)
+        first, second = before % SLOTS, (before + 1) % SLOTS
+        if min(self.seen_s[first], self.seen_s[second]) < DAYS_FIRST * SLOT_S:
+            return None
+        return self.usual[first] + (place - 0.5 - before) * (self.usual[second] - self.usual[first])
+
+
+class Despike(msgspec.Struct):
+    """Takes single wrong values out: Hampel's filter over the last ones."""
+
+    last: list[float] = msgspec.field(default_factory=list)
+
+    def judge(self, values: Sequence[float], _moment: ReadingTime, setting: Setting) -> Judged:
+        """See `Detector`."""
+        self.last = [*self.last[1 - SPIKE_OF :], values[0]]
+        usual = middle(*self.last)
+        spread = middle(*[abs(value - usual) for value in self.last])
+        is_spike = abs(values[0] - usual) > max(SPIKE_DEVIATIONS * spread, setting.deadband)
+        quality = 0 if len(self.last) == SPIKE_OF else UNCERTAIN | PARTIAL  # too few values may all be spikes
+        return (usual if is_spike else values[0]), quality
+
+
+class DetectorAtWork:
+    """Runs a detector: measures the time between values, and repeats values that a device holds."""
+
+    __slots__ = ("_detector", "_held", "_monotonic_ns", "setting")
+
+    def __init__(self, setting: Setting) -> None:
+        self.setting = setting
+        self._detector: Detector = _made(setting)()
+        self._monotonic_ns: int | None = None
+        self._held: Sequence[float] | None = None
+
+    @property
+    def is_held(self) -> bool:
+        """Whether the last values are valid until the device reports a change."""
+        return self._held is not None
+
+    def judge(
+        self, values: Sequence[float], wall_ns: int, monotonic_ns: int, *, is_held: bool = False
+    ) -> Judged:
+        """Return the result for good values that were read at this time.
+
+        `is_held`: the device reports only changes. The time before such a report belongs to the previous
+        values, and the caller must call `repeat` regularly.
+        """
+        if not sum(map(abs, values)) <= LARGEST:  # also true for NaN
+            if not all(-math.inf < value < math.inf for value in values):
+                self.interrupt()
+                return None, BAD | INVALID
+            if self.setting.function != "despike":
+                values = [clip(value, 0.0, LARGEST) for value in values]
+        if is_held and self._held is not None and self.setting.function != "despike":
+            self._advance(self._held, wall_ns, monotonic_ns)
+        self._held = values if is_held else None
+        return self._advance(values, wall_ns, monotonic_ns)
+
+    def repeat(self, wall_ns: int, monotonic_ns: int) -> Judged | None:
+        """Judge the held values again. Return None if there are none, or if it is too early."""
+        if self._held is None or self._monotonic_ns is None:
+            return None
+        is_despike = self.setting.function == "despike"
+        every_s = SPIKE_REPEAT_S if is_despike else self.setting.learn_s / REPEAT_SHARE
+        if monotonic_ns - self._monotonic_ns < every_s * NS_PER_S:
+            return None
+        return self._advance(self._held, wall_ns, monotonic_ns)
+
+    def interrupt(self) -> None:
+        """Stop repeating the held values, because an input is no longer good."""
+        self._held = None
+
+    def _advance(self, values: Sequence[float], wall_ns: int, monotonic_ns: int) -> Judged:
+        before_ns, self._monotonic_ns = self._monotonic_ns, monotonic_ns
+        seconds = 0.0 if before_ns is None else max(0, monotonic_ns - before_ns) / NS_PER_S
+        seconds = min(seconds, self.setting.learn_s / GAP_SHARE)
+        return self._detector.judge(values, ReadingTime(wall_ns, seconds), self.setting)
+
+    def adopt(self, before: DetectorAtWork) -> None:
+        """Take over the state from before a reload. The settings may differ."""
+        self._detector, self._monotonic_ns, self._held = before._detector, before._monotonic_ns, before._held
+
+    def kept(self) -> str:
+        """What it knows, for a restart."""
+        return msgspec.json.encode(self._detector).decode()
+
+    def restore(self, kept: str) -> None:
+        """As it was; what another version kept is learned anew."""
+        with contextlib.suppress(msgspec.MsgspecError):
+            self._detector = msgspec.json.decode(kept, type=_made(self.setting))
+
+
+def _made(setting: Setting) -> type[Any]:
+    if setting.function == "unusual":
+        from gateway.pipeline.flow.joint_detector import JointDetector  # where somebody has one
+
+        return JointDetector
+    return {"outlier": Outlier, "season": Season, "despike": Despike}[setting.function]

@@ -1,0 +1,101 @@
+"""Passes events that are older than the current value to the consumers that must see every event.
+
+Each consumer gets the events and then the current values again, so it ends in the state of the present.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from typing import Final
+
+from gateway.core.batch import Batch, Cause, Kind
+from gateway.core.point import Layout, Value
+from gateway.core.quality import Quality
+from gateway.pipeline.flow.batch_rows import columns_of, item_at, select_rows
+from gateway.pipeline.flow.image import Image, Snapshot
+from gateway.pipeline.flow.virtual import VirtualTags
+from gateway.pipeline.flow.virtual_plan import VirtualPlan
+
+_Results = dict[int, tuple[Value, Quality]]  # by column
+
+
+def notify_watchers(snapshot: Snapshot, late: Batch) -> None:
+    """Pass older events to alarms and to the subscriptions of servers, without changing the image."""
+    if snapshot.watchers:
+        for batch in (late, *snapshot.told_again(dict.fromkeys(columns_of(late)))):
+            batch.kind = Kind.EVENT
+            for watch in snapshot.watchers:
+                watch(batch)
+
+
+class LateCalculation:
+    """Evaluates calculated tags for older events."""
+
+    def __init__(self, virtual: VirtualTags) -> None:
+        self._virtual: Final = virtual
+        self._ordered: Final = _inputs_with_memory(virtual.plan)
+
+    def results(self, late: Batch, image: Image) -> Iterator[Batch]:
+        """Yield the results of the events as history, then the lasting changes, such as a count of starts."""
+        rows = [row for row, column in enumerate(columns_of(late)) if self._accepts(late, row, column)]
+        if not rows or late.layout not in self._virtual.plan.read:
+            return
+        late = select_rows(late, rows)
+        snapshot = image.snapshot(late.layout)
+        current = _event(late, late.layout, _current(snapshot, late))
+        final: dict[Layout, _Results] = {}
+        for batch in (late, current):
+            for made in self._virtual.after(batch):
+                pairs = zip(made.values, made.quality_column(), strict=True)
+                final.setdefault(made.layout, {}).update(zip(columns_of(made), pairs, strict=True))
+                if batch is late:
+                    made.is_late = True
+                    yield made
+        for layout, results in final.items():
+            shown = _shown(image.snapshot(layout))
+            if changed := {column: result for column, result in results.items() if result != shown(column)}:
+                yield _event(late, layout, changed)
+
+    def _accepts(self, late: Batch, row: int, column: int) -> bool:
+        """An older state is a change to count. An older number would corrupt a sum, a rate or a detector."""
+        point = late.layout.points[column]
+        return (
+            point.name not in self._ordered
+            or isinstance(late.values[row], bool | str)
+            or bool(point.labels or point.states)
+        )
+
+
+def _inputs_with_memory(plan: VirtualPlan) -> set[str]:
+    """Return the tags from which, directly or not, a result is calculated that depends on earlier values."""
+    inputs = {point.shown.point.name: [one.tag for one in point.inputs] for point in plan.points}
+    pending = [point.shown.point.name for point in plan.points if point.remembers]
+    found: set[str] = set()
+    while pending:
+        new = set(inputs.get(pending.pop(), ())) - found
+        found |= new
+        pending += new
+    return found
+
+
+def _shown(snapshot: Snapshot) -> Callable[[int], tuple[Value, Quality]]:
+    return lambda column: (snapshot.values[column], item_at(snapshot.quality, column))
+
+
+def _current(snapshot: Snapshot, late: Batch) -> _Results:
+    shown = _shown(snapshot)
+    return {column: shown(column) for column in columns_of(late)}
+
+
+def _event(late: Batch, layout: Layout, rows: _Results) -> Batch:
+    """Return current values, dated with the arrival of the older events."""
+    return Batch(
+        layout=layout,
+        columns=tuple(rows),
+        values=tuple([value for value, _ in rows.values()]),
+        quality=tuple([quality for _, quality in rows.values()]),
+        kind=Kind.EVENT,
+        cause=Cause.EVENT,
+        received_ns=late.received_ns,
+        monotonic_ns=late.monotonic_ns,
+    )

@@ -1,0 +1,62 @@
+"""The values of one moment, for servers whose answer takes longer than that."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping
+from typing import Final, TypeAlias
+
+from gateway.core import quality as q
+from gateway.core.batch import Batch
+from gateway.core.point import Layout, Value
+from gateway.core.quality import Quality
+from gateway.pipeline.flow.image import Snapshot, View
+
+Look: TypeAlias = Callable[[Layout], Snapshot]
+_OLD: Final = q.UNCERTAIN | q.STALE
+
+
+class PointInTimeView:
+    """The values of some layouts at one moment, whatever changes afterwards."""
+
+    def __init__(
+        self, look: Look, layouts: Iterable[Layout], *, now_ns: int, stale_ns: Mapping[Layout, int]
+    ) -> None:
+        """`stale_ns`: how old what was read of a layout may be; 0 or absent: any age. `now_ns`: monotonic."""
+        self._views: Final = {layout: look(layout).view() for layout in layouts}
+        self._now_ns: Final = now_ns
+        self._stale_ns: Final = stale_ns
+
+    def of(self, layout: Layout, column: int) -> tuple[Value, Quality, int | None]:
+        """Value, quality and native flags of a point."""
+        view = self._views[layout]
+        quality = view.quality[column] if isinstance(view.quality, tuple) else view.quality
+        native = view.native[column] if isinstance(view.native, tuple) else view.native
+        limit_ns = self._stale_ns.get(layout, 0)
+        if limit_ns and self._now_ns - _read_ns(view, column) > limit_ns:
+            quality = q.worst(quality, _OLD)
+        return view.values[column], quality, native
+
+    def whole(self, layout: Layout) -> Batch:
+        """All values of a layout as one batch; what `of` says of each."""
+        view = self._views[layout]
+        quality, limit_ns = view.quality, self._stale_ns.get(layout, 0)
+        if limit_ns:
+            oldest_ns = self._now_ns - limit_ns
+            read_ns = view.monotonic_ns
+            if isinstance(read_ns, int) and isinstance(quality, int):
+                quality = quality if read_ns >= oldest_ns else q.worst(quality, _OLD)
+            else:
+                column = quality if isinstance(quality, tuple) else (quality,) * len(view.values)
+                ages = read_ns if isinstance(read_ns, tuple) else (read_ns,) * len(view.values)
+                quality = tuple(
+                    [
+                        one if at_ns >= oldest_ns else q.worst(one, _OLD)
+                        for one, at_ns in zip(column, ages, strict=True)
+                    ]
+                )
+        values = tuple(view.values)
+        return Batch(layout=layout, values=values, received_ns=0, quality=quality, native=view.native)
+
+
+def _read_ns(view: View, column: int) -> int:
+    return view.monotonic_ns if isinstance(view.monotonic_ns, int) else view.monotonic_ns[column]

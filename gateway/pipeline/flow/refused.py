@@ -1,0 +1,98 @@
+"""The interface through which an uplink keeps the messages that its receiver refuses."""
+
+from __future__ import annotations
+
+import enum
+from collections.abc import Collection
+from typing import Protocol
+
+import msgspec
+
+from gateway.pipeline.flow.outbox import Entry, Position
+
+
+class RefusalScope(enum.Enum):
+    """What a refusal applies to."""
+
+    MESSAGE = "message"  # its size or content; later messages of the topic are sent as usual
+    TOPIC = "topic"  # every message of the topic; later ones queue behind it, in order
+    UNKNOWN = "unknown"  # the message, or the topic once two of its messages in a row were refused
+
+
+class Rejection(msgspec.Struct, frozen=True):
+    """Why a receiver refused a message. The reason is logged, so it must not contain patient data."""
+
+    reason: str
+    scope: RefusalScope = RefusalScope.MESSAGE
+    is_disruptive: bool = False  # a retry may cost the connection, so retries are rare
+
+
+class RefusedMessage(msgspec.Struct, eq=False, gc=False):
+    """A stored message. It is resent without the retain flag, so it never replaces a newer value."""
+
+    id: int
+    topic: bytes
+    payload: bytes
+    qos: int
+    retain: bool  # of its rule: the current values are published again after it was delivered
+    buffer: str  # the name of the rule's buffer that it counts against
+    position: Position
+    is_probe: bool = False  # sent to find out whether the receiver accepts the topic again
+    is_disruptive: bool = False  # as in the last `Rejection` of its topic
+
+
+class RefusedStore(Protocol):
+    """The refused messages of one uplink. No method blocks; `Uplink.wake` is called when one is due."""
+
+    @property
+    def topics(self) -> Collection[bytes]:
+        """A live view of the topics that have stored messages."""
+        ...
+
+    @property
+    def ready(self) -> Collection[RefusedMessage]:
+        """A live view of the messages that `take` returns next."""
+        ...
+
+    @property
+    def is_full(self) -> bool:
+        """Whether the uplink should take no further records for now. They wait in the journal."""
+        ...
+
+    def keep(
+        self,
+        entry: Entry,
+        topic: bytes,
+        payload: bytes,
+        rejection: Rejection | None,
+        *,
+        qos: int = 1,
+        retain: bool = False,
+        in_flight: int = 1,
+    ) -> None:
+        """Store one message of `entry`; `rejection` is None if it was not sent because of `holds`.
+
+        Once it is on disk, `entry.waiting` is decremented, and the entry is acknowledged if that gives 0.
+        `in_flight` is the number of unacknowledged messages of the topic, including this one.
+        """
+        ...
+
+    def holds(self, topic: bytes) -> bool:
+        """Return whether new messages of a topic should be given to `keep` instead of being sent."""
+        ...
+
+    def count_sent(self, topic: bytes) -> None:
+        """Count a new message that was sent. Needed only with `RefusalScope.UNKNOWN`."""
+        ...
+
+    def take(self) -> RefusedMessage | None:
+        """Return the next message to resend. Report its outcome with `accepted` or `rejected`."""
+        ...
+
+    def accepted(self, message: RefusedMessage) -> None:
+        """Delete a message that the receiver has acknowledged."""
+        ...
+
+    def rejected(self, message: RefusedMessage, rejection: Rejection | None) -> None:
+        """Schedule another retry. `rejection` is None if the outcome is unknown."""
+        ...

@@ -1,0 +1,165 @@
+"""The parts of calculated tags at work: what each remembers, and what is calculated together."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from typing import TYPE_CHECKING, Final
+
+import msgspec
+
+from gateway.core.batch import Batch, Cause, Kind
+from gateway.core.point import Layout, Value
+from gateway.core.quality import Quality, worst
+from gateway.pipeline.flow.expressions import FastPath, is_time_a_factor
+from gateway.pipeline.flow.virtual_memory import Memory, Sample
+from gateway.pipeline.flow.virtual_plan import VirtualPoint
+
+if TYPE_CHECKING:
+    from gateway.pipeline.flow.detectors import DetectorAtWork
+
+TOGETHER_MIN: Final = 8  # tags for which one function is worth making
+
+
+class UpdateContext(msgspec.Struct):
+    """When and why something is calculated."""
+
+    received_ns: int
+    monotonic_ns: int
+    cause: Cause = Cause.CYCLIC
+    kind: Kind = Kind.SCAN
+
+    @property
+    def is_held(self) -> bool:
+        """Whether the values stay valid until the device reports a change, instead of being polled again."""
+        return self.cause is not Cause.CYCLIC
+
+
+class CalculatedTag:
+    """One calculated tag at work."""
+
+    __slots__ = (
+        "_is_rate",
+        "_scanned_ns",
+        "detector",
+        "has_scanned_dt",
+        "is_fixed",
+        "is_new",
+        "is_plain",
+        "is_timed",
+        "memory",
+        "place",
+        "point",
+        "slots",
+    )
+
+    def __init__(self, point: VirtualPoint, place: int, slots: tuple[int, ...]) -> None:
+        self.point = point
+        self.place = place
+        self.slots = slots
+        with_class = [isinstance(source, str) for source in point.sources]
+        self.is_timed = all(with_class)  # calculated with scan classes alone
+        # Whether it is the same as long as its tags are, and is told of each change.
+        self.is_fixed = not (any(with_class) or point.remembers)
+        self.is_plain = self.is_fixed and point.redundant is None  # made of good values alone
+        self.has_scanned_dt = any(with_class) and "dt" in point.names
+        self._is_rate = (
+            self.has_scanned_dt
+            and "prev" not in point.names
+            and not is_time_a_factor(point.shown.expression.tree)
+        )
+        self._scanned_ns: int | None = None  # the device time of its inputs at the last calculation
+        self.is_new = True  # to be calculated whether its tags changed or not
+        self.memory: Memory | None = None
+        self.detector: DetectorAtWork | None = None
+        if point.detector is not None:
+            from gateway.pipeline.flow.detectors import DetectorAtWork  # for sites that have them
+
+            self.detector = DetectorAtWork(point.detector)
+
+    def keeps_device_time(self, source_ns: int | None) -> bool:
+        """Return whether the device time of the inputs can measure `dt` for a tag that has a scan class.
+
+        That time stands still between events, so only a rate can use it, and only when it is new.
+        """
+        is_new, self._scanned_ns = source_ns != self._scanned_ns, source_ns
+        return is_new and self._is_rate
+
+    def advance(self, values: Sequence[Value], qualities: Sequence[Quality], moment: UpdateContext) -> None:
+        """Pass a change of the inputs to an accumulator that waits for its next scan."""
+        if self.memory is None:
+            return
+        quality = 0
+        for slot in self.slots:
+            quality = worst(quality, qualities[slot])
+        used = tuple([values[slot] for slot in self.slots])
+        sample = Sample(used, None, moment.received_ns, moment.monotonic_ns, moment.is_held)
+        self.memory.advance(sample, quality)
+
+    def interrupt(self, moment: UpdateContext) -> None:
+        """Record that an input is bad."""
+        if self.memory is not None:
+            self.memory.interrupt(moment.received_ns, moment.monotonic_ns)
+        if self.detector is not None:
+            self.detector.interrupt()
+
+    def remember(self, before: CalculatedTag) -> None:
+        """As the same tag did before a reload, which may have brought more tags for its pattern."""
+        if self.detector is not None and before.detector is not None:
+            self.detector.adopt(before.detector)
+        memory, point = before.memory, self.point
+        is_same = (before.point.inputs, before.point.shown.point) == (point.inputs, point.shown.point)
+        self.is_new = before.is_new or not is_same
+        if memory is not None:
+            self.memory = memory.for_point(point)
+
+
+class ResultBlock:
+    """One layout of calculated tags."""
+
+    __slots__ = ("is_known", "latest", "layout", "places")
+
+    def __init__(self, layout: Layout, places: tuple[int, ...]) -> None:
+        self.layout = layout
+        self.places = places
+        self.latest: tuple[Value, ...] | None = None
+        self.is_known = False  # whether there was ever more to say than "not yet read"
+
+
+class Steps:
+    """What one source makes happen."""
+
+    __slots__ = ("blocks", "is_stale", "latest", "monotonic_ns", "picks", "quick", "rest", "tags", "waiting")
+
+    def __init__(self, picks: Iterable[tuple[int, int]]) -> None:
+        self.picks = dict(picks)  # column → place
+        self.latest: Batch | None = None  # whole, as it is in the places
+        self.quick: CombinedTags | None = None
+        self.rest: list[CalculatedTag] = []  # those that are not calculated together
+        self.tags: list[CalculatedTag] = []
+        self.waiting: list[CalculatedTag] = []  # accumulators of a scan class whose inputs it changes
+        self.blocks: list[ResultBlock] = []
+        self.monotonic_ns = 0  # when it was last read
+        self.is_stale = False
+
+    def put_together(self, alone: list[CalculatedTag]) -> None:
+        """`alone`: those of its tags that are made of devices' values only, and look at nothing else."""
+        together = set(alone) if len(alone) >= TOGETHER_MIN else set[CalculatedTag]()
+        self.quick = CombinedTags(alone) if together else None
+        self.rest = [tag for tag in self.tags if tag not in together]
+
+
+class CombinedTags:
+    """The tags that are made of devices' values alone and look at nothing else: one function for all."""
+
+    __slots__ = ("all", "inputs", "places", "tags")
+
+    def __init__(self, tags: Sequence[CalculatedTag]) -> None:
+        self.tags = tags
+        self.places = [tag.place for tag in tags]
+        self.inputs = sorted({slot for tag in tags for slot in tag.slots})
+        self.all = FastPath(
+            [
+                ({f"_{number}_": slot for number, slot in enumerate(tag.slots)}, tag.point.shown)
+                for tag in tags
+            ]
+        )

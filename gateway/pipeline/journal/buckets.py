@@ -1,0 +1,310 @@
+"""Aggregates over spans of time, for the history, OPC UA aggregates and windows with `late`.
+
+Values are held (stepped). As in OPC UA Part 13: the value recorded last before a span holds at its start
+unless it is bad (simple bounding values, §3.1.9); Count counts good raw values (§5.4.3.21); minimum and
+maximum include the value held at the start (MinimumActualTime2, §5.4.3.17); the mean weights good values by
+the time they held; uncertain counts as not good (TreatUncertainAsBad, §4.2.1.2). Further functions are those
+of `gateway/core/time_functions.py`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from functools import lru_cache
+from typing import Final
+
+import msgspec
+
+from gateway.core.clock import NS_PER_S
+from gateway.core.point import Point, Value
+from gateway.core.time_functions import FUNCTIONS, Function, State, Times, carried, joined
+from gateway.pipeline.journal.samples import Sample
+from gateway.pipeline.journal.span_grid import Spans
+from gateway.pipeline.journal.span_summary import Summary, is_outage, is_usable, number_of
+
+__all__ = ["LONG_AGO_NS", "STEP_NS", "Bucket", "Spans", "Track", "is_late"]
+
+LONG_AGO_NS: Final = -(1 << 63)
+STEP_NS: Final = NS_PER_S  # wall clock and running time apart by more: the clock was set
+
+
+class Bucket(msgspec.Struct, frozen=True, kw_only=True):
+    """One point in [start_ns, end_ns). None where there was nothing good, or no number."""
+
+    point: Point
+    start_ns: int
+    end_ns: int
+    count: int  # good values recorded in it
+    not_good: int  # others recorded in it
+    minimum: float | None
+    maximum: float | None
+    mean: float | None
+    first: Value  # of the good values recorded in it; without any, the value that held
+    last: Value
+    good: float  # share of the span with a good value, 0 to 1
+    good_ns: int = 0  # the same as a length
+    states: tuple[State, ...] = ()  # of the functions asked for
+    has_nan: bool = False  # whether NaN held for a part of the good time
+
+
+def is_late(held: Sample, sample: Sample) -> bool:
+    """Return whether a device's event is older than the value that holds.
+
+    A value with a time in the future makes nothing late: that device's clock was wrong.
+    """
+    if not (sample.is_device_time and sample.time_ns < held.time_ns):
+        return False
+    return held.time_ns <= held.received_ns + STEP_NS
+
+
+class _Outage(msgspec.Struct):
+    """The latest time without values. Stored events that arrive after it has ended still fill it."""
+
+    last: Sample | None = (
+        None  # the value before it, or the newest stored event; its duration is not added yet
+    )
+    start_ns: int = LONG_AGO_NS
+    end_ns: int | None = None
+    is_filled: bool = False
+
+    @property
+    def last_until_ns(self) -> int:
+        """Until when `last` holds, as far as is known."""
+        return self.end_ns if self.is_filled and self.end_ns is not None else self.start_ns
+
+    def contains(self, time_ns: int) -> bool:
+        """Return whether a stored event continues the values before the outage."""
+        after_ns = LONG_AGO_NS if self.last is None else self.last.time_ns
+        return after_ns <= time_ns < (self.start_ns if self.end_ns is None else self.end_ns)
+
+
+class Track:
+    """One point through the spans, fed in the order of recording."""
+
+    def __init__(
+        self,
+        spans: Spans,
+        point: Point,
+        functions: Sequence[str] = (),
+        *,
+        summary: type[Summary] = Summary,
+        continues: bool = True,
+    ) -> None:
+        """`summary`: a subclass can collect more. `continues`: counters start from earlier values."""
+        self.point = point
+        self.held: Sample | None = None  # what holds from its time on
+        self.since_ns = LONG_AGO_NS  # pages that end before it say nothing of the point
+        self._spans: Final = spans
+        self._summary: Final = summary
+        self._functions: Final = _functions(tuple(functions))
+        self._carries: Final = any(function.carry for function in self._functions)
+        self._continues: Final = continues and self._carries
+        self._outage = _Outage()
+        self._earlier: dict[int, Summary] = {}  # by span: up to the end of `_outage`
+        self._later: dict[int, Summary] = {}  # after it
+        self._span = 0, 0, 0  # index, start and end of the span that was used last
+        self._before: list[State] = [None] * len(self._functions)  # of values before the first span
+        self._covered: set[int] = set()  # spans at whose start a good value still held, if `_carries`
+        self._carried: tuple[int, list[State]] | None = None  # cache: states before a span
+
+    @property
+    def is_known(self) -> bool:
+        """Whether anything is known of any span, or carried into the first."""
+        last, spans = self._outage.last, self._spans
+        until_ns = min(self._outage.last_until_ns, spans.to_ns)
+        if last is not None and is_usable(last) and max(last.time_ns, spans.from_ns) < until_ns:
+            return True
+        summaries = *self._earlier.values(), *self._later.values()
+        return any(self._before) or any(part.count or part.not_good or part.good_ns for part in summaries)
+
+    def remember(self, value: Value) -> None:
+        """Add a good value from before the first span, oldest first, for functions that carry a state."""
+        number = number_of(value)
+        for index, function in enumerate(self._functions):
+            if function.carry is not None and number is not None:
+                state = function.of((number,), Times((0.0,)), ())
+                self._before[index] = joined(function, self._before[index], state)
+
+    def start(self, sample: Sample) -> None:
+        """Set the value that was recorded last before those that follow."""
+        self.held = sample
+        if not is_outage(sample.quality):
+            self._outage.end_ns = sample.time_ns
+
+    def take(self, sample: Sample) -> None:
+        """Add the next value of the run. End the previous run with `hold_until` first."""
+        held, outage, is_lost = self.held, self._outage, is_outage(sample.quality)
+        self._carried = None
+        if held is not None and is_late(held, sample):
+            if sample.is_stored and not is_lost and outage.contains(sample.time_ns):
+                self._fill(sample)
+            else:
+                self._record(self._later, sample, is_late=True)
+            return
+        if held is None or outage.end_ns is None:
+            outage.end_ns = None if is_lost else sample.time_ns
+        else:
+            # With `missing`, other values held in between and are not known.
+            end_ns = held.time_ns if sample.missing else _end_ns(held, sample)
+            if is_lost:
+                self._interrupt(held, end_ns)
+            else:
+                self._hold(self._later, held, end_ns, sample)
+        self._record(self._later, sample, is_late=False)
+        self.held = sample
+
+    def hold_until(self, end_ns: int) -> None:
+        """End the value that holds. Nothing is known from then until the next value."""
+        if self.held is not None and self._outage.end_ns is not None:
+            self._interrupt(self.held, end_ns)
+        self.held = self._carried = None
+
+    def look_ahead(self, sample: Sample) -> None:
+        """End the value that holds if the next one, beyond the spans, shows that the clock was set."""
+        held = self.held
+        if held is not None and held.key[0] == sample.key[0] and _end_ns(held, sample) < sample.time_ns:
+            self.hold_until(_end_ns(held, sample))
+
+    def so_far(self, until_ns: int) -> Bucket:
+        """Return the first span as if the value that holds ended then. The track does not change."""
+        bucket = self._bucket(0, self.summary(0, until_ns))
+        self._carried = None
+        return bucket
+
+    def bucket(self, index: int) -> Bucket:
+        """Return the aggregates of one span. It is fastest in ascending order."""
+        return self._bucket(index, self.summary(index))
+
+    def summary(self, index: int, until_ns: int | None = None) -> Summary:
+        """Return what is known of one span. `until_ns`: as for `so_far`."""
+        start_ns, end_ns = self._spans.bounds(index)
+        whole = self._summary(self._functions)
+        if index in self._earlier:
+            whole.join(self._earlier[index])
+        last = self._outage.last
+        if last is not None:
+            _hold_within(whole, last, start_ns, min(end_ns, self._outage.last_until_ns))
+        if index in self._later:
+            whole.join(self._later[index])
+        if until_ns is not None and self.held is not None:
+            _hold_within(whole, self.held, start_ns, min(end_ns, until_ns))
+        return whole
+
+    def _bucket(self, index: int, summary: Summary) -> Bucket:
+        start_ns, end_ns = self._spans.bounds(index)
+        return Bucket(
+            point=self.point,
+            start_ns=start_ns,
+            end_ns=end_ns,
+            count=summary.count,
+            not_good=summary.not_good,
+            minimum=summary.minimum,
+            maximum=summary.maximum,
+            mean=summary.area / summary.number_ns if summary.number_ns else None,
+            first=summary.first if summary.count else summary.held,
+            last=summary.last if summary.count else summary.held,
+            good=min(1.0, summary.good_ns / max(1, end_ns - start_ns)),
+            good_ns=summary.good_ns,
+            states=tuple(self._continued(index, summary) if self._carries else summary.states),
+            has_nan=summary.number_ns < summary.good_ns and isinstance(summary.held, float),
+        )
+
+    def _continued(self, index: int, summary: Summary) -> list[State]:
+        """Return the states of a span, each joined to what the spans before it carry over."""
+        done, states = self._carried if self._carried and self._carried[0] <= index else (0, self._before)
+        for earlier in range(done, index):
+            states = self._after(states, earlier, self.summary(earlier))
+        states = self._after(states, index, summary)
+        self._carried = index + 1, states
+        return states
+
+    def is_covered(self, index: int) -> bool:
+        """Return whether a good value, since replaced, held up to the start of a span. Needs `_carries`."""
+        start_ns, last = self._spans.bounds(index)[0], self._outage.last
+        return index in self._covered or (
+            last is not None and is_usable(last) and last.time_ns < start_ns < self._outage.last_until_ns
+        )
+
+    def _after(self, before: Sequence[State], index: int, summary: Summary) -> list[State]:
+        is_covered = self.is_covered(index)
+        return [
+            joined(function, carried(function, older, is_stale=not is_covered), state)
+            for function, older, state in zip(self._functions, before, summary.states, strict=True)
+        ]
+
+    def _interrupt(self, held: Sample, at_ns: int) -> None:
+        """Start a new outage. The previous one can no longer be filled."""
+        outage = self._outage
+        if outage.last is not None:
+            self._hold(self._earlier, outage.last, outage.last_until_ns)
+        for index, summary in self._later.items():
+            if self._earlier.setdefault(index, summary) is not summary:
+                self._earlier[index].join(summary)
+        self._later, self._outage = {}, _Outage(held, at_ns)
+
+    def _fill(self, sample: Sample) -> None:
+        outage = self._outage
+        if outage.last is not None:
+            end_ns = sample.time_ns if outage.is_filled else min(sample.time_ns, outage.start_ns)
+            self._hold(self._earlier, outage.last, end_ns, sample)
+        self._record(self._earlier, sample, is_late=False)
+        outage.last, outage.is_filled = sample, True
+
+    def _summary_at(self, summaries: dict[int, Summary], time_ns: int) -> Summary:
+        index, start_ns, end_ns = self._span
+        if not start_ns <= time_ns < end_ns:
+            index = self._spans.index(time_ns)
+            self._span = index, *self._spans.bounds(index)
+        if index not in summaries:
+            summaries[index] = self._summary(self._functions)
+        return summaries[index]
+
+    def _record(self, summaries: dict[int, Summary], sample: Sample, *, is_late: bool) -> None:
+        if sample.time_ns < self._spans.from_ns:
+            if self._continues and not is_late and is_usable(sample):
+                self.remember(sample.value)
+        elif sample.time_ns < self._spans.to_ns:
+            self._summary_at(summaries, sample.time_ns).record(sample, is_late=is_late)
+
+    def _hold(
+        self, summaries: dict[int, Summary], held: Sample, until_ns: int, following: Sample | None = None
+    ) -> None:
+        spans = self._spans
+        if following is not None and following.time_ns != until_ns:
+            following = None
+        start_ns, end_ns = max(held.time_ns, spans.from_ns), min(until_ns, spans.to_ns)
+        if self._carries and is_usable(held):
+            self._cover(held.time_ns, min(until_ns - (following is None), spans.to_ns))
+        while start_ns < end_ns:
+            summary = self._summary_at(summaries, start_ns)
+            upto_ns = min(end_ns, self._span[2])
+            summary.hold(held, start_ns, upto_ns, following)
+            start_ns = upto_ns
+
+    def _cover(self, after_ns: int, until_ns: int) -> None:
+        """Note the spans that start in (after_ns, until_ns]."""
+        spans = self._spans
+        if after_ns < until_ns >= spans.from_ns and not self._span[1] <= after_ns <= until_ns < self._span[2]:
+            first = 0 if after_ns < spans.from_ns else spans.index(min(after_ns, spans.to_ns)) + 1
+            self._covered.update(range(first, spans.index(until_ns) + 1))
+
+
+def _hold_within(summary: Summary, sample: Sample, start_ns: int, end_ns: int) -> None:
+    start_ns = max(start_ns, sample.time_ns)
+    if start_ns < end_ns:
+        summary.hold(sample, start_ns, end_ns, None)
+
+
+def _end_ns(held: Sample, sample: Sample) -> int:
+    """Return until when a value held, by the clock as it was then."""
+    if held.monotonic_ns and sample.monotonic_ns and not (held.is_device_time or sample.is_device_time):
+        end_ns = held.time_ns + sample.monotonic_ns - held.monotonic_ns
+        if abs(end_ns - sample.time_ns) > STEP_NS:
+            return end_ns
+    return sample.time_ns
+
+
+@lru_cache(maxsize=16)
+def _functions(names: tuple[str, ...]) -> tuple[Function, ...]:
+    """Return one tuple for all points of a query."""
+    return tuple([FUNCTIONS[name] for name in names])

@@ -1,0 +1,462 @@
+"""Batches and what belongs to them as record bodies: msgpack, columns kept as columns.
+
+A batch refers to its layout by a checksum of the layout's definition, which stands earlier in the same
+segment. So a definition that was lost can never be mistaken for another one.
+"""
+
+from __future__ import annotations
+
+import enum
+from collections import OrderedDict
+from collections.abc import Callable, Iterable, Sequence
+from hashlib import sha256
+from typing import Any, Final, NamedTuple
+from zlib import crc32
+
+import msgspec
+
+from gateway.core.batch import Batch, Cause, Kind, Times
+from gateway.core.point import Layout, Point, TemplatePoints, Value, ValueType
+from gateway.core.quality import Quality
+from gateway.disk.record import Entry, Position
+from gateway.pipeline.journal.boots import Boot
+from gateway.pipeline.journal.segment_index import SegmentIndex, Span, UndatedTimes, times_and_doubt
+
+
+class RecordType(enum.IntEnum):
+    """Types of the records in a lane's log."""
+
+    EPOCH = 1  # where and when this run writes; first in every segment
+    CURSORS = 2  # every cursor of the lane, as of this place in the log
+    STREAM = 3  # tag → name
+    LAYOUT = 4  # id → device, scan, attributes, points, configuration version
+    BATCH = 5
+    BOOTS = 6  # boots of the machine, and what their running time was by a synchronised clock
+
+
+class EpochNote(msgspec.Struct, array_like=True, frozen=True):
+    """Who writes from here on. `elapsed_ns`: running time of the journal over all boots, never stepping."""
+
+    epoch: int
+    boot_id: str
+    wall_ns: int
+    monotonic_ns: int
+    elapsed_ns: int
+    config_version: str
+
+
+class CursorNote(msgspec.Struct, array_like=True, frozen=True):
+    """One cursor as saved. Fields are only ever added at the end, with a default."""
+
+    name: str
+    streams: tuple[str, ...]
+    low: Position
+    ranges: tuple[tuple[Position, Position], ...]
+    keep_ns: int
+    max_bytes: int
+    full: str
+    dropped: int
+    dropped_upto: Position
+    thinned: int = 0
+
+
+class CursorsNote(msgspec.Struct, array_like=True, frozen=True):
+    """All cursors of a lane, and the time they were saved at."""
+
+    monotonic_ns: int
+    elapsed_ns: int
+    cursors: tuple[CursorNote, ...]
+
+
+class BootsNote(msgspec.Struct, array_like=True, frozen=True):
+    """All boots known."""
+
+    boots: tuple[Boot, ...]
+
+
+class SegmentNote(msgspec.Struct, array_like=True, frozen=True):
+    """What a sealed segment's footer says for us: when it ended, its records by stream, what stands where."""
+
+    elapsed_ns: int
+    counts: dict[str, int]
+    places: SegmentIndex | None = None  # none in what older versions sealed
+    thinned: dict[str, int] = {}  # stream → of how many values one was kept
+
+
+class StoredBatch(msgspec.Struct, array_like=True, gc=False):
+    """A batch's body. Numbers and texts that msgpack has no word for stay as they are stored."""
+
+    # `Any` for the values: msgpack itself keeps bool, int, float, str, bytes and nil apart.
+    values: tuple[Any, ...]
+    monotonic_ns: int
+    quality: Quality | tuple[Quality, ...]
+    columns: tuple[int, ...] | None
+    kind: Kind
+    cause: Cause
+    source_time_ns: Times
+    time_quality: Quality | tuple[Quality, ...]
+    native: int | tuple[int | None, ...] | None
+    missing: int | tuple[int, ...] = 0  # not there where it says nothing
+    is_history: bool = False  # as above. Versions that know no such cause take it for an interrogation
+
+    @property
+    def whole_cause(self) -> Cause:
+        """The cause of the batch."""
+        return Cause.HISTORY if self.is_history else self.cause
+
+
+class _StoredTimes(msgspec.Struct, array_like=True, gc=False):
+    # The same array as `_StoredBatch`: what only times are wanted of is skipped, not decoded.
+    values: msgspec.Raw
+    monotonic_ns: int
+    quality: msgspec.Raw
+    columns: msgspec.Raw
+    kind: msgspec.Raw
+    cause: msgspec.Raw
+    source_time_ns: Times
+    time_quality: Quality | tuple[Quality, ...]
+
+
+class _StoredPoint(Point, frozen=True, kw_only=True):
+    """A point of structures. Versions that know none take it for one of texts, and pass over it."""
+
+    is_structure: bool = False
+
+    @classmethod
+    def of(cls, point: Point) -> Point:
+        """As it is stored; a point of anything else as it is."""
+        if point.type is not ValueType.STRUCTURE:
+            return point
+        return cls(**msgspec.structs.asdict(point) | {"type": ValueType.STRING, "is_structure": True})
+
+    def restored(self) -> Point:
+        """The way back."""
+        said = msgspec.structs.asdict(self)
+        type_ = ValueType.STRUCTURE if said.pop("is_structure") else self.type
+        return Point(**said | {"type": type_})
+
+
+class _StoredLayout(msgspec.Struct, array_like=True, frozen=True):
+    device: str
+    scan: str
+    attributes: tuple[tuple[str, str], ...]
+    points: tuple[Point, ...]
+
+
+class _LayoutOfStructures(msgspec.Struct, array_like=True, frozen=True):
+    device: str
+    scan: str
+    attributes: tuple[tuple[str, str], ...]
+    points: tuple[_StoredPoint, ...]
+
+
+class _Definition(msgspec.Struct, array_like=True, frozen=True):
+    config_version: str
+    content: bytes  # a _StoredLayout
+
+
+_MARK: Final = b"is_structure"  # in layouts that have one
+_WIDE_INT: Final = 1  # msgpack extension: an integer beyond 64 bits, two's complement, little endian
+_ODD_TEXT: Final = 2  # msgpack extension: text with lone surrogates
+_ODD_STRUCTURE: Final = 3  # msgpack extension: a structure with such a text as a name, in pairs
+LAYOUT_ID_BYTES: Final = 4
+
+_encode: Final = msgspec.msgpack.Encoder().encode
+_decode_times: Final = msgspec.msgpack.Decoder(_StoredTimes).decode
+_decode_layout: Final = msgspec.msgpack.Decoder(_StoredLayout).decode
+_decode_structures: Final = msgspec.msgpack.Decoder(_LayoutOfStructures).decode
+_decode_definition: Final = msgspec.msgpack.Decoder(_Definition).decode
+_decode_epoch: Final = msgspec.msgpack.Decoder(EpochNote).decode
+_decode_cursors: Final = msgspec.msgpack.Decoder(CursorsNote).decode
+_decode_boots: Final = msgspec.msgpack.Decoder(BootsNote).decode
+_decode_segment: Final = msgspec.msgpack.Decoder(SegmentNote).decode
+
+
+def _extension(code: int, data: memoryview) -> Any:
+    if code == _WIDE_INT:
+        return int.from_bytes(data, "little", signed=True)
+    if code == _ODD_TEXT:
+        return bytes(data).decode("utf-8", "surrogatepass")
+    if code == _ODD_STRUCTURE:
+        return dict(_decode_pairs(data))
+    raise ValueError(f"extension {code} is none of ours")
+
+
+_decode_stored: Final = msgspec.msgpack.Decoder(StoredBatch).decode
+_decode_pairs: Final = msgspec.msgpack.Decoder(ext_hook=_extension).decode
+_decode_batch: Final = msgspec.msgpack.Decoder(StoredBatch, ext_hook=_extension).decode
+
+
+def _storable(value: Value) -> Any:
+    if isinstance(value, int) and not -(1 << 63) <= value < 1 << 64:
+        size = value.bit_length() // 8 + 1
+        return msgspec.msgpack.Ext(_WIDE_INT, value.to_bytes(size, "little", signed=True))
+    if isinstance(value, str) and not value.isascii():
+        return msgspec.msgpack.Ext(_ODD_TEXT, value.encode("utf-8", "surrogatepass"))
+    if isinstance(value, list):
+        return [_storable(part) for part in value]
+    if isinstance(value, dict):
+        if all(map(_is_encodable, value)):
+            return {name: _storable(part) for name, part in value.items()}
+        pairs = [(_storable(name), _storable(part)) for name, part in value.items()]
+        return msgspec.msgpack.Ext(_ODD_STRUCTURE, _encode(pairs))
+    return value
+
+
+def _is_encodable(name: str) -> bool:
+    return name.isascii() or not any("\ud800" <= character <= "\udfff" for character in name)
+
+
+def encode_batch(batch: Batch, layout_id: bytes) -> bytes:
+    """Everything of a batch but epoch, seq and received time, which the record's header has."""
+    values: tuple[Any, ...] = batch.values
+    is_history = batch.cause is Cause.HISTORY
+    while True:
+        row = (
+            values,
+            batch.monotonic_ns,
+            batch.quality,
+            batch.columns,
+            batch.kind,
+            Cause.INTERROGATION if is_history else batch.cause,
+            batch.source_time_ns,
+            batch.time_quality,
+            batch.native,
+            *((batch.missing, True) if is_history else (batch.missing,) if batch.missing else ()),
+        )
+        try:
+            return layout_id + _encode(row)
+        except (OverflowError, UnicodeEncodeError):
+            if values is not batch.values:
+                raise
+            values = tuple(map(_storable, batch.values))
+
+
+def decode_batch(entry: Entry, layout: Layout) -> Batch:
+    """Raises `msgspec.DecodeError` or `ValueError` where the body is no batch of this format."""
+    stored = _decode_batch(memoryview(entry.body)[LAYOUT_ID_BYTES:])
+    return Batch(
+        layout=layout,
+        values=stored.values,
+        received_ns=entry.time_ns,
+        monotonic_ns=stored.monotonic_ns,
+        quality=stored.quality,
+        columns=stored.columns,
+        kind=stored.kind,
+        cause=stored.whole_cause,
+        source_time_ns=stored.source_time_ns,
+        time_quality=stored.time_quality,
+        native=stored.native,
+        missing=stored.missing,
+        epoch=entry.position[0],
+        seq=entry.position[1],
+    )
+
+
+def batch_times(entry: Entry) -> tuple[Span, UndatedTimes | None]:
+    """Between which times its values lie, and what is doubtful of them.
+
+    A fraction of the cost of decoding it. Raises as `decode_batch`.
+    """
+    stored = _decode_times(memoryview(entry.body)[LAYOUT_ID_BYTES:])
+    return times_and_doubt(
+        stored.source_time_ns, stored.time_quality, entry.time_ns, stored.monotonic_ns, entry.position[0]
+    )
+
+
+def stored_columns(body: bytes) -> Sequence[int]:
+    """The columns of a batch's body. Raises as `thin_batch`."""
+    stored = _decode_stored(memoryview(body)[LAYOUT_ID_BYTES:])
+    return range(len(stored.values)) if stored.columns is None else stored.columns
+
+
+def thin_batch(
+    body: bytes, choose: Callable[[StoredBatch], tuple[list[int], tuple[int, ...]]]
+) -> bytes | None:
+    """The batch with the rows that `choose` names and how many values are missing before each.
+
+    None where it names none. Raises `msgspec.DecodeError` or `ValueError` where the body is no batch.
+    """
+    stored = _decode_stored(memoryview(body)[LAYOUT_ID_BYTES:])
+    rows, missing = choose(stored)
+    if not rows:
+        return None
+    if len(rows) == len(stored.values) and not any(missing) and not stored.missing:
+        return body
+    columns = range(len(stored.values)) if stored.columns is None else stored.columns
+    is_whole = len(rows) == len(stored.values)
+    thinned = StoredBatch(
+        values=_rows(stored.values, rows),
+        monotonic_ns=stored.monotonic_ns,
+        quality=_rows(stored.quality, rows),
+        columns=stored.columns if is_whole else tuple([columns[row] for row in rows]),
+        kind=stored.kind,
+        cause=stored.cause,
+        source_time_ns=_rows(stored.source_time_ns, rows),
+        time_quality=_rows(stored.time_quality, rows),
+        native=_rows(stored.native, rows),
+        missing=missing if any(missing) else 0,
+        is_history=stored.is_history,
+    )
+    return body[:LAYOUT_ID_BYTES] + _encode(thinned)
+
+
+def _rows(column: Any, rows: list[int]) -> Any:
+    return tuple([column[row] for row in rows]) if isinstance(column, tuple) else column
+
+
+def layout_content(layout: Layout) -> bytes:
+    """Bytes that are equal exactly for layouts that say the same."""
+    attributes = tuple(sorted(layout.attributes.items()))
+    points = tuple(map(_StoredPoint.of, layout.points))
+    return _encode(_StoredLayout(layout.device, layout.scan, attributes, points))
+
+
+def encode_definition(content: bytes, config_version: str) -> tuple[bytes, bytes]:
+    """(layout id, body of the definition record)."""
+    definition = _encode(_Definition(config_version, content))
+    layout_id = crc32(definition).to_bytes(LAYOUT_ID_BYTES, "little")
+    return layout_id, layout_id + definition
+
+
+def decode_definition(body: bytes) -> tuple[bytes, bytes, str]:
+    """(layout id, content, configuration version)."""
+    definition = _decode_definition(memoryview(body)[LAYOUT_ID_BYTES:])
+    return body[:LAYOUT_ID_BYTES], definition.content, definition.config_version
+
+
+def stream_tag(name: str) -> int:
+    """The number that stands for a stream in record headers. 0 is for control records."""
+    return crc32(name.encode()) or 1
+
+
+def encode_stream(name: str) -> bytes:
+    """Body of the record that defines a stream."""
+    return name.encode()
+
+
+def decode_stream(body: bytes) -> tuple[int, str]:
+    """(tag, name)."""
+    name = body.decode()
+    return stream_tag(name), name
+
+
+def encode_note(note: EpochNote | CursorsNote | SegmentNote | BootsNote) -> bytes:
+    """Body of a control record, or a footer's note."""
+    return _encode(note)
+
+
+def decode_epoch(body: bytes) -> EpochNote:
+    """Raises `msgspec.DecodeError`."""
+    return _decode_epoch(body)
+
+
+def decode_cursors(body: bytes) -> CursorsNote:
+    """Raises `msgspec.DecodeError`."""
+    return _decode_cursors(body)
+
+
+def decode_boots(body: bytes) -> BootsNote:
+    """Raises `msgspec.DecodeError`."""
+    return _decode_boots(body)
+
+
+def decode_segment(note: bytes) -> SegmentNote:
+    """Raises `msgspec.DecodeError`."""
+    return _decode_segment(note)
+
+
+RECONSTRUCTED_MAX: Final = 1024
+"""Layouts kept that no configuration has any more; beyond it they are made again when met again."""
+
+
+class _Content(NamedTuple):
+    """Of a layout, as long as it is shown so."""
+
+    points: object
+    attributes: object
+    key: bytes
+
+
+def _key(content: bytes) -> bytes:
+    """Stands for it where it would take much memory."""
+    return sha256(content).digest()
+
+
+class Layouts:
+    """Gives stored layouts their live object back, and any other one object per content."""
+
+    def __init__(self) -> None:
+        self._live: dict[bytes, Layout] = {}
+        self._used: set[bytes] = set()  # of the configuration
+        self._contents: dict[Layout, _Content] = {}
+        self._reconstructed: OrderedDict[bytes, Layout] = OrderedDict()
+        self._alike: dict[tuple[Point, ...], tuple[tuple[Point, ...], Layout]] = {}  # by points of a template
+        self.forgotten = 0  # reconstructed ones given up
+
+    @property
+    def kept(self) -> int:
+        """Reconstructed layouts in memory, at most `RECONSTRUCTED_MAX`."""
+        return len(self._reconstructed)
+
+    def use(self, layouts: Iterable[Layout]) -> None:
+        """The configuration has these from now on; those that it had before may be forgotten."""
+        used = {self._known(layout).key for layout in layouts}
+        for key in self._used - used:
+            layout = self._live[key]
+            self._keep(key, layout)
+            del self._live[key]
+            if self._contents[layout].key == key:  # else it is shown otherwise now, and stays
+                del self._contents[layout]
+        self._used = used
+
+    def register(self, layout: Layout) -> bytes:
+        """What is stored under its content is read back as this object. Returns the content."""
+        self._known(layout)
+        return layout_content(layout)
+
+    def _known(self, layout: Layout) -> _Content:
+        known = self._contents.get(layout)
+        if known is None or known.points is not layout.points or known.attributes is not layout.attributes:
+            known = _Content(layout.points, layout.attributes, _key(layout_content(layout)))
+            self._contents[layout] = known
+        self._live[known.key] = layout
+        return known
+
+    def get(self, content: bytes) -> Layout:
+        """The live layout with this content, else a reconstructed one. Raises `msgspec.DecodeError`."""
+        key = _key(content)
+        layout = self._live.get(key) or self._reconstructed.get(key)
+        if layout is None:
+            stored, points = _decode_layout(content), None
+            if _MARK in content:
+                points = [point.restored() for point in _decode_structures(content).points]
+            layout = self._keep(key, self._made(stored, points or stored.points))
+        return layout
+
+    def _made(self, stored: _StoredLayout, points: Sequence[Point]) -> Layout:
+        """Devices of a template share their points."""
+        device = stored.device
+        attributes = dict(stored.attributes)
+        if any([point.device != device for point in points]):  # noqa: C419 - a list is quicker
+            return Layout(device=device, scan=stored.scan, points=points, attributes=attributes)
+        bare = tuple([msgspec.structs.replace(one, device="") for one in points])
+        if len(self._alike) > RECONSTRUCTED_MAX:
+            self._alike.clear()
+        of_template, like = self._alike.get(bare, (bare, None))
+        made = Layout(
+            device=device,
+            scan=stored.scan,
+            points=TemplatePoints(device, of_template),
+            attributes=attributes,
+            like=like,
+        )
+        self._alike.setdefault(bare, (bare, made))
+        return made
+
+    def _keep(self, key: bytes, layout: Layout) -> Layout:
+        kept = self._reconstructed.setdefault(key, layout)
+        if len(self._reconstructed) > RECONSTRUCTED_MAX:
+            self._reconstructed.popitem(last=False)
+            self.forgotten += 1
+        return kept

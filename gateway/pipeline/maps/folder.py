@@ -1,0 +1,28 @@
+"""Checks a folder of maps without a site: each is compiled, and its cases are run."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+
+from gateway.config.document_maps import DIRECTORY, PATTERN
+from gateway.config.maps import Maps, load_map
+from gateway.core.errors import ConfigError
+from gateway.pipeline.maps.document_cases import faults_of_cases
+from gateway.pipeline.maps.trial import run_cases, try_map
+
+
+def faults_of_maps(folder: Path) -> Iterator[str]:
+    """A line each, with file and line. A folder without any map is a fault too."""
+    of_devices = Maps((folder,)).paths.values()
+    of_documents = sorted((folder / DIRECTORY).glob(PATTERN))
+    if not of_devices and not of_documents:
+        yield f"{folder}: found no map, expected NAME.yaml, */NAME.yaml or {DIRECTORY}/*/NAME.yaml"
+    for path in (*of_devices, *of_documents):
+        try:
+            if path in of_documents:
+                yield from faults_of_cases(path)[1]
+            else:
+                yield from map(str, run_cases(try_map(load_map(path))))
+        except ConfigError as error:
+            yield from str(error).splitlines()

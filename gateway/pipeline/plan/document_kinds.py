@@ -1,0 +1,31 @@
+"""Which types of documents there are. Drivers are loaded when one is needed."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import Final
+
+from gateway.core.document import DocumentKind
+from gateway.pipeline.plan.plugins import document_types, driver_plugin
+
+_JSON: Final = "json"  # of no protocol
+
+
+class DocumentKinds(Mapping[str, DocumentKind]):
+    """Type → who reads and writes it: the drivers' own, each imported when it is asked for."""
+
+    def __getitem__(self, name: str) -> DocumentKind:
+        if name == _JSON:
+            from gateway.pipeline.translate.json_document import KIND
+
+            return KIND
+        kind = driver_plugin(document_types()[name]).document(name)
+        if kind is None:
+            raise KeyError(name)
+        return kind
+
+    def __iter__(self) -> Iterator[str]:
+        return iter((_JSON, *document_types()))
+
+    def __len__(self) -> int:
+        return 1 + len(document_types())

@@ -1,0 +1,125 @@
+"""The drivers and uplinks that users can write: a site never imports those that it does not name."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+from drivers.kinds import DEFAULT_DRIVER, SHIPPED_DRIVERS
+from gateway.config.kinds import DocumentModels, DriverModels, Kinds
+from gateway.config.maps import installed_maps
+from gateway.disk.state_directory import usual_state
+from gateway.pipeline.plan.document_kinds import DocumentKinds
+from gateway.pipeline.plan.plugins import (
+    document_models,
+    driver_fault,
+    driver_names,
+    driver_plugin,
+    has_only_documents,
+)
+from gateway.pipeline.plan.uplink_plugins import UnusableUplinks, UplinkModels
+
+if TYPE_CHECKING:
+    from gateway.disk.secret_files import SecretFile
+
+
+class _Drivers(Mapping[str, DriverModels]):
+    """The models of every driver that a link can have."""
+
+    def __init__(self) -> None:
+        self._known: Final[dict[str, DriverModels]] = {}  # asked for with each tag
+
+    def __getitem__(self, kind: str) -> DriverModels:
+        models = self._known.get(kind)
+        if models is None:
+            models = driver_plugin(kind).models() if kind in self else None
+            if models is None:
+                raise KeyError(kind)
+            self._known[kind] = models
+        return models
+
+    def __contains__(self, kind: object) -> bool:
+        return isinstance(kind, str) and kind in driver_names() and not driver_fault(kind)
+
+    def __iter__(self) -> Iterator[str]:
+        return (kind for kind in driver_names() if kind in self)
+
+    def __len__(self) -> int:
+        return sum(1 for _ in self)
+
+
+class _Unusable(Mapping[str, str]):
+    """Why a driver that there should be cannot be used."""
+
+    def __getitem__(self, kind: str) -> str:
+        if kind not in self:
+            raise KeyError(kind)
+        return driver_fault(kind)
+
+    def __contains__(self, kind: object) -> bool:
+        if not isinstance(kind, str) or kind not in {*SHIPPED_DRIVERS, *driver_names()}:
+            return False
+        return bool(driver_fault(kind)) and not has_only_documents(kind)
+
+    def __iter__(self) -> Iterator[str]:
+        return (kind for kind in {*SHIPPED_DRIVERS, *driver_names()} if kind in self)
+
+    def __len__(self) -> int:
+        return sum(1 for _ in self)
+
+
+class _Documents(Mapping[str, DocumentModels]):
+    """The models of every driver that a source or destination of documents can have."""
+
+    def __getitem__(self, kind: str) -> DocumentModels:
+        models = document_models(kind) if kind in driver_names() else None
+        if models is None:
+            raise KeyError(kind)
+        return models
+
+    def __iter__(self) -> Iterator[str]:
+        return (kind for kind in driver_names() if document_models(kind) is not None)
+
+    def __len__(self) -> int:
+        return sum(1 for _ in self)
+
+
+def _secret_files() -> dict[str, str]:
+    usable = [kind for kind in driver_names() if not driver_fault(kind) or has_only_documents(kind)]
+    return dict(entry for kind in usable for entry in driver_plugin(kind).secret_files)
+
+
+def state_secrets() -> tuple[SecretFile, ...]:
+    """Return the secret files in the state directory, including those of the drivers."""
+    from gateway.disk.secret_files import with_drivers  # only for backups
+
+    return with_drivers(_secret_files())
+
+
+def kinds(
+    *,
+    state: Path | None = None,
+    tried: Mapping[str, bytes] | None = None,
+    instead: Mapping[Path, bytes | None] | None = None,
+) -> Kinds:
+    """The models of what users write, for every kind there is. Imports only what is asked for.
+
+    `state`: the gateway's state directory; None: the usual one. `tried` and `instead`: as `Kinds` has them.
+    """
+    return Kinds(
+        drivers=_Drivers(),
+        unusable=_Unusable(),
+        implicit_driver=DEFAULT_DRIVER,
+        uplinks=UplinkModels(),
+        unusable_uplinks=UnusableUplinks(),
+        documents=_Documents(),
+        document_types=DocumentKinds(),
+        maps=installed_maps(),
+        state=usual_state if state is None else lambda _: state,
+        tried=tried or {},
+        instead=instead or {},
+        installed=driver_names,
+        shipped=SHIPPED_DRIVERS,
+        secret_files=_secret_files,
+    )

@@ -1,0 +1,132 @@
+"""Publish rules in translate's words: what becomes of a value that is kept for an uplink."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+
+from gateway.config.publish import Publish
+from gateway.config.site import AlarmRule, PublishRule, Site
+from gateway.core.errors import Problem
+from gateway.core.point import Layout
+from gateway.pipeline.flow.uplink import Route
+from gateway.pipeline.plan.presentation import as_now
+from gateway.pipeline.plan.subscriptions import alarm_stream_name, stream_name
+from gateway.pipeline.translate.faults import RuleError
+from gateway.pipeline.translate.payload import Format, TimeUnit
+from gateway.pipeline.translate.rule import RuleSpec, default_fields, default_time
+from gateway.pipeline.translate.translator import TranslationMap, Translator, compile_map
+
+
+def rule_spec(model: Publish) -> RuleSpec:
+    """The rule in translate's words."""
+    form, written = Format(model.format), model.model_fields_set
+    return RuleSpec(
+        match=tuple(model.match),
+        topic=model.topic,
+        format=form,
+        fields=tuple(model.fields.items()) if "fields" in written else default_fields(form),
+        time=TimeUnit(model.time) if "time" in written else default_time(form),
+        measurement=model.measurement,
+        tags=tuple(model.tags.items()),
+        nest=model.nest,
+        binary=model.binary or "",
+        base_name=model.base_name,
+        template=model.template,
+        where=tuple(model.where.items()),
+        rename=tuple((name, tuple(table.items())) for name, table in model.rename.items()),
+    )
+
+
+def map_of(site: Site, rule: PublishRule) -> TranslationMap:
+    """What `compile_map` takes for a rule."""
+    return TranslationMap(gateway=site.name, site=site.site, publish=rule_spec(rule.model))
+
+
+def check_rules(site: Site, layouts: Iterable[Layout]) -> list[Problem]:
+    """What is wrong with a rule that shows when its payloads are put together."""
+    layouts = list(layouts)
+    problems: dict[Problem, None] = {}
+    for rule in site.publish:
+        model = rule.model
+        if not model.topic:  # of an uplink that makes its own payloads
+            continue
+        is_plain = model.format == "json" or (model.format == "raw" and not model.binary)
+        if is_plain and not model.nest and not model.rename:
+            continue  # nothing but the topic, which is checked before
+        try:
+            compile_map(map_of(site, rule), layouts)
+        except RuleError as error:
+            found = (Problem((*rule.path, *one.path), one.found, one.expected) for one in error.problems)
+            problems |= dict.fromkeys(found)
+    return list(problems)
+
+
+class RuleCompiler:
+    """Plans of one configuration, made when a layout is first seen: also layouts only the journal knows."""
+
+    def __init__(
+        self,
+        site: Site,
+        leaving: Mapping[str, tuple[PublishRule, ...]] | None = None,
+        leaving_alarms: Mapping[str, AlarmRule] | None = None,
+    ) -> None:
+        """`leaving`: by stream, for what rules have kept that are gone; the first that can be used counts."""
+        self._site = site
+        self._rules = {**(leaving or {}), **{stream_name(rule): (rule,) for rule in site.publish}}
+        self._alarms = {**(leaving_alarms or {}), **{alarm_stream_name(one): one for one in site.alarm_rules}}
+        self._translators: dict[str, Translator] = {}
+        self._routes: dict[tuple[str, Layout], tuple[Route, ...]] = {}
+
+    def routes(self, stream: str, layout: Layout) -> tuple[Route, ...]:
+        """What becomes of a record of this stream; empty where no rule wants it any more."""
+        key = (stream, layout)
+        found = self._routes.get(key)
+        if found is None:
+            found = self._compile(stream, layout)
+            self._routes[key] = found
+        return found
+
+    def _compile(self, stream: str, layout: Layout) -> tuple[Route, ...]:
+        if (alarms := self._alarms.get(stream)) is not None:
+            return (self._alarm_route(alarms),)
+        rules = self._rules.get(stream, ())
+        tries = [(rule, as_now(layout, self._site)) for rule in rules]
+        tries += [(rules[-1], layout)] if rules else []  # a topic may name what is not there any more
+        for number, (rule, shown) in enumerate(tries, 1):
+            try:
+                return self._route(rule, shown)
+            except RuleError:
+                if number == len(tries):
+                    raise
+        return ()
+
+    def _alarm_route(self, rule: AlarmRule) -> Route:
+        from gateway.features.alarms.events import AlarmMessages  # for sites that have alarms
+
+        names = {"gateway": self._site.name, "site": self._site.site}
+        return Route(
+            rule=len(self._site.publish) + rule.index,
+            messages=AlarmMessages(rule, names).messages,
+            qos=rule.qos,
+            retain=False,
+            live_first=False,
+        )
+
+    def _route(self, rule: PublishRule, layout: Layout) -> tuple[Route, ...]:
+        model, name = rule.model, stream_name(rule)
+        if not model.topic:
+            return ()
+        if name not in self._translators:
+            self._translators[name] = compile_map(map_of(self._site, rule))
+        plan = self._translators[name].plan(layout)
+        if plan is None:
+            return ()
+        return (
+            Route(
+                rule=rule.index,
+                messages=plan.messages,
+                qos=rule.qos,
+                retain=model.retain,
+                live_first=model.buffer.replay.live_first,
+            ),
+        )

@@ -1,0 +1,61 @@
+"""What `gateway explain` says in words: when a value is sent, and what may be written."""
+
+from __future__ import annotations
+
+from gateway.config.site import TagSpec
+from gateway.config.values import duration_text
+from gateway.core.figures import exact
+from gateway.core.point import Value
+from gateway.core.quality import Quality
+from gateway.core.way import Shown
+from gateway.pipeline.flow.report import PointReportState, ReportOn, ReportPolicy
+from gateway.pipeline.translate.payload import encode
+
+
+def shown(value: Value) -> Shown:
+    """For JSON and people: bytes as hexadecimal digits, structures as their JSON."""
+    if isinstance(value, list | dict):
+        return encode(value).decode()
+    return value.hex(" ").upper() if isinstance(value, bytes) else value
+
+
+def report_words(
+    policy: ReportPolicy,
+    deadband: float,
+    unit: str,
+    *,
+    standing: PointReportState | None,
+    value: Value,
+    quality: Quality,
+    now_ns: int,
+) -> str:
+    """Whether the value is sent, and when again. Without `standing` only what the rule says."""
+    if policy.on is ReportOn.SCAN:
+        return "each time it is read"
+    if policy.on is ReportOn.BEND:
+        line = f"where the line through its values bends by more than {deadband:g} {unit}".rstrip()
+        return f"{line}, and every {duration_text(policy.heartbeat_ns)}" if policy.heartbeat_ns else line
+    band = f"{deadband:g}{' ' + unit if unit else ''}"
+    change = f"when it changes by more than {band}" if deadband else "when it changes"
+    again = f"{change}, and every {duration_text(policy.heartbeat_ns)}" if policy.heartbeat_ns else change
+    if standing is None:
+        return again
+    since = "" if standing.sent_ns is None else f" {(now_ns - standing.sent_ns) / 1e9:.1f} s ago"
+    if standing.is_held:
+        return f"held back: sent{since}, and at most every {duration_text(policy.min_ns)}"
+    if (standing.last, standing.quality) == (value, quality):
+        return f"sent{since}; again {again}"
+    return f"not sent: within {band} of {shown(standing.last)}, sent{since or ' last'}"
+
+
+def what_may_be_written(spec: TagSpec) -> str:
+    """The limits of a writable tag."""
+    write, unit = spec.model.write, f" {spec.point.unit}" if spec.point.unit else ""
+    low, high = (None, None) if write is None else (write.min, write.max)
+    if low is None:
+        return "writable" if high is None else f"writable, up to {exact(high)}{unit}"
+    return (
+        f"writable, {exact(low)} to {exact(high)}{unit}"
+        if high is not None
+        else f"writable, from {exact(low)}{unit}"
+    )

@@ -1,0 +1,84 @@
+"""What the whole gateway depends on besides its parts: a clock that nobody sets, certificates that hold."""
+
+from __future__ import annotations
+
+import datetime
+import logging
+from collections.abc import Callable, Iterator
+from typing import Final
+
+from gateway.config.site import Site
+from gateway.core.clock import Clock
+from gateway.core.figures import duration
+from gateway.core.service import Part, ServiceHealth
+from gateway.pipeline.plan.certificates import CertificateExpiry, ending_soon
+
+_log = logging.getLogger("gateway")
+
+STEP_NS_MIN: Final = 2_000_000_000  # a clock that is set by less is corrected, not set
+STEP_SHOWN_NS: Final = 3600 * 1_000_000_000
+CERTIFICATES_EVERY_NS: Final = 6 * 3600 * 1_000_000_000
+
+
+class ClockAndCertificates(Part):
+    """Looks once a second, and says each change once in the log."""
+
+    def __init__(
+        self, site: Callable[[], Site], *, clock: Clock, read_files: Callable[[Callable[[], None]], None]
+    ) -> None:
+        """`site()`: the configuration now. `read_files(work)`: have work done that reads files."""
+        self._site: Final = site
+        self._clock: Final = clock
+        self._read_files: Final = read_files
+        self._apart_ns = clock.wall_ns() - clock.monotonic_ns()
+        self._step: tuple[int, int] | None = None  # by how much the clock was set last, and when
+        self._certificates: tuple[CertificateExpiry, ...] = ()
+        self._look_ns = 0  # at certificates
+
+    def each_second(self) -> None:
+        """Once a second."""
+        now_ns = self._clock.monotonic_ns()
+        self._look_at_clock(now_ns)
+        if now_ns >= self._look_ns:
+            self.look_at_certificates()
+
+    def look_at_certificates(self) -> None:
+        """Now, as after a reload: they may be new."""
+        self._look_ns = self._clock.monotonic_ns() + CERTIFICATES_EVERY_NS
+        site, now = self._site(), self._now()
+
+        def read() -> None:
+            found = tuple(ending_soon(site, now))
+            for one in found:
+                if one not in self._certificates:
+                    _log.warning(one.said(now))
+            self._certificates = found
+
+        self._read_files(read)
+
+    def health(self) -> ServiceHealth:
+        """Warnings: values are kept all the same."""
+        return ServiceHealth(warnings=tuple(self._warnings()), names_itself=True)
+
+    def _warnings(self) -> Iterator[str]:
+        if self._step is not None:
+            by_ns, at_ns = self._step
+            ago_ns = self._clock.monotonic_ns() - at_ns
+            if ago_ns < STEP_SHOWN_NS:
+                yield f"{_of_step(by_ns)} {duration(ago_ns / 1e9)} ago"
+        now = self._now()
+        yield from (one.said(now) for one in self._certificates)
+
+    def _look_at_clock(self, now_ns: int) -> None:
+        apart_ns = self._clock.wall_ns() - now_ns
+        by_ns, self._apart_ns = apart_ns - self._apart_ns, apart_ns
+        if abs(by_ns) >= STEP_NS_MIN:
+            self._step = (by_ns, now_ns)
+            _log.warning(_of_step(by_ns))
+
+    def _now(self) -> datetime.datetime:
+        return datetime.datetime.fromtimestamp(self._clock.wall_ns() / 1e9, datetime.UTC)
+
+
+def _of_step(by_ns: int) -> str:
+    return f"the clock was set {'forward' if by_ns > 0 else 'back'} by {duration(abs(by_ns) / 1e9)}"

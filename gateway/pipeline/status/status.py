@@ -1,0 +1,213 @@
+"""What a running gateway tells about itself, from memory: put together of what its parts say."""
+
+from __future__ import annotations
+
+import logging
+from collections import deque
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from typing import Final
+
+import msgspec
+
+from gateway.aio.crashes import CrashLoop
+from gateway.config.site import Site
+from gateway.core.clock import NS_PER_S, Clock
+from gateway.core.frames import FrameLog, FrameSource
+from gateway.core.metrics import Family
+from gateway.core.rates import Rates
+from gateway.core.service import Part
+from gateway.pipeline.flow.hub import Hub
+from gateway.pipeline.status.levels import families_of
+from gateway.pipeline.status.logs import fields_of
+from gateway.pipeline.status.model import HealthModel, HealthReport
+from gateway.pipeline.status.own_version import own_version
+from gateway.pipeline.status.point_board import PointBoard
+from gateway.pipeline.status.verdicts import Verdict
+from gateway.pipeline.status.wires import Wires
+from gateway.pipeline.views import source as api
+from gateway.pipeline.views.source import Health, rfc3339
+
+SAMPLE_NS_MAX: Final = 6 * NS_PER_S  # just above the period of the watchdog, which usually samples first
+LINE_FINDINGS_MAX: Final = 5
+NOTICES_MAX: Final = 10
+NOTICE_CHARACTERS_MAX: Final = 400
+_FIELDS: Final = frozenset(api.Status.__struct_fields__)
+_ORDER: Final = (
+    *("journal", "links", "servers", "uplinks", "commands", "interventions", "bridges", "cluster"),
+    *("http", "history"),
+)
+"""In which parts come in metrics and health; then all others."""
+_FIRST: Final = ("links", "uplinks", "servers", "deliveries")  # in the line for `systemctl status`
+
+
+class _Notices(logging.Handler):
+    """The last warnings and errors, for people who look at the status and not at the log."""
+
+    def __init__(self) -> None:
+        super().__init__(logging.WARNING)
+        self.last: deque[api.Notice] = deque(maxlen=NOTICES_MAX)
+
+    def emit(self, record: logging.LogRecord) -> None:
+        facts = " ".join(f"{key}={value}" for key, value in fields_of(record).items())
+        text = f"{record.getMessage()}  {facts}" if facts else record.getMessage()
+        self.last.append(
+            api.Notice(
+                time=rfc3339(int(record.created * 1e9)),
+                level="warning" if record.levelno < logging.ERROR else "error",
+                text=text[:NOTICE_CHARACTERS_MAX],
+            )
+        )
+
+
+class Status:
+    """Implements `StatusSource`."""
+
+    def __init__(
+        self,
+        *,
+        hub: Hub,
+        parts: Callable[[], Mapping[str, Part]],
+        clock: Clock,
+        site: Site,
+        crashes: Callable[[], Sequence[CrashLoop]] = tuple,
+    ) -> None:
+        """`parts()`: all that tell of themselves, by name: that of their field in `/v1/status`."""
+        self._hub = hub
+        self._parts = parts
+        self._clock = clock
+        self._site = site
+        self.refused: tuple[str, ...] = ()  # what is wrong with the configuration on disk, since a reload
+        self._rates = Rates()
+        self._notices = _Notices()
+        logging.getLogger().addHandler(self._notices)
+        self._started_ns = clock.wall_ns()
+        self._started_monotonic_ns = clock.monotonic_ns()
+        self._board = PointBoard(site.scans, clock=clock)
+        self._wires = Wires(self._log_of, clock=clock)
+        self._version = own_version()
+        self.model: Final = HealthModel(parts=self._in_order, crashes=crashes, clock=clock)
+
+    def set_site(self, site: Site) -> None:
+        """A configuration was taken over."""
+        self._site = site
+        self._board.set_scans(site.scans)
+
+    def each_second(self) -> None:
+        """Update the rates, and sample the health model if nothing else has read it lately."""
+        for part in self._parts().values():
+            part.each_second()
+        counters = self._hub.counters
+        counts = {"points": counters.values, "changes": counters.values_reported}
+        now_ns = self._clock.monotonic_ns()
+        self._rates.sample(now_ns, counts)
+        if now_ns - self.model.sampled_ns >= SAMPLE_NS_MAX:
+            self.model.report()
+
+    # StatusSource
+
+    def health(self) -> Health:
+        """Return the response of `/healthz`."""
+        return _health_of(self.model.report())
+
+    def liveness(self) -> api.Liveness:
+        """Return the response of `/livez`."""
+        reasons = tuple(
+            [verdict.sentence for verdict in self.model.report().verdicts if verdict.needs_restart]
+        )
+        return api.Liveness(ok=not reasons, reasons=reasons)
+
+    def line(self) -> str:
+        """What `systemctl status` shows: links, uplinks, and what is ill."""
+        parts, health = self._parts(), self.health()
+        names = dict.fromkeys([*_FIRST, *parts])
+        said = ", ".join(filter(None, [parts[name].summary() for name in names if name in parts]))
+        ill = [*health.reasons, *health.warnings]
+        if len(ill) > LINE_FINDINGS_MAX:
+            ill[LINE_FINDINGS_MAX:] = [f"and {len(ill) - LINE_FINDINGS_MAX} more: see `gateway status`"]
+        if self.refused:
+            ill.append(f"the configuration on disk is refused, the old one stays: {self.refused[0]}")
+        return "; ".join((said, *ill))
+
+    def status(self) -> api.Status:
+        """Everything at a glance."""
+        report = self.model.report()
+        now_ns = self._clock.wall_ns()
+        epoch, seq = self._hub.position
+        shown = {name: said for name, part in self._in_order() if (said := part.status()) is not None}
+        others = {name: said for name, said in shown.items() if name not in _FIELDS}
+        return api.Status(
+            gateway=self._site.name,
+            site=self._site.site,
+            version=self._version,
+            config_version=self._site.version,
+            epoch=epoch,
+            seq=seq,
+            time=rfc3339(now_ns),
+            time_synchronised=self._clock.is_synchronised(),
+            started=rfc3339(self._started_ns),
+            uptime_s=round((self._clock.monotonic_ns() - self._started_monotonic_ns) / 1e9, 1),
+            points=self._board.counts(self._hub.image.views()),
+            points_per_s=self._rates.of("points"),
+            changes_per_s=self._rates.of("changes"),
+            notices=tuple(self._notices.last),
+            health=_health_of(report),
+            components=tuple([_shown(verdict, self.model.sampled_ns, now_ns) for verdict in report.verdicts]),
+            services=others or msgspec.UNSET,
+            **{name: said for name, said in shown.items() if name in _FIELDS},  # type: ignore[arg-type]  # of each part its own field
+        )
+
+    def points(self, since: int) -> Callable[[], api.Points]:
+        """Changes are found by comparing with what was shown last: nothing is done while nobody looks."""
+        return self._board.points(since, self._hub.image.views(), epoch=self._hub.position[0])
+
+    def good_tags(self) -> Callable[[], dict[str, bool]]:
+        """Return a function, for any thread, that says of each point whether it is good now."""
+        return self._board.good_tags(self._hub.image.views())
+
+    def frames(self, link: str, since: int) -> api.Frames | None:
+        """What went over a link while somebody looked."""
+        return self._wires.frames(link, since)
+
+    def watch_frames(self, link: str, for_ns: int) -> api.Frames | None:
+        """Keep frames of a link from now on; 0 ends it."""
+        return self._wires.watch(link, for_ns)
+
+    def families(self) -> tuple[Family, ...]:
+        """Depth, limit and dropped of what is bounded, and what only single parts know."""
+        parts = [part for _name, part in self._in_order()]
+        levels = families_of(level for part in parts for level in part.levels())
+        return (*levels, *(family for part in parts for family in part.metrics()))
+
+    # Parts
+
+    def _in_order(self) -> Iterator[tuple[str, Part]]:
+        parts = self._parts()
+        names = [name for name in _ORDER if name in parts]
+        return ((name, parts[name]) for name in dict.fromkeys([*names, *parts]))
+
+    def _log_of(self, link: str) -> FrameLog | None:
+        sources = [part for part in self._parts().values() if isinstance(part, FrameSource)]
+        return next((log for one in sources if (log := one.frames_of(link)) is not None), None)
+
+
+def _health_of(report: HealthReport) -> Health:
+    return Health(ok=not report.reasons, reasons=report.reasons, warnings=report.warnings)
+
+
+def _shown(verdict: Verdict, now_ns: int, wall_ns: int) -> api.ComponentStatus:
+    """Convert a verdict for the API. `now_ns` is the monotonic time that corresponds to `wall_ns`."""
+    facts = verdict.facts
+    age_ns = None if verdict.progress_ns is None else max(0, now_ns - verdict.progress_ns)
+    return api.ComponentStatus(
+        id=facts.id,
+        kind=facts.kind.value,
+        name=facts.name,
+        state=verdict.state.value,
+        reason=verdict.reason,
+        since=rfc3339(wall_ns - (now_ns - verdict.since_ns)),
+        last_progress=None if age_ns is None else rfc3339(wall_ns - age_ns),
+        progress_age_s=None if age_ns is None else round(age_ns / 1e9, 1),
+        pending=facts.pending,
+        pending_unit=facts.unit,
+        waiting_for=verdict.waiting_for,
+    )

@@ -1,0 +1,329 @@
+"""Commands that come in over topics: what to subscribe to, what a message means, and how it is answered."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable, Mapping
+from typing import Any, Final
+
+import msgspec
+
+from gateway.core.command import CommandResult
+from gateway.core.errors import Problem
+from gateway.core.point import Layout, Point, Value
+from gateway.pipeline.translate.binary import FORMS, read
+from gateway.pipeline.translate.command_payload import PARSERS
+from gateway.pipeline.translate.command_value import (
+    Refused,
+    described,
+    shown,
+    value_from_json,
+    value_from_text,
+)
+from gateway.pipeline.translate.faults import RuleError, nearest
+from gateway.pipeline.translate.match import Attributes, Match, check_match, select
+from gateway.pipeline.translate.payload import SENML, Format, encode, honest
+from gateway.pipeline.translate.rename import Renames, called, renamed
+from gateway.pipeline.translate.topic import TopicTemplate, attribute_names, check_topic, names_of
+
+PAYLOAD_BYTES_MAX: Final = 65_536  # a command sets one point
+ID_CHARACTERS_MAX: Final = 128
+TTL_SECONDS_MAX: Final = 86_400
+COMMAND_FORMATS: Final = (Format.RAW, *PARSERS)
+NAMES: Final = ("id", "v", "t", "ttl")
+_SEPARATORS: Final = "/:._-"  # in names of SenML, between a device and a tag
+
+
+class CommandSpec(msgspec.Struct, frozen=True, kw_only=True):
+    """One `commands:` rule as plain data."""
+
+    match: tuple[str, ...] = ("*/*",)
+    topic: str
+    reply: str = ""  # "": nothing is answered
+    format: Format = Format.JSON
+    binary: str = ""  # of raw: one of `binary.FORMS`; "": text
+    where: Attributes = ()
+    rename: Renames = ()
+
+
+class ParsedCommand(msgspec.Struct, frozen=True, kw_only=True):
+    """What a message asks for, before anybody judged it."""
+
+    device: str
+    tag: str
+    value: Value
+    id: str | None  # None where the issuer gave none
+    issued_ns: int | None  # the issuer's wall clock
+    ttl_ns: int | None  # as the issuer asks
+    reply_topic: bytes | None
+
+
+class Refusal(msgspec.Struct, frozen=True, kw_only=True):
+    """A message that is no command, and whom to tell. `reply_topic` None: count it, answer nobody."""
+
+    reason: str
+    target: str  # `device/tag`, or the topic where it is nobody's
+    reply_topic: bytes | None = None
+    id: str | None = None
+
+
+class _Entry(msgspec.Struct, frozen=True):
+    point: Point
+    device: str  # as the issuer calls it
+    tag: str  # and this
+    reply_topic: bytes | None
+
+
+class _Device(msgspec.Struct, frozen=True):
+    names: dict[str, str]  # what placeholders stand for, without the tag
+    tags: frozenset[str]
+
+
+class CommandMap:
+    """Every point a rule covers, by topic, which is looked up and taken apart only to say what is wrong."""
+
+    __slots__ = ("_binary", "_devices", "_entries", "_format", "_pattern", "_reply", "filters")
+
+    def __init__(
+        self,
+        entries: Mapping[bytes, _Entry],
+        devices: Mapping[str, _Device],
+        *,
+        rule: CommandSpec,
+        constants: Mapping[str, str],
+        attributes: Collection[str],
+    ) -> None:
+        topic = TopicTemplate(rule.topic, attributes=attributes)
+        self.filters: Final = (topic.filter(constants),)  # what to subscribe to
+        self._entries = entries
+        self._devices = devices
+        self._format = rule.format
+        self._binary = rule.binary
+        self._pattern = topic.pattern(constants)
+        self._reply = TopicTemplate(rule.reply, attributes=attributes) if rule.reply else None
+
+    def __len__(self) -> int:
+        return len(self._entries)
+
+    def topics(self) -> Iterable[tuple[bytes, str]]:
+        """Each command topic with the point it sets, to find clashes between rules."""
+        return ((topic, entry.point.name) for topic, entry in self._entries.items())
+
+    def backward(self, topic: bytes, payload: bytes) -> ParsedCommand | Refusal:
+        """What a message means: a bare value, or {"id", "v", "t": ms since 1970, "ttl": seconds}.
+
+        Whether the point may be written is the gatekeeper's business. Never raises, whatever the bytes.
+        """
+        entry = self._entries.get(topic)
+        if entry is None:
+            return self._nobodys(topic.decode(errors="replace"))
+        return parse_command(
+            entry.point,
+            payload,
+            form=self._format,
+            binary=self._binary,
+            reply_topic=entry.reply_topic,
+            check_record=lambda name: self._check_record_name(name, entry),
+        )
+
+    def _check_record_name(self, name: str, entry: _Entry) -> None:
+        """The topic says which point is set; a record that names another one is not obeyed."""
+        tag = _end_of(name, self._devices[entry.device].tags)
+        device = _end_of(name.removesuffix(entry.tag).rstrip(_SEPARATORS), self._devices)
+        if tag != entry.tag or device not in {"", entry.device}:
+            raise Refused(f"found a record of {shown(name)}, expected one of {entry.device}/{entry.tag}")
+
+    def _nobodys(self, topic: str) -> Refusal:
+        """A topic without a point: answered where the device is ours, else another gateway may own it."""
+        found = self._pattern.fullmatch(topic)
+        parts = found.groupdict() if found else {}
+        device, tag = parts.get("device", ""), parts.get("tag", "")
+        owner = self._devices.get(device)
+        if owner is None:
+            return Refusal(reason=f"no device of this gateway has the topic {shown(topic)}", target=topic)
+        reason = f"{device} has no tag {shown(tag)} that takes commands{nearest(tag, owner.tags)}"
+        answer: bytes | None = None
+        if self._reply is not None:
+            try:
+                answer = self._reply.render({**owner.names, "tag": tag})
+            except RuleError:  # the name in the topic cannot stand in an answer
+                reason += "; not answered, the tag cannot stand in the reply topic"
+        return Refusal(reason=reason, target=f"{device}/{tag}", reply_topic=answer)
+
+
+def parse_command(
+    point: Point,
+    payload: bytes,
+    *,
+    form: Format = Format.JSON,
+    binary: str = "",
+    reply_topic: bytes | None = None,
+    check_record: Callable[[str], None] = lambda _name: None,
+) -> ParsedCommand | Refusal:
+    """What a payload asks of a point. Never raises, whatever the bytes.
+
+    `check_record(name)`: raises `Refused` where a record of SenML is about another point.
+    """
+    identity: str | None = None
+    try:
+        if len(payload) > PAYLOAD_BYTES_MAX:
+            raise Refused(f"found {len(payload)} bytes, expected at most {PAYLOAD_BYTES_MAX}")
+        if form is Format.RAW:
+            fields: dict[str, Any] = {}
+            if binary:
+                value = value_from_json(point, read(binary, point, payload))
+            else:
+                value = value_from_text(point, payload)
+        else:
+            found = PARSERS[form](payload)
+            fields = found if isinstance(found, dict) else {"v": found}
+            if form in SENML and "n" in fields:
+                check_record(fields.pop("n"))
+            identity = _id(fields)
+            _check_names(fields)
+            value = value_from_json(point, fields["v"])
+        return ParsedCommand(
+            device=point.device,
+            tag=point.tag,
+            value=value,
+            id=identity,
+            issued_ns=_issued_ns(fields),
+            ttl_ns=_ttl_ns(fields),
+            reply_topic=reply_topic,
+        )
+    except Refused as refused:
+        return Refusal(
+            reason=f"{point.name}: {refused}", target=point.name, reply_topic=reply_topic, id=identity
+        )
+
+
+def check_command_rule(rule: CommandSpec, *, attributes: Collection[str] = ()) -> list[Problem]:
+    """Every fault in a rule that shows without a point; `attributes` are further placeholders."""
+    problems = check_match(rule.match) + check_topic(rule.topic, attributes=attributes)
+    if rule.format not in COMMAND_FORMATS:
+        known = ", ".join(form.value for form in COMMAND_FORMATS)
+        problems.append(Problem(("format",), f"commands in {rule.format.value}", f"one of {known}"))
+    if rule.binary and (rule.format is not Format.RAW or rule.binary not in FORMS):
+        written = f"{rule.binary!r} with {rule.format.value}"
+        problems.append(Problem(("binary",), written, f"format: raw, and one of {', '.join(FORMS)}"))
+    if "{tag}" not in rule.topic:
+        problems.append(
+            Problem(("topic",), f"{rule.topic!r} without {{tag}}", "a topic that says which tag is set")
+        )
+    if rule.reply:
+        found = check_topic(rule.reply, attributes=attributes)
+        problems += [
+            Problem(("reply", *problem.path[1:]), problem.found, problem.expected) for problem in found
+        ]
+    return problems
+
+
+def compile_command_rule(
+    rule: CommandSpec, layouts: Iterable[Layout], *, gateway: str, site: str
+) -> CommandMap:
+    """Look up every point the rule covers, writable or not. Raises `RuleError` with every fault found."""
+    layouts = tuple(layouts)
+    attributes = frozenset[str]().union(*map(attribute_names, layouts))
+    problems = check_command_rule(rule, attributes=attributes)
+    if problems:
+        raise RuleError(problems)
+    match, topic = Match(rule.match, rule.where), TopicTemplate(rule.topic, attributes=attributes)
+    reply = TopicTemplate(rule.reply, attributes=attributes) if rule.reply else None
+    constants = {
+        "gateway": called(rule.rename, "gateway", gateway),
+        "site": called(rule.rename, "site", site),
+    }
+    entries: dict[bytes, _Entry] = {}
+    devices: dict[str, _Device] = {}
+    for layout in layouts:
+        columns = select(layout, match)
+        wanted = tuple(range(len(layout))) if columns is None else columns
+        there = renamed(layout, wanted, rule.rename)
+        for column in wanted:
+            point = layout.points[column]
+            names = names_of(there, there.points[column], **constants)
+            try:
+                name, answer = topic.render(names), reply.render(names) if reply else None
+            except RuleError as error:
+                problems.extend(error.problems)
+                continue
+            known = entries.setdefault(
+                name, _Entry(point, there.device, there.points[column].tag, answer)
+            ).point
+            if known.name != point.name:
+                found = f"{name.decode()!r} for {known.name} and for {point.name}"
+                problems.append(Problem(("topic",), found, "a topic of its own for each point"))
+        if wanted:
+            tags = frozenset(there.points[column].tag for column in wanted)
+            known_tags = devices[there.device].tags if there.device in devices else frozenset[str]()
+            devices[there.device] = _Device(names_of(there, None, **constants), tags | known_tags)
+    problems += [
+        Problem(
+            ("reply",), f"{entry.reply_topic.decode()!r}, a command topic itself", "a topic nobody commands"
+        )
+        for entry in entries.values()
+        if entry.reply_topic is not None and entry.reply_topic in entries
+    ]
+    if problems:
+        raise RuleError(problems)
+    return CommandMap(entries, devices, rule=rule, constants=constants, attributes=attributes)
+
+
+def build_reply(result: CommandResult, *, now_ns: int) -> bytes:
+    """`{"id", "outcome", "reason", "v", "t"}` in this order; reason and v where there is one; t in ms."""
+    said: dict[str, Value] = {"id": result.id, "outcome": result.outcome.value}
+    if result.reason:
+        said["reason"] = result.reason
+    value = honest(result.value, 0)[0]
+    if value is not None:
+        said["v"] = value
+    said["t"] = now_ns // 1_000_000
+    return encode(said)
+
+
+def _check_names(fields: Mapping[Any, Any]) -> None:
+    for name in fields:
+        if name not in NAMES:
+            near = nearest(name, NAMES) if isinstance(name, str) else ""
+            raise Refused(f"found {described(name)}, expected one of {', '.join(NAMES)}{near}")
+    if "v" not in fields:
+        raise Refused('found no "v", expected the value to set as "v"')
+
+
+def _end_of(text: str, names: Iterable[str]) -> str:
+    """The longest of the names that the text ends with, not in the middle of a word; "": none."""
+    ends = [one for one in names if text.endswith(one) and not text.removesuffix(one)[-1:].isalnum()]
+    return max(ends, key=len, default="")
+
+
+def _id(fields: Mapping[str, Any]) -> str | None:
+    if "id" not in fields:
+        return None
+    identity = fields["id"]
+    if (
+        not isinstance(identity, str)
+        or not 0 < len(identity) <= ID_CHARACTERS_MAX
+        or not identity.isprintable()
+    ):
+        found = described(identity)
+        raise Refused(
+            f'found id {found}, expected printable text of 1 to {ID_CHARACTERS_MAX} characters as "id"'
+        )
+    return identity
+
+
+def _issued_ns(fields: Mapping[str, Any]) -> int | None:
+    if "t" not in fields:
+        return None
+    time = fields["t"]
+    if isinstance(time, bool) or not isinstance(time, int | float) or not 0 <= time < 2**63 / 1e6:
+        raise Refused(f"found t {described(time)}, expected milliseconds since 1970-01-01 UTC")
+    return time * 1_000_000 if isinstance(time, int) else round(time * 1e6)
+
+
+def _ttl_ns(fields: Mapping[str, Any]) -> int | None:
+    if "ttl" not in fields:
+        return None
+    ttl = fields["ttl"]
+    if isinstance(ttl, bool) or not isinstance(ttl, int | float) or not 0 < ttl <= TTL_SECONDS_MAX:
+        raise Refused(f"found ttl {described(ttl)}, expected seconds above 0 up to {TTL_SECONDS_MAX}")
+    return round(ttl * 1_000_000_000)

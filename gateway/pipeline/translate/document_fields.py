@@ -1,0 +1,127 @@
+"""The fields of a map for documents: how each is found in a part, and the conditions on it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+from typing import Any, Final, NamedTuple
+
+from gateway.core.document import ABSENT, Absent, DocumentKind, Leaf, Select
+from gateway.core.errors import Problem, found_and_expected
+from gateway.pipeline.translate.body_parts import Make, Scope
+from gateway.pipeline.translate.document_body import compile_field_body
+from gateway.pipeline.translate.document_spec import DocumentSpec, FieldSpec, Form
+from gateway.pipeline.translate.document_zone import with_zone
+from gateway.pipeline.translate.faults import nearest
+from gateway.pipeline.translate.steps import ANY, number_of, plain_text
+
+
+class Condition(NamedTuple):
+    """One entry of a `when`, compiled."""
+
+    place: str
+    find: Select
+    is_wanted: Callable[[str], bool]
+
+
+def conditions(when: Iterable[tuple[str, tuple[str, ...]]], kind: DocumentKind) -> list[Condition]:
+    """Compile a `when`. Raises ValueError for a wrong place."""
+    return [Condition(at, kind.select(at), _wanted(texts)) for at, texts in when]
+
+
+def _wanted(texts: Sequence[str]) -> Callable[[str], bool]:
+    """`good*`: what begins so. `*` alone is itself: laboratories flag results with it."""
+    exact = frozenset(texts)
+    starts = tuple(text[:-1] for text in texts if text.endswith(ANY) and text != ANY)
+    return (lambda text: text in exact or text.startswith(starts)) if starts else exact.__contains__
+
+
+def holds(when: Iterable[Condition], part: Any, texts: dict[str, str]) -> bool:
+    """Return whether a part meets all conditions. `texts` caches the texts of this part by place."""
+    for place, find, is_wanted in when:
+        if place not in texts:
+            texts[place] = plain_text(find(part))
+        if not is_wanted(texts[place]):
+            return False
+    return True
+
+
+class CompiledField:
+    """One field of `read`."""
+
+    def __init__(self, spec: FieldSpec, kind: DocumentKind, body: Make | None) -> None:
+        """Raises ValueError for a wrong place."""
+        self.spec: Final = spec
+        self._kind: Final = kind
+        self._find: Final[Callable[[Any], Any]] = body or kind.select(spec.at)
+        self._values: Final = dict(spec.values)
+        self._when: Final = conditions(spec.when, kind)
+
+    def read(self, part: Any, scope: Scope, texts: dict[str, str]) -> Leaf | Absent:
+        """Return the value in a part. Raises ValueError.
+
+        `scope` has the fields above this one. `texts` is the cache of `holds`.
+        """
+        spec = self.spec
+        if not holds(self._when, part, texts):
+            return ABSENT
+        if spec.unless and any(scope.fields[name] not in {ABSENT, None} for name in spec.unless):
+            return ABSENT
+        found = self._find(part if spec.body is None else scope)
+        if found is ABSENT or found is None:
+            return found
+        try:
+            return self._converted(found)
+        except ValueError as error:
+            raise ValueError(f"{spec.at or spec.name}: {error}") from None
+
+    def _converted(self, found: Leaf | list[Any] | dict[str, Any]) -> Leaf:
+        if isinstance(found, list | dict):
+            raise ValueError("expected a body that gives one value, not a list or an object")
+        if self._values:
+            made = self._values.get(str(found))
+            if made is None:
+                raise ValueError(f"expected one of {', '.join(self._values)}")
+            return made
+        if self.spec.form is Form.NUMBER:
+            return number_of(found)
+        if self.spec.form is Form.TIME:
+            return with_zone(self._kind.time_from(str(found)))
+        return found
+
+
+def compile_fields(
+    spec: DocumentSpec, kind: DocumentKind, constants: Sequence[str], problems: list[Problem]
+) -> list[CompiledField]:
+    """Compile the fields of a map, in order. Faults are added to `problems`."""
+    compiled: list[CompiledField] = []
+    for number, field in enumerate(spec.fields):
+        path, above = ("fields", field.name), [one.name for one in spec.fields[:number]]
+        if bool(field.at) == (field.body is not None):
+            problems.append(Problem(path, "at and body, or neither", "one of them"))
+            continue
+        problems += [
+            Problem((*path, "unless"), f"no field {name!r}", f"a field above this one{nearest(name, above)}")
+            for name in field.unless
+            if name not in above
+        ]
+        if field.name in spec.one_of and (field.unless or not field.at):
+            found = f"the field {field.name}, which has body or unless"
+            problems.append(Problem(("any",), found, "fields that are read at a place"))
+        body = None
+        if field.body is not None:
+            body = compile_field_body(
+                field.body,
+                (*path, "body"),
+                source=kind,
+                shared=(spec.shapes, spec.tables),
+                fields=above,
+                constants=constants,
+                problems=problems,
+            )
+            if body is None:
+                continue
+        try:
+            compiled.append(CompiledField(field, kind, body))
+        except ValueError as error:
+            problems.append(Problem(path, *found_and_expected(error)))
+    return compiled

@@ -1,0 +1,132 @@
+"""A rule compiled for a layout: batches in, (topic, payload) out. The same batch, the same bytes."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from typing import Protocol
+
+from gateway.core.batch import Batch
+from gateway.core.errors import Problem
+from gateway.core.point import Layout
+from gateway.pipeline.translate.faults import RuleError
+from gateway.pipeline.translate.match import Match, select
+from gateway.pipeline.translate.nesting import check_paths
+from gateway.pipeline.translate.payload import SENML, Format
+from gateway.pipeline.translate.plan_device import DevicePlan
+from gateway.pipeline.translate.plan_tag import RawPlan, TagPlan
+from gateway.pipeline.translate.rename import called, renamed
+from gateway.pipeline.translate.rule import RuleSpec, check_rule, sources_of
+from gateway.pipeline.translate.topic import TopicTemplate, attribute_names, names_of
+
+Message = tuple[bytes, bytes]
+
+
+class Plan(Protocol):
+    """One rule for one layout."""
+
+    def messages(self, batch: Batch, *, historical: bool = False) -> list[Message]:
+        """Topic and payload of each message, in order; the batch must be of the layout compiled for.
+
+        `historical` is True where the journal is replayed: it adds a field where the rule has one for it and
+        changes nothing else. Never raises for any value, quality or time a batch can hold.
+        """
+        ...
+
+    def topics(self) -> Iterator[tuple[bytes, str]]:
+        """Each topic with who owns it (`device/tag`, or the device): the same topic twice is a clash."""
+        ...
+
+
+class SplitPlan:
+    """A message for each batch and topic, where an attribute of tags is in a topic without {tag}."""
+
+    __slots__ = ("_plans",)
+
+    def __init__(self, plans: Iterable[Plan]) -> None:
+        self._plans = tuple(plans)
+
+    def messages(self, batch: Batch, *, historical: bool = False) -> list[Message]:
+        """See `Plan.messages`."""
+        return [message for plan in self._plans for message in plan.messages(batch, historical=historical)]
+
+    def topics(self) -> Iterator[tuple[bytes, str]]:
+        """See `Plan.topics`."""
+        return (topic for plan in self._plans for topic in plan.topics())
+
+
+def compile_rule(rule: RuleSpec, layout: Layout, *, gateway: str, site: str) -> Plan | None:
+    """The plan, or None where nothing of the layout matches. Raises `RuleError` with every fault found."""
+    attributes = attribute_names(layout)
+    problems = check_rule(rule, attributes=attributes)
+    if problems:
+        raise RuleError(problems)
+    columns = select(layout, Match(rule.match, rule.where))
+    if columns == ():
+        return None
+    wanted = tuple(range(len(layout))) if columns is None else columns
+    layout = renamed(layout, wanted, rule.rename)
+    names = {"gateway": called(rule.rename, "gateway", gateway), "site": called(rule.rename, "site", site)}
+    template = TopicTemplate(rule.topic, attributes=attributes)
+    if rule.nest and (problems := check_paths([layout.points[column].tag for column in wanted])):
+        raise RuleError(problems)
+    topics = _topics(template, layout, wanted, **names)
+    if rule.is_per_tag:
+        return _plan(rule, layout, columns, topics, **names)
+    groups: dict[bytes, list[int]] = {}
+    for column in wanted:
+        groups.setdefault(topics[column] or b"", []).append(column)
+    if len(groups) == 1:
+        return _plan(rule, layout, columns, next(iter(groups)), **names)
+    return SplitPlan(_plan(rule, layout, tuple(own), topic, **names) for topic, own in groups.items())
+
+
+def _plan(
+    rule: RuleSpec,
+    layout: Layout,
+    columns: tuple[int, ...] | None,
+    topics: bytes | tuple[bytes | None, ...],
+    *,
+    gateway: str,
+    site: str,
+) -> Plan:
+    """By format; `topics` are one for the batch or by column."""
+    fields = sources_of(rule)
+    wanted = tuple(range(len(layout))) if columns is None else columns
+    if rule.format is Format.TEMPLATE:
+        from gateway.pipeline.translate.plan_template import TemplatePlan
+
+        return TemplatePlan(rule, layout, wanted, topics, gateway=gateway, site=site)
+    if rule.format is Format.INFLUX:
+        from gateway.pipeline.translate.plan_influx import InfluxPlan
+
+        return InfluxPlan(rule, layout, wanted, topics, fields, gateway=gateway, site=site)
+    if rule.format in SENML:
+        from gateway.pipeline.translate.plan_senml import SenmlPlan
+
+        return SenmlPlan(rule, layout, wanted, topics, fields, gateway=gateway, site=site)
+    if isinstance(topics, bytes):
+        return DevicePlan(rule, layout, columns, topics, fields, gateway=gateway, site=site)
+    if rule.format is Format.RAW:
+        return RawPlan(layout, topics, binary=rule.binary)
+    return TagPlan(rule, layout, topics, fields, gateway=gateway, site=site)
+
+
+def _topics(
+    template: TopicTemplate, layout: Layout, columns: tuple[int, ...], *, gateway: str, site: str
+) -> tuple[bytes | None, ...]:
+    """The topic of each column of the layout; None for those the rule does not match."""
+    has_own = template.has_tag or any(layout.points[column].attributes for column in columns)
+    topics: list[bytes | None] = [None] * len(layout)
+    problems: list[Problem] = []
+    for column in columns if has_own else columns[:1]:
+        try:
+            names = names_of(layout, layout.points[column], gateway=gateway, site=site)
+            topics[column] = template.render(names)
+        except RuleError as error:
+            problems.extend(error.problems)
+    if problems:
+        raise RuleError(problems)
+    if not has_own:
+        for column in columns:
+            topics[column] = topics[columns[0]]
+    return tuple(topics)

@@ -1,0 +1,194 @@
+"""Plans of SenML: a pack for each value, or for each batch."""
+
+from __future__ import annotations
+
+import functools
+from collections.abc import Callable, Iterable, Iterator
+from typing import Any, TypeAlias
+
+import msgspec
+
+from gateway.core.batch import Batch
+from gateway.core.errors import Problem
+from gateway.core.point import Layout, ValueType
+from gateway.pipeline.translate import senml
+from gateway.pipeline.translate.faults import RuleError
+from gateway.pipeline.translate.fields import Row, Rows, is_plain, origin, our_time_ns, rows_of
+from gateway.pipeline.translate.numbers import NumberTexts
+from gateway.pipeline.translate.payload import Format, Source, TimeUnit, encode, quality_text
+from gateway.pipeline.translate.plan_influx import SHAPES_MAX
+from gateway.pipeline.translate.plan_tag import Message, Topics, owners
+from gateway.pipeline.translate.rule import RuleSpec
+from gateway.pipeline.translate.topic import fill, names_of
+
+Shape: TypeAlias = tuple[bytes, tuple[int, ...], NumberTexts]
+
+
+class SenmlPlan:
+    """Records of one layout; `topics` by column, or one for the device.
+
+    A value is the record `base name + tag`. What else is said of it is a record of its own, `tag_name`, as
+    §4.5.4 advises: its quality, in a pack of many tags only where it is not good. A bad value has no other.
+    """
+
+    def __init__(
+        self,
+        rule: RuleSpec,
+        layout: Layout,
+        columns: tuple[int, ...],
+        topics: Topics | bytes,
+        fields: tuple[tuple[str, Source], ...],
+        *,
+        gateway: str,
+        site: str,
+    ) -> None:
+        """Raises `RuleError` for names that SenML does not allow, or that two records would have."""
+        self._layout = layout
+        self._columns = columns
+        self._topics = topics
+        self._is_per_tag = isinstance(topics, tuple)
+        self._quality = next((name for name, source in fields if source is Source.QUALITY), None)
+        self._origin = next((name for name, source in fields if source is Source.TIME_ORIGIN), None)
+        self._write_time = seconds_writer(rule.time)
+        names = names_of(layout, None, gateway=gateway, site=site)
+        self._base = fill(rule.base_name, names, key="base_name")
+        self._units = {column: senml.unit_of(layout.points[column].unit) for column in columns}
+        self._encode: Callable[[Any], bytes] = _cbor() if rule.format is Format.SENML_CBOR else encode
+        self._is_quick = rule.format is Format.SENML and not self._is_per_tag
+        self._shape = functools.lru_cache(maxsize=SHAPES_MAX)(self._make_shape)
+        if problems := list(self._problems()):
+            raise RuleError(problems)
+
+    def topics(self) -> Iterator[tuple[bytes, str]]:
+        """See `Plan.topics`."""
+        return owners(self._layout, self._topics)
+
+    def messages(self, batch: Batch, *, historical: bool = False) -> list[Message]:  # noqa: ARG002  # no field
+        """See `Plan.messages`."""
+        rows = rows_of(batch, frozenset(self._columns))
+        if isinstance(self._topics, tuple):
+            made = [(self._topics[row[1]], self._pack(batch, [row])) for row in rows]
+            return [(topic, payload) for topic, payload in made if topic is not None and payload]
+        payload: bytes | None = None
+        if self._is_quick and not batch.quality and is_plain(batch, tells_time_quality=False):
+            payload = self._pack_of_good(batch)
+        if payload is None:
+            payload = self._pack(batch, rows)
+        return [(self._topics, payload)] if payload else []
+
+    def _pack(self, batch: Batch, rows: list[Row]) -> bytes:
+        """Empty where nothing can be said of any row."""
+        said = Rows(batch, rows, self._layout, write_time=self._write_time, constants={})
+        times = said.column(Source.TIME)
+        records: list[dict[str, Any]] = []
+        origins = said.column(Source.TIME_ORIGIN)
+        has_one_time, has_one_origin = len({*times}) == 1, len({*origins}) == 1 and not self._is_per_tag
+        for number, (_, column) in enumerate(rows):
+            tag = self._layout.points[column].tag
+            own: list[dict[str, Any]] = []
+            value, quality = said.values[number], said.qualities[number]
+            if value is not None:
+                label, content = senml.value_field(value)
+                unit = self._units[column]
+                own.append({"n": tag, **({"u": unit} if unit and label == "v" else {}), label: content})
+            if self._quality and (quality or self._is_per_tag):
+                own.append({"n": f"{tag}_{self._quality}", "vs": quality_text(quality)})
+            if self._origin and own and not has_one_origin:
+                own.append({"n": f"{tag}_{self._origin}", "vs": origins[number]})
+            if not has_one_time and times[number] is not None:
+                own = [{**record, "t": msgspec.Raw(times[number].encode())} for record in own]
+            records += own
+        if not records:
+            return b""
+        if self._origin and has_one_origin:
+            records.append({"n": self._origin, "vs": origins[0]})
+        base: dict[str, Any] = {"bn": self._base} if self._base else {}
+        if has_one_time and times[0] is not None:
+            base["bt"] = msgspec.Raw(times[0].encode())
+        records[0] = base | records[0]
+        return self._encode(records)
+
+    def _pack_of_good(self, batch: Batch) -> bytes | None:
+        """None where something is not as in most batches after all."""
+        template, places, texts = self._shape(batch.columns)
+        values = batch.values
+        if len(places) != len(values):
+            values = tuple(values[place] for place in places)
+        said = texts.of(values) if values else None
+        time_ns, doubt = batch.source_time_ns, batch.time_quality
+        time = self._write_time(time_ns if isinstance(time_ns, int) else our_time_ns(batch))
+        if said is None or time is None or not isinstance(doubt, int):
+            return None
+        told = (origin(time_ns, doubt).encode(),) if self._origin else ()
+        return template % (time.encode(), *said, *told)
+
+    def _make_shape(self, columns: tuple[int, ...] | None) -> Shape:
+        """A pack with slots for what changes, the rows that go into it, and how they are written."""
+        wanted = set(self._columns)
+        given = tuple(range(len(self._layout))) if columns is None else columns
+        places = tuple(row for row, column in enumerate(given) if column in wanted)
+        shown = tuple(given[place] for place in places)
+        records: list[bytes] = []
+        for column in shown:
+            point, unit = self._layout.points[column], self._units[column]
+            is_number = point.type is not ValueType.BOOL
+            head = encode({"n": point.tag, **({"u": unit} if unit and is_number else {})})[1:-1]
+            records.append(_escaped(head) + (b',"v":%b' if is_number else b',"vb":%b'))
+        if self._origin:
+            records.append(_escaped(encode({"n": self._origin})[1:-1]) + b',"vs":"%b"')
+        base = _escaped(encode({"bn": self._base})[1:-1]) + b"," if self._base else b""
+        return (
+            b"[{" + base + b'"bt":%b,' + b"},{".join(records) + b"}]",
+            places,
+            NumberTexts(self._layout, shown),
+        )
+
+    def _problems(self) -> Iterable[Problem]:
+        owners_of: dict[str, str] = {}
+        for column in self._columns:
+            tag = self._layout.points[column].tag
+            names = {tag: f"the tag {tag!r}"}
+            names |= {f"{tag}_{name}": f"{name} of {tag!r}" for name in (self._quality, self._origin) if name}
+            if self._origin and not self._is_per_tag:
+                names[self._origin] = "time_origin"
+            for name, owner in names.items():
+                if owners_of.setdefault(name, owner) != owner:
+                    found = f"the name {name!r} for {owners_of[name]} and for {owner}"
+                    yield Problem(("fields",), found, "other names of fields or tags")
+                if not senml.NAME.fullmatch(self._base + name):
+                    yield Problem(("base_name",), f"{self._base + name!r}", senml.NAME_EXPECTED)
+                    return
+
+
+def seconds_writer(unit: TimeUnit) -> Callable[[int], str | None]:
+    """Seconds since 1970 with all decimals; None for what SenML would take as relative to now (§4.5.3)."""
+    digits = 3 if unit is TimeUnit.MS else 9
+    step = 10 ** (9 - digits)
+
+    def write(time_ns: int) -> str | None:
+        seconds, rest = divmod(time_ns, 1_000_000_000)
+        return f"{seconds}.{rest // step:0{digits}d}" if seconds >= senml.ABSOLUTE_S else None
+
+    return write
+
+
+def _cbor() -> Callable[[Any], bytes]:
+    """§6: numbers as labels, octets as they are, times as the number that the JSON text means."""
+    from cbor2 import dumps
+
+    def write(records: list[dict[str, Any]]) -> bytes:
+        return dumps(
+            [{senml.LABELS[name]: _plain(name, one) for name, one in each.items()} for each in records]
+        )
+
+    return write
+
+
+def _plain(label: str, content: Any) -> Any:
+    if isinstance(content, msgspec.Raw):
+        return float(bytes(content))
+    return senml.read_octets(content) if label == "vd" else content
+
+
+def _escaped(text: bytes) -> bytes:
+    return text.replace(b"%", b"%%")

@@ -1,0 +1,64 @@
+"""Rename tables: what a receiver calls a device, a tag or an attribute, where it is not what we call it."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from typing import Final, TypeAlias
+
+import msgspec
+
+from gateway.core.errors import Problem
+from gateway.core.point import Layout, Point
+from gateway.pipeline.translate.faults import RuleError
+
+Renames: TypeAlias = tuple[tuple[str, tuple[tuple[str, str], ...]], ...]
+"""(placeholder, ((name, what it is called there), …))"""
+_LEFT_OUT: Final = "\0"  # in no name: what a rule does not publish clashes with nothing
+
+
+def renamed(layout: Layout, columns: Collection[int], renames: Renames) -> Layout:
+    """The same columns under other names; those not in `columns` have names that nothing else has.
+
+    Raises `RuleError` where two tags would get one name.
+    """
+    if not renames:
+        return layout
+    tables = {name: dict(table) for name, table in renames}
+    tags = tables.get("tag", {})
+    device = tables.get("device", {}).get(layout.device, layout.device)
+    wanted, owners = frozenset(columns), dict[str, str]()
+    problems: list[Problem] = []
+    points: list[Point] = []
+    for column, point in enumerate(layout.points):
+        tag = point.tag + _LEFT_OUT
+        if column in wanted:
+            tag = tags.get(point.tag, point.tag)
+            first = owners.setdefault(tag, point.name)
+            if first != point.name:
+                key = point.tag if point.tag in tags else first.partition("/")[2]
+                problems.append(same_name(tag, key, first, point.name))
+        attributes = tuple((name, _called(tables, name, value)) for name, value in point.attributes)
+        points.append(msgspec.structs.replace(point, device=device, tag=tag, attributes=attributes))
+    if problems:
+        raise RuleError(problems)
+    return Layout(
+        device=device,
+        scan=_called(tables, "scan", layout.scan),
+        points=points,
+        attributes={name: _called(tables, name, value) for name, value in layout.attributes.items()},
+    )
+
+
+def same_name(tag: str, key: str, first: str, second: str) -> Problem:
+    """Two tags of one device would be one to the receiver."""
+    found = f"the name {tag!r} for {first} and for {second}"
+    return Problem(("rename", "tag", key), found, "a name of its own for each tag of a device")
+
+
+def called(renames: Renames, name: str, value: str) -> str:
+    """What one name is called there."""
+    return _called({table: dict(pairs) for table, pairs in renames}, name, value)
+
+
+def _called(tables: Mapping[str, Mapping[str, str]], name: str, value: str) -> str:
+    return tables.get(name, {}).get(value, value)

@@ -1,0 +1,103 @@
+"""Rows of a source, and how one column of them is added to the tags that aggregate it."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterable, Sequence
+from typing import Any, Final, NamedTuple, TypeAlias
+
+import msgspec
+
+from gateway.core.point import Value
+from gateway.core.quality import LEVEL_MASK, Quality, of_value
+from gateway.core.time_functions import State, Times
+from gateway.pipeline.windows.running import RunningTag
+
+Cell: TypeAlias = tuple[Value, Quality, bool]
+"""One column of one row, and whether the value is new or only holds from an earlier row."""
+_pack: Final = msgspec.msgpack.Encoder().encode
+_unpack: Final = msgspec.msgpack.Decoder(list[Any]).decode
+
+
+class Row(NamedTuple):
+    """What a source said at one moment."""
+
+    from_ns: int  # monotonic
+    read_ns: int  # when it was read: before `from_ns`, where it holds from the span before
+    packed: bytes | Sequence[Value]  # a tenth of the memory of numbers that nobody else has any more
+    quality: Quality | Sequence[Quality]
+    recorded: frozenset[int] | None  # columns that are new with it; None: all
+
+    @property
+    def values(self) -> Sequence[Value]:
+        """By column."""
+        return _unpack(self.packed) if isinstance(self.packed, bytes) else self.packed
+
+    def cell(self, column: int, value: Value) -> Cell:
+        """Return one column, whose value the caller has unpacked."""
+        quality = of_value(self.quality if isinstance(self.quality, int) else self.quality[column])
+        return value, quality, self.recorded is None or column in self.recorded
+
+
+def packed(values: Sequence[Value]) -> bytes | Sequence[Value]:
+    """Return values for `Row.packed`."""
+    try:
+        return _pack(values)
+    except (OverflowError, UnicodeEncodeError):  # an integer beyond 64 bits, half a character
+        return values
+
+
+def fold_cells(
+    tags: Sequence[RunningTag], cells: Iterable[Cell], times: Times, *, is_whole: bool, may_be_nan: bool
+) -> None:
+    """Add the good values. `is_whole`: no value went stale before the next one."""
+    values, recorded, positions = [], [], []
+    quality: Quality = 0
+    for position, ((value, quality, is_new), length) in enumerate(zip(cells, times.seconds, strict=True)):
+        if quality & LEVEL_MASK or not (length or is_new):
+            is_whole = is_whole and not length
+            continue
+        values.append(value)
+        positions.append(position)
+        if is_new:
+            recorded.append(value)
+    for tag in tags:
+        tag.quality = quality
+        tag.is_partial |= not is_whole
+    if values:
+        times = times if len(values) == len(times.seconds) else times.part(positions)
+        fold(tags, values, times, recorded, may_be_nan=may_be_nan)
+
+
+def fold(
+    tags: Sequence[RunningTag],
+    values: Sequence[Any],
+    times: Times,
+    recorded: Sequence[Any],
+    *,
+    may_be_nan: bool,
+) -> None:
+    """Add good values. Each function is calculated once, however many tags use it."""
+    numbers = values, times, recorded
+    if may_be_nan and math.isnan(sum(values)):  # NaN is counted, and nothing else
+        numbers = _without_nan(values, times, recorded)
+        for tag in tags:
+            tag.is_partial = True
+    states: dict[object, State] = {}
+    for tag in tags:
+        function = tag.function
+        if function.of not in states:
+            arguments = (values, times, recorded) if function.takes_anything else numbers
+            states[function.of] = function.of(*arguments) if arguments[0] else None
+        state = states[function.of]
+        if state is not None:
+            tag.take(state)
+
+
+def _without_nan(
+    values: Sequence[Any], times: Times, recorded: Sequence[Any]
+) -> tuple[Sequence[Any], Times, Sequence[Any]]:
+    """Return the arguments of `Function.of` with numbers only."""
+    positions = [position for position, value in enumerate(values) if value == value]
+    numbers = [values[position] for position in positions]
+    return numbers, times.part(positions), [value for value in recorded if value == value]

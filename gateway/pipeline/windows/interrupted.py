@@ -1,0 +1,65 @@
+"""Completes a span that ended while the gateway was off after a crash, from what the journal recorded.
+
+The saved state of such a span is up to a minute old, or missing.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping
+from typing import Final
+
+from gateway.core.time_functions import FUNCTIONS, State, joined
+from gateway.pipeline.windows.missing import Known, Missing, MissingTag
+from gateway.pipeline.windows.plan import WindowGroup
+from gateway.pipeline.windows.running import result
+from gateway.pipeline.windows.saved import Saved, SpanResult, told_of
+
+
+class InterruptedSpan:
+    """The span of one group in which the previous run ended. Times are by the wall clock."""
+
+    def __init__(
+        self,
+        plan: WindowGroup,
+        bounds_ns: tuple[int, int],
+        saved: Mapping[int, Saved],
+        publish: Callable[[Mapping[int, SpanResult]], None],
+    ) -> None:
+        """`saved`: by column. `publish` gets the results that differ from those of the saved state."""
+        self._plan: Final = plan
+        self._start_ns, self._end_ns = bounds_ns
+        self._states: Final[dict[int, State]] = {}
+        self._from_ns = self._start_ns
+        self._publish: Final = publish
+        for column, tag in saved.items():
+            if self._start_ns <= tag.start_ns < self._end_ns:
+                self._states[column] = tag.state
+                self._start_ns, self._from_ns = tag.start_ns, tag.until_ns
+
+    def missing(self) -> Iterator[Missing]:
+        """Yield the query for the part that was not saved."""
+        plan = self._plan
+        tags = [
+            MissingTag(column, plan.sources[tag.source], tag.column, tag.function)
+            for column, tag in enumerate(plan.tags)
+            if not plan.sources[tag.source].is_of_spans
+        ]
+        if self._from_ns < self._end_ns:
+            yield Missing(tags, self._from_ns, self._end_ns, 0, self._start_ns, self._fill)
+
+    def rest(self) -> None:
+        """Do nothing: unlike a group, it has no tags to pack."""
+
+    def _fill(self, history: Mapping[int, Known]) -> None:
+        results = {}
+        for column, known in history.items():
+            tag, point = self._plan.tags[column], self._plan.layout.points[column]
+            function, saved = FUNCTIONS[tag.function], self._states.get(column)
+            old, new = (
+                result(tag, point, function, state, 0, is_whole=False)
+                for state in (saved, joined(function, saved, known.states[0]))
+            )
+            if new != old:
+                results[column] = told_of(*new, self._start_ns)
+        if results:
+            self._publish(results)

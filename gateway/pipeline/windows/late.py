@@ -1,0 +1,373 @@
+"""Spans that stay open for values that come late: `{expr: hours(running), every: 1h, late: 2h}`.
+
+Each value is put where its time says, as the history does it. That costs more than folding whole scans: only
+tags with `late` do it.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Collection, Iterator, Mapping
+from datetime import tzinfo
+from functools import partial
+from itertools import pairwise
+from typing import Final
+
+import msgspec
+
+from gateway.core.batch import Batch, Cause, Kind
+from gateway.core.clock import NS_PER_S
+from gateway.core.point import Layout, Value
+from gateway.core.quality import BAD, NOT_YET_READ, Quality, of_value, worst
+from gateway.core.time_functions import FUNCTIONS, State, carried, joined
+from gateway.pipeline.journal.samples import Sample
+from gateway.pipeline.windows.group import LOOK_NS
+from gateway.pipeline.windows.missing import Known, Missing, MissingTag
+from gateway.pipeline.windows.open_span import OpenSpan, ReadValues, SpanValues, ToldValues
+from gateway.pipeline.windows.plan import WindowGroup
+from gateway.pipeline.windows.running import PARTLY_KNOWN, result
+from gateway.pipeline.windows.saved import (
+    NEVER_NS,
+    Saved,
+    SpanResult,
+    interrupted_start,
+    last_results,
+    told_again,
+    told_of,
+)
+
+AGAIN_NS: Final = NS_PER_S  # late values come in bursts: so long a span waits before it is told again
+
+
+class LateGroup:
+    """Tags with the same spans by `every`. Times that are not said to be monotonic are the wall's."""
+
+    def __init__(
+        self,
+        plan: WindowGroup,
+        *,
+        wall_ns: int,
+        monotonic_ns: int,
+        zone: tzinfo,
+        of_spans: Mapping[Layout, float],
+        holds_ns: Mapping[Layout, int],
+    ) -> None:
+        """`of_spans` and `holds_ns`: as in `WindowPlan`."""
+        self.plan: Final = plan
+        self._zone: Final = zone
+        self._of_spans: Final = of_spans
+        self._holds_ns: Final = holds_ns
+        self._apart_ns = wall_ns - monotonic_ns
+        self._tags: Final[dict[Layout, dict[int, list[int]]]] = {}  # columns of the group, by source
+        for column, tag in enumerate(plan.tags):
+            self._tags.setdefault(plan.sources[tag.source], {}).setdefault(tag.column, []).append(column)
+        self._held: dict[int, Sample] = {}  # by column of the group: what holds now
+        self._quality: dict[int, Quality] = {}  # of what a tag is made of, last
+        self._spans: deque[OpenSpan] = deque()  # the newest last
+        self._changed_ns = NEVER_NS  # when a finished span is told again
+        self._told: dict[int, SpanResult] = {}
+        self._spans_until_ns: dict[int, int] = {}  # beginnings of spans that another run knew
+        self._first_ns: dict[int, int] = {}  # of first values; until the history was asked what was before
+        self._from_history: Collection[int] = ()  # columns whose next span continues from the history
+        self.next_ns = 0
+        self._begin(wall_ns)
+        self._spans[-1].is_partial = wall_ns > self.start_ns
+
+    @property
+    def start_ns(self) -> int:
+        """Of the span under way."""
+        return self._spans[-1].start_ns
+
+    @property
+    def end_ns(self) -> int:
+        """Of the same."""
+        return self._spans[-1].end_ns
+
+    def rest(self) -> None:
+        """It has no tags that could: late values may come at any time."""
+
+    def _begin(self, wall_ns: int, *, is_partial: bool = False) -> None:
+        assert self.plan.every is not None
+        start_ns, end_ns = self.plan.every.bounds_ns(wall_ns, self._zone)
+        self._spans.append(self._span(start_ns, end_ns, is_partial=is_partial))
+        if len(self._spans) > 1:
+            self._carry(self._spans[-2], self._spans[-1])
+        for column in self._from_history:
+            self._spans[-1].carried.pop(column, None)
+        self._from_history = ()
+        while self._spans[0].end_ns + self.plan.late_ns < wall_ns:
+            self._spans.popleft()
+        self._plan_next()
+
+    def _carry(self, span: OpenSpan, following: OpenSpan) -> None:
+        """Let counters continue from their last value in the previous span."""
+        for column, tag in enumerate(self.plan.tags):
+            function = FUNCTIONS[tag.function]
+            if function.carry is not None and not self._is_of_spans(column):
+                is_stale = span.end_ns < following.start_ns or not span.values[column].is_known_at_end()
+                following.carried[column] = carried(
+                    function, self._state(span, column, span.end_ns)[0], is_stale=is_stale
+                )
+
+    def _state(self, span: OpenSpan, column: int, until_ns: int) -> tuple[State, int]:
+        """Return all that is known of a tag up to a time, and for how many ns it had no value."""
+        function = FUNCTIONS[self.plan.tags[column].function]
+        state, missing_ns = span.values[column].state(until_ns)
+        before = joined(function, span.carried.get(column), span.before.get(column))
+        return joined(function, before, state), missing_ns
+
+    def _span(self, start_ns: int, end_ns: int, *, is_partial: bool) -> OpenSpan:
+        values: list[SpanValues] = []
+        for column, (tag, point) in enumerate(zip(self.plan.tags, self.plan.layout.points, strict=True)):
+            source, held = self.plan.sources[tag.source], self._held.get(column)
+            if source in self._of_spans:
+                values.append(ToldValues(tag, start_ns, end_ns, self._of_spans[source]))
+                continue
+            holds_ns = self._holds_ns.get(source, 0)
+            values.append(ReadValues(tag, point, start_ns, end_ns, holds_ns=holds_ns, held=held))
+        return OpenSpan(start_ns, end_ns, values, is_partial=is_partial)
+
+    def _is_of_spans(self, column: int) -> bool:
+        return self.plan.sources[self.plan.tags[column].source] in self._of_spans
+
+    def _plan_next(self) -> None:
+        self.next_ns = min(self._spans[-1].end_ns, self._changed_ns)
+
+    # What comes in
+
+    def take(self, batch: Batch) -> None:
+        """Values of one of the sources."""
+        tags = self._tags[batch.layout]
+        for row, place in enumerate(range(len(batch.values)) if batch.columns is None else batch.columns):
+            if place in tags:
+                sample = _sample(batch, row, place)
+                for column in tags[place]:
+                    self._take(column, sample)
+
+    def _take(self, column: int, sample: Sample) -> None:
+        if sample.time_ns <= self._spans_until_ns.get(column, -1):
+            return
+        held = self._held.get(column)
+        reaches_ns = sample.time_ns if held is None else min(held.time_ns, sample.time_ns)
+        if (held is None or column in self._first_ns) and not self._is_of_spans(column):
+            self._first_ns[column] = min(sample.time_ns, self._first_ns.get(column, NEVER_NS))
+        if held is None or sample.time_ns >= held.time_ns:
+            self._held[column], self._quality[column] = sample, of_value(sample.quality)
+        for span in reversed(self._spans):
+            if span.end_ns <= reaches_ns:
+                break  # what it and those before it know stays
+            span.values[column].take(sample)
+        newest = self._spans[-1]
+        oldest_ns = self._spans[0].start_ns
+        if len(self._spans) > 1 and oldest_ns <= sample.time_ns < newest.start_ns:
+            self._changed_ns = min(self._changed_ns, sample.received_ns + AGAIN_NS)
+            self.next_ns = min(self.next_ns, self._changed_ns)
+
+    # What is told
+
+    def due(self, wall_ns: int, monotonic_ns: int) -> Batch | None:
+        """At `next_ns` or later."""
+        newest = self._spans[-1]
+        if newest.end_ns <= wall_ns and newest.end_ns <= self.next_ns:
+            made = self._finished(newest, wall_ns, monotonic_ns)
+            has_slept = wall_ns - newest.end_ns > LOOK_NS
+            self._begin(wall_ns if has_slept else newest.end_ns, is_partial=has_slept)
+            return made
+        for span, following in pairwise(self._spans):
+            if following.carried:
+                self._carry(span, following)
+            if (again := self._finished(span, wall_ns, monotonic_ns)) is not None:
+                return again
+        self._changed_ns = NEVER_NS
+        self._plan_next()
+        return None
+
+    def _results(self, span: OpenSpan, until_ns: int) -> dict[int, tuple[Value, Quality]]:
+        results = {}
+        for column, tag in enumerate(self.plan.tags):
+            function = FUNCTIONS[tag.function]
+            state, missing_ns = self._state(span, column, until_ns)
+            quality = self._quality.get(column, BAD | NOT_YET_READ)
+            is_whole = missing_ns <= span.filled_ns.get(column, 0) and column not in span.partial_columns
+            is_whole = is_whole and not (span.is_partial and self._is_of_spans(column))
+            point = self.plan.layout.points[column]
+            results[column] = result(tag, point, function, state, quality, is_whole=is_whole)
+        return results
+
+    def _finished(self, span: OpenSpan, wall_ns: int, monotonic_ns: int) -> Batch | None:
+        """What is new of it."""
+        results = self._results(span, span.end_ns)
+        before = span.told or {}
+        new = {column: one for column, one in results.items() if before.get(column) != one}
+        span.told = results
+        if self._is_latest(span):
+            self._told |= {
+                column: told_of(value, quality, span.start_ns) for column, (value, quality) in new.items()
+            }
+        return self._batch(span, new, wall_ns, monotonic_ns) if new else None
+
+    def correct(self, results: Mapping[int, SpanResult]) -> None:
+        """As `SpanGroup.correct`."""
+        self._told |= results
+
+    def _is_latest(self, span: OpenSpan) -> bool:
+        """Whether no later one has been told: what it says is what is shown."""
+        return all(one.start_ns <= span.start_ns or one.told is None for one in self._spans)
+
+    def _batch(
+        self, span: OpenSpan, results: Mapping[int, tuple[Value, Quality]], wall_ns: int, monotonic_ns: int
+    ) -> Batch:
+        cause = Cause.EVENT if self._is_latest(span) else Cause.HISTORY  # that is not shown
+        return Batch(
+            layout=self.plan.layout,
+            values=tuple([value for value, _ in results.values()]),
+            quality=tuple([quality for _, quality in results.values()]),
+            received_ns=wall_ns,
+            monotonic_ns=monotonic_ns,
+            columns=tuple(results),
+            kind=Kind.EVENT,
+            cause=cause,
+            source_time_ns=span.start_ns,
+        )
+
+    def clock_was_set(self, wall_ns: int, monotonic_ns: int) -> Iterator[Batch]:
+        """It ends a span, and neither part is whole; spans before it stay as they are."""
+        newest = self._spans[-1]
+        until_ns = monotonic_ns + self._apart_ns
+        results = {
+            column: (value, quality if quality & BAD else worst(quality, PARTLY_KNOWN))
+            for column, (value, quality) in self._results(newest, until_ns).items()
+        }
+        newest.told = results
+        if until_ns > newest.start_ns:
+            yield self._batch(newest, results, wall_ns, monotonic_ns)
+        self._apart_ns = wall_ns - monotonic_ns
+        self._held = {
+            column: msgspec.structs.replace(held, time_ns=wall_ns, received_ns=wall_ns)
+            for column, held in self._held.items()
+        }
+        self._spans.clear()
+        self._changed_ns = NEVER_NS
+        self._begin(wall_ns, is_partial=True)
+        self._spans[-1].start_ns = wall_ns
+
+    # What is missing
+
+    @property
+    def has_begun(self) -> bool:
+        """Whether first values came since this was asked last."""
+        return bool(self._first_ns)
+
+    def missing(self) -> Iterator[Missing]:
+        """What was before the first values; each is said once."""
+        first, self._first_ns, newest = self._first_ns, {}, self._spans[-1]
+        together: dict[tuple[int, int], list[MissingTag]] = {}
+        for column, to_ns in first.items():
+            tag, from_ns = self.plan.tags[column], newest.unknown_from_ns.get(column, newest.start_ns)
+            if from_ns < to_ns:
+                missing = MissingTag(column, self.plan.sources[tag.source], tag.column, tag.function)
+                together.setdefault((from_ns, to_ns), []).append(missing)
+        for (from_ns, to_ns), tags in together.items():
+            yield Missing(
+                tags,
+                from_ns=from_ns,
+                to_ns=to_ns,
+                step_ns=0,
+                span_ns=newest.start_ns,
+                put=partial(self._fill, newest),
+            )
+
+    def _fill(self, span: OpenSpan, found: Mapping[int, Known]) -> None:
+        for column, known in found.items() if span.told is None else ():
+            function = FUNCTIONS[self.plan.tags[column].function]
+            span.before[column] = joined(function, span.before.get(column), known.states[0])
+            span.filled_ns[column] = known.known_ns[0]
+
+    # Over reloads and restarts
+
+    def adopt(self, old: LateGroup, columns: Mapping[int, int]) -> None:
+        """After a reload: tags that stay the same, by column here and there."""
+        newest = self._spans.pop()
+        for other in old._spans:
+            is_newest = other.end_ns == newest.end_ns
+            span = newest if is_newest else self._span(other.start_ns, other.end_ns, is_partial=True)
+            for column, before in columns.items():
+                span.take_over(column, other, before)
+            if not is_newest:
+                self._spans.append(span)
+        self._spans.append(newest)
+        for column, before in columns.items():
+            if before in old._held:
+                self._held[column], self._quality[column] = old._held[before], old._quality[before]
+            if before in old._told:
+                self._told[column] = old._told[before]
+        self._changed_ns = old._changed_ns
+        self.next_ns = min(self.next_ns, old._changed_ns)
+
+    def mark_partial(self, column: int) -> None:
+        """As `SpanGroup.mark_partial`."""
+        self._spans[-1].partial_columns.add(column)
+
+    def counts(self, monotonic_ns: int) -> Iterator[Saved]:
+        """What is to be kept."""
+        newest, until_ns = self._spans[-1], monotonic_ns + self._apart_ns
+        for column, tag in enumerate(self.plan.tags):
+            yield Saved(
+                tag=self.plan.layout.points[column].tag,
+                text=tag.text,
+                start_ns=newest.start_ns,
+                until_ns=until_ns,
+                spans_until_ns=self._until_ns(column),
+                state=self._state(newest, column, until_ns)[0],
+                told=self._told.get(column),
+            )
+
+    def _until_ns(self, column: int) -> int:
+        if not self._is_of_spans(column):
+            return -1
+        held = self._held.get(column)
+        return self._spans_until_ns.get(column, -1) if held is None else held.time_ns
+
+    def restore(
+        self,
+        found: Mapping[int, Saved],
+        wall_ns: int,
+        monotonic_ns: int,
+        *,
+        stopped_ns: int,
+        from_history: Collection[int],
+    ) -> Batch | None:
+        """As `SpanGroup.restore`."""
+        self._told = last_results(found, self.plan.every, self._zone, stopped_ns=min(stopped_ns, wall_ns))
+        saved_ns = interrupted_start(
+            found, self.plan.every, self._zone, stopped_ns=stopped_ns, wall_ns=wall_ns
+        )
+        if saved_ns is not None and saved_ns != self.start_ns:
+            self._spans.clear()
+            self._begin(saved_ns, is_partial=True)
+            self._spans[-1].start_ns = saved_ns
+            self._from_history = from_history if self.end_ns <= wall_ns else ()
+        newest = self._spans[-1]
+        for column, saved in found.items():
+            self._spans_until_ns[column] = saved.spans_until_ns
+            if saved.start_ns == newest.start_ns:
+                newest.before[column], newest.unknown_from_ns[column] = saved.state, saved.until_ns
+        return told_again(self.plan.layout, self._told, wall_ns, monotonic_ns)
+
+
+def _sample(batch: Batch, row: int, column: int) -> Sample:
+    times, quality = batch.source_time_ns, batch.quality
+    time_ns = times[row] if isinstance(times, tuple) else times
+    is_device_time = time_ns is not None and time_ns <= batch.received_ns  # else its clock is wrong
+    return Sample(
+        key=(1, 0, row),
+        point=batch.layout.points[column],
+        time_ns=time_ns if time_ns is not None and is_device_time else batch.received_ns,
+        is_device_time=is_device_time,
+        received_ns=batch.received_ns,
+        monotonic_ns=0,
+        value=batch.values[row],
+        quality=quality[row] if isinstance(quality, tuple) else quality,
+        time_quality=0,
+        is_stored=is_device_time,
+    )

@@ -1,0 +1,110 @@
+"""What is known of tags in one span that stays open for late values."""
+
+from __future__ import annotations
+
+from typing import Final, Protocol
+
+from gateway.core.point import Point, Value
+from gateway.core.quality import Quality
+from gateway.core.time_functions import FUNCTIONS, State
+from gateway.pipeline.journal.buckets import Spans, Track
+from gateway.pipeline.journal.samples import Sample
+from gateway.pipeline.journal.span_summary import is_usable
+from gateway.pipeline.windows.plan import WindowTag
+from gateway.pipeline.windows.running import ToldSpans
+from gateway.pipeline.windows.saved import NEVER_NS
+
+
+class SpanValues(Protocol):
+    """What is known of one tag in one span."""
+
+    def take(self, sample: Sample) -> None:
+        """One value of what it is made of."""
+        ...
+
+    def state(self, until_ns: int) -> tuple[State, int]:
+        """Up to a time, and how much of that is not known, in ns."""
+        ...
+
+    def is_known_at_end(self) -> bool:
+        """Return whether a good value held at the end of the span."""
+        ...
+
+
+class ReadValues:
+    """Each holds until the next one."""
+
+    def __init__(
+        self, tag: WindowTag, point: Point, start_ns: int, end_ns: int, *, holds_ns: int, held: Sample | None
+    ) -> None:
+        self._spans: Final = Spans(start_ns, end_ns, end_ns - start_ns)
+        self._track: Final = Track(self._spans, point, (tag.function,))
+        if held is not None:
+            self._track.start(held)
+        self._holds_ns: Final = holds_ns
+
+    def take(self, sample: Sample) -> None:
+        held, spans = self._track.held, self._spans
+        if held is not None and min(held.time_ns, sample.time_ns) >= spans.to_ns:
+            return
+        if held is not None and self._holds_ns and sample.time_ns - held.time_ns > self._holds_ns:
+            self._track.hold_until(held.time_ns + self._holds_ns)
+        self._track.take(sample)
+
+    def state(self, until_ns: int) -> tuple[State, int]:
+        held, until_ns = self._track.held, min(until_ns, self._spans.to_ns)
+        fresh_ns = held.time_ns + self._holds_ns if held is not None and self._holds_ns else until_ns
+        summary = self._track.summary(0, min(until_ns, fresh_ns))
+        known_ns = summary.number_ns if isinstance(summary.held, float) else summary.good_ns  # without NaN
+        return summary.states[0], until_ns - self._spans.from_ns - known_ns
+
+    def is_known_at_end(self) -> bool:
+        held, end_ns = self._track.held, self._spans.to_ns
+        if held is None or held.time_ns >= end_ns:
+            return self._track.is_covered(1)
+        return is_usable(held) and not 0 < self._holds_ns < end_ns - held.time_ns
+
+
+class ToldValues:
+    """Each is that of a whole span."""
+
+    def __init__(self, tag: WindowTag, start_ns: int, end_ns: int, span_s: float) -> None:
+        self._start_ns, self._end_ns = start_ns, end_ns
+        self._spans: Final = ToldSpans(FUNCTIONS[tag.function], span_s)
+
+    def take(self, sample: Sample) -> None:
+        if self._start_ns <= sample.time_ns < self._end_ns:
+            self._spans.take(sample.time_ns, sample.value, sample.quality)
+
+    def state(self, until_ns: int) -> tuple[State, int]:  # noqa: ARG002 - what ends later is not told yet
+        return self._spans.state(), 0 if self._spans.are_whole else NEVER_NS
+
+    def is_known_at_end(self) -> bool:
+        return self._spans.are_whole
+
+
+class OpenSpan:
+    """One span, with all tags of the group."""
+
+    def __init__(self, start_ns: int, end_ns: int, values: list[SpanValues], *, is_partial: bool) -> None:
+        self.start_ns = start_ns
+        self.end_ns: Final = end_ns
+        self.values: Final = values
+        self.before: Final[dict[int, State]] = {}  # by column: what another run, or the history, knew
+        self.carried: Final[dict[int, State]] = {}  # by column: from the previous span
+        self.filled_ns: Final[dict[int, int]] = {}  # how much the history knew
+        self.unknown_from_ns: Final[dict[int, int]] = {}  # after `before`
+        self.is_partial = is_partial  # values of spans may be missing
+        self.partial_columns: Final[set[int]] = set()  # their input was redefined within the span
+        self.told: dict[int, tuple[Value, Quality]] | None = None  # by column, once it has ended
+
+    def take_over(self, column: int, other: OpenSpan, before: int) -> None:
+        """After a reload: what another object for the same span knew of a tag."""
+        self.values[column] = other.values[before]
+        self.before[column] = other.before.get(before)
+        self.carried[column] = other.carried.get(before)
+        self.filled_ns[column] = other.filled_ns.get(before, 0)
+        if before in other.partial_columns:
+            self.partial_columns.add(column)
+        if other.told is not None:
+            self.told = {**(self.told or {}), column: other.told[before]}

@@ -1,0 +1,281 @@
+"""One tag over time at work: what is known of its span so far, and what it says."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any, Final, NamedTuple
+
+from gateway.core.clock import NS_PER_S
+from gateway.core.point import Point, Value
+from gateway.core.quality import BAD, INVALID, LEVEL_MASK, NOT_YET_READ, PARTIAL, UNCERTAIN, Quality, worst
+from gateway.core.time_functions import FUNCTIONS, Function, State, Times, carried, is_doubtful, joined
+from gateway.pipeline.windows.plan import WindowTag
+from gateway.pipeline.windows.sliding import Sliding
+
+PARTLY_KNOWN: Final = UNCERTAIN | PARTIAL
+_NEVER_READ: Final = BAD | NOT_YET_READ
+
+
+class ToldSpans:
+    """Values that are each of a whole span, by its beginning on the wall. The same may be told again."""
+
+    def __init__(self, function: Function, span_s: float) -> None:
+        """`span_s`: how long each of them is."""
+        self._function: Final = function
+        self._span_s: Final = span_s
+        self._told: dict[int, tuple[Value, Quality]] = {}
+
+    def take(self, time_ns: int, value: Value, quality: Quality) -> None:
+        """One of them."""
+        self._told[time_ns] = value, quality
+
+    def forget(self, before_ns: int) -> None:
+        """Those that began before."""
+        self._told = {time_ns: one for time_ns, one in self._told.items() if time_ns >= before_ns}
+
+    @property
+    def until_ns(self) -> int:
+        """The latest beginning; -1 where there is none."""
+        return max(self._told, default=-1)
+
+    @property
+    def are_whole(self) -> bool:
+        """Whether all of each is known."""
+        return not any(quality for _, quality in self._told.values())
+
+    def state(self) -> State:
+        """Each counts once, also those that are partial."""
+        known = [
+            (time_ns, value)
+            for time_ns, (value, quality) in sorted(self._told.items())
+            if not quality & LEVEL_MASK or quality == PARTLY_KNOWN
+        ]
+        if not known:
+            return None
+        values = [value for _, value in known]
+        begins = [time_ns / NS_PER_S for time_ns, _ in known]
+        return self._function.of(values, Times([self._span_s] * len(values), begins), values)
+
+
+def result(
+    tag: WindowTag, point: Point, function: Function, state: State, quality: Quality, *, is_whole: bool
+) -> tuple[Value, Quality]:
+    """What is shown. `quality`: of what the tag is made of, last; it says why there is nothing."""
+    made = None if state is None else function.result(state, tag.argument)
+    if made is None:
+        return None, worst(BAD, quality) if quality else BAD | INVALID
+    is_whole = is_whole and not is_doubtful(function, state)
+    if isinstance(made, bool):
+        if not made:
+            return False, 0  # whatever else was
+        made = is_whole  # nobody knows whether it was so all the time
+    return tag.fitted(point, made, 0 if is_whole else PARTLY_KNOWN)
+
+
+class SpanProgress(NamedTuple):
+    """Where a tag stands in its span: mostly the same for all tags of a group. See `RunningTag`."""
+
+    begins_ns: int = 0
+    is_partial: bool = False
+    unknown_from_ns: int | None = None
+    known_from_ns: int | None = None
+    first_ns: int | None = None
+    quality: Quality = _NEVER_READ
+
+
+class RunningTag:
+    """By `every` or `while`, of what is read. Times by the monotonic clock, where nothing else is said.
+
+    There may be 100,000: what only others need is in `LongRunningTag`.
+    """
+
+    __slots__ = (*SpanProgress._fields, "before", "function", "state", "tag")
+
+    begins_ns: int  # what happened before belongs to another span
+    is_partial: bool
+    unknown_from_ns: int | None  # on the wall, after `before`; None: from the beginning on
+    known_from_ns: int | None  # the first value since; None: nothing is missing before
+    first_ns: int | None  # its own time, until the history was asked what was before
+    quality: Quality  # of what it is made of, last
+
+    spans: ToldSpans | None = None
+    spans_until_ns: int = -1  # beginnings of spans up to here are in `before`
+    sliding: Sliding | None = None
+    partials: tuple[bool, ...] = ()  # of each step of `over`, the newest last
+    span_s: float = 0.0  # as for `ToldSpans`; 0 where it is made of other values
+
+    def __init__(
+        self,
+        tag: WindowTag,
+        *,
+        standing: SpanProgress = SpanProgress(),  # noqa: B008 - it is frozen
+        before: State = None,
+        state: State = None,
+    ) -> None:
+        self.tag = tag
+        self.function = FUNCTIONS[tag.function]
+        self.before = before  # what precedes `state`: from the previous span, another run, or the history
+        self.state = state
+        (self.begins_ns, self.is_partial, self.unknown_from_ns,
+         self.known_from_ns, self.first_ns, self.quality) = standing  # fmt: skip
+
+    def adopt(self, old: RunningTag) -> None:
+        """After a reload."""
+        self.before, self.state, self.is_partial = old.before, old.state, old.is_partial
+        self.unknown_from_ns, self.known_from_ns = old.unknown_from_ns, old.known_from_ns
+        self.first_ns, self.quality = old.first_ns, old.quality
+
+    def begin(self, begins_ns: int, *, is_partial: bool = False) -> None:
+        """Start a new span. A counter continues from its last value, also after an outage."""
+        before = None
+        if self.function.carry is not None and self.spans is None:
+            before = carried(self.function, self.whole_state(), is_stale=bool(self.quality & LEVEL_MASK))
+        self.begins_ns, self.is_partial = begins_ns, is_partial
+        self.unknown_from_ns, self.before, self.state = None, before, None
+        if self._is_known_at(begins_ns):
+            self.known_from_ns = self.first_ns = None
+
+    def _is_known_at(self, now_ns: int) -> bool:
+        """The first value can come before the end of an earlier span is noticed."""
+        return self.known_from_ns is None or self.known_from_ns <= now_ns
+
+    def begin_anew(self) -> None:
+        """Forget what was in the time just past."""
+
+    def is_known_from(self, now_ns: int, time_ns: int) -> None:
+        """The first value of what it is made of. `time_ns`: as the history has it."""
+        if now_ns > self.begins_ns:
+            self.known_from_ns, self.first_ns = now_ns, time_ns
+            self.begin_anew()
+
+    def take(self, state: tuple[Any, ...]) -> None:
+        """What followed."""
+        before = self.state
+        self.state = state if before is None else self.function.join(before, state)
+
+    def end_outage(self) -> None:
+        """Keep what was before an outage apart from what follows, so that `take_gap` can go in between."""
+        if self.sliding is None and self.function.is_ordered:
+            self.before, self.state = joined(self.function, self.before, self.state), None
+
+    def take_gap(self, state: State) -> None:
+        """Add what happened during the latest outage."""
+        if self.sliding is not None:
+            self.is_partial = True  # it stays in the window for longer than it should
+            if self.function.is_ordered:
+                return
+        self.state = joined(self.function, state, self.state)
+
+    def take_span(self, time_ns: int, value: Value, quality: Quality) -> None:
+        """The value of a whole span that began at `time_ns` on the wall."""
+        self.quality = quality
+        if self.spans is not None and time_ns > self.spans_until_ns:
+            self.spans.take(time_ns, value, quality)
+
+    def slide(self, until_ns: int) -> None:
+        """One step of `over` is complete."""
+
+    def fill(self, states: Sequence[State], are_whole: Sequence[bool]) -> None:
+        """What was before the first value; of `over` for each step, the last one up to that value."""
+        older = joined(self.function, self.before, states[-1])
+        if self.function.is_ordered:  # stored events may still go in between
+            self.before = older
+        else:
+            self.before, self.state = None, joined(self.function, older, self.state)
+        if are_whole[-1]:
+            self.known_from_ns = None
+
+    def whole_state(self) -> State:
+        """All that is known of the span."""
+        state = joined(self.function, self.before, self.state)
+        return state if self.spans is None else joined(self.function, state, self.spans.state())
+
+    def early_result(self, point: Point) -> tuple[Value, Quality]:
+        """Return the result of `over` between two steps. A window with room includes the step under way."""
+        if self.sliding is None or self.sliding.length == len(self.partials):
+            return self.result(point)
+        state = joined(self.function, self.sliding.all(), self.state)
+        return result(self.tag, point, self.function, state, self.quality, is_whole=False)
+
+    def result(self, point: Point) -> tuple[Value, Quality]:
+        """Of what is known."""
+        if self.sliding is not None:
+            state, is_whole = self.sliding.all(), not any(self.partials)
+        else:
+            state, is_whole = self.whole_state(), not self.is_partial and self.known_from_ns is None
+            is_whole = is_whole and (self.spans is None or self.spans.are_whole) and not any(self.partials)
+        return result(self.tag, point, self.function, state, self.quality, is_whole=is_whole)
+
+
+class LongRunningTag(RunningTag):
+    """By `over`, or made of values that are each of a whole span."""
+
+    __slots__ = ("partials", "sliding", "span_s", "spans", "spans_until_ns")
+
+    def __init__(self, tag: WindowTag, *, slides: int, span_s: float) -> None:
+        """`slides`: steps of `over`."""
+        super().__init__(tag)
+        self.spans = ToldSpans(self.function, span_s) if span_s else None
+        self.spans_until_ns = -1
+        self.sliding = Sliding(self.function, slides) if slides and not span_s else None
+        self.partials = (True,) * slides
+        self.span_s = span_s
+
+    def adopt(self, old: RunningTag) -> None:
+        """After a reload."""
+        super().adopt(old)
+        self.spans, self.spans_until_ns = old.spans, old.spans_until_ns
+        self.sliding, self.partials = old.sliding, old.partials
+
+    def begin(self, begins_ns: int, *, is_partial: bool = False) -> None:
+        """As `RunningTag.begin`."""
+        super().begin(begins_ns, is_partial=is_partial)
+        if self.spans is not None:
+            # An inner span that is reported again does not belong to the new span.
+            self.spans_until_ns = max(self.spans_until_ns, self.spans.until_ns)
+            self.spans = ToldSpans(self.function, self.span_s)
+
+    def begin_anew(self) -> None:
+        """As `RunningTag.begin_anew`."""
+        if self.sliding is not None:
+            self.sliding = Sliding(self.function, len(self.partials))
+            self.partials = (True,) * len(self.partials)
+
+    def slide(self, until_ns: int) -> None:
+        """As `RunningTag.slide`."""
+        if self.partials:
+            self.partials = (*self.partials[1:], self.is_partial or self.known_from_ns is not None)
+            self.is_partial = False
+            if self._is_known_at(until_ns):
+                self.known_from_ns = None
+        if self.sliding is not None:
+            self.sliding.add(self.state)
+            self.state = carried(self.function, self.state, is_stale=bool(self.quality & LEVEL_MASK))
+
+    def fill(self, states: Sequence[State], are_whole: Sequence[bool]) -> None:
+        """As `RunningTag.fill`."""
+        if self.sliding is None:
+            super().fill(states, are_whole)
+            return
+        *older, head = states
+        *were_whole, is_whole = are_whole
+        if not self.sliding.length:  # the step with the first value is not complete
+            self.state = joined(self.function, head, self.state)
+            for state in older:
+                self.sliding.add(state)
+            self._are_partial([not one for one in were_whole])
+        else:
+            known = self.partials[-self.sliding.length :]
+            self.sliding.put_before(older, head)
+            self._are_partial([*(not one for one in were_whole), not is_whole, *known[1:]])
+            return
+        if is_whole:
+            self.known_from_ns = None
+
+    def _are_partial(self, newest: Sequence[bool]) -> None:
+        self.partials = (*self.partials, *newest)[-len(self.partials) :]
+
+
+def running_tag(tag: WindowTag, *, slides: int, span_s: float) -> RunningTag:
+    """As for `LongRunningTag`; `span_s`: 0 where it is made of other values."""
+    return LongRunningTag(tag, slides=slides, span_s=span_s) if slides or span_s else RunningTag(tag)

@@ -1,1 +1,0 @@
-"""Other stores behind the interface `gateway.storage.engine.Engine`."""

@@ -1,0 +1,213 @@
+"""Coming in, judged without a gateway around it: audit, tokens, first administrator."""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+import json
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import msgspec
+import pytest
+
+from gateway.aio.clock import SystemClock
+from gateway.api.management.access import Access
+from gateway.api.management.request import Answer, Refused, Request
+from gateway.api.management.router import Router
+from gateway.api.users import passwords
+from gateway.api.users.first_code import FirstCode
+from gateway.api.users.store import Role, UserStore
+from gateway.pipeline.flow.access_audit import AccessAudit, AccessLine
+from tests.disk.faulty import FaultyFileSystem
+
+PASSWORD = "long enough 1"
+
+
+class Calendar(SystemClock):
+    """The machine's clock, some days on."""
+
+    def __init__(self) -> None:
+        self.days = 0.0
+
+    def wall_ns(self) -> int:
+        return super().wall_ns() + int(self.days * 86_400e9)
+
+
+class Gate:
+    """Requests as the console hands them over."""
+
+    def __init__(self, state: Path) -> None:
+        self.disk = FaultyFileSystem()
+        self.clock = Calendar()
+        self.access = Access(state, clock=self.clock, filesystem=self.disk)
+        self.router = Router(self.access.routes())
+
+    async def ask(
+        self, route: str, content: object = None, *, credential: str = "", peer: str = "10.0.0.7"
+    ) -> tuple[int, Any]:
+        method, path = route.split()
+        try:
+            caller = await self.access.caller(credential, peer)
+        except Refused as refused:
+            return refused.problem.status, msgspec.to_builtins(refused.problem)
+        body = b"" if content is None else json.dumps(content).encode()
+        found: Answer = await self.router.answer(Request(caller=caller, method=method, path=path, body=body))
+        return found.code, json.loads(found.body or b"null")
+
+    async def log_in(self, name: str) -> str:
+        code, said = await self.ask("POST /session", {"name": name, "password": PASSWORD})
+        assert code == 200, said
+        return str(said["secret"])
+
+    def audited(self, stem: str = "access") -> list[AccessLine]:
+        texts = [
+            bytes(inode.content)
+            for path, inode in self.disk.entries.items()
+            if path.name.startswith(f"{stem}-0")
+        ]
+        return [msgspec.json.decode(line, type=AccessLine) for text in texts for line in text.splitlines()]
+
+
+@pytest.fixture
+def gate(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Gate]:
+    monkeypatch.setattr(passwords, "MEMORY_KIB", 8)
+    UserStore(tmp_path).add("anna", Role.ADMINISTRATOR, PASSWORD)
+    UserStore(tmp_path).add("otto", Role.OPERATOR, PASSWORD)
+    made = Gate(tmp_path)
+    yield made
+    made.access.close()
+
+
+def test_an_audit_that_cannot_be_written_is_said_and_refuses_changes(gate: Gate) -> None:
+    async def main() -> None:
+        gate.disk.write_error = errno.ENOSPC
+        secret = await gate.log_in("anna")  # who else could make room?
+        assert "cannot be written" in gate.access.log.fault
+        new = {"name": "eve", "role": "viewer", "password": PASSWORD}
+        for route, content in (
+            ("POST /users", new),
+            ("PATCH /users/otto", {"role": "viewer"}),
+            ("DELETE /users/otto", None),
+            ("POST /tokens", {"name": "report"}),
+            ("POST /session/password", {"old": PASSWORD, "new": "another one"}),
+        ):
+            code, said = await gate.ask(route, content, credential=secret)
+            assert code == 503, route
+            assert "what cannot be audited is not done" in said["detail"]
+        _, users = await gate.ask("GET /users", credential=secret)
+        assert [(one["name"], one["role"]) for one in users] == [
+            ("anna", "administrator"),
+            ("otto", "operator"),
+        ]
+        gate.disk.write_error = 0
+        assert (await gate.ask("POST /users", new, credential=secret))[0] == 201
+        assert gate.access.log.fault == ""
+
+    asyncio.run(main())
+
+
+def test_each_change_has_its_line_with_who_made_it_and_from_where(gate: Gate) -> None:
+    async def main() -> None:
+        secret = await gate.log_in("anna")
+        await gate.ask(
+            "POST /users", {"name": "eve", "role": "viewer", "password": PASSWORD}, credential=secret
+        )
+        await gate.ask("PATCH /users/eve", {"role": "operator"}, credential=secret)
+        await gate.ask("DELETE /users/nobody", credential=secret)
+        await gate.ask("DELETE /session", credential=secret)
+
+    asyncio.run(main())
+    assert [(line.did, line.whom) for line in gate.audited()] == [
+        ("log-in", ""),
+        ("add-user", "eve as viewer"),
+        ("change-role", "eve to operator"),
+        ("remove-user", "nobody"),
+        ("log-out", ""),
+    ]
+    assert {(line.by, line.peer) for line in gate.audited()} == {("user:anna", "10.0.0.7")}
+    (refused,) = gate.audited("access-refused")
+    assert refused.why_not.startswith("there is no user 'nobody'")
+
+
+def test_a_flood_of_guesses_is_counted_and_wears_out_no_disk(gate: Gate) -> None:
+    async def main() -> None:
+        for _ in range(40):
+            await gate.ask("POST /session", {"name": "anna", "password": "wrong"}, peer="10.0.0.9")
+
+    asyncio.run(main())
+    lines = gate.audited("access-refused")
+    assert len(lines) < 12
+    assert "has to wait" in lines[-1].why_not
+
+
+def test_wrong_tokens_wait_and_right_ones_from_the_same_address_do_not(gate: Gate) -> None:
+    async def main() -> None:
+        secret = await gate.log_in("anna")
+        _, made = await gate.ask("POST /tokens", {"name": "report"}, credential=secret)
+        codes = [(await gate.ask("GET /session", credential="gwt_wrong"))[0] for _ in range(10)]
+        assert codes[0] == 401
+        assert codes[-1] == 429
+        assert (await gate.ask("GET /session", credential=made["token"]))[0] == 200
+        assert await gate.log_in("otto")  # nor do people
+
+    asyncio.run(main())
+
+
+def test_a_token_ends_on_its_day_and_says_so(gate: Gate, tmp_path: Path) -> None:
+    async def main() -> None:
+        secret = await gate.log_in("anna")
+        _, month = await gate.ask("POST /tokens", {"name": "month", "days": 30}, credential=secret)
+        _, ever = await gate.ask("POST /tokens", {"name": "ever", "days": None}, credential=secret)
+        for days, code in ((29.9, 200), (30.1, 401)):
+            gate.clock.days = days
+            assert (await gate.ask("GET /session", credential=month["token"]))[0] == code
+            assert (await gate.ask("GET /session", credential=ever["token"]))[0] == 200
+        _, listed = await gate.ask("GET /tokens", credential=secret)
+        assert [(one["name"], one["has_ended"]) for one in listed] == [("ever", False), ("month", True)]
+        anew = Gate(tmp_path)  # nor does it come back with a restart
+        anew.clock.days = 30.1
+        assert (await anew.ask("GET /session", credential=month["token"]))[0] == 401
+        anew.access.close()
+
+    asyncio.run(main())
+
+
+def test_a_token_is_no_person(gate: Gate) -> None:
+    async def main() -> None:
+        secret = await gate.log_in("anna")
+        _, made = await gate.ask("POST /tokens", {"name": "anna", "role": "operator"}, credential=secret)
+        assert (await gate.ask("GET /sessions", credential=made["token"])) == (200, [])
+        change = {"old": PASSWORD, "new": "another one"}
+        assert (await gate.ask("POST /session/password", change, credential=made["token"]))[0] == 409
+        assert (await gate.access.caller(made["token"], "")).issuer == "token:anna"
+
+    asyncio.run(main())
+
+
+def test_one_code_makes_one_administrator(gate: Gate, tmp_path: Path) -> None:
+    UserStore(tmp_path).remove("anna")
+    code = FirstCode(tmp_path).make()
+
+    async def main() -> None:
+        assert (await gate.ask("GET /entry"))[1] == {"has_administrator": False, "has_users": True}
+        short = {"code": code, "name": "eve", "password": "short"}
+        assert (await gate.ask("POST /first-administrator", short))[0] == 400  # and the code is still good
+        both = [{"code": code, "name": name, "password": PASSWORD} for name in ("eve", "bob")]
+        answers = await asyncio.gather(*[gate.ask("POST /first-administrator", one) for one in both])
+        assert sorted(code for code, _ in answers) == [200, 409]
+
+    asyncio.run(main())
+    assert len(UserStore(tmp_path).accounts()) == 2
+
+
+def test_refusals_rotate_nothing_else_away(tmp_path: Path) -> None:
+    disk = FaultyFileSystem()
+    audit = AccessAudit(disk, tmp_path)
+    audit.write(AccessLine(time="t", by="user:anna", did="add-user", whom="eve"))
+    for _ in range(90):
+        audit.write(AccessLine(time="t", by="x", did="log-in", why_not="w" * 100_000))
+    names = {path.name.rpartition("-")[0] for path in disk.entries}
+    assert names == {"access", "access-refused"}
+    assert len(disk.entries) == 1 + 8

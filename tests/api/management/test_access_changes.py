@@ -1,0 +1,130 @@
+"""Only administrators change the settings that decide who may log in, by any route."""
+
+from __future__ import annotations
+
+import asyncio
+from pathlib import Path
+
+import msgspec
+import pytest
+
+from gateway.aio.clock import SystemClock
+from gateway.aio.threads import Worker
+from gateway.api.management.access_changes import AccessChanges
+from gateway.api.management.access_log import AccessLog
+from gateway.api.management.configuration_setup import configuration_resource
+from gateway.api.management.request import Answer, Caller, Refused, Request
+from gateway.core.role import Role
+from tests.api.management.test_configuration_secrets import ClockOfThreads, Rig
+from tests.change.stand_in import StandIn
+from tests.virtual_time import run
+
+ENGINEER = Caller(name="erik", role=Role.ENGINEER)
+ADMINISTRATOR = Caller(name="anna", role=Role.ADMINISTRATOR)
+PLAIN = "version: 1\ngateway: {name: g}\ninclude: [parts/*.yaml]\n"
+SITE = PLAIN + "http: {commands: {mes: {token_file: 'credential:mes'}}}\n"
+PROXY = "console: {proxy: {addresses: [127.0.0.1]}}\n"
+UPLINK = "uplinks: {u: {kind: mqtt, host: h, password_file: '%s'}}\n"
+FOLDER = "documents: {destinations: {d: {driver: folder, path: '%s'}}}\n"
+
+
+@pytest.fixture
+def rig(tmp_path: Path) -> Rig:
+    made = Rig(tmp_path)
+    (made.home / "gateway.yaml").write_text(SITE)
+    made.files.secrets.mkdir()
+    (made.files.secrets / "mes").write_text("a" * 32)
+    (made.home / "link").symlink_to(made.files.secrets / "mes")
+    return made
+
+
+def access(rig: Rig) -> AccessChanges:
+    return AccessChanges(rig.home / "gateway.yaml", rig.state)
+
+
+@pytest.mark.parametrize(
+    ("text", "key"),
+    [
+        (PROXY, "console.proxy.addresses"),
+        ("console: {openid: {groups: {all: administrator}}}", "console.openid.groups.all"),
+        ("journal: {directory: ../../state/credentials}", "journal.directory"),
+        ("links: {s: {driver: modbus, role: server, ca: ca.pem}}", "links.s.ca"),
+        ("documents: {sources: {s: {driver: fhir, issuer: x}}}", "documents.sources.s.issuer"),
+        (UPLINK % "credential:mes", "uplinks.u.password_file"),
+        (UPLINK % "../link", "uplinks.u.password_file"),
+        (UPLINK % "../../state/sessions.json", "uplinks.u.password_file"),
+        ("include: [../link]", "include.mes"),
+        ("include: [../../state/credentials/*]", "include.credentials"),
+        (FOLDER % "../../state", "documents.destinations.d.path"),
+        (FOLDER % ".", "documents.destinations.d.path"),
+    ],
+)
+def test_a_new_include_cannot_change_access_or_reach_its_files(rig: Rig, text: str, key: str) -> None:
+    changes = {"parts/new.yaml": text.encode()}
+    with pytest.raises(Refused, match=key) as raised:
+        access(rig).check_writing(ENGINEER, changes)
+    assert raised.value.problem.status == 403
+    access(rig).check_writing(ADMINISTRATOR, changes)
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "console: {notice: Hello}",
+        UPLINK % "credential:broker",
+        FOLDER % "../outbox",
+        "links: {plc: {driver: modbus, ca: ca.pem}}",
+    ],
+)
+def test_engineers_change_everything_else(rig: Rig, text: str) -> None:
+    access(rig).check_writing(ENGINEER, {"parts/new.yaml": text.encode()})
+
+
+def test_a_shared_secret_cannot_be_sent_to_another_host(rig: Rig) -> None:
+    shared = SITE + UPLINK % "credential:mes"
+    (rig.home / "gateway.yaml").write_text(shared)
+    access(rig).check_writing(ENGINEER, {"gateway.yaml": f"# A comment\n{shared}".encode()})
+    with pytest.raises(Refused, match=r"uplinks\.u\.password_file"):
+        access(rig).check_writing(ENGINEER, {"gateway.yaml": shared.replace("host: h", "host: x").encode()})
+
+
+def test_a_secret_of_an_access_setting_needs_an_administrator(rig: Rig) -> None:
+    for method in ("PUT", "DELETE"):
+        with pytest.raises(Refused, match=r"http\.commands\.mes\.token_file"):
+            rig.ask(method, "mes", "b" * 32)
+    assert rig.path("mes").read_text() == "a" * 32
+    assert rig.ask("PUT", "broker", "x").code == 204
+
+
+def test_an_engineer_cannot_undo_a_revocation(rig: Rig) -> None:
+    async def main() -> None:
+        clock = ClockOfThreads()
+        gateway = StandIn(rig.home, rig.state, clock)
+        resource = configuration_resource(
+            gateway.configuration_ports(rig.try_out),
+            lambda: rig.files,
+            state=rig.state,
+            clock=clock,
+            worker=Worker("test"),
+            log=AccessLog(rig.audit, clock=SystemClock(), worker=Worker("audit")),
+        )
+        routes = {route.path: route for route in resource.routes()}
+
+        async def post(caller: Caller, action: str, **body: object) -> Answer:
+            data = msgspec.json.encode(body)
+            request = Request(caller=caller, method="POST", path="", body=data, if_match="*")
+            return await routes[f"/config/{action}"].handle(request)
+
+        for action in ("check", "diff", "apply"):
+            with pytest.raises(Refused, match=r"include\.mes"):
+                await post(ENGINEER, action, files={"parts/a.yaml": "include: [../link]"})
+        await post(ADMINISTRATOR, "apply", files={"gateway.yaml": PLAIN})
+        with pytest.raises(Refused, match=r"administrator may change http\.commands\.mes"):
+            await post(ENGINEER, "rollback")
+        await gateway.transaction.confirm("anna", is_forced=True)
+        await asyncio.gather(*gateway.tasks)
+        with pytest.raises(Refused, match=r"administrator may change http\.commands\.mes"):
+            await post(ENGINEER, "apply", revision=rig.files.revisions.listed()[-1].number)
+
+    run(main())
+    assert (rig.home / "gateway.yaml").read_text() == PLAIN

@@ -1,0 +1,114 @@
+"""Sessions end by running time, are locked without input, and outlive a restart."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from gateway.api.management.sessions import SESSIONS_MAX, Sessions
+from gateway.config.inventory import Inventory
+from gateway.disk.state_directory import is_ours
+from gateway.features.backup.collect import Collected, collect_state
+from gateway.pipeline.plan.kinds import kinds
+from tests.declared_limits import reaches
+
+MINUTE = 60_000_000_000
+HOUR = 60 * MINUTE
+
+
+class Clock:
+    def __init__(self) -> None:
+        self.running_ns, self.wall = 5 * HOUR, 1_700_000_000_000_000_000
+
+    def monotonic_ns(self) -> int:
+        return self.running_ns
+
+    def wall_ns(self) -> int:
+        return self.wall
+
+    def is_synchronised(self) -> bool:
+        return False
+
+
+def begin(sessions: Sessions, user: str = "anna") -> str:
+    return sessions.begin(user, key="k", peer="10.0.0.7", agent="Firefox")
+
+
+def test_a_session_is_locked_without_input_and_ends_after_its_time(tmp_path: Path) -> None:
+    clock = Clock()
+    sessions = Sessions(clock, tmp_path)
+    secret = begin(sessions)
+    for _ in range(4):
+        clock.running_ns += 29 * MINUTE
+        session = sessions.find(secret)
+        assert session is not None
+        assert not session.is_locked
+        sessions.use(session.id)
+    clock.running_ns += 31 * MINUTE
+    assert sessions.find(secret).is_locked
+    clock.running_ns += 10 * HOUR
+    assert sessions.find(secret) is None
+
+
+@pytest.mark.parametrize("jump", [-365 * 24 * HOUR, 365 * 24 * HOUR])
+def test_a_clock_that_is_set_changes_nothing(tmp_path: Path, jump: int) -> None:
+    clock = Clock()
+    sessions = Sessions(clock, tmp_path)
+    secret = begin(sessions)
+    clock.wall += jump
+    assert not sessions.find(secret).is_locked
+
+
+def test_a_restart_ends_none_and_gives_no_time_back(tmp_path: Path) -> None:
+    clock = Clock()
+    before = Sessions(clock, tmp_path)
+    secret, device = begin(before), before.device_for("anna")
+    clock.running_ns += 20 * MINUTE
+    before.write(before.encoded())
+    assert secret not in (tmp_path / "sessions.json").read_text()
+    assert (tmp_path / "sessions.json").stat().st_mode & 0o777 == 0o600
+
+    clock.running_ns = MINUTE  # the machine has started again
+    after = Sessions(clock, tmp_path)
+    after.load()
+    assert after.find(secret).user == "anna"
+    assert after.is_device_of("anna", device)
+    assert not after.is_device_of("otto", device)
+    clock.running_ns += 11 * MINUTE
+    assert after.find(secret).is_locked
+
+
+def test_a_damaged_file_has_people_log_in_again(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+    (tmp_path / "sessions.json").write_text("{")
+    sessions = Sessions(Clock(), tmp_path)
+    sessions.load()
+    assert "everybody has to log in again" in caplog.text
+    assert sessions.find(begin(sessions))
+
+
+@reaches("gateway.api.management.sessions.SESSIONS_MAX")
+def test_of_too_many_the_one_that_was_used_longest_ago_goes(tmp_path: Path) -> None:
+    clock = Clock()
+    sessions = Sessions(clock, tmp_path)
+    secrets = []
+    for _ in range(SESSIONS_MAX + 1):
+        clock.running_ns += 1
+        secrets.append(begin(sessions))
+    assert sessions.find(secrets[0]) is None
+    assert sessions.find(secrets[1])
+
+
+def test_no_backup_has_sessions_or_codes_and_tokens_are_secrets(tmp_path: Path) -> None:
+    for name in ("sessions.json", "first-code.json", "tokens.json", "users.json", "other.json"):
+        (tmp_path / name).write_text("{}")
+    found = {}
+    for with_secrets in (True, False):
+        into = Collected()
+        inventory = Inventory(gateway="", journal_directory=None, files=(), named=(), maps=(), kinds=kinds())
+        collect_state(into, tmp_path, inventory, with_secrets=with_secrets, leave_out=lambda _: False)
+        found[with_secrets] = {file.name for file in into.files}
+        into.close()
+    assert found[True] == {"state/tokens.json", "state/users.json", "state/other.json"}
+    assert found[False] == {"state/other.json"}
+    assert not is_ours("sessions.json")

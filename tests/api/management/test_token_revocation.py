@@ -1,0 +1,69 @@
+"""A token never outlives its owner, and never has a higher role."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from click.testing import CliRunner
+
+from gateway.aio.clock import SystemClock
+from gateway.api.management.tokens import Tokens
+from gateway.api.users import passwords
+from gateway.api.users.store import Role, UserStore
+from gateway.cli.users_cli import user
+from tests.api.management.test_access import PASSWORD, Gate
+
+
+@pytest.fixture
+def gate(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Gate]:
+    monkeypatch.setattr(passwords, "MEMORY_KIB", 8)
+    for name in ("anna", "bert"):
+        UserStore(tmp_path).add(name, Role.ADMINISTRATOR, PASSWORD)
+    made = Gate(tmp_path)
+    yield made
+    made.access.close()
+
+
+@pytest.mark.parametrize("by_terminal", [False, True])
+@pytest.mark.parametrize("is_removed", [False, True])
+def test_tokens_end_with_their_owners_role(gate: Gate, tmp_path: Path, by_terminal, is_removed) -> None:
+    released = Tokens(SystemClock(), tmp_path)  # earlier releases recorded no owner
+    tokens = {
+        "old": released.add("old", Role.ADMINISTRATOR, by="bert", ends_ns=None),
+        "old-child": released.add("old-child", Role.ENGINEER, by="old", ends_ns=None),
+        "other": released.add("other", Role.ADMINISTRATOR, by="anna", ends_ns=None),
+    }
+    assert '"owner"' not in (tmp_path / "tokens.json").read_text()
+
+    async def create(name: str, role: str, credential: str) -> None:
+        _, body = await gate.ask("POST /tokens", {"name": name, "role": role}, credential=credential)
+        tokens[name] = body["token"]
+
+    async def main() -> None:
+        anna, bert = await gate.log_in("anna"), await gate.log_in("bert")
+        await create("parent", "administrator", bert)
+        await create("child", "administrator", tokens["parent"])
+        await create("wall", "viewer", bert)
+        await gate.ask("DELETE /tokens/parent", credential=bert)
+        if by_terminal:
+            words = ["remove", "bert"] if is_removed else ["role", "bert", "operator"]
+            result = await asyncio.to_thread(CliRunner().invoke, user, [*words, "--state", str(tmp_path)])
+            assert "revoked the token child" in result.output, result.exception
+        elif is_removed:
+            await gate.ask("DELETE /users/bert", credential=anna)
+        else:
+            await gate.ask("PATCH /users/bert", {"role": "operator"}, credential=anna)
+        if is_removed:
+            UserStore(tmp_path).add("bert", Role.ADMINISTRATOR)
+        else:
+            UserStore(tmp_path).set_role("bert", Role.ADMINISTRATOR)
+        callers = [await gate.access.caller(text, f"10.0.{i}.1") for i, text in enumerate(tokens.values())]
+        valid = {caller.name for caller in callers if caller.role is not None}
+        assert valid == ({"other"} if is_removed else {"other", "wall"})
+        UserStore(tmp_path).set_role("anna", Role.OPERATOR)  # as an OpenID login does
+        assert (await gate.access.caller(tokens["other"], "10.0.0.7")).role is Role.OPERATOR
+
+    asyncio.run(main())

@@ -1,0 +1,119 @@
+"""When a program that sends a command over HTTP is answered."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+
+from gateway.api.http_commands import FORBIDDEN_WRITTEN_MAX, WAIT_S, WAITING_MAX, HttpCommands
+from gateway.core.command import CommandResult, Outcome
+from gateway.pipeline.commands.callers import Callers, ParsedRequest
+from gateway.pipeline.translate.command import ParsedCommand
+from tests.declared_limits import reaches
+from tests.virtual_time import run
+
+SAID = ParsedCommand(device="d", tag="t", value=1, id="a", issued_ns=None, ttl_ns=None, reply_topic=None)
+ACCEPTED = CommandResult(id="a", outcome=Outcome.ACCEPTED)
+VERIFIED = CommandResult(id="a", outcome=Outcome.VERIFIED)
+
+
+class _Callers(Callers):
+    def understood(self, *_: object) -> ParsedRequest:
+        return ParsedRequest(SAID)
+
+
+class _Service:
+    """A command service whose device takes its time."""
+
+    def __init__(self, accepts_after_s: float, ends_after_s: float) -> None:
+        self.callers = _Callers({}, ())
+        self.times = accepts_after_s, ends_after_s
+        self.written = self.unwritten = 0
+
+    async def refuse(self, *_: object, **__: object) -> None:
+        self.written += 1
+
+    def flooded(self) -> None:
+        self.unwritten += 1
+
+    async def execute(
+        self, said: object, *, on_progress: Callable[[CommandResult], None], **_: object
+    ) -> CommandResult:
+        accepts_s, ends_s = self.times
+        await asyncio.sleep(accepts_s)
+        on_progress(ACCEPTED)
+        await asyncio.sleep(ends_s - accepts_s)
+        return VERIFIED
+
+
+class _Clock:
+    now_ns = 0
+
+    def wall_ns(self) -> int:
+        return 0
+
+    def monotonic_ns(self) -> int:
+        return self.now_ns
+
+
+def answers(count: int, *, accepts_s: float, ends_s: float) -> list[tuple[float, int | None, Outcome]]:
+    """After how long, with which code and with which outcome `count` commands at once are answered."""
+    found: list[tuple[float, int | None, Outcome]] = []
+
+    async def main() -> None:
+        loop, tasks = asyncio.get_running_loop(), []
+        began_s = loop.time()
+        requests = HttpCommands(
+            _Service(accepts_s, ends_s),
+            clock=_Clock(),
+            launch=lambda _name, work: tasks.append(asyncio.create_task(work)),
+        )
+
+        def done(code: int | None, result: CommandResult) -> None:
+            found.append((round(loop.time() - began_s, 3), code, result.outcome))
+
+        for _ in range(count):
+            requests.execute("hmi", "d/t", b"1", done=done)
+        await asyncio.gather(*tasks)
+
+    run(main())
+    return found
+
+
+def test_the_answer_waits_for_the_result() -> None:
+    assert answers(1, accepts_s=1, ends_s=3) == [(3, None, Outcome.VERIFIED)]
+
+
+def test_a_command_that_takes_long_is_answered_with_how_far_it_is_and_only_once() -> None:
+    assert answers(1, accepts_s=1, ends_s=100) == [(WAIT_S, 202, Outcome.ACCEPTED)]
+
+
+def test_nothing_is_said_before_the_command_is_on_disk() -> None:
+    assert answers(1, accepts_s=50, ends_s=100) == [(50, 202, Outcome.ACCEPTED)]
+
+
+@reaches("gateway.api.http_commands.WAITING_MAX")
+def test_many_that_wait_leave_connections_to_others() -> None:
+    found = answers(WAITING_MAX + 2, accepts_s=1, ends_s=3)
+    assert found[:2] == [(1, 202, Outcome.ACCEPTED)] * 2
+    assert found[2:] == [(3, None, Outcome.VERIFIED)] * WAITING_MAX
+
+
+@reaches("gateway.api.http_commands.FORBIDDEN_WRITTEN_MAX")
+def test_a_flood_without_a_token_does_not_wear_out_the_disk() -> None:
+    service, clock, answered = _Service(0, 0), _Clock(), []
+
+    async def main() -> None:
+        tasks: list[asyncio.Task[None]] = []
+        requests = HttpCommands(
+            service, clock=clock, launch=lambda _name, work: tasks.append(asyncio.create_task(work))
+        )
+        for _ in range(2):
+            clock.now_ns += 61 * 10**9
+            for _ in range(FORBIDDEN_WRITTEN_MAX + 5):
+                requests.forbid("d/t", "10.0.0.5", done=lambda: answered.append(1))
+        await asyncio.gather(*tasks)
+
+    run(main())
+    assert (service.written, service.unwritten) == (2 * FORBIDDEN_WRITTEN_MAX, 10)
+    assert len(answered) == 2 * FORBIDDEN_WRITTEN_MAX + 10

@@ -1,0 +1,36 @@
+"""The service around the copy of a cluster's store."""
+
+import asyncio
+
+import pytest
+
+from gateway.aio.clock import SystemClock
+from gateway.aio.supervisor import Supervisor
+from gateway.cluster.cache.config import CacheSection
+from gateway.cluster.cache.service import CacheService
+from gateway.core.errors import GatewayError
+from gateway.disk.filesystem import RealFileSystem
+from tests.dead_port import dead_port
+
+
+def test_it_goes_on_where_new_certificates_cannot_be_used(tmp_path):
+    async def main(port):
+        async with Supervisor() as supervisor:
+            service = CacheService(
+                home=tmp_path,
+                state=tmp_path,
+                filesystem=RealFileSystem(),
+                clock=SystemClock(),
+                supervisor=supervisor,
+            )
+            keys = {"cluster": "hall", "members": {1: f"127.0.0.1:{port}"}}
+            await service.start(CacheSection.model_validate(keys))
+            files = dict.fromkeys(("ca", "cert", "key_file"), "missing.pem")
+            with pytest.raises(GatewayError, match=r"missing\.pem"):
+                await service.reload(CacheSection.model_validate({**keys, **files}))
+            assert "cache" in supervisor._tasks
+            assert await service.reload(CacheSection.model_validate({**keys, "max": "2MB"}))
+            assert service.status().max_bytes == 2_000_000
+            assert "cache" in supervisor._tasks
+
+    asyncio.run(main(dead_port()))

@@ -1,0 +1,174 @@
+"""How members of each algorithm speak in transcripts: in the words of its paper."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from typing import Any, NamedTuple
+
+import msgspec
+
+from gateway.cluster.algorithm import Algorithm
+from gateway.cluster.algorithms.raft import RaftAlgorithm
+from gateway.cluster.consensus.paxos import messages as paxos_messages
+from gateway.cluster.consensus.paxos.slots import ENDLESS, leader_of, round_of
+from gateway.cluster.consensus.raft.messages import Append, Appended, TakeOver, Vote, Voted
+from gateway.cluster.consensus.raft.saved import Promise
+from gateway.cluster.consensus.raft.settings import Settings
+from gateway.cluster.consensus.strategy import ENTRY_KIND_MAX, Kind, Members, NodeId, Record
+from gateway.cluster.consensus.zab import messages as zab_messages
+from gateway.cluster.consensus.zab.saved import Accepted
+from tests.cluster.consensus.laws import Laws, RaftLaws
+from tests.cluster.consensus.laws_of_paxos import PaxosLaws
+from tests.cluster.consensus.laws_of_zab import ZabLaws
+from tests.simulation.algorithms import paxos, zab
+
+
+class Dialect(NamedTuple):
+    """What differs from algorithm to algorithm on a stage."""
+
+    algorithm: Callable[..., Algorithm]
+    laws: Callable[..., Laws]  # for a name, and the settings given
+    say: Callable[[Any], str]  # a message
+    state: Callable[[Record], str]  # of `Kind.STATE`
+    election: tuple[type, ...]  # messages that make a leader
+    term: Callable[[int], str] = str
+
+    def entry(self, record: Record) -> str:
+        """Its place, and what it says."""
+        return entry_text(record, self.term)
+
+
+def entry_text(entry: Record, term: Callable[[int], str] = str) -> str:
+    """Index and term, and what it says."""
+    place = f"{entry.index}/{term(entry.term)}"
+    if entry.kind == Kind.MEMBERS:
+        members = msgspec.msgpack.decode(entry.data, type=Members)
+        parts = [f"voters {_numbers(members.voters)}"]
+        parts += [f"before {_numbers(members.outgoing)}"] * bool(members.outgoing)
+        parts += [f"learners {_numbers(members.learners)}"] * bool(members.learners)
+        return f"{place} {', '.join(parts)}"
+    return f"{place} {entry.data.decode() or '-'}" if entry.kind <= ENTRY_KIND_MAX else f"{place} ?"
+
+
+def _numbers(numbers: Iterable[NodeId]) -> str:
+    return " ".join(map(str, numbers))
+
+
+def raft_text(message: Any) -> str:
+    """Short, in the paper's words."""
+    if isinstance(message, Vote):
+        kind = "would you vote" if message.is_trial else "vote"
+        return f"{kind} in term {message.term}, my log ends at {message.last_index}/{message.last_term}"
+    if isinstance(message, Voted):
+        return f"{'yes' if message.is_granted else 'no'}, term {message.term}"
+    if isinstance(message, Append):
+        entries = ", ".join(map(entry_text, message.entries))
+        what = f"append {entries}" if entries else "heartbeat"
+        place = f"behind {message.previous_index}/{message.previous_term}"
+        return f"{what} {place}, decided {message.committed}, term {message.term}"
+    if isinstance(message, Appended):
+        if message.is_refused:
+            return f"refused, perhaps behind {message.index}/{message.hint_term}, term {message.term}"
+        return f"have {message.index}, term {message.term}"
+    if isinstance(message, TakeOver):
+        return f"take over, term {message.term}"
+    return str(message)
+
+
+def _laws(kind: Callable[..., Laws], *known: str) -> Callable[..., Laws]:
+    """Laws that know some of the settings."""
+    return lambda name, **given: kind(name, **{key: given[key] for key in known if key in given})
+
+
+def _raft_state(record: Record) -> str:
+    promise = msgspec.msgpack.decode(record.data, type=Promise)
+    vote = f", voted for {promise.voted_for}" if promise.voted_for else ""
+    quarantine = ", votes for nobody" if promise.is_quarantined else ""
+    return f"term {record.term}{vote}{quarantine}"
+
+
+RAFT = Dialect(
+    lambda **settings: RaftAlgorithm(Settings(**settings)),
+    _laws(RaftLaws),
+    raft_text,
+    _raft_state,
+    (Vote, Voted),
+)
+
+
+def ballot_text(ballot: int) -> str:
+    """Round, and whose it is."""
+    return f"{round_of(ballot)}.{leader_of(ballot)}"
+
+
+def _slot(record: Record) -> str:
+    return entry_text(record, ballot_text)
+
+
+def paxos_text(message: Any) -> str:
+    """Phases 1a to 2b, for many slots at once."""
+    ballot = ballot_text(message.ballot)
+    if isinstance(message, paxos_messages.Prepare):
+        return f"prepare {ballot} from slot {message.first}"
+    if isinstance(message, paxos_messages.Promise):
+        upto = "" if message.upto == ENDLESS else f" up to {message.upto}"
+        found = ", ".join(map(_slot, message.accepted)) or "nothing"
+        return f"promise {ballot}, accepted{upto}: {found}"
+    if isinstance(message, paxos_messages.Accept):
+        what = ", ".join(map(_slot, message.entries))
+        return f"accept {what}" if what else f"heartbeat of {ballot}, decided {message.committed}"
+    if isinstance(message, paxos_messages.Accepted):
+        slots = f"accepted {_numbers(message.slots)} in" if message.slots else "follow"
+        return f"{slots} {ballot}, decided {message.committed}"
+    if isinstance(message, paxos_messages.Outbid):
+        return f"no, {ballot} is higher"
+    return f"{type(message).__name__.lower()} {ballot}"
+
+
+PAXOS = Dialect(
+    paxos,
+    _laws(PaxosLaws, "window"),
+    paxos_text,
+    lambda record: f"ballot {ballot_text(record.term)}",
+    (paxos_messages.Prepare, paxos_messages.Promise),
+    ballot_text,
+)
+
+
+def zab_text(message: Any) -> str:
+    """Phases 0 to 3."""
+    if isinstance(message, zab_messages.Notification):
+        vote = message.vote
+        if message.standing is not zab_messages.Standing.LOOKING:
+            return f"{message.standing.name.lower()}, leader is {vote.leader}"
+        return f"round {message.round}: {vote.leader} should lead, who has {vote.index}/{vote.epoch}"
+    if isinstance(message, zab_messages.FollowerInfo):
+        return f"CEPOCH {message.accepted}"
+    if isinstance(message, zab_messages.NewEpoch):
+        return f"NEWEPOCH {message.epoch}"
+    if isinstance(message, zab_messages.AckEpoch):
+        promise = "" if message.is_promise else ", promised to another"
+        return f"ACK-E {message.epoch}, my history ends at {message.last_index}/{message.last_term}{promise}"
+    if isinstance(message, zab_messages.HandOver):
+        return f"epoch {message.epoch} ends, {message.to} goes on"
+    if isinstance(message, zab_messages.Propose):
+        entries = ", ".join(map(entry_text, message.entries))
+        what = f"propose {entries}" if entries else "heartbeat"
+        return f"{what} behind {message.previous_index}/{message.previous_term}, decided {message.committed}"
+    if isinstance(message, zab_messages.Ack):
+        return f"{'differ, perhaps behind' if message.is_behind else 'ack'} {message.index}"
+    return f"{type(message).__name__.lower()} {message.epoch}"
+
+
+def _zab_state(record: Record) -> str:
+    accepted = msgspec.msgpack.decode(record.data, type=Accepted)
+    return f"epoch {record.term} of {accepted.leader}"
+
+
+ZAB = Dialect(
+    zab,
+    _laws(ZabLaws, "counter_max"),
+    zab_text,
+    _zab_state,
+    (zab_messages.Notification, zab_messages.FollowerInfo, zab_messages.NewEpoch, zab_messages.AckEpoch),
+)

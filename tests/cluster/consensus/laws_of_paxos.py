@@ -1,0 +1,154 @@
+"""What must always be true of acceptors, proposers and learners: sentences of "Paxos Made Simple"."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import msgspec
+
+from gateway.cluster.consensus.paxos.messages import Accept, Accepted, Promise
+from gateway.cluster.consensus.strategy import (
+    ENTRY_KIND_MAX,
+    Audit,
+    Kind,
+    Members,
+    NodeId,
+    Ready,
+    Record,
+    Snapshot,
+)
+from tests.cluster.consensus.laws import Book, Laws
+
+WINDOW = 8  # small, so that it is met
+
+
+class Acceptances(Book):
+    """Slots are filled in any order, and what was accepted behind a snapshot stays."""
+
+    def has(self, index: int, term: int | None) -> bool:
+        """Under a higher ballot a decided slot has the same value."""
+        entry = self.entries.get(index)
+        return index <= self.base or (entry is not None and entry.term >= (term or 0))
+
+    def begin(self, base: int, term: int | None) -> None:
+        self.base, self.base_term = max(base, self.base), term
+        self.entries = {slot: entry for slot, entry in self.entries.items() if slot > base}
+
+    def add(self, record: Record) -> None:
+        if record.kind <= ENTRY_KIND_MAX:
+            self.entries[record.index] = record
+        elif record.kind == Kind.BASE:
+            self.begin(record.index, record.term)
+
+
+class PaxosLaws(Laws):
+    """One value in each slot, and what an acceptor said holds whatever happens to it."""
+
+    def __init__(self, name: str, *, window: int = WINDOW) -> None:
+        super().__init__(name)
+        self._window = window
+        self._rosters: list[tuple[int, Members]] = []  # (the first slot that they hold in, who)
+        self._books: dict[NodeId, Acceptances] = {}
+        self._promised: dict[NodeId, int] = {}
+        self._accepted: dict[NodeId, dict[int, int]] = {}  # the ballot of each slot, as told to others
+        self._proposed: dict[tuple[int, int], tuple[int, bytes]] = {}  # by ballot and slot
+        self._chosen: dict[int, tuple[int, int, bytes]] = {}  # by slot: (ballot, kind, data)
+
+    def new_book(self) -> Book:
+        return Acceptances()
+
+    def term_of(self, node: NodeId, index: int) -> int | None:
+        return self._books[node].term_of(index)
+
+    # What is on disk
+
+    def forget(self, node: NodeId) -> None:
+        self._books[node] = Acceptances()
+
+    def found(self, node: NodeId, record: Record) -> None:
+        self._books.setdefault(node, Acceptances()).add(record)
+
+    def began(self, node: NodeId, snapshot: Snapshot | None) -> None:
+        super().began(node, snapshot)
+        book = self._books.setdefault(node, Acceptances())
+        if snapshot is not None:
+            book.begin(snapshot.index, snapshot.term)
+
+    def said(self, node: NodeId, ready: Ready, told: Audit) -> None:
+        for record in ready.records:
+            self._books[node].add(record)
+        super().said(node, ready, told)
+
+    # What is said
+
+    def sent(self, node: NodeId, to: NodeId, message: Any) -> None:
+        if isinstance(message, Accept):
+            for entry in message.entries:
+                self._propose(node, entry)
+        elif isinstance(message, Accepted) and message.slots:
+            self._answer(node, message.ballot)
+            accepted = self._accepted.setdefault(node, {})
+            accepted.update(dict.fromkeys(message.slots, message.ballot))
+        elif isinstance(message, Promise):
+            self._answer(node, message.ballot)
+            self._compare(node, message)
+
+    def _propose(self, node: NodeId, entry: Record) -> None:
+        """P2b, and numbers that are never used for two different values."""
+        what = (entry.kind, entry.data)
+        if self._proposed.setdefault((entry.term, entry.index), what) != what:
+            raise self.broken(f"member {node} proposes {entry}, and proposed another value in that ballot")
+        ballot, *chosen = self._chosen.get(entry.index, (entry.term + 1, *what))
+        if entry.term >= ballot and what != tuple(chosen):
+            raise self.broken(f"member {node} proposes {entry}, and {chosen} was chosen in ballot {ballot}")
+
+    def _answer(self, node: NodeId, ballot: int) -> None:
+        """P1a: whoever answered a prepare request accepts nothing with a lower number."""
+        promised = self._promised.get(node, 0)
+        if ballot < promised:
+            raise self.broken(f"member {node} takes part in ballot {ballot}, and promised {promised}")
+        self._promised[node] = ballot
+
+    def _compare(self, node: NodeId, promise: Promise) -> None:
+        """The response has "the highest-numbered proposal (if any) that it has accepted".
+
+        What is decided is not accepted again in a higher ballot: its value cannot change.
+        """
+        told = {entry.index: entry.term for entry in promise.accepted}
+        for slot, ballot in self._accepted.get(node, {}).items():
+            if slot in self._chosen:
+                ballot = min(ballot, self._chosen[slot][0])
+            is_asked = max(promise.first, promise.committed + 1) <= slot <= promise.upto
+            if is_asked and told.get(slot, 0) < ballot:
+                raise self.broken(
+                    f"member {node} accepted slot {slot} in ballot {ballot}, and says {told.get(slot)}"
+                )
+
+    # What is decided
+
+    def _apply(self, node: NodeId, entry: Record, told: Audit) -> None:
+        super()._apply(node, entry, told)
+        if self._rosters:
+            self.members = self._members_at(self.shown + 1)
+
+    def look(self, node: NodeId, told: Audit) -> None:
+        if not self._rosters:
+            self._rosters = [(0, told.members)]
+        book, before = self._books[node], self._told.get(node)
+        for slot in range(max(book.base, before.committed if before else 0) + 1, told.committed + 1):
+            entry = book.entries.get(slot)
+            if entry is None:
+                raise self.broken(f"member {node} knows slot {slot} as decided, and has nothing there")
+            if slot > self._decided:
+                self._chosen[slot] = (entry.term, entry.kind, entry.data)
+                if entry.kind == Kind.MEMBERS:
+                    members = msgspec.msgpack.decode(entry.data, type=Members)
+                    self._rosters.append((slot + self._window, members))
+        super().look(node, told)
+
+    def members_of(self, told: Audit) -> Members:
+        """Members hold a window later than they are decided."""
+        return self._members_at(told.committed)
+
+    def _members_at(self, slot: int) -> Members:
+        return next(members for start, members in reversed(self._rosters) if start <= slot)

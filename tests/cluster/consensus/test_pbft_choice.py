@@ -1,0 +1,129 @@
+"""What a new PBFT view begins with, whatever liars say: nothing that may have been decided changes."""
+
+from __future__ import annotations
+
+import random
+
+import pytest
+
+from gateway.cluster.consensus.pbft import changes, sizes
+from gateway.cluster.consensus.pbft.changes import Beginning
+from gateway.cluster.consensus.pbft.messages import NULL, Claim, ViewChange
+
+SLOTS = (1, 2)
+VIEWS = 6
+
+
+class Member:
+    """An honest one: P and Q of both slots."""
+
+    def __init__(self) -> None:
+        self.prepared: dict[int, Claim] = {}
+        self.seen: dict[tuple[int, bytes], int] = {}  # (slot, digest) → newest view
+
+    def change(self, number: int, view: int) -> ViewChange:
+        seen = tuple(Claim(slot, at, digest) for (slot, digest), at in self.seen.items())
+        return ViewChange(view, number, 0, (), tuple(self.prepared.values()), seen)
+
+
+class Views:
+    """One view after the other, in which messages get lost and liars vote for whatever they like."""
+
+    def __init__(self, seed: int) -> None:
+        self.chance = random.Random(seed)
+        self.members = self.chance.choice((4, 5, 7))
+        self.faults, self.quorum = sizes.faults_of(self.members), sizes.quorum_of(self.members)
+        self.honest = {number: Member() for number in range(self.faults + 1, self.members + 1)}
+        self.decided: dict[int, bytes] = {}
+        self.digests = {slot: [b"%d" % slot] for slot in SLOTS}
+
+    def lie(self, number: int, view: int) -> ViewChange:
+        """Sound, as others are not listened to; and near to what somebody saw."""
+        chance = self.chance
+        known = [
+            Claim(slot, at, digest) for one in self.honest.values() for (slot, digest), at in one.seen.items()
+        ]
+
+        def claims(slot: int) -> list[Claim]:
+            seen = [claim for claim in known if claim.slot == slot] or [Claim(slot, 0, NULL)]
+            claim = chance.choice(seen)
+            return [claim, Claim(slot, chance.randrange(view), claim.digest)]
+
+        prepared = tuple(chance.choice(claims(slot)) for slot in SLOTS if chance.random() < 0.8)
+        return ViewChange(view, number, 0, (), prepared, (*prepared, *claims(1), *claims(2)))
+
+    def begin(self, view: int) -> Beginning:
+        """From the first members that are heard: more where those are not enough."""
+        numbers = list(range(1, self.members + 1))
+        self.chance.shuffle(numbers)
+        heard: list[ViewChange] = []
+        for number in numbers:
+            is_honest = number in self.honest
+            heard.append(self.honest[number].change(number, view) if is_honest else self.lie(number, view))
+            if len(heard) >= self.quorum and self.chance.random() < 0.9:
+                found = changes.begin(heard, quorum=self.quorum, faults=self.faults)
+                if found is not None:
+                    return found
+        found = changes.begin(heard, quorum=self.quorum, faults=self.faults)
+        assert found is not None, "all honest ones are always enough"
+        return found
+
+    def hold(self, view: int, chosen: tuple[bytes, ...]) -> None:
+        """Who hears what is chance; a slot that is free gets anything, and each something else."""
+        chance = self.chance
+        for slot in SLOTS:
+            if slot <= len(chosen):
+                proposed = [chosen[slot - 1]]
+            else:
+                self.digests[slot].append(b"%d in view %d" % (slot, view))
+                proposed = self.digests[slot][-2:]
+            hear: dict[bytes, list[Member]] = {digest: [] for digest in proposed}
+            for member in self.honest.values():
+                if chance.random() < 0.8:
+                    digest = chance.choice(proposed)
+                    member.seen[slot, digest] = view
+                    hear[digest].append(member)
+            for digest, members in hear.items():
+                if len(members) + self.faults < self.quorum:
+                    continue
+                prepared = [member for member in members if chance.random() < 0.7]
+                for member in prepared:
+                    member.prepared[slot] = Claim(slot, view, digest)
+                if len(prepared) + self.faults >= self.quorum:
+                    assert self.decided.setdefault(slot, digest) == digest, "two truths"
+
+
+@pytest.mark.parametrize("first", range(0, 200, 20))
+def test_what_may_have_been_decided_is_chosen_again(first: int) -> None:
+    for seed in range(first, first + 20):
+        views = Views(seed)
+        views.hold(0, ())
+        for view in range(1, VIEWS):
+            views.hold(view, views.begin(view).chosen)
+
+
+def test_a_request_is_vouched_for_by_those_who_saw_that_one() -> None:
+    """Not by those who saw another one in its slot, or it in another slot, or earlier."""
+    lie, true = Claim(1, 2, b"lie"), Claim(1, 1, b"true")
+
+    def chosen(*seen: Claim) -> bytes | None:
+        honest = [ViewChange(3, number, 0, (), (true,), (true, *seen)) for number in (2, 3)]
+        liar = ViewChange(3, 1, 0, (), (lie,), (lie,))
+        return changes.choose(1, (liar, *honest), quorum=3, faults=1)
+
+    assert chosen(lie) == b"lie"
+    for wrong in (Claim(1, 2, b"true"), Claim(2, 2, b"lie"), Claim(1, 1, b"lie")):
+        assert chosen(wrong) is None, "more must be heard"
+
+
+def test_only_what_a_correct_member_could_say_is_sound() -> None:
+    good = Claim(6, 2, b"d")
+
+    def change(prepared: tuple[Claim, ...], seen: tuple[Claim, ...] = ()) -> ViewChange:
+        return ViewChange(3, 1, 5, (), prepared, seen)
+
+    assert changes.is_sound(change((good, Claim(9, 0, b"d")), (good, Claim(6, 1, b"e"))), 4)
+    for wrong in (Claim(5, 2, b"d"), Claim(10, 2, b"d"), Claim(6, 3, b"d"), Claim(6, -1, b"d")):
+        assert not changes.is_sound(change((wrong,)), 4), wrong
+        assert not changes.is_sound(change((), (good, wrong)), 4), wrong
+    assert not changes.is_sound(change((good, Claim(6, 1, b"e"))), 4), "two in one slot"

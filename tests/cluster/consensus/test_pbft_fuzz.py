@@ -1,0 +1,89 @@
+"""Whatever a member with true keys says, an honest one neither fails nor grows without bounds."""
+
+from __future__ import annotations
+
+import typing
+from typing import Any
+
+import msgspec
+from hypothesis import given
+from hypothesis import strategies as st
+
+from gateway.cluster.consensus.pbft.keys import signed
+from gateway.cluster.consensus.pbft.messages import (
+    ENCODER,
+    NULL,
+    Checkpoint,
+    Message,
+    NewView,
+    Request,
+    Sealed,
+    ViewChange,
+    digest_of,
+)
+from tests.cluster.consensus.council import Council
+from tests.simulation.liars import ToyKeys
+
+NUMBERS = st.one_of(st.integers(0, 12), st.sampled_from((-1, 2**31, 2**63 - 1)))
+BATCHES = st.sampled_from((b"", b"\x92\x00\x90", b"\x92\x00", b"x"))
+BYTES = st.one_of(BATCHES, BATCHES.map(digest_of), st.just(NULL), st.binary(max_size=8))
+
+
+def some(kind: Any) -> st.SearchStrategy[Any]:
+    """Of any of our types: fields of the right kinds, with values that mean something or nothing."""
+    if kind is int:
+        return NUMBERS
+    if kind is bool:
+        return st.booleans()
+    if kind is bytes:
+        return BYTES
+    if typing.get_origin(kind) is tuple:
+        return st.lists(some(typing.get_args(kind)[0]), max_size=3).map(tuple)
+    fields = typing.get_type_hints(kind)
+    return st.fixed_dictionaries({name: some(field) for name, field in fields.items()}).map(
+        lambda values: kind(**values)
+    )
+
+
+def sign(message: Any, keys: ToyKeys) -> Any:
+    """By the liar, who can do that for himself."""
+    if isinstance(message, Request | Checkpoint | ViewChange | NewView):
+        own = {"client": 1} if isinstance(message, Request) else {"member": 1}
+        if isinstance(message, NewView):
+            own = {}
+        own_message: Any = msgspec.structs.replace(message, **own)
+        return signed(own_message, keys)
+    return message
+
+
+MESSAGES = st.one_of([some(kind) for kind in typing.get_args(Message)])
+
+
+@given(st.lists(MESSAGES, max_size=12), st.booleans())
+def test_any_message_of_a_member_is_taken_or_left(messages: list[Any], waits: bool) -> None:
+    council = Council(puppets=(1,))
+    if waits:
+        council.ask(3, b"x")
+        council.pass_time(1100)
+    for message in messages:
+        for node in (2, 3, 4):
+            council.say(1, node, sign(message, council.keys[1]))
+        council.settle()
+    for node, core in council.cores.items():
+        assert len(core._era.slots._slots) <= council.settings.window
+        council.start(node)  # what they wrote can be read
+
+
+@given(st.binary(max_size=60), st.booleans())
+def test_any_bytes_are_left(data: bytes, is_sealed: bool) -> None:
+    council = Council(puppets=(1,))
+    code = council.keys[1].code(2, data) if is_sealed else data[:8]
+    council.cores[2].step(1, Sealed(data, code), 0)
+    council.cores[2].step(1, data, 0)
+    council.cores[2].step(77, Sealed(data, code), 0)
+    assert not council.cores[2]._era.slots._slots
+
+
+def test_a_message_survives_its_way() -> None:
+    change = Council(puppets=(1,)).view_change(1, 3)
+    assert msgspec.msgpack.decode(ENCODER.encode(change), type=Message) == change

@@ -1,0 +1,249 @@
+"""What PBFT members keep and send is bounded, whatever others say; the honest meet no bound."""
+
+from __future__ import annotations
+
+import msgspec
+import pytest
+
+from gateway.cluster.consensus.pbft.agreement import RESENT_BYTES
+from gateway.cluster.consensus.pbft.clients import Clients
+from gateway.cluster.consensus.pbft.keys import signed
+from gateway.cluster.consensus.pbft.messages import (
+    ENCODER,
+    NULL,
+    Checkpoint,
+    Claim,
+    Commit,
+    Done,
+    GotBatch,
+    NewView,
+    Prepare,
+    PrePrepare,
+    Request,
+    digest_of,
+)
+from gateway.cluster.consensus.pbft.requests import Requests
+from gateway.cluster.consensus.pbft.settings import Settings
+from gateway.cluster.consensus.pbft.slots import SEEN_MAX, Slot
+from gateway.core.errors import LocalProtocolError
+from tests.cluster.consensus.council import CLIENT, Council
+from tests.simulation.liars import ToyKeys
+
+
+def test_words_about_slots_that_are_not_open_take_no_memory() -> None:
+    council = Council(puppets=(1,))
+    batch = council.batch(council.request(b"x"))
+    digest = digest_of(batch)
+    slots = council.cores[2]._era.slots
+    for number, is_open in ((0, False), (9, False), (8, True)):
+        for message in (
+            PrePrepare(0, number, digest, batch),
+            Prepare(0, number, digest),
+            Commit(0, number, digest),
+            Done(number, digest),
+        ):
+            council.say(1, 2, message)
+            assert (slots.get(number) is not None) == is_open, message
+
+
+@pytest.mark.parametrize("settings", [Settings(requests_max=2), Settings(client_bytes=600)])
+def test_a_client_is_served_however_much_it_asked_for_before(settings: Settings) -> None:
+    """Only what waits counts."""
+    council = Council()
+    requests, clients = Requests(1, 0, settings, ToyKeys(1, council.made)), Clients()
+    for number in range(1, 20, 2):
+        names = [(CLIENT, number), (CLIENT, number + 1)]
+        for name in names:
+            assert requests.take(council.request(b"x" * 100, timestamp=name[1]), clients), name
+        assert not requests.take(council.request(b"x", timestamp=99), clients), "two wait already"
+        for name in names:
+            requests.executed(*name)
+
+
+def test_a_request_that_is_too_large_is_not_taken() -> None:
+    council = Council()
+    requests = Requests(1, 0, Settings(request_bytes=300), ToyKeys(1, council.made))
+    taken = [
+        requests.take(council.request(b"x" * size, timestamp=size), Clients()) for size in (100, 200, 101)
+    ]
+    assert taken == [True, False, True]
+
+
+def test_a_member_that_misses_much_gets_a_part_at_a_time() -> None:
+    council = Council()
+    for number in range(6):
+        council.cores[1]._era.agreement.propose(
+            number + 1, council.batch(council.request(b"x" * (400 << 10), timestamp=number + 1))
+        )
+    council.pump()
+    council.lose()
+    council.cores[1]._era.agreement.resend(4, 0)
+    council.pump()
+    sent = [len(message.batch) for message in council.heard(1, PrePrepare)]
+    assert RESENT_BYTES < sum(sent) < 2 * RESENT_BYTES
+
+
+def test_a_batch_that_liars_say_was_carried_out_does_not_stand_for_the_one_proposed() -> None:
+    """More of them than may be; and still nothing breaks."""
+    council = Council(puppets=(2, 3, 4))
+    missing, other = (council.batch(council.request(command)) for command in (b"x", b"y"))
+    claim = Claim(1, 0, digest_of(missing))
+    heard = tuple(council.view_change(node, 1, claim) for node in (2, 3, 4))
+    council.say(2, 1, signed(NewView(1, heard, (digest_of(missing),)), council.keys[2]))
+    for node in (3, 4):
+        council.say(node, 1, Done(1, digest_of(other)))
+    council.say(3, 1, GotBatch(1, other))
+    assert not council.heard(1, Prepare)
+    council.say(3, 1, GotBatch(1, missing))
+    assert {message.digest for message in council.heard(1, Prepare)} == {digest_of(missing)}
+
+
+def test_commands_that_wait_go_together_up_to_what_others_take() -> None:
+    settings = Settings(batch_bytes=250)
+    requests = Requests(1, 0, settings, ToyKeys(1, {}))
+    for size in (100, 100, 100, 300, 10):
+        requests.propose(b"x" * size)
+    made = [requests.make(0) for _ in range(5)]
+    sizes = [[len(command) for command in request.commands] for request in made if request is not None]
+    assert sizes == [[100, 100], [100], [300], [10]]
+
+
+def test_only_so_many_requests_are_on_their_way() -> None:
+    """The next ones gather meanwhile."""
+    requests = Requests(1, 0, Settings(flight=2), ToyKeys(1, {}))
+    made = []
+    for _ in range(3):
+        requests.propose(b"x")
+        made.append(requests.make(0))
+    assert [request is not None for request in made] == [True, True, False]
+    requests.propose(b"x")
+    requests.executed(1, made[0].timestamp)
+    assert requests.make(0).commands == (b"x", b"x")
+
+
+def test_a_request_that_comes_again_after_it_was_done_waits_for_nothing() -> None:
+    """Else members would blame the primary for it, for ever."""
+    council = Council()
+    request = council.request(b"x")
+    for _ in range(2):
+        council.say(2, 3, request)
+        council.settle()
+        assert council.done[3] == {1: (b"x",)}
+        assert not council.cores[3]._requests.pending
+
+
+def test_a_primary_proposes_what_the_others_take() -> None:
+    """Not too much in one batch, and not too many of them while nothing is decided."""
+    council = Council()
+    council.settings = msgspec.structs.replace(council.settings, batch_bytes=500, memory_bytes=1500)
+    for node in council.members.voters:
+        council.start(node)
+    council.lose()
+    for number in range(60):
+        council.say(2, 1, council.request(b"x" * 200, timestamp=number + 1))
+    assert council.cores[1]._era.slots.bytes < 1500 + 500
+    council.settle()
+    assert sum(map(len, council.done[3].values())) == 60
+    batches = [len(batch) for slot in council.cores[1]._era.slots.above(0) for batch in slot.batches.values()]
+    assert max(batches) < 500 + 500
+
+
+def test_what_views_that_failed_have_left_hinders_no_primary() -> None:
+    council = Council()
+    council.settings = msgspec.structs.replace(council.settings, memory_bytes=1000)
+    council.start(1)
+    council.cores[1]._era.slots.at(1).batches[b"digest"] = b"x" * 1500
+    council.ask(1, b"x")
+    council.settle()
+    assert council.done[3] == {1: (b"x",)}
+
+
+def test_a_primary_waits_for_a_checkpoint_before_it_goes_on() -> None:
+    """Nobody takes slots that are further from the last one than the window."""
+    council = Council()
+    for number in range(9):
+        council.ask(1, b"%d" % number)
+        council.settle(lambda *said: not isinstance(said[2], Checkpoint))
+    assert council.cores[1].audit().last == 8
+    council.settle()
+    assert len(council.done[3]) == 9
+    assert not council.cores[1]._era.agreement.fresh
+
+
+def test_large_values_stop_nobody() -> None:
+    """Memory is full before the next checkpoint is due by its slot, so there is one before that."""
+    council = Council(interval=16)
+    council.settings = msgspec.structs.replace(council.settings, memory_bytes=2000, batch_bytes=500)
+    for node in council.members.voters:
+        council.start(node)
+    council.lose()
+    for number in range(12):
+        council.ask(2, b"%d" % number + b"x" * 400)
+        council.settle()
+        states = {snapshot.index for snapshot in council.snapshots.values()}
+        assert states == ({(number + 1) // 3 * 3} if number > 1 else set()), (
+            "when they are due, and only then"
+        )
+        if number == 7:  # whoever starts again counts as the others do
+            council.start(3)
+            council.pass_time(100)
+            council.pass_time(100)
+            council.settle()
+    assert [len(done) for done in council.done.values()] == [12] * 4
+    assert {core.audit().durable for core in council.cores.values()} == {12}
+
+
+def test_a_backup_takes_no_more_than_it_has_room_for() -> None:
+    council = Council(puppets=(1,))
+    council.settings = msgspec.structs.replace(council.settings, memory_bytes=1000)
+    council.start(2)
+    council.lose()
+    for number in range(1, 9):
+        batch = council.batch(council.request(b"x" * 500, timestamp=number))
+        council.say(1, 2, PrePrepare(0, number, digest_of(batch), batch))
+    assert {message.slot for message in council.heard(2, Prepare)} == {1, 2, 3, 4}
+
+
+def test_a_slot_remembers_the_newest_proposals_only() -> None:
+    """Each took a view whose primary failed; that nothing is done needs no remembering."""
+    slot = Slot(1)
+    for view in range(3 * SEEN_MAX):
+        batch = b"%d" % view if view else b""
+        slot.batches[digest_of(batch)] = batch
+        slot.propose(view, digest_of(batch))
+        slot.take()
+    assert sorted(slot.seen.values()) == list(range(2 * SEEN_MAX, 3 * SEEN_MAX))
+    assert slot.batches.keys() == {NULL, *slot.seen}
+
+
+def test_what_is_no_request_is_refused_and_so_is_a_state_that_is_gone() -> None:
+    council = Council()
+    for wrong in (b"nonsense", ENCODER.encode(signed(Request(2, 1, (b"x",)), council.keys[2]))):
+        assert council.cores[1].submit(wrong) == "that is no request of a client"
+    with pytest.raises(LocalProtocolError, match="no snapshot can be made of slot 7"):
+        council.cores[1].snapshot_at(7)
+
+
+def test_requests_of_a_removed_member_wait_for_nothing() -> None:
+    council, clients = Council(), Clients()
+    clients.roll.gone.append(3)
+    requests = Requests(1, 0, Settings(), council.keys[1])
+    taken = [requests.take(signed(Request(node, 1, (b"x",)), council.keys[node]), clients) for node in (2, 3)]
+    assert taken == [True, False]
+
+
+def decided(quorum: int, faults: int, commits: tuple[Claim, ...], done: tuple[bytes, ...]) -> bytes | None:
+    slot = Slot(1, commits=dict(enumerate(commits)), done=dict(enumerate(done)))
+    return slot.decided(quorum, faults)
+
+
+def test_a_slot_is_decided_by_a_quorum_of_one_view_or_by_one_more_than_may_lie() -> None:
+    one, late, other = Claim(1, 0, b"a"), Claim(1, 1, b"a"), Claim(1, 0, b"b")
+    assert decided(3, 1, (one, one, one), ()) == b"a"
+    assert decided(3, 1, (other, one, one, one), ()) == b"a"
+    for split in ((one, one), (one, one, late), (one, one, other), (one, one, other, other)):
+        assert decided(3, 1, split, ()) is None, split
+    assert decided(3, 1, (), (b"a", b"a")) == b"a"
+    for split in ((b"a",), (b"a", b"b")):
+        assert decided(3, 1, (), split) is None, split
+    assert decided(5, 2, (), (b"a", b"b", b"a", b"b")) is None

@@ -1,0 +1,129 @@
+"""A PBFT member that starts again knows what it said: its log is read after every step of random runs."""
+
+from __future__ import annotations
+
+import random
+from typing import Any
+
+import msgspec
+import pytest
+
+from gateway.cluster.consensus.pbft.clients import Clients
+from gateway.cluster.consensus.pbft.messages import Claim, NewView, digest_of
+from gateway.cluster.consensus.pbft.pbft import Pbft
+from gateway.cluster.consensus.pbft.saved import Saved, prepared
+from gateway.cluster.consensus.strategy import ENTRY_KIND_MAX, Kind, NodeId, Record
+from gateway.core.errors import InvariantError
+from tests.cluster.consensus.council import Council
+
+
+def found(council: Council, node: NodeId) -> Saved:
+    saved = Saved(council.members, window=council.settings.window)
+    for record in council.logs[node]:
+        saved.add(record)
+    if node in council.snapshots:
+        saved.settle(council.snapshots[node])
+    return saved
+
+
+def check(council: Council, node: NodeId) -> None:
+    """Votes, views and batches are on disk as they are in memory."""
+    saved, era = found(council, node), council.cores[node]._era
+    promise = saved.promise
+    assert promise is not None
+    assert (saved.view, promise.is_active) == (era.views.view, era.views.is_active)
+    if era.views.new_view is not None:
+        assert saved.new_view == era.views.new_view
+        assert era.views.new_view.view == era.views.view
+    assert promise.wanted == era.view_change_votes.of(node)
+    assert promise.reserved == council.cores[node]._requests.reserved
+    assert (promise.stable, promise.proof) == (era.slots.stable, era.keeping.proof)
+    assert saved.slots.stable == era.slots.stable >= era.origin
+    assert saved.slots.prepared() == era.slots.prepared()
+    assert set(saved.slots.seen()) == set(era.slots.seen())
+    for slot in era.slots.above(era.slots.stable):
+        for digest in slot.seen:
+            assert saved.slots.at(slot.number).batches[digest] == slot.batches[digest]
+
+
+def forget(council: Council, node: NodeId) -> None:
+    """All segments but a new one go, once a snapshot has every slot in them."""
+    core: Any = council.cores[node]
+    needed = [
+        one for one in council.logs[node] if one.kind <= ENTRY_KIND_MAX and one.index > core.audit().durable
+    ]
+    if not needed:
+        council.logs[node] = list(core.carry())
+
+
+@pytest.mark.parametrize("seed", range(8))
+def test_what_was_said_is_there_after_a_restart(seed: int) -> None:
+    chance = random.Random(seed)
+    council = Council()
+    forgotten = views = 0
+    for step in range(70):
+        what, node = chance.random(), chance.choice(council.members.voters)
+        if step in {20, 40}:
+            for era in (council.cores[one]._era for one in (1, 2, 3)):
+                if era.views.view < step // 20:
+                    era.want_view(step // 20)
+            council.pump()
+        if step == 50:  # the next era
+            council.join(5)
+            council.agree((1, 2, 3, 4, 5), 1, 2, 3)
+        if what < 0.25:
+            council.ask(node, b"%d" % step)
+        elif what < 0.6:
+            council.settle()
+        elif what < 0.8:
+            council.deliver(lambda *_: chance.random() < 0.6)
+        elif what < 0.85:
+            council.lose()
+        elif what < 0.95:
+            council.pass_time(chance.choice((100, 1000)))
+        else:
+            council.start(node)
+        for one in council.members.voters:
+            check(council, one)
+            length = len(council.logs[one])
+            forget(council, one)
+            forgotten += len(council.logs[one]) < length
+            check(council, one)
+            views = max(views, council.cores[one].audit().term)
+    assert forgotten
+    assert views
+
+
+def test_what_an_era_had_behind_its_last_slot_is_void_after_a_restart_too() -> None:
+    """It was never decided: others have decided something else there since."""
+    council = Council()
+    saved = Saved(council.members, window=8)
+    saved.add(Record(Kind.BATCH, 5, 0, b"batch"))
+    saved.add(prepared(Claim(5, 0, digest_of(b"batch"))))
+    assert (len(saved.slots.seen()), len(saved.slots.prepared())) == (1, 1)
+    clients = Clients()
+    clients.roll.era, clients.roll.origin = 1, 4
+    next_era = Saved(council.members, window=8)
+    next_era.begin(4, clients, reserved=0, ended=())
+    assert next_era.promise is not None
+    saved.add(Record(Kind.STATE, 0, next_era.view, msgspec.msgpack.encode(next_era.promise)))
+    assert (saved.slots.seen(), saved.slots.prepared()) == ((), ())
+
+
+def test_how_a_view_of_the_era_before_began_binds_nobody_after_a_restart() -> None:
+    council, clients = Council(), Clients()
+    clients.roll.era, clients.roll.origin = 1, 4
+    saved = Saved(council.members, window=8)
+    saved.begin(4, clients, reserved=0, ended=())
+    heard = tuple(council.view_change(node, 1) for node in (2, 3, 4))
+    saved.new_view = NewView(1, heard, (b"digest",) * 5)
+    core = Pbft(1, saved, council.settings, council.keys[1], wall_ms=lambda: 0, now_ns=0)
+    assert core._era.slots.get(5) is None
+    assert [record.kind for record in core.carry()] == [Kind.STATE]
+
+
+def test_the_log_of_another_algorithm_is_refused() -> None:
+    council = Council()
+    for kind in (Kind.COMMAND, Kind.TRUNCATE, Kind.BASE):
+        with pytest.raises(InvariantError, match=f"a record of kind {kind:d} in slot 1"):
+            found(council, 1).add(Record(kind, 1, 0))

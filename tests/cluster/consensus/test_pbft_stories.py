@@ -1,0 +1,27 @@
+"""What liars try, as transcripts; and that a wrong decision of the honest would let them have their way."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+import pytest
+
+from tests.cluster.consensus.council import Council
+from tests.cluster.consensus.laws import Broken
+from tests.cluster.consensus.mutants_of_pbft import MUTANTS, Mutant
+from tests.cluster.consensus.stories_of_pbft import STORIES, TRANSCRIPTS, tell
+
+
+@pytest.mark.parametrize("story", STORIES, ids=lambda story: story.__name__)
+def test_members_do_what_the_transcript_says(story: Callable[[], Council]) -> None:
+    path = TRANSCRIPTS / f"{story.__name__.replace('_', '-')}.txt"
+    assert tell(story) == path.read_text(), (
+        "python -m tests.cluster.consensus.stories_of_pbft writes what is new"
+    )
+
+
+@pytest.mark.parametrize("mutant", MUTANTS, ids=lambda mutant: mutant.patch.__name__)
+def test_a_wrong_decision_is_noticed(mutant: Mutant, monkeypatch: pytest.MonkeyPatch) -> None:
+    mutant.patch(monkeypatch)
+    with pytest.raises(Broken):
+        mutant.story()

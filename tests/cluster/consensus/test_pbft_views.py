@@ -1,0 +1,382 @@
+"""How PBFT members leave a view together though messages get lost, and what they say of it."""
+
+from __future__ import annotations
+
+import pytest
+
+from gateway.cluster.consensus.pbft.keys import signed
+from gateway.cluster.consensus.pbft.messages import (
+    NULL,
+    Checkpoint,
+    Claim,
+    Commit,
+    GotBatch,
+    NewView,
+    Prepare,
+    PrePrepare,
+    Request,
+    Status,
+    ViewChange,
+    WantBatch,
+    WantState,
+    digest_of,
+)
+from gateway.cluster.consensus.strategy import Snapshot
+from tests.cluster.consensus.council import Council
+from tests.simulation.liars import ToyKeys
+
+
+def leave(council: Council, view: int, *nodes: int) -> None:
+    for node in nodes or tuple(council.cores):
+        council.cores[node]._era.want_view(view)
+    council.pump()
+
+
+def live(council: Council, steps: int) -> None:
+    for _ in range(steps):
+        council.pass_time(100)
+        council.settle()
+
+
+@pytest.mark.parametrize("is_started_again", [False, True])
+def test_a_view_begins_though_all_that_was_said_of_it_got_lost_at_first(*, is_started_again: bool) -> None:
+    council = Council()
+    leave(council, 1)
+    if is_started_again:
+        for node in council.members.voters:
+            council.start(node)
+    told = [(core.audit().role, core.audit().leader) for core in council.cores.values()]
+    assert told == [("candidate", 0)] * 4, "nobody leads meanwhile"
+    council.lose()
+    live(council, 7)
+    told = [(core.audit().role, core.audit().leader) for core in council.cores.values()]
+    assert told == [("follower", 2), ("leader", 2), ("follower", 2), ("follower", 2)]
+
+
+@pytest.mark.parametrize("view", [0, 1])
+@pytest.mark.parametrize("lost", [Commit, Prepare])
+def test_a_restart_in_the_middle_of_a_view_costs_no_other_view(view: int, lost: type) -> None:
+    """What a view began with was proposed, and what was taken and prepared of it is in the log."""
+    council = Council()
+    council.ask(1, b"x")
+    council.settle(lambda *said: not isinstance(said[2], Commit | lost))
+    council.lose()
+    if view:
+        leave(council, view)
+        council.settle(lambda *said: isinstance(said[2], ViewChange | NewView))
+        council.lose()
+    for node in council.members.voters:
+        council.start(node)
+    live(council, 5)
+    assert {core.audit().term for core in council.cores.values()} == {view}
+    assert {council.done[node][1] for node in council.members.voters} == {(b"x",)}
+
+
+def test_what_one_member_had_prepared_is_done_in_the_next_view_after_a_restart_too() -> None:
+    """All say again what they said of it, though nobody proposes it again."""
+    council = Council()
+    council.ask(1, b"x")
+    council.settle(
+        lambda _, to, message: isinstance(message, PrePrepare) or (to, type(message)) == (3, Prepare)
+    )
+    council.lose()
+    leave(council, 1)
+    council.settle(lambda *said: isinstance(said[2], ViewChange | NewView))
+    council.lose()
+    for node in council.members.voters:
+        council.start(node)
+    live(council, 5)
+    assert {core.audit().term for core in council.cores.values()} == {1}
+    assert {council.done[node][1] for node in council.members.voters} == {(b"x",)}
+
+
+def test_a_member_that_starts_again_counts_its_own_vote() -> None:
+    """It is needed where another one is off."""
+    council = Council()
+    council.ask(1, b"x")
+    council.settle(lambda *said: isinstance(said[2], PrePrepare))
+    council.lose()
+    for node in (1, 2, 3):
+        council.start(node)
+    for _ in range(5):
+        council.pass_time(100)
+        council.settle(lambda sender, to, _: 4 not in {sender, to})
+    assert [council.done[node] for node in (1, 2, 3)] == [{1: (b"x",)}] * 3
+
+
+def test_a_batch_that_a_view_begins_with_is_asked_for_where_it_is_missing() -> None:
+    """Not only once others have decided it: they may need this member for that."""
+    council = Council(puppets=(2, 3, 4))
+    digest = digest_of(b"x")
+    claims = (Claim(1, 0, NULL), Claim(2, 0, digest))
+    heard = tuple(council.view_change(node, 1, *claims) for node in (2, 3, 4))
+    council.say(2, 1, signed(NewView(1, heard, (NULL, digest)), council.keys[2]))
+    council.say(3, 1, Commit(0, 3, digest))  # of a slot that nobody proposed anything for
+    council.pass_time(100)
+    assert set(council.heard(1, WantBatch)) == {WantBatch(2, digest)}
+
+
+def test_a_primary_cannot_change_what_its_view_begins_with() -> None:
+    """Not as long as the batch is missing either, nor after a restart."""
+    council = Council(puppets=(2, 3, 4))
+    missing, other = (council.batch(council.request(command)) for command in (b"x", b"y"))
+    chosen = (digest_of(missing),)
+    heard = tuple(council.view_change(node, 1, Claim(1, 0, *chosen)) for node in (2, 3, 4))
+    leave(council, 1, 1)
+    council.say(2, 1, PrePrepare(1, 1, digest_of(other), other))
+    assert not council.heard(1, Prepare), "that view has not begun"
+    council.say(2, 1, signed(NewView(1, heard, chosen), council.keys[2]))
+    for _ in range(2):
+        council.say(2, 1, PrePrepare(1, 1, digest_of(other), other))
+        assert not council.heard(1, Prepare)
+        assert council.cores[1].audit().last == 1
+        council.start(1)
+    council.say(2, 1, PrePrepare(1, 1, *chosen, missing))
+    assert {message.digest for message in council.heard(1, Prepare)} == set(chosen)
+
+
+def test_votes_of_one_view_do_not_count_in_another() -> None:
+    council = Council(puppets=(2, 3, 4))
+    batch = council.batch(council.request(b"x"))
+    digest = digest_of(batch)
+    council.ask(1, b"mine")
+    (slot,) = council.cores[1]._era.slots.above(0)
+    for node in (2, 3, 4):
+        council.say(node, 1, Prepare(1, 1, slot.digest))
+    assert not council.heard(1, Commit), "of a view that has not begun"
+    heard = tuple(council.view_change(node, 1) for node in (2, 3, 4))
+    council.say(2, 1, signed(NewView(1, heard, ()), council.keys[2]))
+    for node in (3, 4):
+        council.say(node, 1, Prepare(1, 1, slot.digest))
+    assert not council.heard(1, Commit), "it was proposed in the view before, and not again"
+    council.say(3, 1, GotBatch(1, batch))
+    council.say(2, 1, PrePrepare(1, 1, digest, batch))
+    assert {message.view for message in council.heard(1, Prepare)} == {1}
+
+
+def test_a_batch_that_comes_after_its_view_is_no_reason_to_vote_in_it() -> None:
+    council = Council(puppets=(2, 3, 4))
+    batch = council.batch(council.request(b"x"))
+    claim = Claim(1, 0, digest_of(batch))
+    for view, by, claims in ((1, 2, (claim,)), (2, 3, ())):
+        heard = tuple(council.view_change(node, view, *claims) for node in (2, 3, 4))
+        chosen = tuple(one.digest for one in claims)
+        council.say(by, 1, signed(NewView(view, heard, chosen), council.keys[by]))
+        assert council.cores[1].audit().term == view
+    council.say(3, 1, GotBatch(1, batch))
+    assert not council.heard(1, Prepare)
+
+
+def test_words_of_strangers_count_for_nothing() -> None:
+    """They may have been members, or become some."""
+    council = Council(puppets=(1, 3, 4))
+    council.keys[9] = ToyKeys(9, council.made)
+    batch = council.batch(council.request(b"x"))
+    digest = digest_of(batch)
+    council.say(1, 2, PrePrepare(0, 1, digest, batch))
+    for node, is_counted in ((9, False), (3, True)):
+        council.say(node, 2, Prepare(0, 1, digest))
+        assert bool(council.heard(2, Commit)) == is_counted
+
+
+def test_a_slot_that_comes_late_is_not_given_again() -> None:
+    """Else the next thing that this member proposes would stand where something else does."""
+    council = Council(puppets=(1,))
+    for number in (2, 1):
+        batch = council.batch(council.request(b"x", timestamp=number))
+        council.say(1, 2, PrePrepare(0, number, digest_of(batch), batch))
+        assert council.cores[2].audit().last == 2
+
+
+def test_a_request_that_got_lost_with_a_view_is_proposed_again_by_the_same_primary() -> None:
+    council = Council()
+    council.ask(1, b"x")
+    council.lose()
+    leave(council, 4)
+    live(council, 5)
+    assert {core.audit().term for core in council.cores.values()} == {4}
+    assert all((b"x",) in council.done[node].values() for node in council.cores)
+
+
+def test_a_new_primary_has_its_whole_time_for_a_request_that_waits() -> None:
+    council = Council(puppets=(2, 3, 4))
+    council.ask(1, b"x")
+    heard = tuple(council.view_change(node, 1) for node in (2, 3, 4))
+    council.say(2, 1, signed(NewView(1, heard, ()), council.keys[2]))
+    council.pass_time(900)
+    later = tuple(council.view_change(node, 2) for node in (2, 3, 4))
+    council.say(3, 1, signed(NewView(2, later, ()), council.keys[3]))
+    for after_ms, wanted in ((900, 2), (200, 3)):
+        council.pass_time(after_ms)
+        assert council.cores[1]._era.view_change_votes.of(1) == wanted
+
+
+def test_a_primary_does_not_blame_itself() -> None:
+    council = Council()
+    council.ask(1, b"x")
+    for _ in range(30):
+        council.lose()
+        council.pass_time(100)
+    assert council.cores[1]._era.view_change_votes.of(1) == 0
+
+
+def test_a_view_begins_though_a_member_wants_a_later_one() -> None:
+    council = Council()
+    leave(council, 5, 1)
+    council.settle()
+    leave(council, 1, 2, 3, 4)
+    council.settle()
+    assert [core.audit().leader for core in council.cores.values()] == [0, 2, 2, 2]
+
+
+def test_a_liar_cannot_have_a_view_begin_with_endless_slots() -> None:
+    council = Council(puppets=(3, 4))
+    for slot, is_taken in ((9, False), (8, True)):
+        council.say(3, 1, council.view_change(3, 1, Claim(slot, 0, b"d")))
+        assert (council.cores[1]._era.views.own(3) is not None) == is_taken
+
+
+def test_whoever_missed_how_a_view_began_is_told_so_once() -> None:
+    council = Council()
+    leave(council, 1, 1, 2, 3)
+    council.settle(lambda sender, to, _: 4 not in {sender, to})
+    council.lose()
+    assert council.cores[4].audit().leader == 1
+    live(council, 2)
+    assert council.cores[4].audit().leader == 2
+    council.pass_time(100)
+    council.deliver()
+    assert not any(council.heard(node, NewView) for node in council.cores)
+
+
+def test_an_earlier_wish_that_comes_late_takes_the_later_one_not_back() -> None:
+    council = Council(puppets=(2, 3, 4))
+    for view in (7, 5):
+        council.say(3, 1, council.view_change(3, view))
+    assert council.cores[1]._era.views.own(3).view == 7
+
+
+def test_a_primary_names_no_view_that_is_further_than_there_are_members() -> None:
+    """Else liars could use up the numbers."""
+    council = Council(puppets=(1,))
+    live(council, 11)
+    for node in (2, 3, 4):
+        council.say(1, node, Status(0, True, 0, 0, 1 << 30))
+    assert {core._era.view_change_votes.of(node) for node, core in council.cores.items()} == {4}
+
+
+def test_an_older_checkpoint_that_comes_late_takes_nothing_back() -> None:
+    council = Council()
+    for number in range(8):
+        council.ask(1, b"%d" % number)
+        council.settle(lambda sender, _, message: (sender, type(message)) != (4, Checkpoint))
+    assert council.cores[1].audit().durable == 8
+    council.settle(lambda *said: getattr(said[2], "slot", 0) == 4)
+    assert {core.audit().durable for core in council.cores.values()} == {8}
+
+
+def test_a_member_that_knows_a_newer_state_than_it_has_proposes_behind_it() -> None:
+    council = Council()
+    for number in range(4):
+        council.ask(1, b"%d" % number)
+        council.settle()
+    del council.snapshots[1]
+    council.start(1)
+    assert (council.cores[1].audit().applied, council.cores[1].audit().last) == (0, 4)
+
+
+def test_a_member_whose_state_is_newer_than_its_log_proposes_behind_it() -> None:
+    council = Council()
+    for number in range(3):
+        council.ask(1, b"%d" % number)
+        council.settle()
+    council.snapshots[1] = Snapshot(5, 0, council.members)
+    council.laws._reached[1] = 5
+    council.start(1)
+    assert (council.cores[1].audit().applied, council.cores[1].audit().last) == (5, 5)
+
+
+def test_a_member_that_looks_for_a_state_keeps_the_checkpoint_that_it_has() -> None:
+    """f + 1 members have a newer state, and no quorum yet."""
+    council = Council(puppets=(2, 3, 4))
+    for node in (2, 3, 4):
+        council.say(node, 1, signed(Checkpoint(4, b"state", node), council.keys[node]))
+    council.cores[1].snapshot_received(2, Snapshot(4, 0, council.members), 0, 0)
+    council.laws._reached = dict.fromkeys((2, 3, 4), 8)
+    council.pump()
+    council.cores[1]._era.checkpoints._proofs.clear()
+    for node in (2, 3):
+        council.say(node, 1, signed(Checkpoint(8, b"state", node), council.keys[node]))
+    for _ in range(12):
+        council.pass_time(100)
+    assert council.heard(1, WantState)
+    assert council.cores[1].audit().durable == 4
+    council.cores[1].snapshot_received(2, Snapshot(3, 0, council.members), 0, 0)
+    assert council.cores[1].audit().applied == 4, "an older state comes late"
+
+
+def test_a_member_that_is_behind_begins_behind_the_newest_checkpoint_of_the_others() -> None:
+    council = Council(puppets=(2, 3, 4))
+    for node in (2, 3, 4):
+        council.say(node, 1, signed(Checkpoint(4, b"state", node), council.keys[node]))
+    council.laws._reached = dict.fromkeys((2, 3, 4), 4)
+    for _ in range(12):
+        council.pass_time(100)
+    told = council.cores[1].audit()
+    assert (told.applied, told.durable, told.last) == (0, 4, 4)
+
+
+def test_a_read_is_answered_though_its_slot_was_missed() -> None:
+    """The state that comes instead shows all that it should."""
+    council = Council()
+    council.cores[4].read_index(7, 0)
+    council.pump()
+    council.settle(lambda sender, to, message: to != 4 and (sender != 4 or isinstance(message, Request)))
+    for number in range(4):
+        council.ask(1, b"%d" % number)
+        council.settle(lambda sender, to, _: 4 not in {sender, to})
+    council.lose()
+    assert council.reads == []
+    live(council, 25)
+    assert council.reads == [(4, 7)]
+
+
+@pytest.mark.parametrize("missed_by", [(1,), (1, 2, 3, 4)])
+def test_who_missed_all_checkpoints_is_told_them_with_the_next_status(missed_by: tuple[int, ...]) -> None:
+    council = Council()
+    for number in range(4):
+        council.ask(1, b"%d" % number)
+        council.settle(lambda _, to, message: not (to in missed_by and isinstance(message, Checkpoint)))
+    assert {council.cores[node].audit().durable for node in missed_by} == {0}
+    council.lose()
+    council.pass_time(100)
+    council.settle()
+    assert {core.audit().durable for core in council.cores.values()} == {4}
+
+
+def test_the_log_is_kept_until_this_member_has_the_state_behind_it() -> None:
+    """That the others have it does not help after a restart."""
+    council = Council()
+    council.is_saving = False
+    for number in range(4):
+        council.ask(1, b"%d" % number)
+        council.settle()
+    for node in (2, 3, 4):
+        council.cores[node].checkpointed(4, b"state 4")
+    council.pump()
+    council.settle()
+    assert council.cores[1].audit().durable == 4
+    assert council.disposable == dict.fromkeys((2, 3, 4), 4)
+
+
+def test_a_primary_is_not_blamed_while_an_era_ends() -> None:
+    """It takes nothing new then: members wait for a quorum that has the last state."""
+    council = Council(5)
+    council.agree((1, 2, 3, 4), 1, 2, 3, 4)
+    council.settle(lambda *said: not isinstance(said[2], Checkpoint))
+    council.ask(2, b"x")
+    for _ in range(30):
+        council.pass_time(100)
+        council.lose()
+    assert council.cores[2]._next is not None
+    assert council.cores[2]._era.view_change_votes.of(2) == 0

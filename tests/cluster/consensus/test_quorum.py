@@ -1,0 +1,104 @@
+"""Who is enough, against every set of members there can be."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Iterator
+from itertools import combinations
+
+import pytest
+
+from gateway.cluster.consensus import quorum
+from gateway.cluster.consensus.reads import PendingReads, Reads
+from gateway.cluster.consensus.splitmix import SplitMix64
+from gateway.cluster.consensus.strategy import Members
+
+ALL = (1, 2, 3, 4, 5)
+SETS = (
+    Members((1,)),
+    Members((1, 2, 3)),
+    Members((1, 2, 3, 4)),
+    Members((1, 2), outgoing=(1, 2, 3)),
+    Members((3, 4, 5), outgoing=(1, 2, 3)),
+    Members((1, 2, 3), learners=(4,), witnesses=(3,)),
+)
+
+
+def subsets() -> Iterator[frozenset[int]]:
+    for size in range(len(ALL) + 1):
+        yield from map(frozenset, combinations(ALL, size))
+
+
+@pytest.mark.parametrize("members", SETS, ids=str)
+def test_two_quorums_have_a_member_in_common(members: Members) -> None:
+    enough = [agreed for agreed in subsets() if quorum.is_quorum(members, agreed)]
+    assert all(one & other for one in enough for other in enough)
+    assert quorum.all_voters(members) in enough
+    for agreed in subsets():  # and fewer would not do: those who are left out could be one as well
+        rest = quorum.all_voters(members) - agreed
+        assert quorum.is_lost(members, agreed) == (rest not in enough)
+        if agreed not in enough and not members.outgoing:
+            assert 2 * len(agreed & set(members.voters)) <= len(members.voters)
+
+
+@pytest.mark.parametrize("members", SETS, ids=str)
+def test_a_value_is_reached_once_a_quorum_has_it(members: Members) -> None:
+    chance = random.Random(1)
+    for _ in range(50):
+        has = {node: chance.randrange(6) for node in ALL}
+        reached = [
+            value
+            for value in range(6)
+            if quorum.is_quorum(members, {node for node in ALL if has[node] >= value})
+        ]
+        assert quorum.reached(members, has.__getitem__) == max(reached)
+
+
+def test_a_change_of_voters_goes_by_way_of_both_sets() -> None:
+    now = Members((1, 2, 3))
+    assert quorum.transition(Members((3, 2, 1), learners=(4,)), now) == Members((3, 2, 1), learners=(4,))
+    joint = quorum.transition(Members((1, 2, 3, 4)), now)
+    assert joint == Members((1, 2, 3, 4), outgoing=(1, 2, 3))
+    assert quorum.settled(joint) == Members((1, 2, 3, 4))
+    assert quorum.settled(now) is None
+    assert quorum.everybody(Members((1, 2), outgoing=(2, 3), learners=(4,))) == {1, 2, 3, 4}
+
+
+def test_a_read_waits_for_a_heartbeat_sent_after_it() -> None:
+    reads = Reads(3)
+    assert not reads.begin(1, 10)
+    assert [reads.take(1, 7), reads.begin(1, 10), reads.begin(2, 10)] == [True, True, False]
+    assert [reads.take(2, 8), reads.take(3, 7), reads.take(4, 7)] == [True, True, False]
+    assert [one.id for one in reads.confirmed(1)] == [1]
+    assert not list(reads.confirmed(9))  # no heartbeat went out since the others came
+    assert reads.begin(2, 12)
+    assert reads.of(7) == [3]
+    assert not list(reads.confirmed(1))
+    assert [(one.id, one.by, one.index) for one in reads.confirmed(2)] == [(2, 8, 12), (3, 7, 12)]
+    assert not reads
+
+
+def test_a_read_is_not_put_off_by_those_that_come_after_it() -> None:
+    reads = Reads(3)
+    for round_ in (1, 2, 3):
+        assert reads.take(round_, 7)
+        assert reads.begin(round_, 10 * round_)
+    assert [(one.id, one.index) for one in reads.confirmed(1)] == [(1, 10)]
+    assert [(one.id, one.index) for one in reads.confirmed(3)] == [(2, 20), (3, 30)]
+
+
+def test_what_a_leader_does_not_answer_is_given_up_once() -> None:
+    errands = PendingReads(2, 100)
+    assert [errands.take(1, 0), errands.take(2, 50), errands.take(3, 50)] == [True, True, False]
+    assert list(errands.late(99)) == []
+    assert list(errands.late(100)) == [1]
+    assert [errands.end(1), errands.end(2), errands.end(2)] == [False, True, False]
+
+
+def test_chance_is_another_number_each_time_and_the_same_for_a_seed() -> None:
+    """Else two candidates could stand against each other for ever."""
+    one, same = SplitMix64(1), SplitMix64(1)
+    numbers = [one.below(1000) for _ in range(50)]
+    assert len(set(numbers)) > 40
+    assert all(0 <= number < 1000 for number in numbers)
+    assert [same.below(1000) for _ in range(50)] == numbers

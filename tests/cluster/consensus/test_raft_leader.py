@@ -1,0 +1,114 @@
+"""What a Raft leader counts, and for how long: leases, what members confirm, snapshots that did not help."""
+
+from __future__ import annotations
+
+from gateway.cluster.consensus.raft.messages import Append, Appended
+from gateway.cluster.consensus.raft.progress import Pace, Progress
+from gateway.cluster.consensus.strategy import Members
+from tests.cluster.consensus.stage import ELECTION_NS
+from tests.cluster.consensus.test_raft_paper import do, led, send, staged, told
+
+
+def test_a_lease_ends_when_others_may_be_elected() -> None:
+    stage = led(1, 2, 3, lease_reads=True, drift_ppm=0)
+    do(stage.beat(1))
+    sent_ns = stage.now_ns
+    do(stage.settle())
+    do(stage.wait(100))
+    do(stage.tick(1))  # this heartbeat nobody hears
+    do(stage.lose_messages())
+    stage.now_ns = sent_ns + ELECTION_NS - 1
+    assert do(stage.read(1, 7)) == ["1 reads #7 at 1"]
+    stage.now_ns += 1
+    assert do(stage.read(1, 8)) == []
+
+
+def test_no_lease_begins_after_somebody_was_told_to_take_over() -> None:
+    """He may lead already when late answers to a heartbeat arrive."""
+    stage = led(1, 2, 3, lease_reads=True)
+    do(stage.beat(1))
+    do(stage.deliver("1-"))
+    do(stage.transfer(1, 2))
+    do(stage.deliver("3-1"))
+    assert do(stage.read(1, 7)) == []
+
+
+def test_no_lease_begins_before_the_leader_has_decided_something() -> None:
+    """More may be decided than it knows."""
+    stage = led(1, 2, 3, lease_reads=True)
+    do(stage.propose(1, "x"))
+    do(stage.settle())
+    do(stage.elect(2, 1, 3))
+    do(stage.hold(1, 3))
+    do(stage.deliver())
+    do(stage.beat(2))
+    do(stage.settle())
+    assert told(stage, 2).committed == 1
+    assert do(stage.read(2, 7)) == []
+
+
+def test_what_was_on_its_way_to_a_lost_member_leaves_room_for_more() -> None:
+    """It is sent again, perhaps in smaller parts."""
+    progress = Progress(1, in_flight_max=1)
+    progress.answered(Appended(1, 1, 1), 0)
+    progress.sent(9)
+    progress.probe()
+    progress.answered(Appended(1, 3, 2), 0)
+    assert progress.may_send()
+
+
+def test_a_snapshot_that_was_taken_and_lost_again_is_no_dead_end() -> None:
+    """Refusals from before it came say nothing."""
+    progress = Progress(5, in_flight_max=1)
+    progress.wait_for_snapshot()
+    progress.answered(Appended(1, 3, 6, is_refused=True), 3)
+    progress.snapshot_taken(7)
+    for round_, pace in ((7, Pace.SNAPSHOT), (8, Pace.PROBE)):
+        progress.answered(Appended(1, 3, round_, is_refused=True), 3)
+        assert progress.pace is pace
+    assert progress.next == 4
+
+
+def test_entries_behind_a_snapshot_follow_though_the_word_that_it_came_is_lost() -> None:
+    stage = led(1, 2, 3)
+    do(stage.crash(3))
+    for text in "ab":
+        do(stage.propose(1, text))
+        do(stage.settle(1, 2))
+    do(stage.compact(1))
+    do(stage.lose_messages())
+    do(stage.start(3))
+    do(stage.beat(1))
+    do(stage.settle())
+    do(stage.propose(1, "c"))
+    do(stage.snapshot(1, 3))
+    do(stage.lose_messages())
+    do(stage.reign(1, 200, 2, 3))
+    assert told(stage, 3).applied == 4
+
+
+def test_what_was_confirmed_in_an_earlier_term_counts_no_more() -> None:
+    """It may have been written over since."""
+    stage = led(1, 2, 3)
+    send(stage, 2, 1, Appended(7, 0, 0, is_refused=True))
+    do(stage.elect(1, 2, 3))
+    do(stage.lose_messages())
+    term = told(stage, 1).term
+    assert term > 7
+    stage.laws.on_decided = None  # 2 only says what it has
+    for confirmed, committed in ((1, 1), (term, 2)):
+        send(stage, 2, 1, Appended(confirmed, 2, 9))
+        assert told(stage, 1).committed == committed
+
+
+def test_a_witness_that_leaves_is_none_any_more_and_got_no_data() -> None:
+    stage = staged(1, 2, 3, witnesses=(3,))
+    do(stage.elect(1, 2, 3))
+    do(stage.settle())
+    do(stage.change(1, 1, 2))
+    do(stage.propose(1, "secret"))
+    for _, to, message in stage.under_way:
+        if to == 3 and isinstance(message, Append):
+            assert all(entry.data != b"secret" for entry in message.entries)
+    do(stage.settle())
+    assert told(stage, 1).members == Members((1, 2))

@@ -1,0 +1,447 @@
+"""What the papers say of Raft, each test named after the sentence it checks.
+
+Sentences are from Ongaro's dissertation, "Consensus: Bridging Theory and Practice" (2014); the number in
+each docstring is its section there. What goes wrong where a sentence is not kept is in `transcripts`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from typing import Any
+
+import msgspec
+import pytest
+
+from gateway.cluster.consensus.raft.messages import Append, Appended, Vote, Voted
+from gateway.cluster.consensus.raft.saved import Promise
+from gateway.cluster.consensus.raft.settings import Settings
+from gateway.cluster.consensus.strategy import Audit, Kind, Members, Record
+from tests.cluster.consensus.stage import ELECTION_NS, MS, Actor, Stage
+
+
+def staged(*voters: int, **settings: Any) -> Stage:
+    stage = Stage("paper")
+    do(stage.begin(*voters, **settings))
+    return stage
+
+
+def led(*voters: int, **settings: Any) -> Stage:
+    """By member 1, in term 1, whose first entry is decided."""
+    stage = staged(*voters, **settings)
+    do(stage.elect(1, *voters[1:]))
+    do(stage.settle())
+    return stage
+
+
+def do(told: Iterable[str]) -> list[str]:
+    return list(told)
+
+
+def told(stage: Stage, number: int) -> Audit:
+    audit: Audit = stage.actors[number].strategy.audit()
+    return audit
+
+
+def send(stage: Stage, sender: int, to: int, message: object) -> None:
+    stage.actors[to].strategy.step(sender, message, stage.now_ns)
+    do(stage.actors[to].pump())
+
+
+def begin_with(stage: Stage, number: int, terms: Sequence[int]) -> None:
+    """A member whose log has entries of these terms."""
+    actor = stage.actors.setdefault(number, Actor(stage, number))
+    actor.log = [Record(Kind.COMMAND, index, term, b"%d" % term) for index, term in enumerate(terms, 1)]
+    do(stage.start(number))
+
+
+# Elections
+
+
+def test_a_server_remains_in_follower_state_as_long_as_it_receives_valid_rpcs_from_a_leader() -> None:
+    """3.4"""
+    stage = led(1, 2, 3)
+    for _ in range(20):
+        do(stage.reign(1, 100, 2, 3))
+        for number in (2, 3):
+            do(stage.tick(number))
+            assert told(stage, number).role == "follower"
+    assert told(stage, 1).term == 1
+
+
+def test_a_follower_increments_its_term_votes_for_itself_and_issues_requestvote_rpcs_in_parallel() -> None:
+    """3.4, once a majority would vote for it (9.6)."""
+    stage = staged(1, 2, 3)
+    do(stage.campaign(1))
+    do(stage.deliver("1-2"))
+    do(stage.deliver("2-1"))
+    assert (told(stage, 1).role, told(stage, 1).term, told(stage, 1).voted_for) == ("candidate", 1, 1)
+    votes = [(to, message) for _, to, message in stage.under_way if isinstance(message, Vote)]
+    assert [to for to, vote in votes if not vote.is_trial] == [2, 3]
+
+
+@pytest.mark.parametrize(("term", "role"), [(1, "follower"), (2, "follower"), (0, "candidate")])
+def test_if_the_leaders_term_is_at_least_as_large_the_candidate_returns_to_follower_state(
+    term: int, role: str
+) -> None:
+    """3.4: "if the term in the RPC is smaller [...] the candidate rejects the RPC and continues"."""
+    stage = staged(1, 2, 3)
+    do(stage.campaign(1))
+    do(stage.deliver("1-2"))
+    do(stage.deliver("2-1"))
+    do(stage.lose_messages())
+    send(stage, 3, 1, Append(term, 0, 0, 0, 1))
+    assert told(stage, 1).role == role
+    (_, _, answer) = stage.under_way[-1]
+    assert isinstance(answer, Appended)
+    assert (answer.is_refused, answer.term) == (role == "candidate", max(term, 1))
+
+
+def test_when_votes_are_split_each_candidate_will_time_out_and_start_a_new_election() -> None:
+    """3.4"""
+    stage = staged(1, 2)
+    do(stage.campaign(1))
+    do(stage.lose_patience(2))
+    do(stage.settle())
+    assert {told(stage, number).role for number in (1, 2)} <= {"candidate", "follower"}
+    do(stage.elect(2, 1))
+    assert (told(stage, 2).role, told(stage, 2).term) == ("leader", 2)
+
+
+def test_election_timeouts_are_chosen_randomly_from_a_fixed_interval() -> None:
+    """3.4"""
+    stage = staged(*range(1, 30))
+    waits = [actor.strategy.deadline_ns() for actor in stage.actors.values()]
+    assert len(set(waits)) == len(waits)
+    assert min(waits) >= ELECTION_NS
+    assert max(waits) < 2 * ELECTION_NS
+
+
+@pytest.mark.parametrize(
+    ("own", "other", "votes"),
+    [
+        ([1, 1], [1, 2], True),
+        ([1, 2], [1, 1, 1], False),
+        ([1, 1], [1, 1, 1], True),
+        ([1, 1], [1], False),
+        ([1], [1], True),
+    ],
+)
+def test_the_voter_denies_its_vote_if_its_own_log_is_more_up_to_date(
+    own: list[int], other: list[int], *, votes: bool
+) -> None:
+    """3.6.1: later term first, then length."""
+    stage = staged(1, 2, 3)
+    begin_with(stage, 2, own)
+    stage.now_ns += 2 * ELECTION_NS
+    send(stage, 3, 2, Vote(5, len(other), other[-1]))
+    (_, _, answer) = stage.under_way[-1]
+    assert answer == Voted(5, is_granted=votes)
+
+
+def test_while_a_server_is_partitioned_it_wont_be_able_to_increment_its_term() -> None:
+    """9.6"""
+    stage = led(1, 2, 3)
+    for _ in range(5):
+        do(stage.campaign(3))
+        do(stage.lose_messages())
+    assert told(stage, 3).term == 1
+
+
+def test_a_server_that_receives_a_requestvote_while_it_hears_a_leader_does_not_update_its_term() -> None:
+    """4.2.3: "within the minimum election timeout of hearing from a current leader"."""
+    stage = led(1, 2, 3)
+    do(stage.beat(1))
+    do(stage.settle())
+    do(stage.wait(299))
+    send(stage, 3, 2, Vote(9, 100, 8))
+    assert (told(stage, 2).term, told(stage, 2).leader) == (1, 1)
+    do(stage.wait(2))
+    send(stage, 3, 2, Vote(9, 100, 8))
+    assert (told(stage, 2).term, told(stage, 2).voted_for) == (9, 3)
+
+
+def test_a_leader_steps_down_if_an_election_timeout_elapses_without_heartbeats_to_a_majority() -> None:
+    """6.2"""
+    stage = led(1, 2, 3)
+    for _ in range(20):
+        do(stage.beat(1))
+        do(stage.lose_messages())
+        if told(stage, 1).role != "leader":
+            break
+    assert told(stage, 1).role == "follower"
+    assert 300 * MS <= stage.now_ns - 600 * MS <= 700 * MS
+
+
+# The log
+
+
+def test_the_leader_appends_the_command_then_issues_appendentries_rpcs_in_parallel() -> None:
+    """3.5"""
+    stage = led(1, 2, 3)
+    stage.hold(1)
+    assert do(stage.propose(1, "x")) == ["1 writes 2/1 x"]
+    assert [to for _, to, message in stage.under_way if isinstance(message, Append)] == [2, 3]
+
+
+def test_the_leader_retries_indefinitely_until_all_followers_eventually_store_all_log_entries() -> None:
+    """3.5"""
+    stage = led(1, 2, 3)
+    do(stage.crash(3))
+    for number in range(10):
+        do(stage.propose(1, f"{number}"))
+        do(stage.reign(1, 100, 2, 3))
+    do(stage.start(3))
+    do(stage.reign(1, 100, 2, 3))
+    assert stage.actors[3].book().entries == stage.actors[1].book().entries
+
+
+LEADER = (1, 1, 1, 4, 4, 5, 5, 6, 6, 6)
+
+
+@pytest.mark.parametrize(
+    "terms",
+    [
+        (1, 1, 1, 4, 4, 5, 5, 6, 6),
+        (1, 1, 1, 4),
+        (1, 1, 1, 4, 4, 5, 5, 6, 6, 6, 6),
+        (1, 1, 1, 4, 4, 5, 5, 6, 6, 6, 7, 7),
+        (1, 1, 1, 4, 4, 4, 4),
+        (1, 1, 1, 2, 2, 2, 3, 3, 3, 3, 3),
+    ],
+    ids="abcdef",
+)
+def test_the_leader_handles_inconsistencies_by_forcing_the_followers_logs_to_duplicate_its_own(
+    terms: tuple[int, ...],
+) -> None:
+    """3.5, and the logs of figure 3.6 (figure 7 of the extended paper)."""
+    stage = staged(1, 2, 3)
+    begin_with(stage, 1, LEADER)
+    begin_with(stage, 3, LEADER)
+    begin_with(stage, 2, terms)
+    stage.actors[1].log.append(Record(Kind.STATE, 0, 7, msgspec.msgpack.encode(Promise())))
+    do(stage.start(1))
+    do(stage.elect(1, 3))
+    assert told(stage, 1).term == 8
+    do(stage.settle())
+    do(stage.beat(1))
+    do(stage.settle())
+    entries = {number: stage.actors[number].book().entries for number in (1, 2)}
+    assert entries[1] == entries[2]
+    assert [entry.term for entry in entries[2].values()] == [*LEADER, 8]
+
+
+def test_a_candidate_or_leader_that_discovers_that_its_term_is_out_of_date_reverts_to_follower_state() -> (
+    None
+):
+    """3.3"""
+    stage = led(1, 2, 3)
+    send(stage, 2, 1, Appended(7, 0, 0, is_refused=True))
+    assert (told(stage, 1).role, told(stage, 1).term) == ("follower", 7)
+
+
+def test_if_a_server_receives_a_request_with_a_stale_term_number_it_rejects_the_request() -> None:
+    """3.3"""
+    stage = led(1, 2, 3)
+    send(stage, 2, 1, Appended(7, 0, 0, is_refused=True))
+    do(stage.lose_messages())
+    send(stage, 3, 1, Vote(6, 100, 6))
+    send(stage, 3, 1, Append(6, 0, 0, 0, 1, (Record(Kind.COMMAND, 1, 6, b"stale"),)))
+    assert [message for _, _, message in stage.under_way] == [
+        Voted(7, is_granted=False),
+        Appended(7, 0, 1, is_refused=True),
+    ]
+
+
+def test_the_commit_index_can_safely_be_reinitialized_to_zero_on_a_restart() -> None:
+    """3.8"""
+    stage = led(1, 2, 3)
+    do(stage.propose(1, "x"))
+    do(stage.settle())
+    do(stage.crash(1, 2, 3))
+    for number in (1, 2, 3):
+        do(stage.start(number))
+        assert told(stage, number).committed == 0
+    do(stage.elect(2, 1, 3))
+    assert "2 applies 2/1 x" in do(stage.settle())
+
+
+# Members
+
+
+def test_agreement_requires_separate_majorities_from_both_the_old_and_new_configurations() -> None:
+    """4.3"""
+    stage = led(1, 2, 3)
+    do(stage.change(1, 1, 4, 5))
+    do(stage.settle(1, 4, 5))
+    do(stage.beat(1))
+    do(stage.settle(1, 4, 5))
+    assert told(stage, 1).committed == 1
+    do(stage.settle(1, 2))
+    assert told(stage, 1).members == Members((1, 4, 5))
+    assert told(stage, 1).committed >= 2
+
+
+def test_a_leader_that_is_removed_steps_down_once_the_new_configuration_is_committed() -> None:
+    """4.2.2"""
+    stage = led(1, 2, 3)
+    do(stage.change(1, 2, 3))
+    assert told(stage, 1).role == "leader"
+    do(stage.settle())
+    assert (told(stage, 1).role, told(stage, 1).members) == ("follower", Members((2, 3)))
+    do(stage.elect(3, 2))
+    assert told(stage, 3).role == "leader"
+
+
+def test_a_server_also_grants_its_vote_to_a_candidate_that_is_not_part_of_its_latest_configuration() -> None:
+    """4.1"""
+    stage = staged(1, 2, 3)
+    stage.now_ns += 2 * ELECTION_NS
+    send(stage, 9, 2, Vote(1, 0, 0))
+    assert stage.under_way[-1] == (2, 9, Voted(1, is_granted=True))
+
+
+@pytest.mark.parametrize(
+    ("wanted", "reason"),
+    [
+        (Members(()), "no voters"),
+        (Members((1, 2, 2)), "a voter twice"),
+        (Members((0, 1)), "no number above 0"),
+        (Members((1, 2), learners=(2,)), "2 as voter and as learner"),
+        (Members((1, 2, 3), witnesses=(4,)), "a witness that is no voter"),
+        (Members((3,), witnesses=(3,)), "witnesses only"),
+        (Members((1, 2, 3), witnesses=(3,)), "member 3 cannot begin or end to be a witness"),
+    ],
+)
+def test_a_change_that_makes_no_sense_is_refused_with_its_reason(wanted: Members, reason: str) -> None:
+    stage = led(1, 2, 3)
+    actor = stage.actors[1]
+    actor.strategy.reconfigure(wanted, 5, stage.now_ns)
+    (line,) = do(actor.pump())
+    assert line.startswith("1 refuses #5")
+    assert reason in line
+
+
+def test_a_witness_gets_no_commands_and_never_leads() -> None:
+    stage = staged(1, 2, 3, witnesses=(3,))
+    do(stage.elect(1, 2, 3))
+    do(stage.settle())
+    do(stage.propose(1, "secret"))
+    do(stage.settle())
+    assert [entry.data for entry in stage.actors[3].book().entries.values()] == [b"", b""]
+    assert do(stage.elect(3, 1, 2)) == ["3 is not elected"]
+    do(stage.elect(1, 3))  # its vote counts
+    assert told(stage, 1).role == "leader"
+    assert "cannot lead" in do(stage.transfer(1, 3))[0]
+
+
+# Transfer of leadership
+
+
+def test_the_prior_leader_stops_accepting_new_client_requests() -> None:
+    """3.10, and "updates the target server's log", and sends TimeoutNow."""
+    stage = led(1, 2, 3)
+    do(stage.propose(1, "x"))
+    do(stage.lose_messages())
+    do(stage.transfer(1, 2))
+    assert do(stage.propose(1, "y")) == ["1 refuses #0: member 2 is taking over"]
+    do(stage.beat(1))
+    do(stage.settle())
+    assert (told(stage, 2).role, told(stage, 2).term) == ("leader", 2)
+    assert told(stage, 1).role == "follower"
+    assert stage.actors[2].book().entries[2].data == b"x"
+
+
+def test_if_leadership_transfer_does_not_complete_the_prior_leader_resumes_accepting_client_requests() -> (
+    None
+):
+    """3.10"""
+    stage = led(1, 2, 3)
+    do(stage.crash(2))
+    do(stage.transfer(1, 2))
+    do(stage.reign(1, 350, 3))
+    assert do(stage.propose(1, "y")) == ["1 writes 2/1 y"]
+    assert do(stage.transfer(1, 1)) == ["1 refuses #0: member 1 leads already"]
+
+
+# Reads
+
+
+def test_the_leader_issues_a_new_round_of_heartbeats_for_any_number_of_queries_it_has_accumulated() -> None:
+    """6.4"""
+    stage = led(1, 2, 3)
+    reader = stage.actors[1].strategy
+    for number in range(1, 6):
+        reader.read_index(number, stage.now_ns)
+    do(stage.actors[1].pump())
+    assert len(stage.under_way) == 2
+    assert [line for line in do(stage.settle()) if "reads" in line] == [
+        f"1 reads #{number} at 1" for number in range(1, 6)
+    ]
+
+
+def test_a_partitioned_leader_answers_no_query() -> None:
+    """6.4: "it would return stale results"."""
+    stage = led(1, 2, 3)
+    do(stage.read(1, 7))
+    do(stage.lose_messages())
+    do(stage.elect(2, 3))
+    do(stage.settle(2, 3))
+    lines = [line for _ in range(20) if told(stage, 1).role == "leader" for line in do(stage.beat(1))]
+    assert "1 refuses #7: this member leads no more" in lines
+    assert not any("reads" in line for line in lines)
+
+
+def test_a_follower_could_issue_a_request_to_the_leader_that_just_asked_for_a_current_read_index() -> None:
+    """6.4, and what it does where nobody answers."""
+    stage = led(1, 2, 3, reads_max=1)
+    assert do(stage.read(2, 7)) == []
+    assert do(stage.read(2, 8)) == ["2 refuses #8: 1 reads wait already"]
+    do(stage.lose_messages())
+    assert do(stage.campaign(2))[0] == "2 refuses #7: the leader did not answer"
+    assert do(stage.read(2, 9)) == ["2 refuses #9: there is no leader"]
+    do(stage.lose_messages())
+    do(stage.beat(1))
+    do(stage.settle())
+
+
+def test_the_leader_would_extend_its_lease_by_the_election_timeout_over_the_clock_drift_bound() -> None:
+    """6.4.1, with clocks that may be off both ways."""
+    settings = Settings(election_ns=1_000_000, drift_ppm=100_000)
+    assert settings.lease_ns == 818_181  # 0.9 / 1.1
+    assert Settings(election_ns=1_000_000, drift_ppm=0).lease_ns == 1_000_000
+
+
+# Snapshots
+
+
+def test_the_follower_discards_its_entire_log_it_is_all_superseded_by_the_snapshot() -> None:
+    """5.1"""
+    stage = led(1, 2, 3)
+    do(stage.crash(3))
+    for text in "abc":
+        do(stage.propose(1, text))
+        do(stage.settle(1, 2))
+    do(stage.compact(1))
+    do(stage.lose_messages())
+    do(stage.start(3))
+    lines = [*do(stage.beat(1)), *do(stage.settle())]
+    assert "1 wants a snapshot for 3, which has 1" in lines
+    assert "3 begins behind 4/1" in do(stage.snapshot(1, 3))
+    do(stage.propose(1, "d"))
+    do(stage.settle())
+    do(stage.beat(1))
+    do(stage.settle())
+    assert told(stage, 3).applied == 5
+    do(stage.crash(3))
+    do(stage.start(3))
+    assert (told(stage, 3).last, told(stage, 3).committed) == (5, 4)
+
+
+def test_entries_following_the_snapshot_are_still_valid_and_must_be_retained() -> None:
+    """5.1"""
+    stage = led(1, 2, 3)
+    do(stage.compact(1))
+    do(stage.propose(1, "a"))
+    do(stage.deliver("1-2"))
+    do(stage.snapshot(1, 2))
+    assert told(stage, 2).last == 2

@@ -1,0 +1,28 @@
+"""Whatever happens in whatever order: no word is taken back, nothing that was decided changes."""
+
+from __future__ import annotations
+
+import pytest
+
+from gateway.cluster.consensus.pbft import clients
+from tests.cluster.consensus.liar_schedule import LiarSchedule
+from tests.cluster.consensus.random_schedule import ALGORITHMS, RandomSchedule
+from tests.seeds import seeds
+
+SEEDS = 90  # of each algorithm
+STEPS = 1200
+REMEMBERED = 6  # requests of a client: few, so that older ones are asked for again
+
+
+@seeds(15, of=SEEDS)
+@pytest.mark.parametrize("algorithm", ALGORITHMS)
+def test_members_keep_their_word_in_any_order_of_events(algorithm: str, seed: int) -> None:
+    RandomSchedule(seed, algorithm, members=3 if seed % 3 else 5).run(STEPS)
+
+
+@seeds(15, of=60)
+def test_the_honest_keep_their_word_whatever_one_of_them_says(
+    seed: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(clients, "REMEMBERED", REMEMBERED)
+    LiarSchedule(seed).run(1000)

@@ -1,0 +1,321 @@
+"""Single Zab members, told what others say: cases that a cluster reaches seldom."""
+
+from __future__ import annotations
+
+from itertools import pairwise
+from typing import Any
+
+import pytest
+
+from gateway.cluster.algorithms.zab import ZabAlgorithm
+from gateway.cluster.consensus.membership import encode_members
+from gateway.cluster.consensus.strategy import Kind, Led, Members, Record, Snapshot
+from gateway.cluster.consensus.zab.messages import (
+    Ack,
+    AckEpoch,
+    FollowerInfo,
+    HandOver,
+    NewEpoch,
+    Notification,
+    Propose,
+    Standing,
+    Vote,
+)
+from gateway.cluster.consensus.zab.saved import Saved
+from gateway.cluster.consensus.zab.settings import Settings
+from gateway.cluster.consensus.zab.zab import Zab
+from gateway.core.errors import InvariantError, LocalProtocolError
+
+MEMBERS = Members((1, 2, 3))
+SETTINGS = Settings()
+
+
+def begin() -> Zab:
+    algorithm = ZabAlgorithm(SETTINGS)
+    return algorithm.start(1, algorithm.fold(MEMBERS), seed=1, now_ns=0)
+
+
+def say(member: Zab, now_ns: int = 0) -> list[Any]:
+    """Everything it wants to send, its disk being quick."""
+    said = []
+    while (ready := member.ready(now_ns)) is not None:
+        member.persisted(ready.id)
+        said += [(one.to, one.message) for one in (*ready.send, *ready.send_durable)]
+    return said
+
+
+def elect(member: Zab, leader: int) -> int:
+    """2 votes for the same, and nothing better comes. The time then."""
+    say(member)
+    member.step(2, Notification(1, Vote(0, 0, leader), Standing.LOOKING), 0)
+    member.tick(SETTINGS.settle_ns)
+    return SETTINGS.settle_ns
+
+
+def test_somebody_who_joined_meanwhile_hears_our_vote() -> None:
+    """He may need it, and our list of members may be old."""
+    member = begin()
+    say(member)
+    member.step(9, Notification(1, Vote(0, 0, 1), Standing.LOOKING), 0)
+    member.step(2, Notification(1, Vote(0, 0, 8), Standing.FOLLOWING), 0)
+    member.tick(SETTINGS.heartbeat_ns)
+    assert {8, 9} <= {to for to, _ in say(member)}
+
+
+def test_whoever_has_no_vote_does_not_stand_for_election() -> None:
+    algorithm = ZabAlgorithm(SETTINGS)
+    member = algorithm.start(1, algorithm.fold(Members((2, 3))), seed=1, now_ns=0)
+    assert {one.vote.leader for _, one in say(member)} == {0}
+
+
+def test_whoever_is_alone_for_long_still_asks_often() -> None:
+    member, asked_ns = begin(), [0]
+    for _ in range(20):
+        due_ns = member.deadline_ns()
+        assert due_ns is not None
+        asked_ns.append(due_ns)
+        member.tick(due_ns)
+        assert say(member)
+    waits = [later - before for before, later in pairwise(asked_ns[1:])]
+    assert waits[0] == 2 * SETTINGS.heartbeat_ns
+    assert max(waits) == waits[-1] == SETTINGS.election_ns
+
+
+def test_whoever_is_alone_leads() -> None:
+    algorithm = ZabAlgorithm(SETTINGS)
+    member = algorithm.start(1, algorithm.fold(Members((1,))), seed=1, now_ns=0)
+    say(member)
+    member.tick(SETTINGS.settle_ns)
+    say(member)
+    assert member.audit().role == "leader"
+
+
+def test_what_was_acknowledged_in_an_earlier_epoch_counts_no_more() -> None:
+    """It may have been written over since."""
+    member = begin()
+    now_ns = elect(member, 1)
+    member.step(2, FollowerInfo(4), now_ns)
+    for epoch, last in ((4, 0), (5, 1)):
+        say(member)
+        member.step(2, AckEpoch(epoch, 0, 0), now_ns)
+        assert member.audit().last == last
+    say(member)
+    for epoch, committed in ((4, 0), (5, 1)):
+        member.step(2, Ack(epoch, 1, 1), now_ns)
+        say(member)
+        assert member.audit().committed == committed
+
+
+def test_an_epoch_counts_for_its_leader_once_it_is_durable_and_not_with_an_earlier_write() -> None:
+    member = begin()
+    now_ns = elect(member, 2)
+    member.step(2, NewEpoch(4), now_ns)
+    earlier = member.ready(now_ns)
+    assert earlier is not None
+    now_ns += SETTINGS.election_ns
+    member.tick(now_ns)
+    member.step(2, Notification(9, Vote(0, 0, 1), Standing.LOOKING), now_ns)
+    member.tick(now_ns + SETTINGS.settle_ns)
+    member.step(2, FollowerInfo(4), now_ns)
+    own = member.ready(now_ns)
+    assert own is not None
+    assert [record.term for record in own.records] == [5]
+    member.step(2, AckEpoch(5, 0, 0), now_ns)
+    for ready, last in ((earlier, 0), (own, 1)):
+        member.persisted(ready.id)
+        assert member.audit().last == last
+
+
+def test_an_epoch_that_a_follower_accepted_of_somebody_else_is_given_up() -> None:
+    member = begin()
+    now_ns = elect(member, 1)
+    member.step(2, FollowerInfo(0), now_ns)
+    assert (2, NewEpoch(1)) in say(member)
+    member.step(2, AckEpoch(1, 0, 0, is_promise=False), now_ns)
+    say(member)
+    assert member.audit().role == "looking"
+    member.step(2, Notification(9, Vote(0, 0, 1), Standing.LOOKING), now_ns)
+    member.tick(now_ns + SETTINGS.settle_ns)
+    member.step(2, FollowerInfo(1), now_ns)
+    assert (2, NewEpoch(2)) in say(member)
+
+
+def test_a_leader_that_hears_of_a_newer_history_or_epoch_is_none() -> None:
+    for newer in (AckEpoch(1, 1, 5), FollowerInfo(7)):
+        member = begin()
+        now_ns = elect(member, 1)
+        member.step(2, FollowerInfo(0), now_ns)
+        say(member)
+        member.step(2, newer, now_ns)
+        say(member)
+        assert member.audit().role == "looking", newer
+
+
+def test_a_follower_accepts_no_older_epoch() -> None:
+    member = begin()
+    now_ns = elect(member, 2)
+    member.step(2, NewEpoch(4), now_ns)
+    assert (2, AckEpoch(4, 0, 0)) in say(member)
+    for sender, message in ((3, NewEpoch(9)), (3, Propose(4, 0, 0, 0, 1)), (2, Propose(3, 0, 0, 0, 1))):
+        member.step(sender, message, now_ns)
+        assert not say(member), "3 is not followed, and 2 leads epoch 4"
+    member.step(2, NewEpoch(3), now_ns)
+    say(member)
+    assert member.audit().role == "looking"
+    assert member.audit().term == 4
+
+
+def test_a_member_remembers_over_a_restart_whose_epoch_it_accepted() -> None:
+    """Else its leader would have to begin another one; and nobody else may use that number."""
+    algorithm = ZabAlgorithm(SETTINGS)
+    before = begin()
+    before.step(2, NewEpoch(4), elect(before, 2))
+    say(before)
+    for leader, is_promise in ((2, True), (3, False)):
+        fold = algorithm.fold(MEMBERS)
+        for record in before.carry():
+            fold.add(record)
+        member = algorithm.start(1, fold, seed=1, now_ns=0)
+        now_ns = elect(member, leader)
+        member.step(leader, NewEpoch(4), now_ns)
+        assert (leader, AckEpoch(4, 0, 0, is_promise=is_promise)) in say(member)
+
+
+def test_whoever_looks_for_a_leader_heeds_none() -> None:
+    member = begin()
+    now_ns = elect(member, 2)
+    member.step(2, NewEpoch(4), now_ns)
+    member.tick(now_ns + SETTINGS.election_ns)
+    say(member)
+    member.step(2, Propose(4, 0, 0, 0, 1), now_ns)
+    assert not say(member)
+
+
+def test_only_the_leader_of_now_names_who_goes_on() -> None:
+    member = begin()
+    now_ns = elect(member, 2)
+    member.step(2, NewEpoch(4), now_ns)
+    say(member)
+    for sender, epoch in ((3, 4), (2, 3)):
+        member.step(sender, HandOver(epoch, 3), now_ns)
+        assert not say(member)
+    member.step(2, HandOver(4, 3), now_ns)
+    assert say(member) == [(3, FollowerInfo(4))]
+
+
+def test_a_newer_round_does_not_make_it_forget_what_it_has() -> None:
+    algorithm = ZabAlgorithm(SETTINGS)
+    fold = algorithm.fold(MEMBERS)
+    fold.add(Record(Kind.COMMAND, 1, 1, b"x"))
+    member = algorithm.start(1, fold, seed=1, now_ns=0)
+    say(member)
+    member.step(2, Notification(5, Vote(0, 0, 2), Standing.LOOKING), 0)
+    assert (2, Notification(5, Vote(1, 1, 1), Standing.LOOKING)) in say(member)
+
+
+def test_an_epoch_that_a_quorum_acknowledged_is_that_of_its_leader() -> None:
+    member = begin()
+    now_ns = elect(member, 2)
+    member.step(2, NewEpoch(4), now_ns)
+    member.step(2, HandOver(4, 3), now_ns)
+    member.step(3, NewEpoch(4), now_ns)
+    assert (3, AckEpoch(4, 0, 0, is_promise=False)) in say(member)
+    member.step(3, Propose(4, 0, 0, 0, 1, (Record(Kind.NOTHING, 1, 4),)), now_ns)
+    say(member)
+    assert member.audit().voted_for == 3
+
+
+def test_a_follower_that_nobody_answers_offers_itself_again_and_then_looks() -> None:
+    member = begin()
+    now_ns = elect(member, 2)
+    assert (2, FollowerInfo(0)) in say(member)
+    member.tick(now_ns + SETTINGS.heartbeat_ns)
+    assert say(member) == [(2, FollowerInfo(0))]
+    member.step(2, Notification(1, Vote(0, 0, 2), Standing.LEADING), now_ns + SETTINGS.heartbeat_ns)
+    member.tick(now_ns + SETTINGS.election_ns)
+    assert member.audit().role == "follower", "it waits for a leader that is there"
+    member.tick(now_ns + SETTINGS.heartbeat_ns + SETTINGS.election_ns)
+    ready = member.ready(0)
+    assert ready is not None
+    assert Led(0, 0) in ready.events
+    assert member.audit().role == "looking"
+
+
+def test_whoever_comes_back_to_his_followers_leads_them() -> None:
+    """They need not lose their patience first. Those of somebody else are no reason to lead."""
+    for followed, role in ((1, "candidate"), (3, "looking")):
+        member = begin()
+        member.step(2, Notification(1, Vote(0, 0, followed), Standing.FOLLOWING), 0)
+        member.tick(SETTINGS.settle_ns)
+        assert member.audit().role == role
+
+
+def test_a_leader_that_looks_for_another_one_is_left_and_not_for_what_he_said_before() -> None:
+    member = begin()
+    say(member)
+    member.step(2, Notification(5, Vote(0, 0, 2), Standing.LOOKING), 0)
+    member.tick(SETTINGS.settle_ns)
+    for sender, round_, role in ((3, 9, "follower"), (2, 5, "follower"), (2, 6, "looking")):
+        member.step(sender, Notification(round_, Vote(0, 0, 2), Standing.LOOKING), SETTINGS.settle_ns)
+        assert member.audit().role == role
+
+
+def test_whoever_waits_for_a_leader_wakes_up_in_time() -> None:
+    """To offer itself again, and to look for another one where the first says nothing."""
+    member = begin()
+    ready = member.ready(0)
+    assert ready is not None
+    assert not ready.events, "it had no leader that it could lose"
+    now_ns = elect(member, 2)
+    heard_ns = now_ns + SETTINGS.heartbeat_ns // 2
+    member.step(2, Notification(1, Vote(0, 0, 2), Standing.LEADING), heard_ns)
+    offered_ns = [now_ns]
+    while member.audit().role == "follower":
+        due_ns = member.deadline_ns()
+        assert due_ns is not None
+        member.tick(due_ns)
+        offered_ns += [due_ns] * ((2, FollowerInfo(0)) in say(member))
+    assert due_ns == heard_ns + SETTINGS.election_ns
+    assert offered_ns == list(range(now_ns, due_ns, SETTINGS.heartbeat_ns))
+
+
+def test_a_snapshot_of_what_is_there_already_counts_as_decided() -> None:
+    member = begin()
+    now_ns = elect(member, 2)
+    member.step(2, NewEpoch(1), now_ns)
+    member.step(2, Propose(1, 0, 0, 0, 1, (Record(Kind.NOTHING, 1, 1), Record(0, 2, 1, b"x"))), now_ns)
+    say(member)
+    member.snapshot_received(3, Snapshot(2, 1, MEMBERS), 1, now_ns)
+    assert member.audit().committed == 0, "3 is not followed"
+    for epoch in (0, 2):
+        member.snapshot_received(2, Snapshot(2, 1, MEMBERS), epoch, now_ns)
+        assert member.audit().committed == 0, "it is of another epoch"
+    member.snapshot_received(2, Snapshot(2, 1, MEMBERS), 1, now_ns)
+    assert member.audit().committed == 2
+    say(member)
+    with pytest.raises(LocalProtocolError, match="no snapshot can be made of entry 9"):
+        member.snapshot_at(9)
+
+
+def test_a_heartbeat_confirms_no_more_than_was_compared() -> None:
+    """What stands behind it may be of somebody who leads no more, and be written over."""
+    member = begin()
+    now_ns = elect(member, 2)
+    member.step(2, NewEpoch(1), now_ns)
+    member.step(2, Propose(1, 0, 0, 0, 1, tuple(Record(0, index, 1, b"x") for index in (1, 2, 3))), now_ns)
+    say(member)
+    for previous in (1, 3):
+        member.step(2, Propose(1, previous, 1, 0, 2), now_ns)
+        assert say(member) == [(2, Ack(1, previous, 2))]
+
+
+def test_a_log_that_cannot_be_right_is_refused() -> None:
+    saved = Saved(MEMBERS, memory_bytes_max=1000)
+    with pytest.raises(InvariantError, match="a record of kind 19"):
+        saved.add(Record(Kind.STAGE, 1, 1))
+    saved.add(Record(Kind.BASE, 5, 2, encode_members(MEMBERS)))
+    with pytest.raises(InvariantError, match="begins behind entry 5, the snapshot ends at 3"):
+        saved.settle(Snapshot(3, 1, MEMBERS))
+    saved.add(Record(Kind.TRUNCATE, 4, 0))  # everything that was there
+    saved.add(Record(Kind.COMMAND, 4, 3, b"x"))
+    assert (saved.log.view.base, saved.log.view.last) == (3, 4)

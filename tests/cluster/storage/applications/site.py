@@ -1,0 +1,51 @@
+"""One member's part that knows applications, on a store without members."""
+
+from __future__ import annotations
+
+import json
+from typing import Any
+
+from gateway.cluster.storage.api.applications import PATH
+from gateway.cluster.storage.applications.access_notes import AccessNotes
+from gateway.cluster.storage.applications.administration import Administration
+from gateway.cluster.storage.applications.directory import PREFIXES, Directory
+from gateway.cluster.storage.applications.issuer import TokenIssuer
+from gateway.cluster.storage.applications.judge import ApplicationJudge, Caller
+from gateway.cluster.storage.applications.signing import SigningKeys
+from tests.cluster.storage.applications.store_engine import ToldEngine
+from tests.hand_clock import HandClock
+
+
+class Member:
+    """`engine`: of another one, for a second member of the same store."""
+
+    def __init__(self, clock: Any = None, engine: ToldEngine | None = None) -> None:
+        self.clock = clock or HandClock()
+        self.directory = Directory()
+        for prefix in PREFIXES:
+            self.directory.replace(prefix, {})
+        self.engine = engine or ToldEngine()
+        self.engine.feeds += (self.directory,)
+        self.notes = AccessNotes(self.clock)
+        self.judge = ApplicationJudge(self.directory, self.clock, audience="plant", notes=self.notes)
+        self.keys = SigningKeys(self.engine, self.clock, published=self.directory.take)
+        self.issuer = TokenIssuer(
+            self.directory, self.keys, self.engine, self.clock, audience="plant", notes=self.notes
+        )
+        self.administration = Administration(self.engine, self.directory, self.clock)
+
+    async def ask(self, method: str, path: str = "", body: Any = None) -> tuple[int, Any]:
+        """As an administrator."""
+        data = b"" if body is None else json.dumps(body).encode()
+        answer = await self.administration.answer(method, PATH + path, data, "user:anna")
+        return answer.code, json.loads(answer.body) if answer.body else None
+
+    async def add(self, id_: str, *may: str, **more: Any) -> str:
+        """Its secret."""
+        code, view = await self.ask("POST", "", {"id": id_, "may": may, **more})
+        assert code == 201, view
+        return view["secret"]
+
+    def caller(self, token: str) -> Caller:
+        """Who it is. Raises `Failure`."""
+        return self.judge.caller(token, self.clock.wall_ns() // 1_000_000, "")

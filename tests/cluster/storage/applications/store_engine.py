@@ -1,0 +1,29 @@
+"""The store that every member has, and directories that hear of each change at once; a clock to be set."""
+
+from __future__ import annotations
+
+from gateway.cluster.storage.applications.directory import Directory
+from gateway.cluster.storage.engine import WriteIdentity
+from gateway.cluster.storage.entries import OWN
+from gateway.cluster.wire.changes import end_of
+from gateway.cluster.wire.commands import Operation, Outcome
+from tests.cluster.storage.store_engine import StoreEngine
+
+
+class ToldEngine(StoreEngine):
+    """`feeds`: the directories."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.feeds: tuple[Directory, ...] = ()
+
+    async def change(self, operation: Operation, identity: WriteIdentity | None = None) -> Outcome:
+        before = self.store.revision
+        outcome = await super().change(operation, identity)
+        for change in self.store.changes_after(before) or ():
+            for feed in self.feeds:
+                feed.take(change.key, None if change.item is None else change.item.value)
+        return outcome
+
+    def everything_ours(self) -> dict[bytes, bytes]:
+        return {key: item.value for key, item in self.store.range(OWN, end_of(OWN), limit=10_000)}

@@ -1,0 +1,127 @@
+"""`gateway app`, a running gateway and its storage process: from the terminal to a program's call."""
+
+from __future__ import annotations
+
+import json
+import re
+import urllib.parse
+import urllib.request
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+import grpc
+import pytest
+
+from gateway.cluster.storage.generated import storage_service_pb2 as m
+from gateway.cluster.storage.generated.storage_service_pb2_grpc import StorageServiceStub
+from tests.cluster.members import Members
+from tests.cluster.storage.storage_process import Storage
+from tests.patience import patience
+from tests.system.process import Gateway
+from tests.system.waiting import until
+
+pytestmark = pytest.mark.kills
+
+
+@pytest.fixture(scope="module")
+def storage(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Storage]:
+    section = {"storage": {"listen": "127.0.0.1:0", "http": "127.0.0.1:0"}}
+    members = Members(tmp_path_factory.mktemp("site"), 1, site=section)
+    members.begin()
+    storage = Storage(members.gateways[1])
+    assert "its process does not run" in storage.app("list")
+    storage.start()
+    yield storage
+    storage.kill()
+    members.stop()
+
+
+def code_of(call: Callable[[], None]) -> grpc.StatusCode | None:
+    """None where it is carried out."""
+    try:
+        call()
+    except grpc.RpcError as error:
+        return error.code()  # type: ignore[attr-defined,no-any-return]  # every call has one
+    return None
+
+
+def test_an_application_lives_from_add_to_remove(storage: Storage) -> None:
+    assert storage.app("list") == 'no applications: gateway app add NAME --may "read recipes/*"\n'
+    token = storage.log_in("mes", "read,write recipes/*", "command press/sp")
+    with grpc.insecure_channel(storage.address) as channel:
+        stub = StorageServiceStub(channel)
+
+        def write(key: str) -> None:
+            request = m.WriteRequest(write=m.Write(key=key, value=b"1"))
+            stub.Write(request, metadata=token, timeout=patience(10))
+
+        write("recipes/7")
+        assert code_of(lambda: write("results/7")) == grpc.StatusCode.PERMISSION_DENIED
+        assert "mes may read,write re*" in storage.app("change", "mes", "--may", "read,write re*")
+        until(lambda: code_of(lambda: write("results/7")) is None, "the new right", within_s=2)
+        [shown] = [json.loads(line) for line in storage.app("list", "--json").splitlines()]
+        assert (shown["id"], shown["state"], shown["denied"] >= 1) == ("mes", "active", True)
+        sample = 'gateway_storage_denied_calls_total{application="mes"} 1.0'
+        until(lambda: sample in storage.gateway.get("/metrics").body.decode(), "its metrics")
+        assert "mes gets in no more" in storage.app("revoke", "mes")
+        until(lambda: code_of(lambda: write("recipes/7")), "the end of its token", within_s=2)
+        assert code_of(lambda: write("recipes/7")) == grpc.StatusCode.UNAUTHENTICATED
+        assert "secret: gws_" in storage.app("rotate", "mes")
+        assert storage.app("remove", "mes") == "mes is removed\n"
+        assert "there is no application mes" in storage.app("rotate", "mes")
+    audit = storage.gateway.audit("access-terminal")
+    assert [(line["did"], line["whom"]) for line in audit][:2] == [
+        ("add-application", "mes: read,write recipes/*; command press/sp"),
+        ("change-application", "mes: may=read,write re*"),
+    ]
+    lines = until(lambda: storage.gateway.audit("applications"), "its log-in in the audit")
+    assert [(one["by"], one["did"], one.get("whom"), one.get("why_not")) for one in lines][:2] == [
+        ("application:mes", "log-in", None, None),
+        ("application:mes", "call", "StorageService/Write", "may not write results/7"),
+    ]
+
+
+def test_tokens_by_http_are_those_of_grpc(storage: Storage) -> None:
+    address = until(lambda: re.search(r"address=\"?(http://[^\s\"]+)", storage.log), "an address")[1]
+    said = storage.app("add", "reporting", "--may", "read reports/*", "--until", "2100-01-01")
+    secret = re.search(r"secret: (\S+)", said)
+    assert secret is not None, said
+    form = {"grant_type": "client_credentials", "client_id": "reporting", "client_secret": secret[1]}
+    request = urllib.request.Request(f"{address}/oauth2/token", urllib.parse.urlencode(form).encode())
+    with urllib.request.urlopen(request, timeout=patience(10)) as response:
+        token = json.loads(response.read())["access_token"]
+    with grpc.insecure_channel(storage.address) as channel:
+        stub = StorageServiceStub(channel)
+        listed = stub.List(
+            m.ListRequest(range=m.KeyRange(prefix="reports/")),
+            metadata=(("authorization", f"Bearer {token}"),),
+            timeout=patience(10),
+        )
+        assert not listed.entries
+
+
+def test_a_gateway_without_the_section_says_so(tmp_path: Path) -> None:
+    site = {"version": 1, "gateway": {"name": "gw1"}, "http": {"listen": "127.0.0.1:0"}}
+    gateway = Gateway(tmp_path, site)
+    gateway.start()
+    try:
+        for words in (("list",), ("add", "mes", "--may", "read *"), ("revoke", "mes")):
+            assert "there is no section `storage`" in Storage(gateway).app(*words)
+    finally:
+        gateway.kill()
+    assert "no gateway answers" in Storage(gateway).app("list")
+
+
+@pytest.mark.parametrize(
+    ("words", "says"),
+    [
+        (("add", "a", "--may", "reed *"), "found the verb 'reed'"),
+        (("add", "a", "--may", "read *", "--until", "soon"), "--until: found 'soon', expected a time"),
+        (("add", "a", "--may", "read *", "--storage", "5"), "--storage: found '5', expected a size"),
+        (("add", "a", "--may", "read *", "--keys", "-5"), "--keys: found '-5', expected a whole number"),
+        (("change", "reporting"), "found no change"),
+        (("rotate", "a", "--keep-old", "x"), "--keep-old: found 'x', expected a duration"),
+    ],
+)
+def test_what_cannot_be_is_told(storage: Storage, words: tuple[str, ...], says: str) -> None:
+    assert says in storage.app(*words)

@@ -1,0 +1,77 @@
+"""Rights allow what they say and nothing else."""
+
+import re
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from gateway.cluster.storage.applications.rights import RIGHTS_MAX, Pattern, Rights, WrongRight, checked
+from tests.declared_limits import reaches
+
+NAMES = st.text("ab/*", max_size=8)
+
+
+@given(NAMES, st.text("ab/", max_size=12))
+def test_a_star_stands_for_any_text(pattern: str, name: str) -> None:
+    plain = ".*".join(map(re.escape, pattern.split("*")))
+    assert Pattern(pattern).matches(name) == (re.fullmatch(plain, name, re.DOTALL) is not None)
+
+
+@given(NAMES, st.text("ab/", max_size=6), st.text("ab/", max_size=3), st.text("ab/", max_size=3))
+def test_a_range_that_holds_a_match_is_reached(pattern: str, name: str, first: str, end: str) -> None:
+    if first <= name and (not end or name < end) and Pattern(pattern).matches(name):
+        assert Pattern(pattern).reaches(first, end)
+
+
+def test_ranges_beside_a_pattern_are_not_reached() -> None:
+    pattern = Pattern("recipes/*")
+    assert pattern.reaches("recipes/a", "recipes/b")
+    assert pattern.reaches("", "")
+    assert not pattern.reaches("results/", "results/z")
+    assert not pattern.reaches("a", "recipes")
+    assert not Pattern("recipes").reaches("recipes/", "")
+
+
+def test_a_long_name_and_many_stars_take_no_time() -> None:
+    assert not Pattern("*a" * 100 + "b").matches("a" * 100_000)
+
+
+def test_verbs_are_apart() -> None:
+    rights = Rights(["read,write recipes/*", "read results/*", "command press/sp"])
+    assert rights.may("read", "recipes/7")
+    assert rights.may("write", "recipes/7")
+    assert rights.may("read", "results/7")
+    assert not rights.may("write", "results/7")
+    assert rights.may("command", "press/sp")
+    assert not rights.may("command", "press/sp2")
+    assert not rights.may("read-tags", "press/sp")
+    assert not rights.may("read", "recipes")
+    assert rights.may_any("command")
+    assert not rights.may_any("read-tags")
+
+
+@pytest.mark.parametrize(
+    ("text", "reason"),
+    [
+        (
+            "reed recipes/*",
+            "found the verb 'reed' in 'reed recipes/*', expected read, write, read-tags, command",
+        ),
+        ("read", "found 'read', expected verbs and a pattern, such as 'read,write recipes/*'"),
+        ("", "found '', expected verbs and a pattern"),
+        (", x", "expected verbs and a pattern"),
+        ("read a\x00b", "expected a pattern without control characters"),
+        ("read " + "a" * 2000, "found a right of 2005 characters, expected 1100 at most"),
+    ],
+)
+def test_wrong_rights_are_told(text: str, reason: str) -> None:
+    with pytest.raises(WrongRight, match=re.escape(reason)):
+        checked([text])
+
+
+@reaches("gateway.cluster.storage.applications.rights.RIGHTS_MAX")
+def test_rights_are_kept_once_and_as_they_are_meant() -> None:
+    assert checked(["read,,write,read  recipes/* ", "read,write recipes/*"]) == ("read,write recipes/*",)
+    with pytest.raises(WrongRight, match="found 101 rights, expected 100 at most"):
+        checked([f"read {number}" for number in range(RIGHTS_MAX + 1)])

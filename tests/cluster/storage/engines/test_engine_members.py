@@ -1,0 +1,111 @@
+"""Three servers of an engine that are killed and stand still, while clients write and somebody watches."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from functools import partial
+from pathlib import Path
+from typing import Any, Self
+
+import pytest
+
+from gateway.cluster.storage.copy import StoreCopy
+from gateway.cluster.storage.engines.etcd_engine import EtcdEngine
+from gateway.cluster.storage.engines.nats_engine import NatsEngine
+from gateway.cluster.wire.commands import Operation, Outcome, Put
+from gateway.cluster.wire.frames import Held
+from tests.cluster.storage.engines.etcd_members import EtcdMembers
+from tests.cluster.storage.engines.nats_servers import NatsServers
+from tests.cluster.users import Users
+from tests.patience import patience
+from tests.system.waiting import Background, until
+
+pytestmark = [pytest.mark.interop, pytest.mark.kills, pytest.mark.long, pytest.mark.timeout(300)]
+
+NAME = "plant"
+Make = Callable[[], Any]
+
+
+class Client:
+    """An engine, as `Users` use a client of the cluster."""
+
+    def __init__(self, make: Make) -> None:
+        self._make = make
+
+    async def __aenter__(self) -> Self:
+        self._engine = self._make()
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self._engine.close()
+
+    async def get(self, key: bytes) -> Held | None:
+        held = (await self._engine.look(key)).held
+        return held[0] if held else None
+
+    async def put(self, key: bytes, value: bytes) -> None:
+        await self.change(Put(key, value))
+
+    async def change(self, operation: Operation) -> Outcome:
+        outcome: Outcome = await self._engine.change(operation)
+        return outcome
+
+
+async def follow(make: Make, stopped: asyncio.Event) -> tuple[dict[bytes, Any], dict[bytes, Any]]:
+    """What a copy has at the end, and what the store has."""
+    engine = make()
+    copy = StoreCopy(engine)
+    following = asyncio.create_task(copy.run())
+    try:
+        await stopped.wait()
+        async with asyncio.timeout(patience(30)):
+            await copy.catch_up()
+        held = (await engine.look(b"\x00", b"\xff")).held
+        return {key: item.value for key, item in copy.range(b"")}, {one.key: one.value for one in held}
+    finally:
+        following.cancel()
+        await engine.close()
+
+
+@pytest.mark.parametrize(
+    ("new_servers", "new_engine"),
+    [(EtcdMembers, EtcdEngine), (NatsServers, partial(NatsEngine, log_bytes=100_000))],
+    ids=["etcd", "nats"],
+)
+def test_what_clients_see_could_have_happened_one_after_the_other(
+    new_servers: Any, new_engine: Any, tmp_path: Path
+) -> None:
+    background = Background()
+    with new_servers(tmp_path, 3) as servers:
+
+        def make() -> Any:
+            return new_engine(servers.settings(), cluster=NAME)
+
+        stopped = asyncio.Event()
+        copying = background.launch(follow(make, stopped))
+        users = Users(background, lambda: Client(make), seed=7)  # type: ignore[arg-type, return-value]  # has what they use
+        try:
+            users.await_progress(within_s=60)
+            for turn in range(6):
+                member = turn % 3
+                if turn % 2:
+                    servers.kill(member)
+                    users.await_progress(within_s=60)
+                    servers.start(member)
+                else:
+                    servers.stand_still(member)
+                    users.await_progress(within_s=60)
+                    servers.go_on(member)
+                wanted = users.answered + 300
+                until(lambda: users.answered >= wanted, "300 more answers", within_s=60)  # noqa: B023
+                users.judge()
+            users.end()
+            background.do(stopped.set)
+            copied, held = copying.result(patience(60))
+        finally:
+            background.close()
+    print(users.line())
+    assert not users.faults
+    assert users.answered > 1800
+    assert copied == held

@@ -1,0 +1,177 @@
+"""A real etcd or NATS is restored from a backup, changes its users, or has a long history."""
+
+from __future__ import annotations
+
+import asyncio
+import secrets
+import shutil
+import tracemalloc
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from pathlib import Path
+
+import pytest
+
+from gateway.cluster.storage.copy import FIRST, LAST, StoreCopy
+from gateway.cluster.storage.engine import Compacted, Engine
+from gateway.cluster.storage.engines import monitor
+from gateway.cluster.storage.health import HealthService
+from gateway.cluster.wire.commands import Put
+from tests.cluster.storage.engines import test_etcd_engine as with_etcd
+from tests.cluster.storage.engines import test_nats_engine as with_nats
+from tests.cluster.storage.engines.etcd_members import EtcdMembers
+from tests.cluster.storage.engines.nats_servers import NatsServers
+from tests.cluster.storage.objects.site import until
+
+pytestmark = [pytest.mark.interop, pytest.mark.long]
+
+
+@asynccontextmanager
+async def copied(engine: Engine) -> AsyncIterator[StoreCopy]:
+    copy = StoreCopy(engine)
+    task = asyncio.create_task(copy.run())
+    try:
+        yield copy
+    finally:
+        task.cancel()
+        await asyncio.wait([task])
+
+
+def contents(copy: StoreCopy) -> dict[bytes, bytes]:
+    return {key: item.value for key, item in copy.range(FIRST)}
+
+
+async def write(engine: Engine, key: bytes, count: int) -> int:
+    for _ in range(count):
+        outcome = await engine.change(Put(key, b"1"))
+    return outcome.revision
+
+
+def restore_etcd(etcd: EtcdMembers, file: Path) -> None:
+    etcd.kill(0)
+    shutil.rmtree(etcd.data(0))
+    etcd.control("snapshot", "restore", str(file), f"--data-dir={etcd.data(0)}")
+    etcd.start(0)
+
+
+def test_a_write_after_a_restore_of_etcd_is_read_back_at_once(tmp_path: Path) -> None:
+    async def run(etcd: EtcdMembers) -> None:
+        async with with_etcd.opened(etcd) as engine, copied(engine) as copy:
+            await write(engine, b"saved", 1)
+            etcd.control("snapshot", "save", str(tmp_path / "saved.db"))
+            await copy.reach(await write(engine, b"lost", 20))
+            restore_etcd(etcd, tmp_path / "saved.db")
+            await copy.reach(await write(engine, b"new", 1))
+            assert contents(copy).keys() == {b"saved", b"new"}
+
+    with EtcdMembers(tmp_path) as etcd:
+        asyncio.run(run(etcd))
+
+
+async def watch_up_to(engine: Engine, first: int, last: int) -> None:
+    async for update in engine.watch(FIRST, LAST, from_revision=first):
+        if update.revision >= last:
+            return
+
+
+def test_a_restored_etcd_is_noticed_although_its_revision_has_passed_the_old_one(tmp_path: Path) -> None:
+    async def run(etcd: EtcdMembers) -> None:
+        async with with_etcd.opened(etcd, "plant") as engine, with_etcd.opened(etcd, "plant") as other:
+            await write(other, b"saved", 1)
+            etcd.control("snapshot", "save", str(tmp_path / "saved.db"))
+            reached = await write(other, b"lost", 5)
+            await watch_up_to(engine, 1, reached)
+            restore_etcd(etcd, tmp_path / "saved.db")
+            newest = await write(other, b"new", 10)
+            with pytest.raises(Compacted):
+                await watch_up_to(engine, reached + 1, newest)
+
+            await watch_up_to(engine, 1, newest)
+            etcd.kill(0)  # a plain restart is no restore
+            etcd.start(0)
+            await watch_up_to(engine, newest + 1, await write(other, b"new", 1))
+
+    with EtcdMembers(tmp_path) as etcd:
+        asyncio.run(run(etcd))
+
+
+@pytest.mark.parametrize("writes", [1, 30], ids=["shorter log", "longer log"])
+def test_a_copy_follows_a_restored_nats(tmp_path: Path, writes: int) -> None:
+    data, backup = tmp_path / "nats0", tmp_path / "backup"
+
+    async def prepare_backup(nats: NatsServers) -> None:
+        """Make the state that another gateway has reached when this one reconnects after the restore."""
+        async with with_nats.opened(nats, "plant") as other:
+            await write(other, b"saved", 1)
+        nats.kill(0)
+        shutil.copytree(data, tmp_path / "saved")
+        nats.start(0)
+        async with with_nats.opened(nats, "plant") as other:
+            await write(other, b"new", writes)
+        nats.kill(0)
+        data.rename(backup)
+        (tmp_path / "saved").rename(data)
+        nats.start(0)
+
+    async def run(nats: NatsServers) -> None:
+        await prepare_backup(nats)
+        async with with_nats.opened(nats, "plant") as engine, copied(engine) as copy:
+            await copy.reach(await write(engine, b"lost", 10))
+            nats.kill(0)
+            shutil.rmtree(data)
+            backup.rename(data)
+            nats.start(0)
+            await copy.catch_up()
+            assert contents(copy).keys() == {b"saved", b"new"}
+
+    with NatsServers(tmp_path) as nats:
+        asyncio.run(run(nats))
+
+
+def test_changes_of_users_need_a_new_login_and_a_revoked_permission_shows_in_health(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(monitor, "MONITOR_S", 0.05)
+    monkeypatch.setattr("gateway.cluster.storage.health.PROBE_S", 0.0)
+    (tmp_path / "key").write_text(secrets.token_hex())
+    root = "--user=root:secret"
+
+    async def run(etcd: EtcdMembers) -> None:
+        await with_etcd.add_users(etcd)
+        async with with_etcd.opened(etcd, "plant", username="gateway", password="pässword") as engine:
+            await write(engine, b"before", 1)
+            etcd.control(root, "user", "add", "backup:secret")
+            revision = await write(engine, b"after", 1)
+            etcd.control(root, "user", "delete", "backup")
+            await watch_up_to(engine, 1, revision)
+
+            health = HealthService(engine, StoreCopy(engine), ())
+            task = asyncio.create_task(monitor.monitor_writes(health))
+            etcd.control(root, "user", "revoke-role", "gateway", "gateway")
+            await until(lambda: "permission denied" in health.trouble)
+            etcd.control(root, "user", "grant-role", "gateway", "gateway")
+            await until(lambda: not health.trouble)
+            task.cancel()
+
+    tokens = f"jwt,priv-key={tmp_path / 'key'},sign-method=HS256,ttl=1h"
+    with EtcdMembers(tmp_path, auth_token=tokens, bcrypt_cost=4) as etcd:
+        asyncio.run(run(etcd))
+
+
+def test_loading_a_copy_does_not_hold_the_history_of_etcd_in_memory(tmp_path: Path) -> None:
+    async def run(etcd: EtcdMembers) -> None:
+        async with with_etcd.opened(etcd) as engine:
+            for number in range(80):
+                revision = (await engine.change(Put(b"k", bytes([number]) * 1_000_000))).revision
+            tracemalloc.start()
+            try:
+                async with copied(engine) as copy:
+                    await copy.reach(revision)
+                    assert tracemalloc.get_traced_memory()[1] < 30_000_000
+                    assert contents(copy) == {b"k": bytes([79]) * 1_000_000}
+                    assert copy.changes_at(revision - 1), "a recent watch can resume"
+            finally:
+                tracemalloc.stop()
+
+    with EtcdMembers(tmp_path) as etcd:
+        asyncio.run(run(etcd))

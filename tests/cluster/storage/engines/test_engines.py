@@ -1,0 +1,192 @@
+"""What every engine keeps to, over real servers."""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import asynccontextmanager
+from typing import Any
+
+import pytest
+
+from gateway.cluster.guards import guard_of, guard_of_prefix
+from gateway.cluster.storage.copy import FIRST, LAST
+from gateway.cluster.storage.engine import NoLease, SessionEnded, WriteIdentity
+from gateway.cluster.storage.engines.etcd_engine import EtcdEngine
+from gateway.cluster.storage.engines.nats_engine import NatsEngine
+from gateway.cluster.wire.commands import Check, Close, Delete, Grant, Put, Renew, Revoke, Transaction
+from gateway.core.errors import GatewayError
+from tests.cluster.storage import test_storage_service as service
+from tests.cluster.storage.engines.etcd_members import EtcdMembers
+from tests.cluster.storage.engines.nats_servers import NatsServers
+from tests.patience import patience
+
+pytestmark = pytest.mark.interop
+Make = Callable[..., Any]
+_names = (f"plant-{number}" for number in itertools.count())
+
+
+@pytest.fixture(scope="module", params=["etcd", pytest.param("nats", marks=pytest.mark.long)])
+def make(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Make]:
+    """An engine over an empty store."""
+    folder = tmp_path_factory.mktemp(request.param)
+    if request.param == "etcd":
+        with EtcdMembers(folder, max_txn_ops=1024) as members:
+            yield lambda name="": EtcdEngine(members.settings(), cluster=name or next(_names))
+    else:
+        with NatsServers(folder) as servers:
+            yield lambda name="": NatsEngine(servers.settings(), cluster=name or next(_names))
+
+
+@asynccontextmanager
+async def opened(make: Make, name: str = "") -> AsyncIterator[Any]:
+    engine = make(name)
+    try:
+        async with asyncio.timeout(patience(30)):
+            yield engine
+    finally:
+        await engine.close()
+
+
+@pytest.mark.parametrize(
+    "story",
+    [
+        service.test_a_value_comes_back_with_everything_that_was_said_of_it,
+        service.test_many_are_read_and_written_at_once,
+        service.test_as_many_conditions_as_writes_fit_a_call,
+        service.test_a_write_holds_to_its_condition,
+        service.test_a_transaction_does_one_or_the_other,
+        service.test_a_lock_that_the_copy_does_not_know_yet_stops_both_ways_of_a_transaction,
+        service.test_pages_stay_valid_while_others_write,
+        service.test_a_repeated_write_is_done_once,
+        service.test_keys_go_with_their_lease,
+    ],
+    ids=lambda story: story.__name__.removeprefix("test_"),
+)
+def test_programs_see_the_same_as_over_the_cluster(
+    story: Callable[[], None], make: Make, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("tests.cluster.storage.serving.StoreEngine", make)
+    story()
+
+
+def test_guarded_keys_are_changed_by_who_checks_the_guard(make: Make) -> None:
+    async def run() -> None:
+        guard, prefix = guard_of(b"k"), guard_of_prefix(b"led/")
+        async with opened(make, "guarded") as engine, opened(make, "guarded") as other:
+            await other.change(Put(b"k", b"1"))
+            locked = await engine.change(
+                Transaction((), (Put(guard, b"promised"), Put(prefix, b"south leads")))
+            )
+            for refused, reason in (
+                (Put(b"k", b"2"), "k is locked: promised"),
+                (Delete(b"j", b"kz"), "k is locked: promised"),
+                (Put(b"led/1", b""), "led/1 is locked: south leads"),
+                (Transaction((Check(b"k", revision=1),), (), (Put(b"k", b"2"),)), "k is locked: promised"),
+            ):
+                for member in (other, engine):
+                    with pytest.raises(GatewayError, match=reason):
+                        await member.change(refused)
+            assert not (
+                await other.change(Transaction((Check(b"k", revision=1),), (Put(b"k", b"2"),)))
+            ).is_done
+            assert (await other.change(Put(b"free", b"2"))).is_done
+            check = Check(guard, revision=locked.revision)
+            await engine.change(Transaction((check,), (Put(b"k", b"3"), Delete(guard))))
+            await other.change(Put(b"k", b"4"))
+            assert (await other.look(b"k")).held[0].value == b"4"
+
+    asyncio.run(run())
+
+
+def test_a_change_is_made_once_however_often_it_comes(make: Make) -> None:
+    async def run() -> None:
+        async with opened(make) as engine:
+            session = await engine.open_session()
+            first = await engine.change(Put(b"k", b"1"), WriteIdentity(session, 1))
+            await engine.change(Put(b"k", b"2"), WriteIdentity(session, 2))
+            assert await engine.change(Put(b"k", b"1"), WriteIdentity(session, 1)) == first
+            assert (await engine.look(b"k")).held[0].value == b"2"
+
+            both = Transaction((), (Delete(b"k"), Delete(b"never"), Put(b"l", b"1")))
+            done = await engine.change(both, WriteIdentity(session, 3))
+            assert done.count == 2
+            assert await engine.change(both, WriteIdentity(session, 3)) == done
+
+            failing = Transaction((Check(b"l", value=b"2"),), (Delete(b"l"),), (Put(b"other", b"1"),))
+            refused = await engine.change(failing, WriteIdentity(session, 4))
+            assert (refused.is_done, refused.count) == (False, 1)
+            await engine.change(Put(b"l", b"2"), WriteIdentity(session, 5))
+            assert await engine.change(failing, WriteIdentity(session, 4)) == refused
+            assert (await engine.look(b"l")).held[0].value == b"2"
+
+    asyncio.run(run())
+
+
+def test_what_was_settled_is_never_made_again(make: Make) -> None:
+    async def run() -> None:
+        async with opened(make) as engine:
+            session = await engine.open_session()
+            for serial in range(1, 40):
+                await engine.change(Put(b"k", b"%d" % serial), WriteIdentity(session, serial, serial - 1))
+            with pytest.raises(GatewayError, match="settled"):
+                await engine.change(Put(b"k", b"1"), WriteIdentity(session, 1))
+            assert (await engine.look(b"k")).held[0].value == b"39"
+            await engine.change(Close(session))
+            with pytest.raises(SessionEnded):
+                await engine.change(Put(b"k", b"40"), WriteIdentity(session, 40, 39))
+
+    asyncio.run(run())
+
+
+def test_keys_go_with_their_lease_and_a_grant_that_is_repeated_gives_the_same(
+    make: Make,
+) -> None:
+    async def run() -> None:
+        async with opened(make) as engine:
+            session = await engine.open_session()
+            granted = await engine.change(Grant(60_000), WriteIdentity(session, 1))
+            assert await engine.change(Grant(60_000), WriteIdentity(session, 1)) == granted
+            lease = granted.revision
+            await engine.change(Put(b"k", b"1", lease))
+            assert (await engine.look(b"k")).held[0].lease == lease
+            await engine.change(Renew(lease))
+            await engine.change(Revoke(lease))
+            assert not (await engine.look(b"k")).held
+            for operation in (Renew(lease), Revoke(lease), Put(b"k", b"1", lease)):
+                with pytest.raises(NoLease):
+                    await engine.change(operation)
+
+            short = (await engine.change(Grant(1_000))).revision
+            begun = (await engine.change(Put(b"short", b"1", short))).revision
+            async for update in engine.watch(b"short", b"", from_revision=begun + 1):
+                if update.changes:
+                    assert update.changes[0].item is None
+                    break
+            assert await engine.confirm() >= update.revision
+
+    asyncio.run(run())
+
+
+def test_a_watch_tells_each_revision_once_and_whole_also_many_large_ones(make: Make) -> None:
+    async def run() -> None:
+        async with opened(make) as engine:
+            value = b"x" * 100_000
+            begun = (await engine.change(Put(b"first", b"1"))).revision
+            written = []
+            for n in range(20):
+                both = Transaction((), (Put(b"a%d" % n, value), Put(b"b%d" % n, value)))
+                written.append((await engine.change(both)).revision)
+            told = []
+            async for update in engine.watch(FIRST, LAST, from_revision=begun + 1):
+                if update.changes:
+                    told.append((update.revision, [one.key for one in update.changes]))
+                if update.revision == written[-1]:
+                    break
+            assert told == [(revision, [b"a%d" % n, b"b%d" % n]) for n, revision in enumerate(written)]
+            page = await engine.look(FIRST, LAST, limit=5)
+            assert [one.key for one in page.held] == [b"a0", b"a1", b"a10", b"a11", b"a12"]
+            assert not page.is_all
+
+    asyncio.run(run())

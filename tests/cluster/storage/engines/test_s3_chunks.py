@@ -1,0 +1,157 @@
+"""Chunks of objects in a real S3 store."""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+import random
+from collections.abc import Callable, Iterator
+from functools import partial
+from pathlib import Path
+
+import msgspec
+import pytest
+
+from gateway.api.management.wire import S3Settings
+from gateway.cluster.storage.objects.chunk_files import FOLDERS, ChunkFiles, DamagedChunk, digest_of
+from gateway.cluster.storage.objects.s3_bucket import S3Bucket
+from gateway.cluster.storage.objects.s3_chunks import S3Chunks
+from gateway.core.errors import StorageError
+from gateway.disk.filesystem import RealFileSystem
+from tests.cluster.members import Members
+from tests.cluster.storage.engines.s3_store import garage, seaweedfs, storage_section
+from tests.cluster.storage.objects import site
+from tests.cluster.storage.objects import test_object_service as service
+from tests.cluster.storage.objects.site import MovedClock, members, until
+from tests.cluster.storage.objects.uploads import Content, Uploader, digest_at
+from tests.cluster.storage.storage_process import Storage
+
+pytestmark = [pytest.mark.interop, pytest.mark.long, pytest.mark.timeout(180)]
+ALL = range(FOLDERS)
+
+
+@pytest.fixture(scope="module", params=[seaweedfs, garage], ids=["seaweedfs", "garage"])
+def store(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[S3Settings]:
+    with request.param(tmp_path_factory.mktemp("s3")) as settings:
+        yield settings
+
+
+@pytest.fixture
+def gateway(store: S3Settings, tmp_path: Path) -> Iterator[Callable[..., S3Chunks]]:
+    """One more: `days` ahead."""
+    made = []
+
+    def make(days: float = 0.0, **settings: str) -> S3Chunks:
+        clock = MovedClock()
+        clock.days = days
+        bucket = S3Bucket(msgspec.structs.replace(store, **settings), MovedClock())
+        files = ChunkFiles(tmp_path / "chunks", RealFileSystem())
+        made.append(S3Chunks(bucket, cluster=tmp_path.name, before=files, clock=clock))
+        return made[-1]
+
+    yield make
+    for one in made:
+        one.close()
+
+
+def test_chunks_are_kept_found_and_removed(gateway: Callable[..., S3Chunks]) -> None:
+    chunks, data = gateway(), random.Random(1).randbytes(1 << 20)
+    digest = digest_of(data)
+    assert (chunks.read(digest), chunks.has(digest), chunks.touch(digest)) == (None, False, False)
+    chunks.keep(digest, data)
+    chunks.keep(digest, data)
+    assert (chunks.read(digest), chunks.has(digest), chunks.touch(digest)) == (data, True, True)
+    assert chunks.digests(ALL) == {digest}
+    chunks.remove(digest)  # of today: somebody else may just have kept it
+    assert chunks.read(digest) == data
+    gateway(days=3).remove(digest)
+    assert (chunks.read(digest), chunks.digests(ALL)) == (None, set())
+
+
+def test_who_counts_on_an_old_chunk_keeps_it_from_being_removed(gateway: Callable[..., S3Chunks]) -> None:
+    old, one, other = gateway(), gateway(days=5), gateway(days=5)
+    digest = digest_of(b"chunk")
+    old.keep(digest, b"chunk")
+    now_ns = one._clock.wall_ns()
+    assert one.age_s(digest, now_ns=now_ns) > 3 * 86_400
+    assert other.touch(digest)  # between the two looks of the first one
+    one.remove(digest)
+    assert one.read(digest) == b"chunk"
+    assert one.age_s(digest, now_ns=now_ns) == 0
+    assert len(one._names(digest)) == 1
+
+
+def test_damage_a_wrong_secret_and_a_store_that_is_away_are_told(gateway: Callable[..., S3Chunks]) -> None:
+    chunks, digest = gateway(), digest_of(b"chunk")
+    chunks.keep(digest, b"other bytes")
+    with pytest.raises(DamagedChunk):
+        chunks.read(digest)
+    for settings, said in (
+        ({"secret": "wrong"}, "SignatureDoesNotMatch|Invalid signature"),
+        ({"bucket": "nowhere"}, "nowhere|NoSuchBucket"),
+        ({"url": "http://127.0.0.1:1"}, "does not answer"),
+    ):
+        with pytest.raises(StorageError, match=said):
+            gateway(**settings).digests(range(1))
+
+
+@pytest.mark.parametrize(
+    "story",
+    [
+        service.test_an_object_comes_back_as_it_was,
+        service.test_an_object_is_found_by_its_labels,
+        service.test_a_repeated_commit_is_done_once,
+        service.test_a_hash_alone_opens_nothing,
+    ],
+    ids=lambda story: story.__name__.removeprefix("test_"),
+)
+def test_programs_see_the_same_as_over_the_members_disks(
+    story: Callable[[Path], None], store: S3Settings, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    shared = partial(site.ObjectSettings, s3=store, cluster=tmp_path.name)
+    monkeypatch.setattr(site, "ObjectSettings", shared)
+    story(tmp_path)
+    assert not list(tmp_path.glob("**/chunks/*/*"))
+
+
+def test_two_gateways_share_them_and_what_was_on_a_disk_is_moved(store: S3Settings, tmp_path: Path) -> None:
+    content = random.Random(2).randbytes(3_500_000)
+
+    async def run() -> None:
+        async with members(tmp_path, 1) as (alone,):
+            await alone.upload("film", content)
+            assert len(alone.chunk_files()) == 4
+            kept = alone.copy._engine
+        shared = {"s3": store, "cluster": tmp_path.name}
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr(site, "StoreEngine", lambda: kept)
+            bucket = partial(S3Bucket, store, MovedClock())  # whose clock stays right
+            patch.setattr("gateway.cluster.storage.objects.object_storage.S3Bucket", lambda *_: bucket())
+            async with members(tmp_path, 2, **shared) as (one, two):
+                await until(lambda: not one.chunk_files())
+                for member in (one, two):
+                    _, data = await member.download("film")
+                    assert hashlib.sha256(data).digest() == hashlib.sha256(content).digest()
+                one.clock.days = two.clock.days = 3
+                await one.objects.upkeep.sweep()
+                assert (one.objects.upkeep.chunks, one.objects.upkeep.lost) == (4, 0)
+                assert (await two.download("film"))[1] == content
+
+    asyncio.run(run())
+
+
+@pytest.mark.kills
+def test_a_site_keeps_its_objects_there_as_configured(store: S3Settings, tmp_path: Path) -> None:
+    storage = {"listen": "127.0.0.1:0", **storage_section(store, tmp_path / "secret")}
+    site = Members(tmp_path, 1, site={"storage": storage})
+    platform = Storage(site.gateways[1])
+    try:
+        site.begin()
+        platform.start()
+        asyncio.run(Uploader([platform.address], platform.metadata).upload("film", Content(1, 3_000_000)))
+        who = platform.metadata()
+        assert asyncio.run(digest_at(platform.address, "film", who)) == Content(1, 3_000_000).digest()
+        assert not [path for path in tmp_path.glob("**/objects/*/*") if path.is_file()]
+    finally:
+        platform.kill()
+        site.stop()

@@ -1,0 +1,46 @@
+"""Lets programs on this machine in without a token, for tests of what stands behind the judge."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+import grpc
+
+from gateway.cluster.storage.calls import Context
+from gateway.cluster.storage.errors import Failure
+from gateway.cluster.storage.generated.error_pb2 import REASON_DENIED
+
+
+class LocalApplication:
+    """Whoever calls from this machine."""
+
+    name: Final = "local"
+    quota_bytes: Final = 0
+
+    def may_read(self, _key: str) -> bool:
+        """Everything."""
+        return True
+
+    may_read_tag = may_read
+
+
+class LocalJudge:
+    """Lets in everybody on this machine, and nobody else."""
+
+    def __init__(self) -> None:
+        self._application: Final = LocalApplication()
+
+    def admit(self, _method: str, _request: Any, context: Context) -> LocalApplication:
+        """As `Judge.admit`."""
+        peer = context.peer()
+        if peer.startswith(("ipv4:127.", "ipv6:[::1]", "ipv6:%5B::1%5D", "unix:")):
+            return self._application
+        text = "only programs on this machine may call"
+        raise Failure(REASON_DENIED, text, code=grpc.StatusCode.UNAUTHENTICATED)
+
+    def judge(self, _method: str, _request: Any, _application: object, _context: Context) -> None:
+        """As `Judge.judge`: all may do everything."""
+
+    def readmit(self, _method: str, _request: Any, _application: object, _answer: Any) -> float:
+        """As `Judge.readmit`."""
+        return 0.0

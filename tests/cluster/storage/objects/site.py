@@ -1,0 +1,166 @@
+"""Members of a site in one process: each with its disk, its server and its copy of one store."""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+import time
+from collections.abc import AsyncIterator, Callable, Iterable, Sequence
+from contextlib import asynccontextmanager
+from pathlib import Path
+from typing import Any
+
+import grpc
+
+from gateway.aio.clock import SystemClock
+from gateway.cluster.storage.copy import StoreCopy
+from gateway.cluster.storage.entries import CHUNK_BYTES
+from gateway.cluster.storage.generated.object_service_pb2 import (
+    ChunkReceipt,
+    CommitRequest,
+    DownloadRequest,
+    PutChunksRequest,
+)
+from gateway.cluster.storage.generated.object_service_pb2_grpc import ObjectServiceStub
+from gateway.cluster.storage.generated.storage_service_pb2_grpc import StorageServiceStub
+from gateway.cluster.storage.indexer import Indexer
+from gateway.cluster.storage.objects.members import MemberRecord
+from gateway.cluster.storage.objects.object_storage import ObjectSettings, ObjectStorage
+from gateway.cluster.storage.query_service import QueryService
+from gateway.cluster.storage.server import RpcServer
+from gateway.cluster.storage.storage_service import StorageService
+from tests.cluster.storage.local_judge import LocalJudge
+from tests.cluster.storage.store_engine import StoreEngine
+from tests.patience import patience
+
+
+class MovedClock(SystemClock):
+    """The real one, some days ahead."""
+
+    days = 0.0
+
+    def wall_ns(self) -> int:
+        return time.time_ns() + int(self.days * 86_400e9)
+
+
+class Member:
+    """`start` it, and `stop` it like a process that is killed."""
+
+    def __init__(
+        self, name: str, engine: StoreEngine, directory: Path, *, settings: ObjectSettings, judge: Any = None
+    ) -> None:
+        clock = self.clock = MovedClock()
+        self.name = name
+        self.directory = directory
+        self.copy = StoreCopy(engine)
+        self.indexer = Indexer(directory / "index.sqlite", self.copy)
+        self.objects = ObjectStorage(
+            engine,
+            self.copy,
+            self.indexer,
+            directory=directory / "chunks",
+            member=name,
+            settings=settings,
+            files=None,  # type: ignore[arg-type]  # no test of it asks for a file
+            clock=clock,
+        )
+        storage = StorageService(engine, self.copy, clock=clock, replacing=self.objects.retention)
+        self.server = RpcServer(
+            [storage, QueryService(self.indexer), self.objects.service],
+            judge=judge or LocalJudge(),
+            handlers=[self.objects.handler],
+        )
+        self.tasks: list[asyncio.Task[None]] = []
+        self.port = 0
+        self.has_s3 = settings.s3 is not None
+
+    async def start(self) -> None:
+        self.port = await self.server.start("127.0.0.1:0")
+        record = MemberRecord(f"127.0.0.1:{self.port}")
+        self.objects.join(record)
+        runs = (self.copy.run(), self.indexer.run(), self.objects.run())
+        self.tasks = [asyncio.create_task(run) for run in runs]
+        self.channel = grpc.aio.insecure_channel(f"127.0.0.1:{self.port}")
+        self.stub = ObjectServiceStub(self.channel)
+        self.storage = StorageServiceStub(self.channel)
+        key = b"keys/objects" if self.has_s3 else b"members/" + self.name.encode()
+        while not self.copy.get(b"\0" + key):
+            await asyncio.sleep(0.01)
+            for task in self.tasks:
+                assert not task.done(), task.exception()
+
+    async def stop(self) -> None:
+        await self.channel.close()
+        for task in self.tasks:
+            task.cancel()
+        await asyncio.wait(self.tasks)
+        await self.server._server.stop(0)
+        await self.objects.close()
+        await self.indexer.close()
+
+    # As a client
+
+    async def put(self, chunks: Iterable[bytes]) -> list[ChunkReceipt]:
+        """Each chunk is sent once the receipt of the one before is here."""
+        call = self.stub.PutChunks()
+        receipts = []
+        for data in chunks:
+            await call.write(PutChunksRequest(data=data))
+            answer = await call.read()
+            if answer is grpc.aio.EOF:
+                await call  # raises why
+            receipts.append(answer.receipt)
+        await call.done_writing()
+        assert await call.read() is grpc.aio.EOF
+        return receipts
+
+    async def upload(self, key: str, content: bytes, **fields: Any) -> Any:
+        receipts = await self.put(chunks_of(content))
+        return await self.commit(key, content, receipts, **fields)
+
+    async def commit(self, key: str, content: bytes, receipts: Sequence[ChunkReceipt], **fields: Any) -> Any:
+        wanted = {"sha256": hashlib.sha256(content).digest()} | fields
+        return (await self.stub.Commit(CommitRequest(key=key, chunks=receipts, **wanted))).entry
+
+    async def download(self, key: str, **fields: Any) -> tuple[Any, bytes]:
+        request = DownloadRequest(**fields)
+        request.address.key = key
+        parts = [part async for part in self.stub.Download(request)]
+        return parts[0].entry, b"".join(part.data for part in parts[1:])
+
+    def chunk_files(self) -> list[Path]:
+        return sorted(path for path in (self.directory / "chunks").glob("*/*") if len(path.name) == 64)
+
+
+async def until(condition: Callable[[], object]) -> None:
+    """`members` limits how long."""
+    while not condition():  # noqa: ASYNC110 - it has no event
+        await asyncio.sleep(0.01)
+
+
+def chunks_of(content: bytes) -> list[bytes]:
+    return [content[at : at + CHUNK_BYTES] for at in range(0, len(content), CHUNK_BYTES)]
+
+
+@asynccontextmanager
+async def members(
+    directory: Path, count: int = 1, *, judge: Any = None, **settings: Any
+) -> AsyncIterator[Any]:
+    """Started ones."""
+    engine = StoreEngine()
+    settings = {"copies": min(2, count), "copies_min": min(2, count)} | settings
+    there = [
+        Member(f"{number}", engine, directory / f"{number}", settings=ObjectSettings(**settings), judge=judge)
+        for number in range(1, count + 1)
+    ]
+    async with asyncio.timeout(patience(30)):
+        for member in there:
+            await member.start()
+        try:
+            for member in there:
+                await member.copy.catch_up()
+            yield there
+        finally:
+            for member in there:
+                if not all(task.done() for task in member.tasks):
+                    await member.stop()

@@ -1,0 +1,102 @@
+"""A quota refuses only on a fresh count, and refused commits do not fill the disk."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from pathlib import Path
+from typing import Any
+
+import grpc
+import pytest
+
+from gateway.cluster.storage.applications import quotas
+from gateway.cluster.storage.entries import CHUNK_BYTES
+from gateway.cluster.storage.generated import storage_service_pb2 as m
+from tests.cluster.storage.applications.test_administration import in_loop
+from tests.cluster.storage.objects.test_quotas_and_retries import new_identity, with_quota
+from tests.cluster.storage.serving import refusal
+from tests.patience import patience
+
+Code = grpc.StatusCode
+
+
+@pytest.fixture(autouse=True)
+def _only_recounts(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(quotas, "COUNT_EVERY_S", 3600)
+    monkeypatch.setattr(quotas, "RECOUNT_S", patience(10))
+
+
+def write_of(key: str, size: int, **fields: Any) -> m.WriteRequest:
+    return m.WriteRequest(write={"key": key, "value": bytes(size), **fields})
+
+
+@pytest.mark.parametrize(
+    ("fields", "code"), [({"if_revision": 0}, Code.ABORTED), ({"sha256": bytes(32)}, Code.INVALID_ARGUMENT)]
+)
+@in_loop
+async def test_the_chunks_of_refused_commits_are_displaced(
+    tmp_path: Path, fields: dict[str, Any], code: grpc.StatusCode
+) -> None:
+    async with with_quota(tmp_path, CHUNK_BYTES + 100) as (member,):
+        await member.storage.Write(write_of("k", 1))
+        for _ in range(4):
+            identity = await new_identity(member)
+            upload = member.upload("k", os.urandom(CHUNK_BYTES), identity=identity, **fields)
+            assert (await refusal(upload))[0] is code
+        assert len(member.chunk_files()) == 2
+
+
+@in_loop
+async def test_a_retried_conditional_commit_gets_its_first_answer(tmp_path: Path) -> None:
+    async with with_quota(tmp_path, 1000) as (member,):
+        fields = {"identity": await new_identity(member), "if_revision": 0}
+        assert await member.upload("k", b"x", **fields) == await member.upload("k", b"x", **fields)
+
+
+@in_loop
+async def test_deletions_and_failed_writes_make_room_at_once(tmp_path: Path) -> None:
+    async with with_quota(tmp_path, 1000) as (member,):
+        storage = member.storage
+        for _ in range(2):
+            await member.upload("k", os.urandom(999))  # so full that PutChunks is refused too
+            await storage.Delete(m.DeleteRequest(key="k"))
+        for key in "ab":
+            assert (await refusal(storage.Write(write_of(key, 900, if_revision=1))))[0] is Code.ABORTED
+        await member.upload("k", os.urandom(900))
+        await storage.Delete(m.DeleteRequest(key="k"))
+        writes, identity = [write_of(key, 600) for key in "abc"], await new_identity(member)
+        for serial, write in enumerate(writes, 1):
+            write.identity.session, write.identity.serial = identity["session"], serial
+        results = (await storage.WriteEach(m.WriteEachRequest(writes=writes))).results
+        assert [result.HasField("error") for result in results] == [False, True, True]
+
+
+@in_loop
+async def test_a_recount_includes_writes_in_progress(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    async with with_quota(tmp_path, 1000) as (member,):
+        commits = member.objects._commits
+        write, is_waiting, may_write = commits._write, asyncio.Event(), asyncio.Event()
+
+        async def delayed(*arguments: Any, **options: Any) -> Any:
+            is_waiting.set()
+            await may_write.wait()
+            return await write(*arguments, **options)
+
+        monkeypatch.setattr(commits, "_write", delayed)
+        first = asyncio.create_task(member.upload("a", bytes(600)))
+        await is_waiting.wait()
+        assert (await refusal(member.storage.Write(write_of("b", 600))))[0] is Code.RESOURCE_EXHAUSTED
+        may_write.set()
+        await first
+
+
+@in_loop
+async def test_a_recount_that_hangs_delays_a_refusal_only_briefly(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async with with_quota(tmp_path, 1000) as (member,):
+        monkeypatch.setattr(quotas, "RECOUNT_S", 0.01)
+        monkeypatch.setattr(member.access._quotas, "_count", asyncio.Event().wait)
+        await member.storage.Write(write_of("a", 600))
+        assert (await refusal(member.storage.Write(write_of("b", 600))))[0] is Code.RESOURCE_EXHAUSTED

@@ -1,0 +1,64 @@
+"""A server in this process, over a store without a cluster, and a channel to it."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from types import SimpleNamespace
+from typing import Any
+
+import grpc
+import pytest
+
+from gateway.aio.clock import SystemClock
+from gateway.cluster.storage.copy import StoreCopy
+from gateway.cluster.storage.errors import fault_of
+from gateway.cluster.storage.generated.error_pb2 import Fault
+from gateway.cluster.storage.generated.storage_service_pb2_grpc import StorageServiceStub
+from gateway.cluster.storage.health import HealthService
+from gateway.cluster.storage.server import RpcServer
+from gateway.cluster.storage.storage_service import StorageService
+from tests.cluster.storage.local_judge import LocalJudge
+from tests.cluster.storage.store_engine import StoreEngine
+from tests.patience import patience
+
+
+@asynccontextmanager
+async def serving(
+    judge: Any = None, *, make_replacing: Any = lambda _copy: None, engine: Any = None
+) -> AsyncIterator[SimpleNamespace]:
+    """`engine`, `copy`, `channel`, `storage` (a stub), `server`, `port`, `service`."""
+    owns_engine, engine = engine is None, engine or StoreEngine()
+    copy = StoreCopy(engine)
+    following = asyncio.create_task(copy.run())
+    service = StorageService(engine, copy, clock=SystemClock(), replacing=make_replacing(copy))
+    health = HealthService(engine, copy, (service.descriptor.full_name,))
+    server = RpcServer([service], judge=judge or LocalJudge(), open_services=[health])
+    port = await server.start("127.0.0.1:0")
+    try:
+        async with asyncio.timeout(patience(20)), grpc.aio.insecure_channel(f"127.0.0.1:{port}") as channel:
+            stub = StorageServiceStub(channel)
+            yield SimpleNamespace(
+                engine=engine,
+                copy=copy,
+                channel=channel,
+                storage=stub,
+                server=server,
+                port=port,
+                service=service,
+            )
+    finally:
+        await server.stop()
+        following.cancel()
+        if owns_engine:
+            await engine.close()
+
+
+async def refusal(call: Any) -> tuple[grpc.StatusCode, str, Fault]:
+    """Why a call failed."""
+    with pytest.raises(grpc.aio.AioRpcError) as failed:
+        await call
+    fault = fault_of(failed.value.trailing_metadata())
+    assert fault is not None, failed.value.details()
+    return failed.value.code(), failed.value.details() or "", fault

@@ -1,0 +1,27 @@
+"""What the agents of simulated sites do, as it ships."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from gateway.cluster.storage.sites.agreement.agreement import Agreement
+from gateway.cluster.storage.sites.changes.changes import Changes
+from gateway.cluster.storage.sites.config import SiteRule
+from gateway.cluster.storage.sites.ports import Part
+from tests.cluster.storage.sites.plant import PlantSite
+
+
+def parts_with(rules: Sequence[SiteRule], site: PlantSite) -> Sequence[Part]:
+    """Agreement first, as tests ask that one."""
+    run = f"{site.plant.chance.getrandbits(32):x}"
+    assert site.store is not None
+    changes = Changes(site.store, site, rules, clock=site.clock, run=run)
+    agreement = Agreement(
+        site.store,
+        site,
+        rules,
+        clock=site.clock,
+        stream=changes.stream,
+        run=run,
+    )
+    return agreement, changes

@@ -1,0 +1,193 @@
+"""Both or neither, over a seed: programs write at all sites while lines, agents and stores fail.
+
+The laws: all sites hold the same values of a key one after the other; what was acknowledged is among them,
+what was refused is not; in the end nothing is locked, nobody waits, and no conflict is listed. All sites
+store the same decision of a write: this is checked by itself, because the stream would repair the values
+after a wrong one.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from collections.abc import Callable, Sequence
+
+from gateway.cluster.guards import guard_of
+from gateway.cluster.rule_guards import RuleGuards
+from gateway.cluster.storage.copy import StoreCopy
+from gateway.cluster.storage.engine import NoAnswer
+from gateway.cluster.storage.sites.agreement.asking_engine import AskingEngine
+from gateway.cluster.storage.sites.agreement.records import (
+    AGREEMENT,
+    BEGUN,
+    DECISIONS,
+    PROMISES,
+    decode_begun,
+    decode_decision,
+)
+from gateway.cluster.storage.sites.config import SiteRule
+from gateway.cluster.storage.sites.ports import Part
+from gateway.cluster.wire.changes import end_of
+from gateway.cluster.wire.commands import Put, Transaction
+from gateway.core.errors import GatewayError
+from tests.cluster.storage.sites.agreement.agents import parts_with
+from tests.cluster.storage.sites.agreement.histories import observe, record
+from tests.cluster.storage.sites.agreement.troubles import recover, trouble
+from tests.cluster.storage.sites.plant import Plant, PlantSite
+from tests.cluster.storage.sites.recording import Recorder
+from tests.virtual_time import run
+
+RULES = [
+    SiteRule(match="two/*", at=["north", "south"], all_or_none=True),
+    SiteRule(match="three/*", at=["north", "south", "west"], all_or_none=True),
+]
+STEPWISE_RULES = [rule.model_copy(update={"all_or_none": "undo"}) for rule in RULES]
+KEYS = (b"two/1", b"two/2", b"three/1")
+LASTS_S = 90.0
+SETTLES_S = 120.0
+
+
+def parts(site: PlantSite) -> Sequence[Part]:
+    """As they ship."""
+    return parts_with(RULES, site)
+
+
+def simulate_steps(seed: int) -> int:
+    """The same where writes are undone: all sites hold the same in the end, whatever they held before."""
+    return run(_simulate(seed, lambda site: parts_with(STEPWISE_RULES, site), is_stepwise=True))
+
+
+def simulate(seed: int, make_parts: Callable[[PlantSite], Sequence[Part]] = parts) -> int:
+    """How many writes were acknowledged. Raises `AssertionError` where a law is broken."""
+    return run(_simulate(seed, make_parts))
+
+
+async def _simulate(
+    seed: int, make_parts: Callable[[PlantSite], Sequence[Part]], *, is_stepwise: bool = False
+) -> int:
+    chance = random.Random(f"agreement {seed}")
+    done: list[tuple[bytes, bytes]] = []
+    refused: list[tuple[bytes, bytes]] = []
+    async with Plant(seed, make_parts) as plant:
+        plant.choose_disks()
+        recorder = Recorder(plant, STEPWISE_RULES if is_stepwise else RULES)
+        histories = {name: record(site) for name, site in plant.sites.items()}
+        decisions = _record_decisions(plant)
+        async with asyncio.TaskGroup() as tasks:
+            members = []  # others than the agents: they live on
+            for site in plant.sites.values():
+                copy = StoreCopy(site.engine)
+                members.append(asyncio.create_task(copy.run()))
+                for number in range(2):
+                    name = f"{site.own}{number}"
+                    tasks.create_task(
+                        _write(site, copy, name, random.Random(f"{name} {seed}"), recorder, done, refused)
+                    )
+            await trouble(plant, chance, until_s=asyncio.get_running_loop().time() + LASTS_S)
+            await recover(plant, after_s=SETTLES_S)
+        for member in members:
+            member.cancel()
+        for site in plant.sites.values():
+            conflicts = [text for text in site.parts[1].troubles() if "cluster conflicts" in text]
+            assert not conflicts, f"seed {seed}: at {site.own} {conflicts}"
+        if is_stepwise:
+            _judge_steps(plant, histories, done)
+        else:
+            split = [name for name, found in decisions.items() if len(found) > 1]
+            assert not split, f"seed {seed}: {split} are committed at one site and aborted at another"
+            _judge(plant, histories, done, refused)
+        await recorder.check()
+    return len(done)
+
+
+def _record_decisions(plant: Plant) -> dict[bytes, set[bool]]:
+    """Return, by the name of a write, the decisions that any site stores from now on."""
+    found: dict[bytes, set[bool]] = {}
+
+    def note(key: bytes, value: bytes | None) -> None:
+        if value is not None and key.startswith(DECISIONS):
+            found.setdefault(key.removeprefix(DECISIONS), set()).add(decode_decision(value).is_done)
+        elif value is not None and key.startswith(BEGUN) and (begun := decode_begun(value)).is_decided:
+            found.setdefault(key.removeprefix(BEGUN), set()).add(begun.is_done)
+
+    for site in plant.sites.values():
+        observe(site, note)
+    return found
+
+
+async def _write(
+    site: PlantSite,
+    copy: StoreCopy,
+    name: str,
+    chance: random.Random,
+    recorder: Recorder,
+    done: list[tuple[bytes, bytes]],
+    refused: list[tuple[bytes, bytes]],
+) -> None:
+    now_s = asyncio.get_running_loop().time
+    engine = AskingEngine(
+        site.engine,
+        copy,
+        guards=RuleGuards(RULES, site.own),
+        new_name=lambda: f"{name}/{chance.getrandbits(64):x}",
+    )
+    number, until_s = 0, now_s() + LASTS_S
+    while now_s() < until_s:
+        await asyncio.sleep(chance.expovariate(1 / 3))
+        number += 1
+        keys = chance.sample(KEYS, chance.choice((1, 1, 2)))
+        keys = [key for key in keys if site.own != "west" or key.startswith(b"three")]
+        wanted = [(key, f"{name}/{number}".encode()) for key in keys]
+        if not wanted:
+            continue
+        try:
+            outcome = await recorder.write(
+                site.own, engine.change, Transaction((), tuple([Put(*pair) for pair in wanted]))
+            )
+        except NoAnswer as error:
+            if not error.may_have_happened:
+                refused += wanted
+        except GatewayError:
+            refused += wanted
+        else:
+            assert outcome.is_done
+            done += wanted
+
+
+def _judge(
+    plant: Plant,
+    histories: dict[str, dict[bytes, list[bytes | None]]],
+    done: list[tuple[bytes, bytes]],
+    refused: list[tuple[bytes, bytes]],
+) -> None:
+    for site in plant.sites.values():
+        assert not site.failures, f"seed {plant.seed}: at {site.own} {site.failures}"
+        left = [key for key, _ in site.engine.store.range(AGREEMENT, end_of(AGREEMENT), limit=10**6)]
+        assert not [key for key in left if key.startswith((BEGUN, PROMISES))], f"seed {plant.seed}: {left}"
+        locked = [key for key in KEYS if site.engine.store.get(guard_of(key))]
+        assert not locked, f"seed {plant.seed}: {locked} are locked at {site.own}"
+    for key in KEYS:
+        sites = ("north", "south") if key.startswith(b"two") else ("north", "south", "west")
+        told = {site: histories[site].get(key, []) for site in sites}
+        first = told["north"]
+        assert all(one == first for one in told.values()), f"seed {plant.seed}: {key!r} was {told}"
+        for wanted, value in done:
+            assert wanted != key or value in first, f"seed {plant.seed}: {key!r} lost {value!r}"
+        for wanted, value in refused:
+            assert wanted != key or value not in first, (
+                f"seed {plant.seed}: {key!r} has the refused {value!r}"
+            )
+
+
+def _judge_steps(
+    plant: Plant, histories: dict[str, dict[bytes, list[bytes | None]]], done: list[tuple[bytes, bytes]]
+) -> None:
+    for site in plant.sites.values():
+        assert not site.failures, f"seed {plant.seed}: at {site.own} {site.failures}"
+    for key in KEYS:
+        sites = ("north", "south") if key.startswith(b"two") else ("north", "south", "west")
+        last = {site: histories[site].get(key, [None])[-1] for site in sites}
+        assert len({*last.values()}) == 1, f"seed {plant.seed}: {key!r} is {last}"
+        for site in sites:
+            lost = [value for wanted, value in done if wanted == key and value not in histories[site][key]]
+            assert not lost, f"seed {plant.seed}: {site} never had {lost}"

@@ -1,0 +1,73 @@
+"""Programs at simulated sites, and what happens to their stores."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Mapping, Sequence
+from contextlib import asynccontextmanager
+from typing import Any
+
+import msgspec
+
+from gateway.cluster.storage.entries import DETAILS, Details
+from gateway.cluster.storage.sites.agreement.asking_engine import AskingEngine, programs_engine
+from gateway.cluster.storage.sites.config import SiteRule
+from gateway.cluster.storage.sites.retention import Retention
+from gateway.cluster.store import Store
+from gateway.cluster.wire.commands import Put, Transaction
+from tests.cluster.storage.sites.agreement.agents import parts_with
+from tests.cluster.storage.sites.plant import Plant, PlantSite
+
+BOTH = ["north", "south"]
+
+
+class Sites(Plant):
+    """Sites whose `rules` can be replaced one site at a time."""
+
+    def __init__(self, rules: Sequence[SiteRule], names: Sequence[str]) -> None:
+        self.rules = dict.fromkeys(names, rules)
+        super().__init__(1, self._parts, names=names)
+
+    def _parts(self, site: PlantSite) -> Sequence[Any]:
+        assert site.store is not None
+        rules = self.rules[site.own]
+        return *parts_with(rules, site), Retention(site.store, site, rules, clock=site.clock)
+
+    def program(self, name: str) -> AskingEngine:
+        site = self[name]
+        return programs_engine(site.engine, site.copy, self.rules[name], name, clock=site.clock)
+
+    async def restart(
+        self, name: str, *, rules: Sequence[SiteRule] | None = None, backup: bytes | None = None
+    ) -> None:
+        """Start a site again, with other rules or the store of a backup."""
+        await self[name].crash()
+        if rules is not None:
+            self.rules[name] = rules
+        if backup is not None:
+            self[name].engine.store = Store.decode(backup)
+        await self[name].start()
+
+    def backup(self, name: str) -> bytes:
+        return self[name].engine.store.encode()
+
+    def troubles(self) -> list[str]:
+        return [text for site in self.sites.values() for part in site.parts for text in part.troubles()]
+
+
+@asynccontextmanager
+async def sites_with(*rules: Mapping[str, Any], names: Sequence[str] = BOTH) -> AsyncIterator[Sites]:
+    """Run sites that have greeted each other. A rule without `at` names all of them."""
+    async with Sites([rule_of(**{"at": list(names), **rule}) for rule in rules], names) as sites:
+        await asyncio.sleep(5)
+        yield sites
+        assert not [failure for site in sites.sites.values() for failure in site.failures]
+
+
+def rule_of(**settings: Any) -> SiteRule:
+    return SiteRule.model_validate({"at": BOTH, **settings})
+
+
+def labelled(key: bytes, value: bytes, **labels: str) -> Transaction:
+    details = msgspec.msgpack.encode(Details(labels=dict(labels)))
+    return Transaction((), (Put(key, value), Put(DETAILS + key, details)))

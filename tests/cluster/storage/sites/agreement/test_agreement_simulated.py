@@ -1,0 +1,158 @@
+"""Both or neither over seeds, and sites that decide one thing wrongly: the laws must notice each."""
+
+from __future__ import annotations
+
+import asyncio
+
+import msgspec
+import pytest
+
+from gateway.cluster.storage.sites.agreement import coordinator, participant
+from gateway.cluster.storage.sites.agreement.coordinator import Coordinator
+from gateway.cluster.storage.sites.agreement.messages import DecideWrite, Promised, State
+from gateway.cluster.storage.sites.agreement.participant import Participant
+from gateway.cluster.storage.sites.agreement.records import BEGUN
+from gateway.cluster.storage.sites.ports import SiteRefused, SiteSilent
+from gateway.cluster.wire.commands import Put
+from tests.cluster.storage.sites.agreement.both_or_neither import simulate, simulate_steps
+
+SEEDS = 3
+SEEDS_OF_MUTANTS = 40
+
+
+def test_both_or_neither_whatever_fails() -> None:
+    assert sum(map(simulate, range(SEEDS))) > 50 * SEEDS
+
+
+@pytest.mark.long
+def test_both_or_neither_over_many_seeds() -> None:
+    for seed in range(SEEDS, 40):
+        simulate(seed)
+
+
+@pytest.mark.long
+def test_steps_are_undone_at_all_sites_whatever_fails() -> None:
+    assert sum(map(simulate_steps, range(SEEDS))) > 50
+
+
+@pytest.mark.long
+def test_steps_are_undone_over_many_seeds() -> None:
+    for seed in range(SEEDS, 40):
+        simulate_steps(seed)
+
+
+def assert_noticed(simulation) -> None:
+    """Require a violated invariant. A mutant that only raises an exception proves nothing."""
+    with pytest.raises(AssertionError) as caught:
+        sum(map(simulation, range(SEEDS_OF_MUTANTS)))
+    assert "Error(" not in str(caught.value)
+
+
+def takes_a_step_over_one_that_may_be_undone(patch) -> None:
+    patch.setattr(coordinator, "open_step", lambda *_: "")
+    patch.setattr(participant, "open_step", lambda *_: "")
+
+
+def forgets_to_undo(patch) -> None:
+    patch.setattr(Participant, "_undoing", lambda *_: iter(()))
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    "mutant",
+    [takes_a_step_over_one_that_may_be_undone, forgets_to_undo],
+    ids=lambda mutant: mutant.__name__,
+)
+def test_a_wrong_step_is_noticed(mutant, monkeypatch: pytest.MonkeyPatch) -> None:
+    mutant(monkeypatch)
+    assert_noticed(simulate_steps)
+
+
+def writes_without_all_promises(patch) -> None:
+    ask = Coordinator._ask_for_promises
+
+    async def ask_some(self, write, plan, seen):
+        troubles, locks = await ask(self, write, plan, seen)
+        return [one for one in troubles if "does not answer" not in one], locks
+
+    patch.setattr(Coordinator, "_ask_for_promises", ask_some)
+
+
+def tells_before_it_has_decided(patch) -> None:
+    decide = Coordinator._decide
+
+    async def tell_first(self, write, name, plan):
+        for site in plan.shares:
+            try:
+                await self._lines.ask(site, DecideWrite(write, True), within_s=1)
+            except (SiteSilent, SiteRefused):
+                pass
+        await asyncio.sleep(2)  # else hardly a crash falls between the two
+        return await decide(self, write, name, plan)
+
+    patch.setattr(Coordinator, "_decide", tell_first)
+
+
+def forgets_a_decision_before_all_have_it(patch) -> None:
+    tell = Coordinator._tell_site
+
+    async def tell_once(self, site, write, begun):
+        try:
+            async with asyncio.timeout(1):
+                await tell(self, site, write, begun)
+        except TimeoutError:
+            pass
+
+    patch.setattr(Coordinator, "_tell_site", tell_once)
+
+
+def frees_its_keys_after_a_while(patch) -> None:
+    hear = Participant._hear
+
+    async def give_up(self, name, state):
+        await hear(self, name, State.DROPPED if state is State.UNKNOWN else state)
+
+    patch.setattr(Participant, "_hear", give_up)
+
+
+def promises_without_a_lock(patch) -> None:
+    async def prepare(self, sender, request):
+        key = participant.PROMISES + request.name.encode()
+        promise = participant.Promise(sender, request.sites, request.changes, 0, versions=request.versions)
+        if self._store.copy.get(participant.DECISIONS + request.name.encode()) is None:
+            await self._store.change([Put(key, participant.encode(promise))])
+        return Promised()
+
+    patch.setattr(Participant, "prepare", prepare)
+
+
+def goes_on_with_what_another_agent_had_begun(patch) -> None:
+    """As if all had promised it."""
+
+    async def finish(self, write):
+        copy, key = self._store.copy, BEGUN + write.encode()
+        begun = coordinator.decode_begun(copy.get(key).value)
+        if not begun.is_decided:
+            decided = msgspec.structs.replace(begun, is_decided=True, is_done=True)
+            then = [*coordinator.unlocking(begun.keys), Put(key, coordinator.encode(decided))]
+            await self._store.change(then)
+
+    patch.setattr(Coordinator, "_drop", finish)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    "mutant",
+    [
+        writes_without_all_promises,
+        tells_before_it_has_decided,
+        forgets_a_decision_before_all_have_it,
+        frees_its_keys_after_a_while,
+        promises_without_a_lock,
+        goes_on_with_what_another_agent_had_begun,
+    ],
+    ids=lambda mutant: mutant.__name__,
+)
+def test_a_wrong_decision_is_noticed(mutant, monkeypatch: pytest.MonkeyPatch) -> None:
+    mutant(monkeypatch)
+    assert_noticed(simulate)

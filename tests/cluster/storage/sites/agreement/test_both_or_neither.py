@@ -1,0 +1,274 @@
+"""A write that goes to all sites or to none, whatever fails in between."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import aclosing, asynccontextmanager
+
+import msgspec
+import pytest
+
+from gateway.cluster.guards import GUARDS, GUARDS_END
+from gateway.cluster.storage.engine import NoAnswer
+from gateway.cluster.storage.entries import DETAILS, Details, Manifest
+from gateway.cluster.storage.guards_left import AGENT, remove_guards
+from gateway.cluster.storage.sites.agreement.asking_engine import AskingEngine
+from gateway.cluster.storage.sites.agreement.records import PROMISES
+from gateway.cluster.storage.sites.config import SiteRule
+from gateway.cluster.wire.changes import end_of
+from gateway.cluster.wire.commands import Check, Delete, Grant, Put, Transaction
+from gateway.core.errors import GatewayError
+from tests.cluster.storage.sites.agreement.agents import parts_with
+from tests.cluster.storage.sites.agreement.histories import record
+from tests.cluster.storage.sites.plant import Plant, held
+from tests.virtual_time import run
+
+RULES = [
+    SiteRule(match="released/drafts/*", at=["north"]),
+    SiteRule(match="released/*", at=["north", "south"], all_or_none=True),
+    SiteRule(match="everywhere/*", at=["north", "south", "west"], all_or_none=True),
+]
+
+
+def parts(site):
+    return parts_with(RULES, site)
+
+
+def writer(site, **options):
+    """As the platform writes at a member of the site."""
+    return AskingEngine(site.engine, site.copy, **options)
+
+
+@asynccontextmanager
+async def plant_of(seed=1):
+    async with Plant(seed, parts) as plant:
+        await asyncio.sleep(1)
+        yield plant
+        assert not [failure for site in plant.sites.values() for failure in site.failures]
+
+
+def test_a_write_goes_to_all_sites_of_its_rule() -> None:
+    async def main() -> None:
+        async with plant_of() as plant:
+            north, south, west = plant.sites.values()
+            outcome = await writer(north).change(Put(b"released/1", b"a"))
+            assert outcome.is_done
+            assert north.engine.store.get(b"released/1").changed == outcome.revision
+            await asyncio.sleep(1)
+            assert held(north) == held(south) == {b"released/1": b"a"}
+            assert held(west) == {}
+            check = Check(b"released/1", revision=outcome.revision)
+            assert (await writer(north).change(Transaction((check,), (Put(b"released/1", b"b"),)))).is_done
+            assert not (
+                await writer(north).change(Transaction((check,), (Put(b"released/1", b"c"),)))
+            ).is_done
+            await writer(south).change(Transaction((), (Delete(b"released/1"), Put(b"everywhere/1", b""))))
+            await writer(south).change(Put(b"released/drafts/1", b"only here"))
+            await asyncio.sleep(1)
+            assert held(north) == held(west) == {b"everywhere/1": b""}
+            assert held(south) == {b"everywhere/1": b"", b"released/drafts/1": b"only here"}
+
+    run(main())
+
+
+def test_what_other_sites_cannot_have_is_refused() -> None:
+    async def main() -> None:
+        async with plant_of() as plant:
+            north = plant["north"]
+            lease = (await north.engine.change(Grant(60_000))).revision
+            details = msgspec.msgpack.encode(Details(manifest=Manifest(1, b"", b"")))
+            for changes, reason in (
+                ([Put(b"released/1", b"", lease)], "a key with a lease"),
+                ([Put(b"released/1", b""), Put(DETAILS + b"released/1", details)], "found an object"),
+                ([Delete(b"released/", b"released0")], "a range of keys"),
+                ([Put(b"released/%d" % number, b"") for number in range(121)], "found 121 keys"),
+            ):
+                with pytest.raises(GatewayError, match=reason):
+                    await writer(north).change(Transaction((), tuple(changes)))
+            assert held(north) == {}
+
+    run(main())
+
+
+def test_it_goes_to_none_while_a_site_does_not_answer() -> None:
+    async def main() -> None:
+        async with plant_of() as plant:
+            north, south, _ = plant.sites.values()
+            plant.cut("north", "south")
+            with pytest.raises(GatewayError, match="nothing was written: south does not answer"):
+                await writer(north).change(Put(b"released/1", b"a"))
+            assert (await writer(north).change(Put(b"others", b"a"))).is_done, "nobody else waits"
+            plant.heal()
+            assert (await writer(north).change(Put(b"released/1", b"b"))).is_done
+            await asyncio.sleep(30)
+            assert held(south) == {b"released/1": b"b"}
+
+    run(main())
+
+
+def test_a_promise_is_kept_until_the_coordinator_is_back() -> None:
+    async def main() -> None:
+        async with plant_of() as plant:
+            north, south, _ = plant.sites.values()
+            writing = asyncio.create_task(writer(north).change(Put(b"released/1", b"a")))
+            async with aclosing(south.copy.subscribe(PROMISES, end_of(PROMISES))) as updates:
+                await anext(updates)
+            plant.cut("north", "south")
+            await asyncio.sleep(3600)
+            with pytest.raises(GatewayError, match="nothing was written: north writes it at all its sites"):
+                await writer(south).change(Put(b"released/1", b"b"))
+            (trouble,) = south.parts[0].troubles()
+            assert trouble.startswith("released/1: locked until north says what became of north-")
+            with pytest.raises(GatewayError):
+                await writing
+            plant.heal()
+            await asyncio.sleep(60)
+            assert not south.parts[0].troubles()
+            assert held(south) == held(north) == {}
+            assert (await writer(south).change(Put(b"released/1", b"c"))).is_done
+
+    run(main())
+
+
+def test_a_write_without_an_agent_never_happens() -> None:
+    async def main() -> None:
+        async with plant_of() as plant:
+            north = plant["north"]
+            copy = north.copy
+            for task in north._tasks[1:]:  # the copy goes on, as that of another member
+                task.cancel()
+            with pytest.raises(NoAnswer, match="nothing was written") as error:
+                await AskingEngine(north.engine, copy).change(Put(b"released/1", b"a"))
+            assert not error.value.may_have_happened
+            await north.crash()
+            await north.start()
+            await asyncio.sleep(10)
+            assert held(north) == {}
+
+    run(main())
+
+
+def ask(site, method="GET", **body):
+    """As `gateway cluster settle`."""
+    answer = site.parts[0].answers["promises"]
+    return answer(method, msgspec.json.encode(body), "ann")
+
+
+@pytest.mark.parametrize("do", ["write", "drop"])
+def test_somebody_settles_a_promise_by_hand(do) -> None:
+    async def main() -> None:
+        async with plant_of() as plant:
+            north, south, _ = plant.sites.values()
+            plant.delay_s = 1.0
+            writing = asyncio.create_task(writer(north).change(Put(b"released/1", b"a")))
+            async with aclosing(south.copy.subscribe(PROMISES, end_of(PROMISES))) as updates:
+                await anext(updates)
+            plant.cut("north", "south", one_way=True)  # the promise arrives, the decision does not
+            assert (await writing).is_done
+            (view,) = msgspec.json.decode((await ask(south)).body)["promises"]
+            assert view["keys"] == ["released/1"]
+            assert view["coordinator"] == "north"
+            await ask(south, "POST", name=view["name"], do=do)
+            assert held(south) == ({b"released/1": b"a"} if do == "write" else {})
+            with pytest.raises(GatewayError, match="found no promise"):
+                await ask(south, "POST", name=view["name"], do=do)
+            plant.heal()
+            await asyncio.sleep(60)
+            conflicts = msgspec.json.decode((await ask(south)).body)["conflicts"]
+            if do == "write":
+                assert not conflicts
+                return
+            (conflict,) = conflicts
+            assert conflict["keys"] == ["released/1"]
+            assert "released/1: ann decided" in south.parts[0].troubles()[0]
+            assert held(south) == {b"released/1": b"a"}
+            await writer(south).change(Put(b"released/1", b"b"))
+            await asyncio.sleep(10)
+            assert not south.parts[0].troubles()
+            assert held(north) == held(south)
+
+    run(main())
+
+
+def test_one_known_decision_counts_for_all() -> None:
+    async def main() -> None:
+        async with plant_of() as plant:
+            north, south, west = plant.sites.values()
+            plant.delay_s = 1.0
+            writing = asyncio.create_task(writer(north).change(Put(b"everywhere/1", b"a")))
+            async with aclosing(south.copy.subscribe(PROMISES, end_of(PROMISES))) as updates:
+                await anext(updates)
+            plant.cut("north", "south", one_way=True)
+            assert (await writing).is_done
+            await asyncio.sleep(5)
+            await north.crash()  # the whole site, for days
+            assert held(west) == {b"everywhere/1": b"a"}
+            await asyncio.sleep(60)
+            assert held(south) == {b"everywhere/1": b"a"}, "west knew what north had decided"
+
+    run(main())
+
+
+def test_keys_are_free_once_the_configuration_names_no_other_sites() -> None:
+    async def main() -> None:
+        async with plant_of() as plant:
+            north = plant["north"]
+            freeing = asyncio.create_task(remove_guards(north.engine, north.copy))
+            await asyncio.sleep(100)
+            with pytest.raises(GatewayError, match="only the agent"):
+                await north.engine.change(Put(b"released/1", b"a"))
+            await north.engine.change(Delete(AGENT))  # the last member that had others
+            await freeing
+            await north.engine.change(Put(b"released/1", b"a"))
+
+    run(main())
+
+
+STEPS = [SiteRule(match="steps/*", at=["north", "south", "west"], all_or_none="undo")]
+
+
+def test_steps_are_undone_in_reverse_order_where_a_later_one_fails() -> None:
+    async def main() -> None:
+        async with Plant(1, lambda site: parts_with(STEPS, site)) as plant:
+            await asyncio.sleep(1)
+            north, south, west = plant.sites.values()
+            await writer(north).change(Transaction((), (Put(b"steps/1", b"a"), Put(b"steps/2", b"a"))))
+            await asyncio.sleep(20)
+            assert held(north) == held(south) == held(west) == {b"steps/1": b"a", b"steps/2": b"a"}
+            history = record(south)
+            plant.cut("north", "west")
+            change = Transaction((), (Put(b"steps/1", b"b"), Delete(b"steps/2"), Put(b"steps/3", b"b")))
+            with pytest.raises(GatewayError, match="nothing was written: west does not answer"):
+                await writer(north).change(change)
+            assert held(south) == {b"steps/1": b"b", b"steps/3": b"b"}, "west is told first"
+            plant.heal()
+            await asyncio.sleep(60)
+            assert held(north) == held(south) == held(west) == {b"steps/1": b"a", b"steps/2": b"a"}
+            assert history == {
+                b"steps/1": [b"b", b"a"], b"steps/2": [None, b"a"], b"steps/3": [b"b", None]
+            }  # fmt: skip
+            await writer(west).change(Put(b"steps/1", b"c"))
+            await asyncio.sleep(20)
+            assert held(north) == held(south) == held(west)
+
+    run(main())
+
+
+def test_what_was_changed_since_a_step_is_not_undone() -> None:
+    """Only where the guards of its keys are gone: no agent writes them while the step is open."""
+
+    async def main() -> None:
+        async with Plant(1, lambda site: parts_with(STEPS, site)) as plant:
+            await asyncio.sleep(1)
+            north, south, _ = plant.sites.values()
+            plant.cut("north", "west")
+            change = Transaction((), (Put(b"steps/1", b"a"), Put(b"steps/2", b"a")))
+            with pytest.raises(GatewayError, match="west does not answer"):
+                await writer(north).change(change)
+            await south.engine.change(Delete(GUARDS, GUARDS_END))
+            await south.engine.change(Put(b"steps/1", b"by hand"))
+            plant.heal()
+            await asyncio.sleep(60)
+            assert held(south) == {b"steps/1": b"by hand"}
+
+    run(main())

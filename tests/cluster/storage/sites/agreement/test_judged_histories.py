@@ -1,0 +1,86 @@
+"""Programs at two sites replace one key on a condition while sites fail. porcupine judges what they saw."""
+
+from __future__ import annotations
+
+import asyncio
+import random
+
+import pytest
+
+from gateway.cluster.storage.copy import StoreCopy
+from gateway.cluster.storage.engine import NoAnswer
+from gateway.cluster.storage.sites.agreement.asking_engine import AskingEngine
+from gateway.cluster.storage.sites.agreement.passing_on import PassingOn
+from gateway.cluster.storage.sites.config import SiteRule
+from gateway.cluster.wire.commands import Check, Put, Transaction
+from gateway.core.errors import GatewayError
+from tests.cluster.storage.sites.agreement import leading
+from tests.cluster.storage.sites.agreement.agents import parts_with
+from tests.cluster.storage.sites.agreement.troubles import lose_sites, recover
+from tests.cluster.storage.sites.judge import Porcupine
+from tests.cluster.storage.sites.plant import Plant
+from tests.virtual_time import now_ns, run
+
+pytestmark = [pytest.mark.interop, pytest.mark.long]
+KEY = b"led/state"
+RULES = {
+    "one leads": leading.RULE,
+    "both or neither": SiteRule(match="led/*", at=leading.RULE.at, all_or_none=True),
+}
+LASTS_S = 200.0
+SEEDS = 15
+
+
+@pytest.fixture(scope="module")
+def porcupine(tmp_path_factory: pytest.TempPathFactory) -> Porcupine:
+    return Porcupine(tmp_path_factory.mktemp("judge"))
+
+
+async def replace_again_and_again(site, chance: random.Random, history: list[dict]) -> None:
+    copy = StoreCopy(site.engine)
+    following = asyncio.create_task(copy.run())
+    engine = AskingEngine(site.engine, copy, new_name=lambda: f"{chance.getrandbits(64):x}")
+    until_ns = now_ns() + LASTS_S * 1e9
+    while now_ns() < until_ns:
+        await asyncio.sleep(chance.choice((0.01, 2)) * chance.random())
+        item, value = copy.get(KEY), f"{site.own} {now_ns()}"
+        write = {"expected": "" if item is None else item.value.decode(), "value": value, "begin": now_ns()}
+        check = Check(KEY, revision=0 if item is None else item.changed)
+        try:
+            if (await engine.change(Transaction((check,), (Put(KEY, value.encode()),)))).is_done:
+                history.append({**write, "end": now_ns()})
+        except GatewayError as error:
+            if isinstance(error, NoAnswer) and error.may_have_happened:
+                history.append(write)
+    following.cancel()
+
+
+def history_of(rule: SiteRule, seed: int) -> list[dict]:
+    async def main() -> list[dict]:
+        history = []
+        async with Plant(seed, lambda site: parts_with([rule], site)) as plant, asyncio.TaskGroup() as tasks:
+            await asyncio.sleep(1)
+            for name in rule.at:
+                tasks.create_task(
+                    replace_again_and_again(plant[name], random.Random(f"{name} {seed}"), history)
+                )
+            await lose_sites(plant, random.Random(seed), until_s=now_ns() / 1e9 + LASTS_S)
+            await recover(plant, after_s=1)
+        return history
+
+    return run(main())
+
+
+@pytest.mark.parametrize("rule", RULES)
+def test_what_programs_saw_is_linearizable(rule, porcupine) -> None:
+    confirmed = 0
+    for seed in range(SEEDS):
+        history = history_of(RULES[rule], seed)
+        assert porcupine.is_linearizable(history), f"seed {seed}"
+        confirmed += sum("end" in one for one in history)
+    assert confirmed > 20 * SEEDS
+
+
+def test_the_judge_notices_a_leader_that_trusts_old_copies(porcupine, monkeypatch) -> None:
+    monkeypatch.setattr(PassingOn, "digest", lambda *_: b"")
+    assert not all(porcupine.is_linearizable(history_of(leading.RULE, seed)) for seed in range(SEEDS))

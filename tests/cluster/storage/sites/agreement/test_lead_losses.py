@@ -1,0 +1,261 @@
+"""Led keys outlast empty, restored and deposed leaders."""
+
+from __future__ import annotations
+
+import asyncio
+from functools import partial
+
+import msgspec
+import pytest
+
+from gateway.cluster.storage.entries import DETAILS
+from gateway.cluster.storage.set_aside import chunks_set_aside
+from gateway.cluster.storage.sites.agreement.asking_engine import programs_engine
+from gateway.cluster.storage.sites.agreement.lead_records import BESIDE, FOLLOWED, Cursor, Pull, encode
+from gateway.cluster.storage.sites.changes.records import IDENTITY, Identity
+from gateway.cluster.storage.sites.ports import SiteRefused
+from gateway.cluster.store import Store
+from gateway.cluster.wire.commands import Check, Delete, Put, Transaction
+from gateway.core.errors import GatewayError
+from tests.cluster.storage.sites import workload
+from tests.cluster.storage.sites.combination_trial import agent_of
+from tests.cluster.storage.sites.combinations import Kind, section_of
+from tests.cluster.storage.sites.plant import Plant, PlantSite, held
+from tests.cluster.storage.sites.recording import ask
+from tests.virtual_time import run
+
+MATCH = "orders/*"
+TWO, THREE = ["north", "south"], ["north", "south", "west"]
+AUTOMATIC = {"take_over": "automatic", "witness": "west", "send": "wait"}
+A, B, C = b"orders/a", b"orders/b", b"orders/c"
+
+
+class Sites(Plant):
+    """North leads at first."""
+
+    def __init__(self, at: list[str] = TWO, **options: object) -> None:
+        names = THREE if "witness" in options else at
+        rule = {"match": MATCH, "at": at, "lead": "north", **options}
+        self.sections = {name: section_of(name, names, [rule]) for name in names}
+        super().__init__(1, lambda site: agent_of(site, self.sections[site.own]), names=names)
+
+    async def write(self, name: str, operation: Put | Delete | Transaction) -> bool:
+        site = self[name]
+        engine = programs_engine(site.engine, site.copy, self.sections[name].rules, name, clock=site.clock)
+        return (await engine.change(operation)).is_done
+
+    async def restore(self, name: str, backup: bytes | None = None) -> None:
+        """Restart a site from a backup, or with an empty store."""
+        await self[name].crash()
+        self[name].engine.store = Store() if backup is None else Store.decode(backup)
+        await self[name].start()
+
+    def isolate(self, name: str) -> None:
+        for other in self[name].others:
+            self.cut(name, other)
+
+    async def take_over(self, name: str) -> None:
+        assert await ask(self[name], "leads", {"match": MATCH, "do": "take-over", "is_confirmed": True})
+
+    async def settle(self) -> None:
+        self.heal()
+        await asyncio.sleep(45)
+
+
+def play(story, at: list[str] = TWO, **options: object) -> None:
+    async def main() -> None:
+        async with Sites(at, **options) as sites:
+            await asyncio.sleep(2)
+            await story(sites)
+            assert not any(site.failures for site in sites.sites.values())
+
+    run(main())
+
+
+def warnings(site: PlantSite) -> list[str]:
+    return [text for part in site.parts for text in part.troubles()]
+
+
+async def set_aside(site: PlantSite) -> dict[str, str]:
+    return {write["key"]: write["kind"] for write in (await ask(site, "leads"))["set_aside"]}
+
+
+@pytest.mark.parametrize("options", [{}, {"send": "wait"}, AUTOMATIC])
+@pytest.mark.parametrize("has_backup", [False, True])
+def test_a_leader_gets_its_keys_back_before_it_checks_conditions(options, has_backup) -> None:
+    async def story(sites) -> None:
+        await sites.write("north", Put(B, b"deleted later"))
+        await asyncio.sleep(1)
+        await sites.write("north", Put(C, b"in the backup, but without a version"))
+        backup = sites["north"].engine.store.encode()
+        for operation in (Put(A, b"1"), Delete(B), Put(C, b"2")):
+            await asyncio.sleep(1)
+            await sites.write("north", operation)
+        await asyncio.sleep(1)
+        await sites.restore("north", backup if has_backup else None)
+        await asyncio.sleep(0.001 * has_backup)
+        assert not await sites.write("north", Transaction((Check(A, revision=0),), (Put(A, b"again"),)))
+        await asyncio.sleep(1)
+        assert held(sites["north"]) == held(sites["south"]) == {A: b"1", C: b"2"}
+        assert not warnings(sites["south"])
+
+    play(story, **options)
+
+
+def test_writes_of_a_deposed_leader_are_recovered_or_dismissed() -> None:
+    async def story(sites) -> None:
+        north, south = sites["north"], sites["south"]
+        for key in (B, C):
+            await sites.write("north", Put(key, b"old"))
+        await asyncio.sleep(1)
+        sites.isolate("north")
+        await sites.write("north", await workload.writing(north, Kind.OBJECT, A, b"drawing", "urgent"))
+        stored = [north.engine.store.get(key).value for key in (A, DETAILS + A)]
+        await sites.write("north", Put(B, b"only north"))
+        await sites.write("north", Delete(C))
+        await sites.take_over("south")
+        await sites.settle()
+        assert held(north) == held(south) == {B: b"old", C: b"old"}
+        assert await set_aside(north) == {"orders/a": "object", "orders/b": "value", "orders/c": "deletion"}
+        assert chunks_set_aside(north.copy) == set(north.contents.chunks)
+        [warning] = warnings(north)
+        assert "3 writes that the leading site does not have are set aside (orders/a, " in warning
+
+        settle = partial(ask, north, "set-aside")
+        assert await settle({"do": "dismiss", "key": "orders/b"}) == {"done": 1, "left": 0, "failed": {}}
+        assert await settle({"do": "dismiss", "key": "orders/b"}) is None
+        assert await settle({"do": "dismiss"}) is None
+        sites.isolate("north")
+        assert "does not answer" in (await settle({"do": "recover", "is_all": True}))["failed"]["orders/a"]
+        await sites.settle()
+        assert (await settle({"do": "recover", "is_all": True}))["done"] == 2
+        assert held(north) == held(south) == {A: stored[0], B: b"old"}
+        assert south.copy.get(DETAILS + A).value == stored[1]
+        assert b"drawing" in south.contents.chunks.values()
+        assert not warnings(north)
+
+    play(story)
+
+
+def test_a_leader_that_never_had_a_copy_removes_nothing() -> None:
+    async def story(sites) -> None:
+        for key in (A, B):
+            await sites.write("north", Put(key, b"north"))
+        sites.isolate("north")
+        await sites.restore("south")
+        await sites.take_over("south")
+        await sites.write("south", Put(B, b"south"))
+        await sites.settle()
+        assert held(sites["north"]) == held(sites["south"]) == {A: b"north", B: b"south"}
+        assert (await ask(sites["north"], "leads"))["beside"] == {"orders/b": "north"}
+
+    play(story)
+
+
+@pytest.mark.parametrize("first", ["north", "west"])
+def test_a_take_over_keeps_what_a_third_site_confirmed(first) -> None:
+    async def story(sites) -> None:
+        sites.isolate("south")
+        await sites.write("north", Put(A, b"confirmed by west"))
+        await sites.take_over("south")
+        sites.heal()
+        sites.isolate("west" if first == "north" else "north")
+        await asyncio.sleep(45)
+        assert not await sites.write("south", Transaction((Check(A, revision=0),), (Put(A, b"again"),)))
+        await sites.settle()
+        for site in sites.sites.values():
+            assert held(site) == {A: b"confirmed by west"}
+            assert not await set_aside(site)
+
+    play(story, THREE, send="wait")
+
+
+def test_the_replacement_of_a_deposed_leader_learns_who_leads() -> None:
+    async def story(sites) -> None:
+        await sites.take_over("south")
+        await sites.write("south", Put(A, b"south"))
+        await asyncio.sleep(1)
+        sites.isolate("north")
+        await sites.restore("north")
+        await sites.write("north", Put(A, b"in the old epoch"))
+        await sites.settle()
+        assert held(sites["north"]) == held(sites["south"]) == {A: b"south"}
+        assert await set_aside(sites["north"]) == {"orders/a": "value"}
+
+    play(story)
+
+
+def test_an_empty_witness_waits_for_the_lease_of_its_predecessor() -> None:
+    async def story(sites) -> None:
+        async def leaders() -> list[str]:
+            return [name for name in TWO if (await ask(sites[name], "leads"))["leads"][0]["is_own"]]
+
+        await sites.take_over("south")
+        sites.isolate("south")
+        await sites.restore("west")
+        await sites.restore("north")  # it believes that it leads, in the first epoch
+        for _ in range(20):
+            assert len(await leaders()) < 2
+            await asyncio.sleep(1)
+        await sites.settle()
+        assert len(await leaders()) == 1
+
+    play(story, **AUTOMATIC)
+
+
+def test_a_copy_that_falls_behind_is_a_warning_at_both_sites() -> None:
+    async def story(sites) -> None:
+        north, south = sites["north"], sites["south"]
+        await sites.write("north", await workload.writing(north, Kind.OBJECT, A, b"drawing"))
+        chunks, north.contents.chunks = north.contents.chunks, {}
+        await asyncio.sleep(70)
+        [lead] = (await ask(south, "leads"))["leads"]
+        assert (lead["missing"], lead["is_whole"]) == (1, False)
+        assert lead["age_s"] == pytest.approx(70, abs=1)
+        assert any("the copy here is stale" in text for text in warnings(south))
+        assert any("the copy at south is behind" in text for text in warnings(north))
+        north.contents.chunks = chunks
+        await asyncio.sleep(70)
+        assert not warnings(north) + warnings(south)
+
+    play(story)
+
+
+@pytest.mark.parametrize("is_replaced", [False, True])
+def test_keys_without_versions_migrate(is_replaced) -> None:
+    async def main() -> None:
+        sites = Sites()
+        north, south = sites["north"], sites["south"]
+        copied = {A: b"same", B: b"stale", C: b"deleted"}
+        for key, value in copied.items():
+            await south.engine.change(Put(key, value))
+        await south.engine.change(Put(FOLLOWED + MATCH.encode(), encode(Cursor("run", 3))))
+        await south.engine.change(Put(BESIDE + b"orders/d", b"listed before"))
+        led = (
+            {}
+            if is_replaced
+            else {A: b"same", B: b"new", IDENTITY: msgspec.msgpack.encode(Identity("north"))}
+        )
+        for key, value in led.items():
+            await north.engine.change(Put(key, value))
+        async with sites:
+            await asyncio.sleep(20)
+            assert held(north) == held(south) == (copied if is_replaced else {A: b"same", B: b"new"})
+            beside = {"orders/d": "listed before"} | ({} if is_replaced else {"orders/c": "deleted"})
+            assert (await ask(south, "leads"))["beside"] == beside
+            await ask(south, "set-aside", {"do": "recover", "key": "orders/d"})
+            assert held(north)[b"orders/d"] == b"listed before"
+            with pytest.raises(SiteRefused, match="paused: upgrade south"):
+                await south.ask("north", Pull(MATCH))
+
+    run(main())
+
+
+def test_a_forwarded_file_reaches_the_leader_with_its_content() -> None:
+    async def story(sites) -> None:
+        await sites.write("south", await workload.writing(sites["south"], Kind.FILE, A, b"manual"))
+        assert b"manual" in sites["north"].contents.files.values()
+        with pytest.raises(GatewayError, match="found an object"):
+            await sites.write("south", await workload.writing(sites["south"], Kind.OBJECT, B, b"drawing"))
+
+    play(story)

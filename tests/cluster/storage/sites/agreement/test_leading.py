@@ -1,0 +1,218 @@
+"""One site leads, and another one takes over."""
+
+from __future__ import annotations
+
+import asyncio
+
+import msgspec
+import pytest
+
+from gateway.cluster.asked_writes import COMMANDS
+from gateway.cluster.storage.sites.agreement.asking_engine import AskingEngine
+from gateway.cluster.storage.sites.agreement.leads import Leads
+from gateway.cluster.storage.sites.agreement.witness import LEASE_S, Witness
+from gateway.cluster.storage.sites.changes.stream import ChangeStream
+from gateway.cluster.storage.sites.config import RTO_S_MIN, SiteRule
+from gateway.cluster.wire.commands import Put
+from gateway.core.errors import GatewayError
+from tests.cluster.storage.sites.agreement import leading
+from tests.cluster.storage.sites.agreement.agents import parts_with
+from tests.cluster.storage.sites.agreement.test_gateway_writes import GatewayMember
+from tests.cluster.storage.sites.plant import Plant, held
+from tests.virtual_time import run
+
+BY_HAND = SiteRule(match="recipes/*", at=["north", "south"], lead="north")
+
+
+def test_only_the_leader_writes_and_the_others_have_copies() -> None:
+    async def main() -> None:
+        async with Plant(1, lambda site: parts_with([BY_HAND], site)) as plant:
+            await asyncio.sleep(2)
+            north, south, west = plant.sites.values()
+            for number in range(300):
+                await north.engine.change(Put(b"recipes/%d" % number, b"a"))
+            with pytest.raises(
+                GatewayError, match=r"1 is locked: .* by way of north, which leads these keys"
+            ):
+                await south.engine.change(Put(b"recipes/1", b"b"))
+            await asyncio.sleep(5)
+            assert len(held(south)) == 300
+            assert held(west) == {}
+            plant.cut("north", "south")
+            await north.engine.change(Put(b"recipes/1", b"c"))
+            await asyncio.sleep(400)
+            plant.heal()
+            await asyncio.sleep(30)
+            assert held(south) == held(north)
+
+    run(main())
+
+
+def test_another_site_goes_on_after_the_leader_died() -> None:
+    async def main() -> None:
+        async with Plant(1, leading.parts) as plant:
+            north, south, _ = plant.sites.values()
+            await asyncio.sleep(2)
+            await AskingEngine(north.engine, north.copy).change(Put(b"led/1", b"a"))
+            plant.cut("north", "south")
+            plant.cut("north", "west")
+            await north.engine.change(Put(b"own", b"a"))
+            await asyncio.sleep(RTO_S_MIN)
+            with pytest.raises(GatewayError, match="west has not confirmed that this site still leads"):
+                await AskingEngine(north.engine, north.copy).change(Put(b"led/1", b"b"))
+            assert south.parts[0].leads.is_own(leading.RULE)
+            assert held(south) == {b"led/1": b"a"}
+            plant.heal()
+            await asyncio.sleep(30)
+            with pytest.raises(GatewayError, match="south, which leads these keys"):
+                await north.engine.change(Put(b"led/1", b"b"))
+            await AskingEngine(south.engine, south.copy).change(Put(b"led/1", b"c"))
+            assert held(north) == {b"led/1": b"c", b"own": b"a"}
+
+    run(main())
+
+
+def test_people_are_warned_before_other_sites_lack_too_much() -> None:
+    rules = [
+        SiteRule(match="recipes/*", at=["north", "south"], lead="north", rpo="10m"),
+        SiteRule(match="notes/*", at=["north", "south"], rpo="10m"),
+    ]
+
+    async def main() -> None:
+        async with Plant(1, lambda site: parts_with(rules, site)) as plant:
+            north = plant["north"]
+            await asyncio.sleep(60)
+            plant.cut("north", "south")
+            await north.engine.change(Put(b"notes/1", b""))
+            await north.engine.change(Put(b"recipes/1", b""))
+            await asyncio.sleep(200)
+            assert not north.parts[0].troubles()
+            await asyncio.sleep(200)
+            notes, recipes = sorted(north.parts[0].troubles())
+            assert notes.startswith("notes/*: south lacks changes of the last")
+            assert recipes.endswith("and may lack those of 10m at most")
+            plant.heal()
+            await asyncio.sleep(60)
+            assert not north.parts[0].troubles()
+
+    run(main())
+
+
+def test_devices_are_commanded_only_from_the_site_that_leads() -> None:
+    rule = leading.RULE.model_copy(update={"commands": True})
+
+    async def main() -> None:
+        async with Plant(1, lambda site: parts_with([rule], site)) as plant:
+            north, south, west = plant.sites.values()
+            await asyncio.sleep(10)
+            members = {site.own: GatewayMember(site) for site in (north, south)}
+            running = [asyncio.create_task(member.run()) for member in members.values()]
+            assert west.engine.store.get(COMMANDS) is None
+            assert not (await members["north"].put(COMMANDS, b"")).error
+            assert "north leads these keys" in (await members["south"].put(COMMANDS, b"")).error
+            plant.cut("north", "west")
+            plant.cut("north", "south")
+            await asyncio.sleep(RTO_S_MIN)
+            assert "west has not confirmed" in (await members["north"].put(COMMANDS, b"")).error
+            assert not (await members["south"].put(COMMANDS, b"")).error
+            for task in running:
+                task.cancel()
+
+    run(main())
+
+
+def ask(site, method="GET", **body):
+    """As `gateway cluster take-over`."""
+    return site.parts[0].answers["leads"](method, msgspec.json.encode(body), "ann")
+
+
+def test_somebody_has_a_site_take_over_and_give_back() -> None:
+    async def main() -> None:
+        async with Plant(1, lambda site: parts_with([BY_HAND], site)) as plant:
+            await asyncio.sleep(2)
+            north, south, _ = plant.sites.values()
+            take_over = {"match": "recipes/*", "do": "take-over"}
+            await north.engine.change(Put(b"recipes/1", b"a"))
+            await ask(south, "POST", **take_over)  # in peace: nothing is lost
+            await south.engine.change(Put(b"recipes/1", b"b"))
+            with pytest.raises(GatewayError, match="south, which leads these keys"):
+                await north.engine.change(Put(b"recipes/1", b"c"))
+            await ask(south, "POST", match="recipes/*", do="give-back")
+            await north.engine.change(Put(b"recipes/2", b"a"))
+            await asyncio.sleep(10)
+            assert held(south) == held(north) == {b"recipes/1": b"b", b"recipes/2": b"a"}
+
+            plant.cut("north", "south")
+            await north.engine.change(Put(b"recipes/2", b"only north"))
+            await asyncio.sleep(100)
+            answer = await ask(south, "POST", **take_over)
+            assert answer.code == 428
+            assert answer.fault.startswith("north does not answer, and what north wrote in the last 10")
+            assert (await ask(south, "POST", **take_over, is_confirmed=True)).code == 200
+            await south.engine.change(Put(b"recipes/1", b"after"))
+            plant.heal()
+            await asyncio.sleep(60)
+            assert held(south) == held(north) == {b"recipes/1": b"after", b"recipes/2": b"a"}
+            view = msgspec.json.decode((await ask(north)).body)
+            assert view["beside"] == {"recipes/2": "only north"}
+            assert view["leads"][0]["site"] == "south"
+            with pytest.raises(GatewayError, match="expected one of recipes/"):
+                await ask(north, "POST", match="recipes", do="take-over")
+
+    run(main())
+
+
+@pytest.mark.long
+def test_two_sites_never_lead_whatever_fails() -> None:
+    found = [leading.simulate(seed) for seed in range(3)]
+    assert sum(writes for writes, _ in found) > 50
+    assert sum(changes for _, changes in found) > 1
+
+
+@pytest.mark.long
+def test_two_sites_never_lead_over_many_seeds() -> None:
+    for seed in range(3, 40):
+        leading.simulate(seed)
+
+
+def lends_the_lead_before_the_last_lease_is_over(patch) -> None:
+    patch.setattr(Witness, "_is_over", lambda *_: True)
+
+
+def counts_from_when_the_witness_answers(patch) -> None:
+    """Not from when it was asked, and without what clocks may drift."""
+    renew = Leads.renew
+
+    async def late(self, rule, **options):
+        await renew(self, rule, **options)
+        if rule.match in self._until_ns:
+            self._until_ns[rule.match] = self._clock.monotonic_ns() + int(LEASE_S * 1.05e9)
+
+    patch.setattr(Leads, "renew", late)
+
+
+def forgets_that_a_lease_ends(patch) -> None:
+    patch.setattr(Leads, "is_own", lambda self, rule: self.of(rule).site == self._rules.own)
+
+
+def confirms_what_no_other_site_has(patch) -> None:
+    patch.setattr(ChangeStream, "holds", lambda *_: True)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    "mutant",
+    [
+        lends_the_lead_before_the_last_lease_is_over,
+        counts_from_when_the_witness_answers,
+        forgets_that_a_lease_ends,
+        confirms_what_no_other_site_has,
+    ],
+    ids=lambda mutant: mutant.__name__,
+)
+def test_a_wrong_decision_is_noticed(mutant, monkeypatch: pytest.MonkeyPatch) -> None:
+    mutant(monkeypatch)
+    with pytest.raises(
+        AssertionError, match=r"two sites lead|were acknowledged|confirmed_writes_are_elsewhere"
+    ):
+        list(map(leading.simulate, range(100)))

@@ -1,0 +1,149 @@
+"""A rule holds from the first write on a gateway that has it, also before the agent has stored its guard."""
+
+from __future__ import annotations
+
+import asyncio
+from pathlib import Path
+
+import pytest
+
+from gateway.aio.clock import SystemClock
+from gateway.aio.supervisor import Supervisor
+from gateway.cluster.embedded.begin import begin
+from gateway.cluster.embedded.service import EmbeddedMember
+from gateway.cluster.guards import guard_of_prefix
+from gateway.cluster.rule_guards import LEADS, Lead, RuleGuards
+from gateway.cluster.storage import new_rules
+from gateway.cluster.storage.copy import StoreCopy
+from gateway.cluster.storage.engine import NoAnswer
+from gateway.cluster.storage.generated import error_pb2
+from gateway.cluster.storage.sites.agreement.asking_engine import AskingEngine
+from gateway.cluster.storage.sites.agreement.lead_records import encode
+from gateway.cluster.storage.sites.changes.records import IDENTITY
+from gateway.cluster.storage.sites.config import SiteRule
+from gateway.cluster.wire.changes import Item
+from gateway.cluster.wire.commands import Delete, Put
+from gateway.disk.filesystem import RealFileSystem
+from gateway.features.demo.ports import free_port
+from tests.cluster.embedded.test_cluster_begin import section_of, site
+from tests.cluster.storage.objects.test_object_service import refused, with_member
+from tests.cluster.storage.sites.agreement.agents import parts_with
+from tests.cluster.storage.sites.plant import Plant, held
+from tests.cluster.storage.sites.site_processes import RealSites
+from tests.patience import patience
+from tests.system.waiting import until
+from tests.virtual_time import run
+
+BOTH = ["north", "south"]
+NEW = "nothing was written: the rule for a/* is new"
+
+
+def rule(match: str = "a/*", **more) -> SiteRule:
+    return SiteRule(match=match, at=BOTH, **more)
+
+
+@pytest.mark.parametrize("new", [rule(all_or_none=True), rule(lead="south"), rule(send="wait")])
+def test_a_write_waits_until_the_agent_has_the_rule(new: SiteRule) -> None:
+    async def main() -> None:
+        rules: list[SiteRule] = []
+        async with Plant(1, lambda site: parts_with(rules, site)) as plant:
+            north, south = plant["north"], plant["south"]
+            copy = StoreCopy(north.engine)  # of a member that does not speak for the site
+            following = asyncio.create_task(copy.run())
+            engine = AskingEngine(north.engine, copy, guards=RuleGuards([new], "north"))
+            await engine.change(Put(b"other", b"x"))
+            with pytest.raises(NoAnswer) as error:
+                await engine.change(Put(b"a/1", b"early"))
+            assert str(error.value).startswith(NEW)
+            assert not error.value.may_have_happened
+            assert held(north) == {b"other": b"x"}
+
+            writing = asyncio.create_task(engine.change(Put(b"a/1", b"v")))
+            await asyncio.sleep(3)
+            rules.append(new)
+            for one in (south, north):
+                await one.crash()
+                await one.start()
+            assert (await writing).is_done
+            await asyncio.sleep(1)
+            assert held(south) == {b"a/1": b"v"}
+            following.cancel()
+
+    run(main())
+
+
+def test_only_a_missing_guard_holds_a_write_back() -> None:
+    def why(one: SiteRule, change: Put | Delete, store: dict[bytes, bytes], own: str = "north") -> str:
+        items = {key: Item(value, 1, 1) for key, value in store.items()}
+        return RuleGuards([one], own).why_not_yet([change], items.get)
+
+    put, led = Put(b"a/1", b""), rule(lead="north")
+    assert why(rule(all_or_none=True), Delete(b"", b"b"), {}).startswith(NEW)
+    assert not why(rule(all_or_none=True), put, {guard_of_prefix(b"a/"): b"there"})
+    assert not why(rule(all_or_none=True), put, {}, own="west")
+    assert not why(rule(), put, {})
+    assert why(led, put, {}), "it may be the empty replacement of a leader"
+    assert not why(led, put, {IDENTITY: b""})
+    assert why(led, put, {}, own="south")
+    taken_over = {IDENTITY: b"", LEADS + b"a/*": encode(Lead(2, "south"))}
+    assert why(led, put, taken_over)
+    assert not why(led, put, taken_over, own="south")
+
+
+def test_a_later_rule_of_the_same_prefix_takes_no_guard_away() -> None:
+    guards = RuleGuards([rule("a", all_or_none=True), rule("a*")], "north")
+    assert list(guards.wanted({}.get)) == [guard_of_prefix(b"a")]
+
+
+def test_an_object_does_not_pass_a_new_rule(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(new_rules, "GUARD_S", 0.1)
+
+    async def scene(member) -> None:
+        member.objects.service.guards = RuleGuards([rule(all_or_none=True)], "north")
+        assert NEW in await refused(member.upload("a/1", b"x"), error_pb2.REASON_UNAVAILABLE)
+        assert (await member.upload("b/1", b"x")).object.size == 1
+
+    with_member(tmp_path, scene)
+
+
+def test_no_command_goes_before_the_agent_says_which_site_leads(tmp_path: Path) -> None:
+    config = site(tmp_path / "site", members=f'{{1: "127.0.0.1:{free_port()}"}}')
+    begin(config, tmp_path, is_joining=False)
+
+    async def main() -> None:
+        rules, supervisor = [rule(lead="south")], Supervisor()
+        member = EmbeddedMember(
+            home=config,
+            state=tmp_path,
+            filesystem=RealFileSystem(),
+            clock=SystemClock(),
+            supervisor=supervisor,
+            guards=lambda: RuleGuards(rules, "north"),
+        )
+        async with supervisor, asyncio.timeout(patience(20)):
+            await member.start(section_of(config)[1])
+            while not await member.leads():  # noqa: ASYNC110 - an election
+                await asyncio.sleep(0.05)
+            rules[0] = rule(lead="south", commands=True)
+            assert not await member.leads()
+
+    asyncio.run(main())
+
+
+@pytest.mark.kills
+@pytest.mark.long
+def test_people_are_told_why_their_write_waits_in_vain(tmp_path: Path) -> None:
+    sites = RealSites(tmp_path, rules=[{"match": "a/*", "at": BOTH, "all_or_none": True}])
+    north, south = sites["north"], sites["south"]
+    try:
+        north.members.begin()  # without the process in which the agent runs
+        assert "done" in north.cluster("put", "b/1", "x")
+        assert NEW in north.cluster("put", "a/1", "early")
+        assert "there is no key" in north.cluster("get", "a/1")
+        south.start()
+        north.storages[1].start()
+        until(lambda: "done" in north.cluster("put", "a/1", "v"), "the write")
+        until(lambda: south.cluster("get", "a/1").startswith("v"), "the other site")
+    finally:
+        north.stop()
+        south.stop()

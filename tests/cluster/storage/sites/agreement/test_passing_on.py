@@ -1,0 +1,200 @@
+"""A site that does not lead passes writes on to the one that does."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+
+from gateway.cluster.storage.copy import StoreCopy
+from gateway.cluster.storage.engine import NoAnswer, WriteIdentity
+from gateway.cluster.storage.sites.agreement.asking_engine import AskingEngine
+from gateway.cluster.storage.sites.agreement.passing_on import PassOn
+from gateway.cluster.storage.sites.config import SiteRule
+from gateway.cluster.storage.sites.ports import SiteRefused
+from gateway.cluster.wire.commands import Check, Delete, Put, Transaction
+from gateway.core.errors import GatewayError
+from tests.cluster.storage.sites.agreement import histories
+from tests.cluster.storage.sites.agreement.agents import parts_with
+from tests.cluster.storage.sites.plant import Plant, held
+from tests.virtual_time import run
+
+RULE = SiteRule(match="orders/*", at=["north", "south"], lead="north")
+KEY = b"orders/1"
+
+
+def play(story) -> None:
+    """`story(plant, write)`: `write` is that of a program at south."""
+
+    async def main() -> None:
+        async with Plant(1, lambda site: parts_with([RULE], site)) as plant:
+            await asyncio.sleep(10)
+            await story(plant, AskingEngine(plant["south"].engine, plant["south"].copy).change)
+            assert not any(site.failures for site in plant.sites.values())
+
+    run(main())
+
+
+def if_revision(revision: int, value: bytes) -> Transaction:
+    return Transaction((Check(KEY, revision=revision),), (Put(KEY, value),))
+
+
+def test_the_writer_finds_its_write_at_both_sites_at_once() -> None:
+    async def story(plant, write) -> None:
+        north, south, _ = plant.sites.values()
+        begun_s = asyncio.get_running_loop().time()
+        outcome = await write(Put(KEY, b"a"))
+        assert asyncio.get_running_loop().time() - begun_s < 0.3
+        assert held(north) == held(south) == {KEY: b"a"}
+        assert outcome.revision == south.copy.get(KEY).changed
+        await write(Delete(KEY))
+        assert held(north) == held(south) == {}
+
+    play(story)
+
+
+def test_conditions_are_judged_by_what_the_leader_has() -> None:
+    async def story(plant, write) -> None:
+        north, south, _ = plant.sites.values()
+        first = await write(if_revision(0, b"a"))
+        assert first.is_done
+        assert not (await write(if_revision(0, b"again"))).is_done
+        second = await write(if_revision(first.revision, b"b"))
+        assert second.is_done
+        assert not (await write(if_revision(first.revision, b"old"))).is_done
+        await north.engine.change(Put(KEY, b"of north"))
+        assert south.copy.get(KEY).changed == second.revision  # it has not heard of it yet
+        assert not (await write(if_revision(second.revision, b"lost update"))).is_done
+        assert held(north) == held(south) == {KEY: b"of north"}
+
+    play(story)
+
+
+def test_no_update_is_lost_where_both_sites_count() -> None:
+    async def story(plant, write) -> None:
+        async def count(site, change) -> None:
+            for _ in range(15):
+                while True:
+                    item = site.copy.get(KEY)
+                    revision, number = (0, 0) if item is None else (item.changed, int(item.value))
+                    if (await change(if_revision(revision, b"%d" % (number + 1)))).is_done:
+                        break
+                    await site.copy.catch_up()
+                await asyncio.sleep(0.05)
+
+        north, south, _ = plant.sites.values()
+        await asyncio.gather(count(north, north.engine.change), count(south, write))
+        assert held(north) == {KEY: b"30"}
+
+    play(story)
+
+
+@pytest.mark.parametrize(
+    ("operation", "reason"),
+    [
+        (Transaction((), (Put(KEY, b""), Put(b"own", b""))), "found own beside keys of orders/"),
+        (Delete(b"orders/", b"orders0"), "found a range of keys, or an object, of orders/.: ask at north"),
+    ],
+)
+def test_what_the_leader_cannot_write_is_refused(operation, reason) -> None:
+    async def story(plant, write) -> None:
+        with pytest.raises(GatewayError, match=f"nothing was written: {reason}"):
+            await write(operation)
+        assert held(plant["north"]) == held(plant["south"]) == {}
+
+    play(story)
+
+
+def test_the_leader_writes_nothing_but_keys_of_the_rule() -> None:
+    async def story(plant, _write) -> None:
+        for site, key in (("west", KEY), ("south", b"own"), ("south", b"\x00applications/x")):
+            with pytest.raises(SiteRefused):
+                await plant[site].ask("north", PassOn("1", Transaction((), (Put(key, b""),)), {}))
+            assert plant["north"].copy.get(key) is None
+
+    play(story)
+
+
+def test_the_answer_says_whether_it_may_be_written_when_the_line_fails() -> None:
+    async def story(plant, write) -> None:
+        values = histories.record(plant["north"])
+        plant.cut("north", "south")
+        with pytest.raises(GatewayError, match="nothing was written: north leads these keys, and does not"):
+            await write(Put(KEY, b"refused"))
+        plant.heal()
+        plant.cut("north", "south", one_way=True)
+        with pytest.raises(NoAnswer, match="it may be written still") as unsure:
+            await write(Put(KEY, b"unsure"))
+        assert unsure.value.may_have_happened
+        plant.heal()
+        await asyncio.sleep(60)
+        assert values == {KEY: [b"unsure"]}
+
+    play(story)
+
+
+def test_a_write_that_is_on_its_way_is_not_taken_back() -> None:
+    async def story(plant, _write) -> None:
+        south = plant["south"]
+        plant.cut("north", "south", one_way=True)
+        with pytest.raises(NoAnswer) as unsure:
+            await AskingEngine(south.engine, south.copy, patience_s=1).change(Put(KEY, b"a"))
+        assert held(plant["north"]) == {KEY: b"a"}
+        assert unsure.value.may_have_happened
+
+    play(story)
+
+
+def test_a_question_that_comes_twice_is_written_once() -> None:
+    async def story(plant, _write) -> None:
+        values = histories.record(plant["north"])
+        for _ in range(2):
+            await plant["south"].ask("north", PassOn("1", Transaction((), (Put(KEY, b"a"),)), {}))
+        assert values == {KEY: [b"a"]}
+
+    play(story)
+
+
+@pytest.mark.parametrize("name", ["north", "south"])
+@pytest.mark.parametrize("after_s", [0.001, 0.035])
+def test_a_write_outlasts_the_agent_of_either_site(name, after_s) -> None:
+    async def story(plant, _write) -> None:
+        south, values = plant["south"], histories.record(plant["north"])
+        copy = StoreCopy(south.engine)  # of another member
+        following = asyncio.create_task(copy.run())
+        writing = asyncio.create_task(AskingEngine(south.engine, copy).change(Put(KEY, b"a")))
+        await asyncio.sleep(after_s)
+        await plant[name].crash()
+        await plant[name].start()
+        assert (await writing).is_done
+        assert values == {KEY: [b"a"]}
+        following.cancel()
+
+    play(story)
+
+
+def test_a_refused_write_can_be_repeated_with_its_identity() -> None:
+    async def story(plant, write) -> None:
+        identity, values = (
+            WriteIdentity(await plant["south"].engine.open_session(), 1),
+            histories.record(plant["north"]),
+        )
+        plant.cut("north", "south")
+        with pytest.raises(GatewayError, match="nothing was written"):
+            await write(Put(KEY, b"a"), identity)
+        plant.heal()
+        for _ in range(2):
+            assert (await write(Put(KEY, b"a"), identity)).is_done
+        assert values == {KEY: [b"a"]}
+
+    play(story)
+
+
+def test_nothing_is_written_while_the_lead_is_handed_over() -> None:
+    async def story(plant, write) -> None:
+        await plant["north"].parts[0].leads.stop(RULE, "south")
+        with pytest.raises(GatewayError, match="south is about to lead these keys: try again"):
+            await write(Put(KEY, b"a"))
+        assert held(plant["north"]) == {}
+
+    play(story)

@@ -1,0 +1,69 @@
+"""What goes wrong between sites, decided by a seed."""
+
+from __future__ import annotations
+
+import asyncio
+import random
+
+from tests.cluster.storage.sites.plant import Plant
+
+
+async def trouble(plant: Plant, chance: random.Random, *, until_s: float) -> None:
+    """Lines that fail, lose, delay and go one way, agents that die, answers of stores that get lost."""
+    now_s = asyncio.get_running_loop().time
+    while now_s() < until_s:
+        await asyncio.sleep(chance.expovariate(1 / 8))
+        name, other = chance.sample(sorted(plant.sites), 2)
+        site = plant[name]
+        match chance.randrange(8):
+            case 0:
+                plant.cut(name, other)
+            case 1:
+                plant.cut(name, other, one_way=True)
+            case 2:
+                plant.loss = chance.choice((0.05, 0.3))
+            case 3:
+                plant.delay_s = chance.choice((0.002, 0.02, 0.6))
+            case 4:
+                site.engine.loss = chance.choice((0.02, 0.2))
+            case 5 if site.is_running:
+                await site.crash()
+                if chance.random() < 0.7:
+                    await asyncio.sleep(chance.random() * 3)
+                    await site.start()
+            case _:
+                plant.heal()
+                for one in plant.sites.values():
+                    if not one.is_running:
+                        await one.start()
+
+
+async def lose_sites(plant: Plant, chance: random.Random, *, until_s: float) -> None:
+    """One after the other is cut off, in one direction or both, or dead: often until another takes over."""
+    now_s = asyncio.get_running_loop().time
+    while now_s() < until_s:
+        await asyncio.sleep(chance.random() * 20)
+        lost = plant[chance.choice(sorted(plant.sites))]
+        plant.loss, plant.delay_s = chance.choice((0.0, 0.1)), chance.choice((0.002, 0.02, 0.6))
+        lost.engine.loss = chance.choice((0.0, 0.1))
+        if chance.random() < 0.3:
+            await lost.crash()
+        for other in plant.sites:
+            if other != lost.own and chance.random() < 0.8:
+                is_one_way, is_deaf = chance.random() < 0.3, chance.random() < 0.5
+                ends = (other, lost.own) if is_deaf else (lost.own, other)
+                plant.cut(*ends, one_way=is_one_way)
+        await asyncio.sleep(chance.random() * 60)
+        plant.heal()
+        if not lost.is_running:
+            await lost.start()
+
+
+async def recover(plant: Plant, *, after_s: float) -> None:
+    """Everything works again, for so long."""
+    plant.heal()
+    plant.delay_s = 0.02
+    for site in plant.sites.values():
+        if not site.is_running:
+            await site.start()
+    await asyncio.sleep(after_s)

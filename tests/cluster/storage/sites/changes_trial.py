@@ -1,0 +1,368 @@
+"""Three sites, whose lines, clocks, agents and stores fail as a seed decides, and laws that always hold.
+
+.venv/bin/python -m tests.cluster.storage.sites.changes_trial 1000 [FIRST]
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import random
+from functools import cache, partial
+
+from gateway.cluster.given_up import NEEDLESS, WANTED
+from gateway.cluster.guards import guard_of_prefix
+from gateway.cluster.storage.sites.changes.changes import Changes
+from gateway.cluster.storage.sites.config import SiteRule
+from gateway.cluster.storage.sites.ports import Sending
+from gateway.cluster.store import Store
+from gateway.cluster.wire.commands import Check, Delete, Put, Transaction
+from gateway.core.errors import GatewayError
+from tests.cluster.storage.sites.plant import Plant
+from tests.cluster.storage.sites.recording import Recorder, now_s
+from tests.cluster.storage.store_engine import StoreEngine
+from tests.virtual_time import run
+
+DAY_NS = 86_400 * 10**9
+SITES = ("north", "south", "west")
+PLACES = {
+    b"ask/": SITES,
+    b"newest/": SITES,
+    b"south/": SITES,
+    b"fields/": SITES,
+    b"set/": SITES,
+    b"sum/": SITES,
+    b"pair/": ("north", "south"),
+    b"urgent/": ("north", "west"),
+    b"home/": ("north",),
+    b"spare/": SITES,
+}
+SPARE = b"spare/"  # only north has to keep its copy
+WAYS = {b"pair/": "ask", b"urgent/": "ask", b"home/": "ask", SPARE: "ask"}
+
+
+def rule(match, at=SITES, **other):
+    return SiteRule(match=match, at=list(at), **other)
+
+
+@cache
+def rules():
+    found = []
+    for prefix, at in PLACES.items():
+        name = prefix.decode()
+        priority = {"urgent/": "urgent", "set/": "bulk"}.get(name, "normal")
+        both = WAYS.get(prefix, name[:-1])
+        always_at = ["north"] if prefix == SPARE else []
+        found.append(rule(f"{name}*", at, both_changed=both, priority=priority, always_at=always_at))
+    return found
+
+
+class SmallBatches:
+    """Policies by which one change goes at a time: what belongs together goes beyond."""
+
+    def sending(self, _backlog):
+        return Sending(batch=1)
+
+    def sent(self, _backlog, **_):
+        """It is all the same."""
+
+
+def make_parts(site):
+    name = f"{site.own}-{site.plant.chance.random()}"
+    send_policy = SmallBatches() if site.plant.seed % 2 else None
+    kept = 0 if site.plant.seed % 3 else 10_000
+    return [
+        Changes(
+            site.store, site, rules(), clock=site.clock, run=name, send_policy=send_policy, removals_kept=kept
+        )
+    ]
+
+
+def is_given_up(site):
+    return site.engine.store.get(guard_of_prefix(SPARE)) is not None
+
+
+class Violation(AssertionError):
+    """Of a law."""
+
+
+class Trial:
+    """One seed."""
+
+    def __init__(self, seed, *, steps=40):
+        self.chance = random.Random(f"changes {seed}")
+        self.seed = seed
+        self.steps = steps
+        self.writes = 0
+        self.replaced = {}  # by key, what each value that was written replaced
+        self.loose = set()  # keys of which a restored site may have lost something
+        self.totals = {}
+        self.is_restored = False
+        self.backups = {}
+        self.audited = {}
+        self.events = []
+
+    def note(self, *what):
+        self.events.append((round(asyncio.get_running_loop().time(), 2), *what))
+
+    async def play(self):
+        async with Plant(self.seed, make_parts) as plant:
+            self.plant = plant
+            plant.choose_disks()
+            self.recorder = Recorder(plant, rules())
+            for _ in range(self.steps):
+                await asyncio.sleep(self.chance.choice((0, 0.01, 0.3, 3, 20)))
+                if self.chance.random() < 0.65:
+                    await self.write()
+                else:
+                    await self.fail()
+                self.audit()
+            await self.recover()
+            await self.settle("before anybody decides")
+            self.check_nothing_lost()
+            await self.decide()
+            await self.settle("after all was decided", is_equal=True)
+            await self.recorder.check()
+
+    # What people do
+
+    async def write(self):
+        site = self.plant[self.chance.choice(SITES)]
+        allowed = [prefix for prefix, at in PLACES.items() if site.own in at]
+        prefix = self.chance.choice([*allowed, SPARE])
+        if prefix == SPARE and is_given_up(site):
+            await self.wish(site, WANTED)
+            return
+        if prefix == b"pair/":
+            await self.write_pair(site)
+            return
+        key = prefix + str(self.chance.randrange(2)).encode()
+        item = site.engine.store.get(key)
+        before = None if item is None else item.value
+        self.writes += 1
+        new = self.value(prefix, key, before)
+        operation = Delete(key) if new is None else Put(key, new)
+        check = Check(key, revision=0 if item is None else item.changed)
+        try:
+            outcome = await self.change(site, Transaction((check,), (operation,)))
+        except GatewayError:
+            if prefix == SPARE and is_given_up(site):  # just now
+                return
+            raise
+        if outcome.is_done:
+            self.note(site.own, "writes", key, new, "over", before)
+            self.replaced.setdefault(key, {}).setdefault(new or f"removed {self.writes}", set()).add(before)
+            if prefix == b"sum/":
+                step = json.loads(new) - json.loads(before or b"0")
+                self.totals[key] = self.totals.get(key, 0) + step
+
+    async def change(self, site, transaction):
+        """Write at once and without a lost answer, and record it."""
+        return await self.recorder.write(site.own, partial(StoreEngine.change, site.engine), transaction)
+
+    async def wish(self, site, what):
+        """As programs do that need the copy, and the policy that finds it needless."""
+        await StoreEngine.change(site.engine, Put(what + SPARE, b""))
+        self.note(site.own, what)
+
+    def value(self, prefix, key, before):
+        number = self.writes
+        if prefix == b"sum/":
+            return str(json.loads(before or b"0") + self.chance.randrange(1, 9)).encode()
+        if before is not None and self.chance.random() < 0.2:
+            return None
+        if prefix == b"set/":
+            found = json.loads(before or b"[]")
+            return json.dumps([*found[-3:], number]).encode()
+        if prefix == b"fields/":
+            found = json.loads(before or b"{}")
+            return json.dumps({**found, self.chance.choice("abc"): number}).encode()
+        return b"%s %d" % (key, number)
+
+    async def write_pair(self, site):
+        self.writes += 1
+        value, name = b"%d" % self.writes, self.chance.choice((b"1", b"2"))
+        keys = (b"pair/a" + name, b"pair/b" + name)
+        is_removal = self.chance.random() < 0.2
+        operations = [Delete(key) if is_removal else Put(key, value) for key in keys]
+        await self.change(site, Transaction((), tuple(operations)))
+        self.note(site.own, "writes", keys, None if is_removal else value)
+
+    # What fails
+
+    async def fail(self):
+        plant, chance = self.plant, self.chance
+        site = plant[chance.choice(SITES)]
+        what = chance.choice(
+            (
+                "cut",
+                "cut",
+                "one way",
+                "heal",
+                "heal",
+                "loss",
+                "store",
+                "crash",
+                "away",
+                "clock",
+                "jump",
+                "backup",
+                "restore",
+                "needless",
+                "needless",
+                "needless",
+            )
+        )
+        self.note(site.own, what)
+        self.is_restored |= what == "restore" and site.own in self.backups
+        if what in {"cut", "one way"}:
+            plant.cut(*chance.sample(SITES, 2), one_way=what == "one way")
+        elif what == "heal":
+            plant.heal()
+        elif what == "needless":
+            await self.wish(site, NEEDLESS)
+        elif what == "loss":
+            plant.loss = chance.choice((0.1, 0.4))
+        elif what == "store":
+            site.engine.loss = chance.choice((0.1, 0.5))
+        elif what == "crash":
+            await site.crash()
+            await asyncio.sleep(chance.choice((0, 5)))
+            await site.start()
+        elif what == "away":  # for months, by the clocks of all
+            await site.crash()
+            for one in plant.sites.values():
+                one.clock.off_ns += 90 * DAY_NS
+            await asyncio.sleep(5)
+            await site.start()
+        elif what == "jump":
+            site.clock.off_ns += chance.choice((-600, 600)) * 10**9
+        elif what == "clock":
+            site.clock.drift = chance.uniform(-1e-4, 1e-4)
+            site.clock.off_ns += chance.randrange(-(10**9), 10**9)
+        elif what == "backup":
+            self.backups[site.own] = (
+                site.engine.store.encode(),
+                {key: set(values) for key, values in self.replaced.items()},
+                now_s(),
+            )
+        elif site.own in self.backups:
+            await site.crash()
+            data, known, since_s = self.backups[site.own]
+            self.loose |= {
+                key for key, values in self.replaced.items() if set(values) != known.get(key, set())
+            }
+            if site.own == "north":  # it may have had the only copy
+                self.loose |= {key for key in self.replaced if key.startswith(SPARE)}
+            site.engine.store = Store.decode(data)
+            self.recorder.note_loss(site.own, since_s=since_s)
+            self.audited.pop(site.own, None)
+            await site.start()
+
+    async def recover(self):
+        self.plant.heal()
+        for site in self.plant.sites.values():
+            site.clock.drift = 0.0
+            if not site.is_running:
+                await site.start()
+            await self.wish(site, WANTED)
+
+    # Laws
+
+    def audit(self):
+        """Each revision of each store since the last look."""
+        for site in self.plant.sites.values():
+            store = site.engine.store
+            changes = store.changes_after(self.audited.get(site.own, store.oldest - 1))
+            assert changes is not None
+            self.audited[site.own] = store.revision
+            for change in changes:
+                for prefix, at in PLACES.items():
+                    if change.key.startswith(prefix) and site.own not in at:
+                        raise Violation(f"{change.key} is at {site.own}")
+            revisions = {change.revision for change in changes if change.key.startswith(b"pair/")}
+            for revision in revisions:
+                now = [
+                    change.key
+                    for change in changes
+                    if change.revision == revision and change.key.startswith(b"pair/")
+                ]
+                if len(now) % 2:
+                    raise Violation(f"{now} changed alone at {site.own}")
+
+    def shown(self, site):
+        return {key: item.value for key, item in site.engine.store.range(b"\x01", b"", limit=1000)}
+
+    def differences(self):
+        held = {name: self.shown(site) for name, site in self.plant.sites.items()}
+        found = []
+        for prefix, at in PLACES.items():
+            keys = sorted({key for name in at for key in held[name] if key.startswith(prefix)})
+            found += [
+                (key, {name: held[name].get(key) for name in at})
+                for key in keys
+                if len({held[name].get(key) for name in at}) > 1
+            ]
+        return found
+
+    def open_conflicts(self):
+        return {key for site in self.plant.sites.values() for key in site.parts[0]._keeper.table.conflicts}
+
+    async def settle(self, when, *, is_equal=False):
+        """Wait until all sites have the same."""
+        for _ in range(60):
+            await asyncio.sleep(10)
+            for site in self.plant.sites.values():
+                if site.failures:
+                    raise Violation(f"{site.own}: {site.failures[0]!r}") from site.failures[0]
+            self.audit()
+            waiting = set() if is_equal else self.open_conflicts()
+            differences = [one for one in self.differences() if one[0] not in waiting]
+            differences += [site.own for site in self.plant.sites.values() if is_given_up(site)]
+            if not differences and not (is_equal and self.open_conflicts()):
+                return
+        raise Violation(f"{when}: {differences or self.open_conflicts()}")
+
+    def check_nothing_lost(self):
+        """What nobody has replaced who had seen it is there, or waits for a decision."""
+        for key, written in self.replaced.items():
+            if key in self.loose:
+                continue
+            prefix = key[: key.index(b"/") + 1]
+            if prefix == b"sum/" and not self.is_restored:
+                value = self.plant["north"].engine.store.get(key).value
+                if json.loads(value) != self.totals[key]:
+                    raise Violation(f"{key} is {value}, and not {self.totals[key]}")
+            if WAYS.get(prefix, prefix[:-1].decode()) != "ask":
+                continue
+            gone = {old for olds in written.values() for old in olds}
+            for value in written:
+                if isinstance(value, str) or value in gone:
+                    continue
+                if not any(self.shown(site).get(key) == value for site in self.plant.sites.values()):
+                    raise Violation(f"{value} of {key} is lost: {self.differences()}")
+
+    async def decide(self):
+        for site in self.plant.sites.values():
+            answer = site.parts[0].answers["conflicts"]
+            for conflict in json.loads((await answer("GET", b"", "test")).body):
+                choices = conflict["choices"] or [
+                    choice for field in conflict["fields"] for choice in (field["winner"], *field["losers"])
+                ]
+                if not choices:
+                    raise Violation(f"{site.own} has a stuck key: {conflict}")
+                choice = self.chance.choice(choices)["site"]
+                body = json.dumps({"key": conflict["key"], "site": choice}).encode()
+                told = await answer("POST", body, "test")
+                self.note("decided", conflict["key"], choice, told.fault)
+            await asyncio.sleep(30)
+
+
+def try_seed(seed: int) -> tuple[str, list[object]] | None:
+    """What was violated, with all that happened; nothing where all laws hold."""
+    trial = Trial(seed)
+    try:
+        run(trial.play())
+    except (Violation, GatewayError, AssertionError) as error:
+        return f"seed {seed}: {error!r}", trial.events
+    return None

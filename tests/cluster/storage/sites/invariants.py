@@ -1,0 +1,397 @@
+"""The six invariants of several sites, checked on the history of a simulated or real run.
+
+A `History` has only what can be seen from outside: what programs wrote and were answered, how the keys of
+each store changed, and what each site holds at the end. Each exemption quotes docs/sites.md.
+"""
+
+from __future__ import annotations
+
+import enum
+import json
+import math
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Final, NamedTuple
+
+from gateway.cluster.storage.sites.config import SiteRule
+
+LAST_MOMENT_S: Final = 5.0  # until an agent has recorded a write, on the slowest simulated disk
+
+
+class Result(enum.Enum):
+    """The answer to a write."""
+
+    CONFIRMED = "confirmed"
+    REFUSED = "refused"  # nothing was written
+    UNKNOWN = "unknown"
+
+
+class Stored(NamedTuple):
+    """What a site holds under a key."""
+
+    value: bytes
+    is_readable: bool = True  # false for a file or object whose content is missing or wrong
+    is_private: bool = False  # it has a label under `never`
+
+
+@dataclass(eq=False)
+class Write:
+    """A write of one key by a program; a deletion if `value` is None."""
+
+    site: str
+    key: bytes
+    value: bytes | None
+    rule: SiteRule | None  # at its site, when it began
+    began_s: float
+    ended_s: float = math.inf
+    result: Result = Result.UNKNOWN
+    label: str = ""  # the value of the label that `send_by` names
+    parent: Write | None = None  # the write that its site showed when it began
+    elsewhere: Mapping[str, Stored | None] | None = None  # the other sites, when it was confirmed
+
+    def __repr__(self) -> str:
+        action = "deletion" if self.value is None else f"write {self.value[:70]!r}"
+        return f"{action} of {self.key!r} at {self.site} ({self.began_s:.2f} s, {self.result.value})"
+
+    @property
+    def ancestors(self) -> list[Write]:
+        """The writes that this one knowingly replaced."""
+        return [] if self.parent is None else [self.parent, *self.parent.ancestors]
+
+    @property
+    def is_private(self) -> bool:
+        """Whether its label keeps it at its site."""
+        return bool(self.rule and self.rule.send_by and self.label in self.rule.send_by.never)
+
+    @property
+    def must_be_elsewhere(self) -> bool:
+        """Whether a confirmation means that another site has it."""
+        rule = self.rule
+        if rule is None or rule.alone == "continue" or rule.all_or_none or self.is_private:
+            return False
+        if rule.send_by and self.label in (*rule.send_by.wait, *rule.send_by.later):
+            return self.label in rule.send_by.wait
+        return rule.send == "wait"
+
+
+class Transition(NamedTuple):
+    """A change of a key in the store of a site. None: the key is absent."""
+
+    site: str
+    key: bytes
+    before: bytes | None
+    after: bytes | None
+    at_s: float
+
+
+class Loss(NamedTuple):
+    """A site lost what it stored in this period: it was restored, or replaced by an empty one."""
+
+    site: str
+    since_s: float
+    at_s: float
+
+
+class Secret(NamedTuple):
+    """Bytes that occur only in data that must stay at these sites."""
+
+    marker: bytes
+    sites: frozenset[str]
+
+
+class Probe(NamedTuple):
+    """A key that was written on healthy lines while `stuck` could not be applied."""
+
+    key: bytes
+    stuck: bytes
+    missing_at: tuple[str, ...]  # sites that lacked it after `waited_s`
+    waited_s: float
+
+
+class Resolution(NamedTuple):
+    """The operator chose one of the values that `gateway cluster conflicts` listed. None: a deletion."""
+
+    key: bytes
+    chosen: bytes | None
+    listed: tuple[bytes | None, ...]
+
+
+@dataclass
+class History:
+    """Everything that the invariants need to know of a run."""
+
+    rules: Sequence[SiteRule]  # at the end
+    writes: list[Write] = field(default_factory=list)
+    transitions: list[Transition] = field(default_factory=list)
+    losses: list[Loss] = field(default_factory=list)
+    secrets: set[Secret] = field(default_factory=set)
+    probes: list[Probe] = field(default_factory=list)
+    disks: dict[str, list[bytes]] = field(default_factory=dict)  # all that each site ever stored
+    final: dict[str, dict[bytes, Stored]] = field(default_factory=dict)  # once the lines are back
+    set_aside: set[bytes] = field(default_factory=set)  # keys that `gateway cluster leads` lists
+    conflicts: set[bytes] = field(default_factory=set)  # keys that `gateway cluster conflicts` lists
+    resolved: set[bytes] = field(default_factory=set)  # keys whose conflict the operator has resolved
+    resolutions: list[Resolution] = field(default_factory=list)
+
+    def writes_of(self, key: bytes) -> list[Write]:
+        """Return the writes of a key that may have happened."""
+        return [write for write in self.writes if write.key == key and write.result is not Result.REFUSED]
+
+    def write_with(self, key: bytes, value: bytes) -> Write | None:
+        """Return the write that stored this value; None for a merged or ambiguous one."""
+        found = [write for write in self.writes if write.key == key and write.value == value]
+        return found[0] if len(found) == 1 else None
+
+    def is_lost(self, site: str, at_s: float) -> bool:
+        """Return whether a site later lost what it stored at that time."""
+        return any(loss.site == site and loss.since_s <= at_s <= loss.at_s for loss in self.losses)
+
+
+class Violation(AssertionError):
+    """An invariant does not hold. The message begins with its name."""
+
+
+def rule_of(rules: Sequence[SiteRule], key: bytes) -> SiteRule | None:
+    """Return the first rule that matches, without using the product's own lookup."""
+    for rule in rules:
+        match = rule.match.encode()
+        if key.startswith(match[:-1]) if match.endswith(b"*") else key == match:
+            return rule
+    return None
+
+
+def only_deletions_delete(history: History) -> Iterator[str]:
+    """Only an explicit deletion deletes a key, and no site's older state takes a write back."""
+    for change in history.transitions:
+        if change.before is not None and change.after is None and not _may_remove(history, change):
+            yield f"{change.site} removed {change.key!r} at {change.at_s:.2f} s, which nobody had deleted"
+    for write in history.writes:
+        if write.result is not Result.CONFIRMED or write.is_private or _may_be_set_aside(history, write):
+            continue
+        rule = rule_of(history.rules, write.key)
+        if rule is None or write.site not in rule.at or _is_kept_apart(history, write.key):
+            continue  # `at` names "the sites where these keys may lie": no other one shares its changes
+        if write.parent is None or not _has_survived(history, write):
+            continue
+        for site, keys in history.final.items():
+            stored = keys.get(write.key)
+            if stored is None or stored.is_private or site not in rule.at:
+                continue
+            older = history.write_with(write.key, stored.value)
+            if older is None or older not in write.ancestors:
+                continue
+            if not (_counts_as_new(history, older) or _is_chosen_unaware(history, older, write)):
+                yield f"{site} ends with {stored.value[:70]!r}, which the {write} replaced"
+
+
+def _may_remove(history: History, change: Transition) -> bool:
+    assert change.before is not None
+    removed = history.write_with(change.key, change.before)
+    outdated = [] if removed is None else removed.ancestors
+    for write in history.writes_of(change.key):
+        is_deletion = write.value is None and write.began_s <= change.at_s
+        if is_deletion and (write not in outdated or _is_chosen_after_restore(history, write)):
+            return True
+    rule = rule_of(history.rules, change.key)
+    if rule is not None and rule.is_spare_at(change.site):
+        return True  # "remove their copy once no program there has used it for eight days"
+    if rule is not None and rule.all_or_none == "undo" and _is_step(history, change, removed):
+        return True
+    return removed is not None and _may_be_set_aside(history, removed)
+
+
+def _is_chosen_unaware(history: History, older: Write, write: Write) -> bool:
+    """The manual: under `ask`, "the value that a person chooses" wins.
+
+    This counts only in a conflict with a third value, at a site that had not received `write`. A conflict
+    between a write and the value that it replaced is still a violation.
+    """
+    return any(
+        (choice.key, choice.chosen) == (older.key, older.value) and write.value not in choice.listed
+        for choice in history.resolutions
+    )
+
+
+def _is_chosen_after_restore(history: History, deletion: Write) -> bool:
+    return deletion.key in history.resolved and _counts_as_new(history, deletion)
+
+
+def _is_step(history: History, change: Transition, removed: Write | None) -> bool:
+    """The manual: a write "is undone in reverse order if a later site refuses it or does not answer"."""
+    if removed is not None and removed.result is not Result.CONFIRMED:
+        return True
+    if history.is_lost(change.site, change.at_s) and any(
+        write.key == change.key and write.value is None and write.began_s <= change.at_s <= write.ended_s
+        for write in history.writes
+    ):
+        return True  # the step of a deletion, whose disk was lost before it could be undone
+    # A write that is undone and retried, or a deletion that is undone.
+    return any(
+        (later.site, later.key, later.after) == (change.site, change.key, change.before)
+        for later in history.transitions[history.transitions.index(change) :]
+    )
+
+
+def _may_be_set_aside(history: History, write: Write) -> bool:
+    """The manual: a deposed leader's "writes that the new leader never received are set aside".
+
+    It also says: "With `send: wait` no confirmed write is lost with a site".
+    """
+    is_promised = write.result is Result.CONFIRMED and write.must_be_elsewhere
+    return write.key in history.set_aside and not is_promised
+
+
+def _counts_as_new(history: History, write: Write) -> bool:
+    """The manual: "Under `sum`, an addition from the last moment before the backup may count twice".
+
+    Under the other rules such a write returns only if the operator chooses it in a conflict.
+    """
+    rule = write.rule
+    if rule is None or rule.lead or rule.all_or_none:
+        return False
+    if rule.both_changed != "sum" and write.key not in history.resolved:
+        return False
+    stored = [
+        change for change in history.transitions if (change.key, change.after) == (write.key, write.value)
+    ]
+    return any(
+        loss.site == write.site
+        and [change.site for change in stored if change.at_s <= loss.since_s] == [write.site]
+        and loss.since_s - stored[0].at_s < LAST_MOMENT_S
+        for loss in history.losses
+    )
+
+
+def _is_kept_apart(history: History, key: bytes) -> bool:
+    """Return whether sites hold different values under `keep`, and `conflicts` says so.
+
+    The manual: "a written key cannot be deleted or replaced, on any member or by any means".
+    """
+    rule = rule_of(history.rules, key)
+    return rule is not None and rule.keep_ns > 0 and key in history.conflicts
+
+
+def _has_survived(history: History, write: Write) -> bool:
+    """Return whether the write reached a disk that was neither lost nor a copy that may be given up."""
+    rule = write.rule
+    replaced = {ancestor.value for ancestor in write.ancestors}
+    return any(
+        (change.key, change.after) == (write.key, write.value)
+        and (write.value is not None or (change.before in replaced and _is_only_deletion(history, write)))
+        and change.at_s >= write.began_s
+        and not history.is_lost(change.site, change.at_s)
+        and not (rule is not None and rule.is_spare_at(change.site))
+        for change in history.transitions
+    )
+
+
+def _is_only_deletion(history: History, write: Write) -> bool:
+    return all(other is write or other.value is not None for other in history.writes_of(write.key))
+
+
+def confirmed_writes_are_elsewhere(history: History) -> Iterator[str]:
+    """A write confirmed under `send: wait` is readable, with its content, at another site."""
+    for write in history.writes:
+        if write.result is not Result.CONFIRMED or not write.must_be_elsewhere or write.elsewhere is None:
+            continue
+        held = list(write.elsewhere.values())
+        if any(_shows(stored, write) for stored in held):
+            continue
+        if any(write.began_s <= loss.at_s <= write.ended_s for loss in history.losses):
+            continue  # the site that stored it may be the one that was lost meanwhile
+        known = {write, *write.ancestors}
+        rivals = [other for other in history.writes_of(write.key) if other not in known]
+        is_contested = any(rival.began_s <= write.ended_s for rival in rivals)
+        if is_contested and any(stored is None or stored.is_readable for stored in held):
+            continue  # "`both_changed` decides which value wins"
+        yield f"the {write} was confirmed while the other sites had {write.elsewhere}"
+
+
+def _shows(stored: Stored | None, write: Write) -> bool:
+    if stored is None or write.value is None:
+        return stored is None and write.value is None
+    return stored.is_readable and _meaning(stored.value, write) == _meaning(write.value, write)
+
+
+def _meaning(value: bytes, write: Write) -> object:
+    """Return a value without the formatting and order that a merge of JSON may change."""
+    merge = write.rule.both_changed if write.rule else ""
+    if merge == "set" and value.startswith(b"["):
+        return sorted(json.loads(value), key=repr)
+    return json.loads(value) if merge == "fields" and value.startswith(b"{") else value
+
+
+def sites_converge(history: History) -> Iterator[str]:
+    """Once the lines are back, all sites of a rule hold the same keys and content."""
+    for key in sorted({key for keys in history.final.values() for key in keys}):
+        rule = rule_of(history.rules, key)
+        if rule is None:
+            continue
+        held = {site: history.final[site].get(key) for site in rule.at if site in history.final}
+        for site, stored in held.items():
+            if stored is not None and not stored.is_readable:
+                yield f"{site} has {key!r} without its content"
+        if _is_kept_apart(history, key):
+            continue
+        # "If a key that other sites already have gets a label value listed under `never`, those sites keep
+        # the old value."
+        shared = {site: stored for site, stored in held.items() if stored is None or not stored.is_private}
+        values = {site: stored and stored.value for site, stored in shared.items()}
+        if len(set(values.values())) > 1:
+            yield f"{key!r} differs: {values}"
+
+
+def private_data_stays(history: History) -> Iterator[str]:
+    """Data that must stay at a site never appears on another site's disk."""
+    for site, pieces in history.disks.items():
+        disk = b"\xff".join(pieces)
+        for secret in sorted(history.secrets, key=lambda secret: secret.marker):
+            if site not in secret.sites and (at := disk.find(secret.marker)) >= 0:
+                context = disk[max(0, at - 80) : at + 40]
+                yield f"{site} stored {secret.marker!r} of {', '.join(sorted(secret.sites))}: {context!r}"
+
+
+def keep_holds_from_the_write(history: History) -> Iterator[str]:
+    """A key written under `keep` is neither replaced nor deleted, from the write itself."""
+    for change in history.transitions:
+        rule = rule_of(history.rules, change.key)
+        if change.before is None or change.after == change.before or rule is None or not rule.keep_ns:
+            continue
+        write = history.write_with(change.key, change.before)
+        if write is None or write.rule is None or not write.rule.keep_ns:
+            continue  # written before the rule had `keep`
+        new = None if change.after is None else history.write_with(change.key, change.after)
+        if new is not None and new.site == change.site and not (new.rule and new.rule.keep_ns):
+            continue  # "A gateway enforces `at` and `keep` for the writes that it accepts", by its own rule
+        if change.at_s < write.began_s + rule.keep_ns / 1e9:
+            yield f"{change.site} changed the {write} to {change.after!r} at {change.at_s:.2f} s"
+
+
+def stuck_keys_delay_no_other(history: History) -> Iterator[str]:
+    """One key that cannot be applied delays no other key."""
+    for probe in history.probes:
+        if probe.missing_at:
+            sites = ", ".join(probe.missing_at)
+            yield f"{probe.key!r} is not at {sites} after {probe.waited_s:g} s, behind {probe.stuck!r}"
+
+
+INVARIANTS: Final[Sequence[Callable[[History], Iterator[str]]]] = (
+    only_deletions_delete,
+    confirmed_writes_are_elsewhere,
+    sites_converge,
+    private_data_stays,
+    keep_holds_from_the_write,
+    stuck_keys_delay_no_other,
+)
+
+
+def violations(history: History) -> dict[str, str]:
+    """Return the first violation of each invariant that does not hold, by its name."""
+    found = {invariant.__name__: next(invariant(history), "") for invariant in INVARIANTS}
+    return {name: text for name, text in found.items() if text}
+
+
+def check(history: History) -> None:
+    """Raise `Violation` unless all invariants hold."""
+    if found := violations(history):
+        raise Violation("; ".join(f"{name}: {text}" for name, text in found.items()))

@@ -1,0 +1,286 @@
+"""Sites in memory: lines that delay, lose, break and go one way, stores whose answers get lost; by a seed.
+
+    from tests.virtual_time import run
+
+    async def main():
+        async with Plant(seed, make_parts) as plant:
+            await plant["north"].engine.change(Put(b"recipes/1", b"a"))
+            plant.cut("north", "south")
+
+`make_parts(site)` gives the parts of its agent, as they ship. The site is their `SiteLines`,
+and has `store` and `clock`.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from collections.abc import AsyncGenerator, Callable, Collection, Coroutine, Sequence
+from contextlib import aclosing, suppress
+from typing import Any, Self
+
+import msgspec
+
+from gateway.cluster.storage.copy import StoreCopy
+from gateway.cluster.storage.engine import NoAnswer, WriteIdentity
+from gateway.cluster.storage.sites.agent_store import AgentStore
+from gateway.cluster.storage.sites.ports import (
+    AGENT,
+    Figures,
+    Part,
+    SiteRefused,
+    SiteRequest,
+    SiteSilent,
+    Urgency,
+)
+from gateway.cluster.wire.commands import Delete, Operation, Outcome, Put
+from gateway.cluster.wire.watch import Update
+from gateway.core.errors import GatewayError
+from tests.cluster.storage.sites.contents import Contents
+from tests.cluster.storage.store_engine import StoreEngine
+
+WALL_NS = 1_800_000_000 * 10**9  # when virtual time begins, by all right clocks
+STALLS_ONE_IN = 20
+STALL = 20
+DISKS_S = (0.0, 0.005, 0.05, 0.2)  # none, and from a solid-state disk to a worn card
+
+
+class SiteClock:
+    """Of one site: `drift` is how much faster it runs than the truth, `off_ns` by how much it is wrong."""
+
+    def __init__(self) -> None:
+        self.drift = 0.0
+        self.off_ns = 0
+        self.is_right = True
+
+    def monotonic_ns(self) -> int:
+        return round(asyncio.get_running_loop().time() * 1e9 * (1 + self.drift))
+
+    def wall_ns(self) -> int:
+        return WALL_NS + self.off_ns + self.monotonic_ns()
+
+    def is_synchronised(self) -> bool:
+        return self.is_right
+
+
+class ForgetfulEngine(StoreEngine):
+    """Now and then nobody knows whether a change was made. With `disk_s` everything takes its time."""
+
+    word_s = 15.0  # most of the time nothing happens: seeds are quicker
+
+    def __init__(self, chance: random.Random) -> None:
+        super().__init__()
+        self.chance = chance
+        self.loss = 0.0
+        self.disk_s = 0.0  # of a usual write; one in `STALLS_ONE_IN` takes `STALL` times as long
+
+    async def change(self, operation: Operation, identity: WriteIdentity | None = None) -> Outcome:
+        if not self.disk_s:
+            return await self._change(operation, identity)
+        writing = asyncio.ensure_future(self._change_slowly(operation, identity))
+        writing.add_done_callback(lambda done: done.cancelled() or done.exception())
+        return await asyncio.shield(writing)  # it is on its way, also if who asked is gone
+
+    async def _change_slowly(self, operation: Operation, identity: WriteIdentity | None) -> Outcome:
+        store = self.store
+        await self._take_time()
+        if store is not self.store:
+            raise NoAnswer("the store was restored meanwhile", may_have_happened=False)
+        outcome = await self._change(operation, identity)
+        await self._take_time()  # watches may tell of it before its answer comes
+        return outcome
+
+    async def _change(self, operation: Operation, identity: WriteIdentity | None) -> Outcome:
+        if self.chance.random() < self.loss:
+            if self.chance.random() < 0.5:
+                await super().change(operation, identity)
+            raise NoAnswer("lost by the seed", may_have_happened=True)
+        return await super().change(operation, identity)
+
+    async def confirm(self) -> int:
+        revision = await super().confirm()
+        await self._take_time()
+        return revision
+
+    async def watch(self, first: bytes, end: bytes, **how: Any) -> AsyncGenerator[Update, None]:
+        async with aclosing(super().watch(first, end, **how)) as updates:
+            async for update in updates:
+                if update.changes and self.disk_s and self.chance.random() < 0.2:
+                    await self._take_time()
+                yield update
+
+    async def _take_time(self) -> None:
+        if self.disk_s:
+            stall = STALL if self.chance.randrange(STALLS_ONE_IN) == 0 else 1
+            await asyncio.sleep(self.disk_s * self.chance.random() * stall)
+
+
+class PlantSite:
+    """One site, and `SiteLines` of it."""
+
+    def __init__(self, plant: Plant, name: str) -> None:
+        self.plant = plant
+        self.own = name
+        self.engine = ForgetfulEngine(plant.chance)
+        self.contents = Contents()
+        self.clock = SiteClock()
+        self.copy = StoreCopy(self.engine)
+        self.store: AgentStore | None = None
+        self.parts: Sequence[Part] = ()
+        self.failures: list[BaseException] = []  # of parts, which should never raise
+        self._tasks: list[asyncio.Task[Any]] = []
+
+    @property
+    def others(self) -> Collection[str]:
+        return tuple(name for name in self.plant.sites if name != self.own)
+
+    @property
+    def is_running(self) -> bool:
+        return bool(self._tasks)
+
+    def is_reached(self, site: str) -> bool:
+        return self.plant.is_through(self.own, site) and self.plant[site].is_running
+
+    def figures(self, site: str) -> Figures | None:
+        """As `SiteLines.figures`."""
+        if not self.is_reached(site):
+            return None
+        ahead_s = (self.plant[site].clock.wall_ns() - self.clock.wall_ns()) / 1e9
+        return Figures(line="line", round_trip_s=2 * self.plant.delay_s, clock_ahead_s=ahead_s)
+
+    async def start(self) -> None:
+        """Another agent begins, with what the store has."""
+        self.parts = ()  # those of the last agent must not answer meanwhile
+        self.copy = StoreCopy(self.engine)
+        self._tasks = [asyncio.create_task(self.copy.run(), name=f"copy of {self.own}")]
+        while True:
+            with suppress(NoAnswer):
+                await self.engine.change(Put(AGENT, self.own.encode()))
+                break
+        await self.copy.catch_up()
+        agent = self.copy.get(AGENT)
+        assert agent is not None
+        self.store = AgentStore(self.engine, self.copy, term=agent.changed)
+        self.parts = self.plant.make_parts(self)
+        self._tasks += [asyncio.create_task(self._run(part)) for part in self.parts]
+
+    async def _run(self, part: Part) -> None:
+        try:
+            await part.run()
+        except Exception as error:
+            self.failures.append(error)
+            raise
+
+    def spawn(self, work: Coroutine[Any, Any, Any]) -> asyncio.Task[Any]:
+        """Run a call of a program in the agent's process: a crash cancels it."""
+        self._tasks.append(asyncio.create_task(work))
+        return self._tasks[-1]
+
+    async def crash(self) -> None:
+        """The agent ends at once; the store stays."""
+        tasks, self._tasks = self._tasks, []
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
+
+    async def ask(
+        self, site: str, request: SiteRequest, *, urgency: Urgency = Urgency.NORMAL, within_s: float = 30.0
+    ) -> Any:
+        """As `SiteLines.ask`."""
+        plant, data = self.plant, msgspec.msgpack.encode(request)
+        try:
+            async with asyncio.timeout(within_s):
+                await plant.travel(self.own, site)
+                answer = await plant[site].hear(self.own, msgspec.msgpack.decode(data, type=type(request)))
+                data = msgspec.msgpack.encode(answer)
+                await plant.travel(site, self.own)
+                return msgspec.msgpack.decode(data, type=request.answer)
+        except TimeoutError:
+            raise SiteSilent(f"{site} did not answer within {within_s:g} s", may_have_happened=True) from None
+
+    async def hear(self, sender: str, request: SiteRequest) -> Any:
+        """A question of another site, carried out also if nobody waits for the answer any more."""
+        for part in self.parts if self.is_running else ():
+            if handler := part.handlers.get(type(request)):
+                task = asyncio.ensure_future(handler(sender, request))
+                self._tasks.append(task)
+                task.add_done_callback(lambda done: done.cancelled() or done.exception())
+                try:
+                    return await asyncio.shield(task)
+                except asyncio.CancelledError:
+                    if not task.cancelled():
+                        raise
+                    break  # it crashed meanwhile
+                except NoAnswer as error:
+                    raise SiteSilent(str(error), may_have_happened=True) from error
+                except GatewayError as error:
+                    raise SiteRefused(str(error)) from error
+        await asyncio.sleep(3600)  # nobody answers
+        raise AssertionError("more than an hour of patience")
+
+
+class Plant:
+    """Some sites and the lines between them."""
+
+    def __init__(
+        self,
+        seed: int,
+        make_parts: Callable[[Any], Sequence[Part]],
+        *,
+        names: Sequence[str] = ("north", "south", "west"),
+    ) -> None:
+        self.seed = seed
+        self.chance = random.Random(seed)
+        self.make_parts = make_parts
+        self.delay_s = 0.02
+        self.loss = 0.0
+        self._cut: set[tuple[str, str]] = set()
+        self.sites: dict[str, PlantSite] = {}
+        for name in names:
+            self.sites[name] = PlantSite(self, name)
+
+    def __getitem__(self, name: str) -> PlantSite:
+        return self.sites[name]
+
+    async def __aenter__(self) -> Self:
+        for site in self.sites.values():
+            await site.start()
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        for site in self.sites.values():
+            await site.crash()
+
+    def choose_disks(self) -> None:
+        """By the seed. Without this, stores answer in no time."""
+        chance = random.Random(f"disks {self.seed}")
+        for site in self.sites.values():
+            site.engine.disk_s = chance.choice(DISKS_S)
+
+    def cut(self, sender: str, to: str, *, one_way: bool = False) -> None:
+        """Nothing passes any more."""
+        self._cut |= {(sender, to)} if one_way else {(sender, to), (to, sender)}
+
+    def heal(self) -> None:
+        """All lines, and all stores."""
+        self._cut.clear()
+        self.loss = 0.0
+        for site in self.sites.values():
+            site.engine.loss = 0.0
+
+    def is_through(self, sender: str, to: str) -> bool:
+        return (sender, to) not in self._cut
+
+    async def travel(self, sender: str, to: str) -> None:
+        """As long as a message takes; for ever where it is lost."""
+        await asyncio.sleep(self.delay_s * (0.5 + self.chance.random()))
+        if not self.is_through(sender, to) or self.chance.random() < self.loss:
+            await asyncio.sleep(3600)
+
+
+def held(site: PlantSite) -> dict[bytes, bytes]:
+    """What people see of a site's store."""
+    return {key: item.value for key, item in site.copy.range(b"\x01")}
+
+
+__all__ = ["Delete", "Plant", "PlantSite", "Put", "held"]

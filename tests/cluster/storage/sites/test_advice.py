@@ -1,0 +1,153 @@
+"""The analyst advises the policies within what the rules allow. Without an answer the fixed choice counts."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import math
+
+import pytest
+
+from gateway.cluster.replication.advice import Advice
+from gateway.cluster.storage.sites.agreement.asking_engine import AskingEngine
+from gateway.cluster.storage.sites.policies import UseHere
+from gateway.cluster.wire.commands import Put
+from gateway.core.errors import GatewayError
+from tests.cluster.storage.sites.plant import held
+from tests.cluster.storage.sites.policy_sites import ask, pass_time, plant_with
+from tests.cluster.storage.sites.test_policies import AT, verdicts
+from tests.virtual_time import run
+
+KEY = b"notes/1"
+
+
+class Analyst:
+    """Says `advice`; without any it never answers."""
+
+    def __init__(self, **advice) -> None:
+        self.asked = []
+        self.say(**advice)
+
+    def say(self, **advice) -> None:
+        self.advice = Advice(**{"value": 0.0, "confidence": 0.9, **advice}) if advice else None
+
+    async def __call__(self, question) -> Advice:
+        self.asked.append(question)
+        if self.advice is None:
+            await asyncio.Event().wait()
+        return self.advice
+
+
+def play(analyst, story, **rule) -> None:
+    async def main() -> None:
+        async with plant_with([{"match": "notes/*", "at": AT, **rule}], analyst=analyst) as plant:
+            await asyncio.sleep(15)
+            await story(plant, AskingEngine(plant["north"].engine, plant["north"].copy).change)
+            assert not any(site.failures for site in plant.sites.values())
+
+    run(main())
+
+
+async def class_of(plant, write) -> str:
+    """What becomes of a write."""
+    value = b"%f" % asyncio.get_running_loop().time()
+    await write(Put(KEY, value))
+    if held(plant["south"]).get(KEY) == value:
+        return "wait"
+    await asyncio.sleep(20)
+    return "later" if held(plant["south"]).get(KEY) == value else "never"
+
+
+def test_the_analyst_chooses_the_class_until_it_stops_answering() -> None:
+    analyst = Analyst(choice="wait")
+
+    async def story(plant, write) -> None:
+        assert analyst.asked[0].choices == ["later", "wait", "never"]
+        assert await class_of(plant, write) == "wait"
+        said = verdicts(await ask(plant["north"], "explain", b'"notes/1"'))["intelligent"]["says"]
+        assert said == "send: wait; as the analyst advises"
+        analyst.say(choice="never")
+        await pass_time(plant, 1)
+        assert await class_of(plant, write) == "never"
+        analyst.say()
+        await pass_time(plant, 1)
+        await asyncio.sleep(20)
+        assert held(plant["south"]) == held(plant["north"])
+        assert await class_of(plant, write) == "later"
+
+    play(analyst, story, send_by_analyst=["wait", "never"])
+
+
+def test_no_advice_breaks_the_rpo() -> None:
+    async def story(plant, write) -> None:
+        assert await class_of(plant, write) == "never"
+        await asyncio.sleep(90)
+        assert held(plant["south"]) == held(plant["north"])
+
+    play(Analyst(choice="never"), story, send_by_analyst=["never"], rpo="2m")
+
+
+@pytest.mark.parametrize(
+    ("advice", "send"),
+    [({"value": 30}, "wait"), ({"value": 5}, "later"), ({"value": 30, "confidence": 0.2}, "later")],
+)
+def test_writers_wait_where_more_lag_is_foreseen_than_the_rpo_allows(advice, send) -> None:
+    async def story(plant, write) -> None:
+        assert await class_of(plant, write) == send
+
+    play(Analyst(**advice), story, send_by_analyst=["wait"], rpo="10s")
+
+
+@pytest.mark.parametrize(
+    ("advice", "reason"),
+    [
+        ({"choice": "never"}, "found the choice 'never', expected later or wait"),
+        ({"choice": "wait", "value": math.nan}, "found the forecast nan"),
+        ({"choice": "wait", "value": 1e12}, "found the forecast 1e+12"),
+        ({"choice": "wait", "confidence": math.nan}, "found the confidence nan"),
+    ],
+)
+def test_advice_that_cannot_be_changes_nothing_and_is_told_once(advice, reason, caplog) -> None:
+    analyst = Analyst(**advice)
+
+    async def story(plant, write) -> None:
+        await pass_time(plant, 1)
+        assert await class_of(plant, write) == "later"
+        (trouble,) = plant["north"].parts[1].troubles()
+        assert reason in trouble
+        assert caplog.messages.count("advice is not followed") == len(AT)
+        analyst.say(choice="later")
+        await pass_time(plant, 1)
+        assert not plant["north"].parts[1].troubles()
+
+    with caplog.at_level(logging.WARNING):
+        play(analyst, story, send_by_analyst=["wait"])
+
+
+def test_an_analyst_that_fails_leaves_the_fixed_choice() -> None:
+    async def analyst(_question):
+        raise GatewayError("too little is recorded")
+
+    async def story(plant, write) -> None:
+        assert await class_of(plant, write) == "wait"
+
+    play(analyst, story, send="wait", send_by_analyst=["later"])
+
+
+def test_a_copy_rests_while_the_analyst_expects_no_reads() -> None:
+    analyst = Analyst(value=0.1)
+
+    async def story(plant, write) -> None:
+        assert await class_of(plant, write) == "never"
+        analyst.say(value=0.9)
+        await pass_time(plant, 1)
+        assert held(plant["south"]) == held(plant["north"])
+        analyst.say()
+        await pass_time(plant, 1)
+        assert await class_of(plant, write) == "later"
+        await plant["south"].ask("north", UseHere({"notes/*": 10}, {}, {}))
+        await pass_time(plant, 1)
+        asked = [one for one in analyst.asked if one.name == "sites/read/south/notes/*"]
+        assert asked[-1].values == [0, 0, 0, 1]
+
+    play(analyst, story, policies=["analyst"])

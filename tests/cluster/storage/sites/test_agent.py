@@ -1,0 +1,54 @@
+"""One member speaks for its site, another one goes on after it."""
+
+from __future__ import annotations
+
+import asyncio
+
+from gateway.cluster.storage.copy import StoreCopy
+from gateway.cluster.storage.sites.agent import Agent
+from gateway.cluster.storage.sites.agent_store import NotAgent
+from gateway.cluster.wire.commands import Put
+from tests.cluster.storage.sites.plant import SiteClock
+from tests.cluster.storage.store_engine import StoreEngine
+from tests.virtual_time import run
+
+
+def test_another_member_goes_on() -> None:
+    async def main() -> None:
+        engine, spoken, stores = StoreEngine(), [], {}
+
+        def member(name):
+            copy = StoreCopy(engine)
+
+            async def speak(store):
+                spoken.append(name)
+                stores[name] = store
+                await store.change([Put(b"by", name.encode())])
+                await asyncio.sleep(1e6)
+
+            agent = Agent(engine, copy, member=name, clock=SiteClock(), speak=speak)
+            return agent, [asyncio.create_task(copy.run()), asyncio.create_task(agent.run())]
+
+        first, tasks = member("1")
+        await asyncio.sleep(1)
+        second, others = member("2")
+        await asyncio.sleep(60)
+        assert spoken == ["1"]
+        assert first.is_speaking
+        assert second.speaker == "1"
+        assert not second.is_speaking
+        tasks[1].cancel()  # it stops in order: the other one goes on at once
+        await asyncio.sleep(3)
+        assert spoken == ["1", "2"]
+        assert engine.store.get(b"by").value == b"2"
+        try:
+            await stores["1"].change([Put(b"by", b"1")])
+        except NotAgent:
+            pass
+        else:
+            raise AssertionError("an old agent changed the store")
+        assert engine.store.get(b"by").value == b"2"
+        for task in (tasks[0], *others):
+            task.cancel()
+
+    run(main())

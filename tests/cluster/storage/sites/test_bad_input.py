@@ -1,0 +1,109 @@
+"""What cannot be gets one line in the log and a warning, and the last good state stays."""
+
+from __future__ import annotations
+
+import asyncio
+
+import msgspec
+import pytest
+
+from gateway.cluster.storage.sites.changes.messages import Changed, Taken
+from gateway.cluster.storage.sites.changes.records import HEARD
+from gateway.cluster.storage.sites.ports import SiteRefused
+from gateway.cluster.wire.commands import Delete, Put
+from tests.cluster.storage.sites.changes_trial import DAY_NS, rule
+from tests.cluster.storage.sites.plant import held
+from tests.cluster.storage.sites.test_changes import TWO, play
+
+RULES = [rule("recipes/*", TWO, both_changed="newest")]
+KEY = b"recipes/1"
+NOT_TAKEN = "changes of another site are not taken"
+
+
+def overhear(site) -> list[Changed]:
+    """The changes that it sends from now on."""
+    found, ask = [], site.ask
+
+    async def asking(to, request, **options):
+        if isinstance(request, Changed) and request.units:
+            found.append(request)
+        return await ask(to, request, **options)
+
+    site.ask = asking
+    return found
+
+
+@pytest.mark.parametrize(
+    ("spoil", "warning"),
+    [
+        (lambda old: old, "north sends old changes again"),
+        (
+            lambda old: msgspec.structs.replace(old, after=old.upto + 10**6, upto=old.upto + 10**7),
+            "north sends changes behind a gap",
+        ),
+        (lambda old: msgspec.structs.replace(old, origin="west"), "in the name of another site"),
+    ],
+    ids=["replay", "gap", "foreign identity"],
+)
+def test_a_stream_that_cannot_be(spoil, warning, caplog) -> None:
+    async def story(plant) -> None:
+        north, south = plant.sites.values()
+        await asyncio.sleep(5)
+        sent = overhear(north)
+        for value in (b"old", b"new"):
+            await north.engine.change(Put(KEY, value))
+            await asyncio.sleep(5)
+        heard = south.copy.get(HEARD + b"north")
+        for _ in range(3):
+            try:
+                assert (await north.ask("south", spoil(sent[0]))).taken is not Taken.YES
+            except SiteRefused:
+                assert "name" in warning
+        assert (held(south), south.copy.get(HEARD + b"north")) == ({KEY: b"new"}, heard)
+        (trouble,) = south.parts[0].troubles()
+        assert warning in trouble
+        assert caplog.messages.count(NOT_TAKEN) == 1
+        await north.engine.change(Put(KEY, b"goes on"))
+        await asyncio.sleep(700)
+        assert held(south) == {KEY: b"goes on"}
+        assert not south.parts[0].troubles()
+
+    play(RULES, story)
+
+
+def test_a_clock_that_jumps(caplog) -> None:
+    async def story(plant) -> None:
+        north, south = plant.sites.values()
+        await asyncio.sleep(5)
+        north.clock.off_ns += DAY_NS
+        for number in range(3):
+            await north.engine.change(Put(KEY, b"%d" % number))
+            await asyncio.sleep(5)
+        assert held(south) == {KEY: b"2"}
+        (trouble,) = south.parts[0].troubles()
+        assert "its clock is 86400 s ahead" in trouble
+        assert caplog.messages.count("clocks cannot tell which change is the newest") == 1
+
+    play(RULES, story)
+
+
+def test_a_site_that_returns_after_months_brings_nothing_back(caplog) -> None:
+    async def story(plant) -> None:
+        north, south = plant.sites.values()
+        await north.engine.change(Put(KEY, b"a"))
+        await asyncio.sleep(5)
+        await south.crash()
+        await north.engine.change(Delete(KEY))
+        await north.engine.change(Put(b"recipes/2", b"b"))
+        await asyncio.sleep(5)
+        for site in (north, south):
+            site.clock.off_ns += 120 * DAY_NS
+        await asyncio.sleep(60)
+        (lag,) = north.parts[0].backlogs()
+        assert lag.oldest_s * 1e9 > 120 * DAY_NS
+        await south.start()
+        await asyncio.sleep(60)
+        assert held(north) == held(south) == {b"recipes/2": b"b"}
+        assert NOT_TAKEN not in caplog.messages
+
+    play(RULES, story, removals_kept=0)

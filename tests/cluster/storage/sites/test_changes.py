@@ -1,0 +1,440 @@
+"""What changes at one site shows up at the others, whatever fails between them."""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+import json
+
+import msgspec
+import pytest
+
+from gateway.cluster.storage.entries import DETAILS, LOCKS, Details, Manifest, object_line
+from gateway.cluster.storage.sites.changes.changes import Changes
+from gateway.cluster.storage.sites.ports import Sending, SiteSilent
+from gateway.cluster.store import Store
+from gateway.cluster.wire.commands import Delete, Put, Transaction
+from tests.cluster.storage.sites.changes_trial import rule
+from tests.cluster.storage.sites.plant import Plant, held
+from tests.virtual_time import run
+
+TWO = ("north", "south")
+
+
+class ChunkShelf:
+    """Chunks of one site."""
+
+    def __init__(self):
+        self.chunks = {}
+        self.kept = 0
+
+    async def claim(self, digests):
+        return {digest for digest in digests if digest not in self.chunks}
+
+    async def read(self, digest):
+        return self.chunks.get(digest)
+
+    async def keep(self, digest, data):
+        self.chunks[digest] = data
+        self.kept += 1
+
+
+class OneByOne:
+    """Policies by which one change goes at a time."""
+
+    def sending(self, _backlog):
+        return Sending(batch=1)
+
+    def sent(self, _backlog, **_):
+        """It is all the same."""
+
+
+def play(rules, story, *, seed=1, names=TWO, shelves=None, send_policy=None, **other):
+    runs = iter(range(1_000_000))
+
+    def make_parts(site):
+        chunks = None if shelves is None else shelves[site.own]
+        name = f"run {next(runs)}"
+        known = {"clock": site.clock, "chunks": chunks, "send_policy": send_policy}
+        return [Changes(site.store, site, rules, run=name, **known, **other)]
+
+    async def main():
+        async with Plant(seed, make_parts, names=names) as plant:
+            await story(plant)
+            assert not [site.failures for site in plant.sites.values() if site.failures]
+
+    run(main())
+
+
+async def write(site, *changes):
+    """At one revision, whatever the store of the plant forgets."""
+    await site.engine.change(Transaction((), changes))
+
+
+def test_changes_show_up_at_the_sites_of_their_rule() -> None:
+    async def story(plant):
+        north, south, west = plant["north"], plant["south"], plant["west"]
+        await write(north, Put(b"recipes/1", b"a"))
+        await write(north, Put(b"pictures/1", b"p"))
+        await write(south, Put(b"recipes/2", b"b"))
+        await asyncio.sleep(20)
+        assert held(south) == {b"recipes/1": b"a", b"recipes/2": b"b"}
+        assert held(north) == {**held(south), b"pictures/1": b"p"}
+        assert held(west) == {}
+        await write(south, Delete(b"recipes/1"))
+        await write(north, Put(b"recipes/2", b"c"))
+        await asyncio.sleep(20)
+        assert held(south) == {b"recipes/2": b"c"}
+        assert held(north) == {**held(south), b"pictures/1": b"p"}
+
+    play([rule("recipes/*", TWO)], story, names=("north", "south", "west"))
+
+
+def test_labels_travel_with_their_value() -> None:
+    async def story(plant):
+        north, south = plant["north"], plant["south"]
+        details = msgspec.msgpack.encode(Details(content_type="text/csv", labels={"line": 4}, written_ms=5))
+        await write(north, Put(b"recipes/1", b"a"), Put(DETAILS + b"recipes/1", details))
+        await asyncio.sleep(5)
+        found = south.copy.details(b"recipes/1", south.copy.get(b"recipes/1"))
+        assert found.labels == {"line": 4}
+
+    play([rule("*", TWO)], story)
+
+
+def test_a_mirror_that_was_down_is_told_what_changed_meanwhile() -> None:
+    """etcd-io/etcd#13271: what changed while a mirror was down was missing there for good."""
+
+    async def story(plant):
+        north, south = plant["north"], plant["south"]
+        for number in range(10):
+            await write(north, Put(b"recipes/%d" % number, b"a"))
+        await asyncio.sleep(20)
+        assert len(held(south)) == 10
+        await south.crash()
+        await write(north, Delete(b"recipes/1"))
+        await write(north, Put(b"recipes/2", b"b"))
+        await north.crash()
+        await north.start()
+        await write(north, Put(b"recipes/3", b"c"))
+        await asyncio.sleep(600)
+        await south.start()
+        await asyncio.sleep(60)
+        assert held(south) == held(north)
+        assert len(held(south)) == 9
+
+    play([rule("*", TWO)], story)
+
+
+def test_a_line_that_failed_is_used_again_and_the_lag_is_told() -> None:
+    """etcd-io/etcd#9569: the mirror ran on, and copied nothing any more after the line had failed."""
+
+    async def story(plant):
+        north, south = plant["north"], plant["south"]
+        await write(north, Put(b"recipes/1", b"a"))
+        await asyncio.sleep(20)
+        changes = north.parts[0]
+        assert not list(changes.backlogs())
+        plant.cut("north", "south")
+        await write(north, Put(b"recipes/1", b"b"))
+        await asyncio.sleep(300)
+        (lag,) = changes.backlogs()
+        assert (lag.site, lag.match, lag.keys) == ("south", "*", 1)
+        assert 290 < lag.oldest_s < 310
+        plant.heal()
+        await asyncio.sleep(60)
+        assert held(south) == {b"recipes/1": b"b"}
+        assert not list(changes.backlogs())
+
+    play([rule("*", TWO)], story)
+
+
+def test_what_is_merely_absent_is_deleted_nowhere() -> None:
+    """hashicorp/consul-replicate#82: an empty answer of the source deleted 127,739 keys at the other site."""
+
+    async def story(plant):
+        north, south = plant["north"], plant["south"]
+        for number in range(20):
+            await write(north, Put(b"recipes/%d" % number, b"a"))
+        await asyncio.sleep(20)
+        full = held(south)
+        await north.crash()
+        north.engine.store = type(north.engine.store)()  # as a new store that has nothing
+        await north.start()
+        await asyncio.sleep(120)
+        assert held(south) == held(north) == full
+
+    play([rule("*", TWO)], story)
+
+
+def test_what_was_changed_together_shows_up_together() -> None:
+    async def story(plant):
+        north, south = plant["north"], plant["south"]
+        puts = [Put(b"recipes/%d" % number, b"1") for number in range(5)]
+        await write(north, *puts)
+        await asyncio.sleep(20)
+        assert len({south.copy.get(put.key).changed for put in puts}) == 1
+        plant.cut("north", "south")
+        await write(north, *[Put(put.key, b"2") for put in puts])
+        await write(north, Put(puts[3].key, b"3"))  # one of them goes on alone: its set stays whole
+        plant.heal()
+        await asyncio.sleep(60)
+        assert len({south.copy.get(put.key).changed for put in puts}) == 1
+
+    play([rule("*", TWO)], story)
+
+
+def test_a_set_that_is_written_bit_by_bit_shows_up_as_a_whole() -> None:
+    async def story(plant):
+        north, south = plant["north"], plant["south"]
+        for part in (b"steps", b"picture", b"limits"):
+            await write(north, Put(b"recipes/bread/" + part, b"1"))
+            await asyncio.sleep(0.4)
+            assert not held(south)
+        await asyncio.sleep(20)
+        assert len(held(south)) == 3
+        assert len({south.copy.get(key).changed for key in held(south)}) == 1
+
+    play([rule("recipes/*", TWO, together="recipes/{name}/*")], story)
+
+
+def test_content_of_objects_goes_first_and_only_what_is_missing() -> None:
+    shelves = {name: ChunkShelf() for name in TWO}
+
+    async def story(plant):
+        north, south = plant["north"], plant["south"]
+        data = [b"%d" % number * 1000 for number in range(6)]
+        digests = [hashlib.sha256(one).digest() for one in data]
+        shelves["north"].chunks = dict(zip(digests, data, strict=True))
+        shelves["south"].chunks = {digests[0]: data[0]}
+        manifest = Manifest(6000, hashlib.sha256(b"".join(data)).digest(), b"".join(digests))
+        until_ms = north.clock.wall_ns() // 1_000_000 + 86_400_000
+        details = msgspec.msgpack.encode(Details(manifest=manifest, locked_until_ms=until_ms))
+        keep = shelves["south"].keep
+
+        async def fail_once(digest, chunk):
+            assert b"pictures/1" not in held(south)
+            if digest == digests[3] and shelves["south"].kept == 2:
+                shelves["south"].kept += 0
+                shelves["south"].keep = keep
+                raise SiteSilent("the line fails", may_have_happened=True)
+            await keep(digest, chunk)
+
+        shelves["south"].keep = fail_once
+        await write(
+            north, Put(b"pictures/1", object_line(manifest, "")), Put(DETAILS + b"pictures/1", details)
+        )
+        await asyncio.sleep(120)
+        assert held(south) == held(north)
+        assert shelves["south"].chunks == shelves["north"].chunks
+        assert shelves["south"].kept == 5
+        assert south.copy.get(LOCKS + b"pictures/1").value == b"%d" % until_ms
+
+    play([rule("*", TWO)], story, shelves=shelves)
+
+
+def test_each_site_keeps_its_own_until_somebody_decides() -> None:
+    async def story(plant):
+        north, south = plant["north"], plant["south"]
+        plant.cut(*TWO)
+        await write(north, Put(b"recipes/1", b"of north"))
+        await write(south, Put(b"recipes/1", b"of south"))
+        plant.heal()
+        await asyncio.sleep(60)
+        assert held(north) == {b"recipes/1": b"of north"}
+        assert held(south) == {b"recipes/1": b"of south"}
+        assert any("gateway cluster conflicts" in trouble for trouble in north.parts[0].troubles())
+        answer = north.parts[0].answers["conflicts"]
+        (conflict,) = json.loads((await answer("GET", b"", "ann")).body)
+        values = {choice["site"]: choice["value"] for choice in conflict["choices"]}
+        assert values == {"north": "of north", "south": "of south"}
+        told = await answer("POST", b'{"key": "recipes/1", "site": "west"}', "ann")
+        assert "north, south" in told.fault
+        assert not (await answer("POST", b'{"key": "recipes/1", "site": "south"}', "ann")).fault
+        await asyncio.sleep(60)
+        assert held(north) == held(south) == {b"recipes/1": b"of south"}
+        assert not north.parts[0].troubles()
+
+    play([rule("*", TWO)], story)
+
+
+@pytest.mark.parametrize(
+    ("way", "before", "of_north", "of_south", "found"),
+    [
+        ("newest", "1", "2", "3", "3"),
+        ("north", "1", "2", "3", "2"),
+        ("fields", '{"a":1,"b":1}', '{"a":2,"b":1}', '{"a":1,"b":3}', '{"a":2,"b":3}'),
+        ("sum", "10", "12", "13", "15"),
+        ("set", "[1]", "[1,2]", "[1,3]", "[1,2,3]"),
+    ],
+)
+def test_rules_say_what_counts_where_both_changed_it(way, before, of_north, of_south, found) -> None:
+    async def story(plant):
+        north, south = plant["north"], plant["south"]
+        await write(north, Put(b"key", before.encode()))
+        await asyncio.sleep(20)
+        plant.cut(*TWO)
+        await write(north, Put(b"key", of_north.encode()))
+        await asyncio.sleep(1)
+        await write(south, Put(b"key", of_south.encode()))
+        await asyncio.sleep(1)
+        plant.heal()
+        await asyncio.sleep(60)
+        assert held(north) == held(south) == {b"key": found.encode()}
+
+    play([rule("*", TWO, both_changed=way)], story)
+
+
+def test_nobody_says_what_is_newest_while_clocks_differ() -> None:
+    async def story(plant):
+        north, south = plant["north"], plant["south"]
+        plant.cut(*TWO)
+        south.clock.off_ns = 120 * 10**9
+        await write(north, Put(b"key", b"n"))
+        await write(south, Put(b"key", b"s"))
+        await asyncio.sleep(1)
+        plant.heal()
+        await asyncio.sleep(60)
+        assert held(north) == {b"key": b"n"}
+        assert held(south) == {b"key": b"s"}
+        assert any("120 s ahead" in trouble for trouble in north.parts[0].troubles())
+
+    play([rule("*", TWO, both_changed="newest")], story)
+
+
+def test_policies_say_when_keys_go() -> None:
+    class Night:
+        is_night = False
+        sizes = 0
+
+        def sending(self, backlog):
+            return Sending(is_due=self.is_night or backlog.match != "pictures/*")
+
+        def sent(self, backlog, *, keys, size, delay_s):
+            assert keys == 1
+            assert delay_s > (60 if backlog.match == "pictures/*" else 0)
+            self.sizes += size
+
+    send_policy = Night()
+
+    async def story(plant):
+        north, south = plant["north"], plant["south"]
+        await write(north, Put(b"pictures/1", b"p"))
+        await write(north, Put(b"recipes/1", b"r"))
+        await asyncio.sleep(60)
+        assert held(south) == {b"recipes/1": b"r"}
+        send_policy.is_night = True
+        await asyncio.sleep(60)
+        assert held(south) == held(north)
+        assert send_policy.sizes > 0
+
+    play([rule("pictures/*", TWO), rule("recipes/*", TWO)], story, send_policy=send_policy)
+
+
+def test_a_set_stays_whole_where_both_sites_changed_it() -> None:
+    async def story(plant):
+        north, south = plant["north"], plant["south"]
+        steps, picture = b"recipes/bread/steps", b"recipes/bread/picture"
+        await write(north, Put(steps, b"1"), Put(picture, b"1"))
+        await asyncio.sleep(20)
+        plant.cut(*TWO)
+        await write(north, Put(steps, b"north"), Put(picture, b"north"))
+        await write(south, Put(steps, b"south"))
+        plant.heal()
+        await asyncio.sleep(60)
+        assert held(south) == {steps: b"south", picture: b"1"}
+        assert held(north) == {steps: b"north", picture: b"north"}
+        answer = south.parts[0].answers["conflicts"]
+        assert not (await answer("POST", b'{"key": "recipes/bread/steps", "site": "north"}', "ann")).fault
+        await asyncio.sleep(60)
+        assert held(south) == held(north) == {steps: b"north", picture: b"north"}
+        assert south.copy.get(steps).changed == south.copy.get(picture).changed
+
+    play([rule("*", TWO)], story)
+
+
+def test_who_decides_for_another_site_has_decided_all_that_belongs_to_the_key() -> None:
+    class Night:
+        is_night = True
+
+        def sending(self, _backlog):
+            return Sending(is_due=self.is_night)
+
+        def sent(self, _backlog, **_):
+            """It is all the same."""
+
+    send_policy = Night()
+
+    async def story(plant):
+        north, south = plant["north"], plant["south"]
+        plant.cut(*TWO)
+        for site in (north, south):
+            value = site.own.encode()
+            await write(site, Put(b"recipes/1", value), Put(b"recipes/2", value))
+        plant.heal()
+        await asyncio.sleep(60)
+        send_policy.is_night = False  # what changes from here on would wait
+        await asyncio.sleep(5)
+        answer = north.parts[0].answers["conflicts"]
+        assert not (await answer("POST", b'{"key": "recipes/1", "site": "south"}', "ann")).fault
+        told = await answer("POST", b'{"key": "recipes/2", "site": "north"}', "ann")
+        assert told.fault == "recipes/2: no sites have changed this key without knowing of each other"
+        assert held(north) == held(south) == {b"recipes/1": b"south", b"recipes/2": b"south"}
+
+    play([rule("*", TWO)], story, send_policy=send_policy)
+
+
+def test_what_was_removed_at_once_while_no_agent_ran_is_removed_at_once() -> None:
+    async def story(plant):
+        north, south = plant["north"], plant["south"]
+        for number in range(5):
+            await write(north, Put(b"a%d" % number, b""), Put(b"b%d" % number, b""))
+        await asyncio.sleep(20)
+        await north.crash()
+        for number in range(5):
+            await write(north, Delete(b"a%d" % number), Delete(b"b%d" % number))
+        before = south.engine.store.revision
+        await north.start()
+        await asyncio.sleep(20)
+        assert held(south) == {}
+        removed = {}
+        for change in south.engine.store.changes_after(before):
+            if change.key >= b"a":
+                removed.setdefault(change.key[1:], set()).add(change.revision)
+        assert [len(revisions) for revisions in removed.values()] == [1] * 5
+
+    play([rule("*", TWO)], story, send_policy=OneByOne())
+
+
+def test_no_removal_is_forgotten_that_a_restored_site_has_lost() -> None:
+    async def story(plant):
+        north, south = plant["north"], plant["south"]
+        await write(north, Put(b"key", b"a"))
+        await asyncio.sleep(20)
+        backup = north.engine.store.encode()
+        await write(south, Delete(b"key"))
+        await asyncio.sleep(40)
+        for site in (north, south):
+            await site.crash()
+            site.clock.off_ns += 90 * 86_400 * 10**9
+        await south.start()
+        await asyncio.sleep(1)  # its question to the other site is lost
+        north.engine.store = Store.decode(backup)
+        await north.start()
+        await asyncio.sleep(120)
+        assert held(north) == held(south) == {}
+
+    play([rule("*", TWO)], story, removals_kept=0)
+
+
+def test_a_clock_that_is_set_back_holds_nothing_back() -> None:
+    async def story(plant):
+        north, south, west = plant["north"], plant["south"], plant["west"]
+        plant.cut("north", "west")
+        await write(north, Put(b"key", b"a"))
+        await asyncio.sleep(5)
+        south.clock.off_ns -= 3600 * 10**9
+        await asyncio.sleep(60)
+        assert held(west) == held(south) == {b"key": b"a"}
+
+    play([rule("*", ("north", "south", "west"))], story, names=("north", "south", "west"))

@@ -1,0 +1,87 @@
+"""The invariants of sites hold for every combination of rule, value kind, merge rule and event."""
+
+from __future__ import annotations
+
+import itertools
+
+import pytest
+
+from gateway.cluster.storage.sites.config import MERGES as NAMED_MERGES
+from gateway.cluster.storage.sites.config import SiteRule
+from tests.cluster.storage.sites.combination_trial import Trial, play, try_seed
+from tests.cluster.storage.sites.combinations import (
+    MERGES,
+    RULES,
+    SITES,
+    Combination,
+    Event,
+    Kind,
+    combination_of,
+    combinations,
+    refusal_of,
+)
+
+SHARDS = 16
+VALID_RULES = [name for name in RULES if not refusal_of(name, "ask", 2)]
+
+
+def covering_sample() -> list[int]:
+    """Return few seeds: each rule meets both places, and each value kind each merge rule and each event."""
+    seeds, seen = [], set()
+    for wanted in (3, 2, 1):
+        for seed, each in enumerate(combinations()):
+            pairs = {(each.rule, each.place), (each.kind, each.merge), (each.kind, each.event, each.count)}
+            if len(pairs - seen) >= wanted:
+                seeds.append(seed)
+                seen |= pairs
+    return seeds
+
+
+SAMPLE = covering_sample()
+
+
+def test_every_combination_is_generated_unless_the_configuration_refuses_it() -> None:
+    generated = {combination_of(seed) for seed in range(77, 77 + len(combinations()))}
+    for values in itertools.product(RULES, Kind, MERGES, Event, ("north", "south"), (2, 3)):
+        each = Combination(*values)
+        assert (each in generated) == (not refusal_of(each.rule, each.merge, each.count)), each
+    assert len(generated) == len(VALID_RULES) * 3 * 6 * 4 * 2 * 2
+    refused = {"all_or_none-label", "all_or_none-lead", "lead-label", "site_only-wait"}
+    assert RULES.keys() - VALID_RULES == refused
+
+
+def test_the_rules_use_every_choice_that_decides_who_writes_and_when() -> None:
+    rules = [SiteRule.model_validate(combination_of(seed).rule_text()) for seed in SAMPLE]
+    assert {rule.both_changed for rule in rules} == {*NAMED_MERGES, SITES[1]}
+    assert {rule.all_or_none for rule in rules} == {False, True, "undo"}
+    assert {rule.alone for rule in rules if rule.send == "wait"} == {"refuse", "continue"}
+    leads = {(rule.take_over, rule.send) for rule in rules if rule.lead}
+    assert leads == set(itertools.product(("by_hand", "automatic"), ("later", "wait")))
+    assert any(rule.send_by and rule.send_by.never for rule in rules)
+    assert any(rule.keep_ns for rule in rules)
+    assert {len(rule.at) for rule in rules} == {1, 2, 3}
+
+
+@pytest.mark.parametrize("seed", SAMPLE, ids=lambda seed: f"{seed}-{combination_of(seed)}")
+def test_a_covering_sample(seed: int) -> None:
+    assert play(Trial(combination_of(seed), seed)) > 0
+
+
+@pytest.mark.parametrize(
+    "seed",
+    [
+        pytest.param(2164, id="a restored leader does not repeat a forwarded write"),
+        pytest.param(2743, id="an empty leader does not repeat a forwarded write"),
+        pytest.param(2332, id="a leader loses a file before the forwarded write arrives"),
+        pytest.param(3808, id="one lost renewal does not end the lease"),
+    ],
+)
+def test_rare_cases(seed: int) -> None:
+    assert play(Trial(combination_of(seed), seed)) > 0
+
+
+@pytest.mark.long
+@pytest.mark.timeout(900)
+@pytest.mark.parametrize("shard", range(SHARDS))
+def test_all_combinations(shard: int) -> None:
+    assert [found for seed in range(shard, len(combinations()), SHARDS) if (found := try_seed(seed))] == []

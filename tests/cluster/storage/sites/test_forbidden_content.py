@@ -1,0 +1,70 @@
+"""The content of an object or a file does not stay at a site that `at` forbids."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import edge_gateway as eg
+import pytest
+
+from gateway.cluster.rule_guards import RuleGuards
+from gateway.cluster.storage.entries import CHUNK_BYTES
+from gateway.cluster.storage.generated.error_pb2 import REASON_DENIED
+from gateway.cluster.storage.generated.object_service_pb2 import PutChunksRequest
+from tests.cluster.storage.objects.site import Member
+from tests.cluster.storage.objects.test_object_service import refused, with_member
+from tests.cluster.storage.sites.agreement.programs import rule_of
+from tests.cluster.storage.sites.site_processes import RealSites
+from tests.patience import patience
+
+RULE = {"match": "a/*", "at": ["north"]}
+NOT_HERE = "a/1 may not be stored at south"
+SECRET = b"stays at north\xff"
+
+
+def test_an_upload_that_names_its_key_is_refused_before_the_first_chunk(tmp_path: Path) -> None:
+    async def scene(member: Member) -> None:
+        async def put(key: bytes) -> None:
+            call = member.stub.PutChunks([PutChunksRequest(data=key)], metadata=(("object-key-bin", key),))
+            assert [answer async for answer in call]
+
+        member.objects.service.guards = RuleGuards([rule_of(**RULE)], "south")
+        assert NOT_HERE in await refused(put(b"a/1"), REASON_DENIED)
+        assert member.chunk_files() == []
+        await put(b"b/1")
+
+    with_member(tmp_path, scene)
+
+
+def test_a_refused_commit_discards_the_chunks_that_no_object_has(tmp_path: Path) -> None:
+    async def scene(member: Member) -> None:
+        member.objects.service.guards = RuleGuards([rule_of(**RULE)], "south")
+        shared = bytes(CHUNK_BYTES)
+        await member.upload("b/1", shared)
+        before = member.chunk_files()
+        assert NOT_HERE in await refused(member.upload("a/1", shared + SECRET), REASON_DENIED)
+        assert member.chunk_files() == before
+        assert (await member.download("b/1"))[1] == shared
+
+    with_member(tmp_path, scene)
+
+
+@pytest.mark.kills
+@pytest.mark.long
+def test_the_command_and_the_client_leave_nothing_on_the_disk(tmp_path: Path) -> None:
+    south, file = RealSites(tmp_path, rules=[RULE])["south"], tmp_path / "file"
+    file.write_bytes(SECRET * 500_000)
+    try:
+        south.start()
+        assert NOT_HERE in south.cluster("put", "a/1", "--file", str(file))
+        storage = south.storages[1]
+        name, secret = storage.credentials()
+        client = eg.Client(storage.address, application=name, secret=secret, timeout_s=patience(15))
+        with client, file.open("rb") as source:
+            with pytest.raises(eg.Denied, match=NOT_HERE):
+                client.upload("a/1", source)
+            assert source.tell() == CHUNK_BYTES
+    finally:
+        south.stop()
+    files = [path for path in south.members.gateways[1].state.rglob("*") if path.is_file()]
+    assert not [path for path in files if SECRET in path.read_bytes()]

@@ -1,0 +1,238 @@
+"""A site gives up a copy that nobody uses: never the last one, and nobody takes it for deleted."""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+from types import SimpleNamespace
+
+import msgspec
+import pytest
+
+from gateway.cluster.given_up import NEEDLESS, WANTED
+from gateway.cluster.replication import adaptive
+from gateway.cluster.storage.engine import NoAnswer
+from gateway.cluster.storage.entries import DETAILS, Details, Manifest, object_line, version_key
+from gateway.cluster.storage.errors import Failure
+from gateway.cluster.storage.generated import storage_service_pb2 as messages
+from gateway.cluster.storage.generated.error_pb2 import REASON_COMPACTED
+from gateway.cluster.storage.given_up_copies import GivenUpCopies
+from gateway.cluster.storage.sites.agreement.asking_engine import AskingEngine
+from gateway.cluster.storage.sites.changes import copy_source
+from gateway.cluster.storage.sites.use import UseCounter
+from gateway.cluster.storage.storage_service import StorageService
+from gateway.cluster.wire.commands import Check, Delete, Grant, Put, Transaction
+from tests.cluster.storage.sites.changes_trial import SITES, rule
+from tests.cluster.storage.sites.plant import held
+from tests.cluster.storage.sites.policy_sites import ask, pass_time, plant_with
+from tests.cluster.storage.sites.test_changes import ChunkShelf, play
+from tests.virtual_time import run
+
+RULES = [rule("recipes/*", always_at=["north"]), rule("notes/*")]
+RECIPES = {b"recipes/1": b"a", b"recipes/2": b"b", b"recipes/3": b"c"}
+CALL = SimpleNamespace(application=SimpleNamespace(name="test", may_read=lambda _key: True))
+
+
+async def fill(plant) -> None:
+    for (key, value), site in zip(RECIPES.items(), plant.sites.values(), strict=True):
+        await site.engine.change(Put(key, value))
+    await asyncio.sleep(30)
+
+
+async def give_up(site) -> None:
+    """As the policy does."""
+    await site.engine.change(Put(NEEDLESS + b"recipes/", b""))
+    await asyncio.sleep(60)
+
+
+def service_at(site) -> StorageService:
+    copies = GivenUpCopies(site.engine, site.copy)
+    engine = AskingEngine(site.engine, site.copy, copies=copies)
+    return StorageService(engine, site.copy, clock=site.clock, given_up=copies)
+
+
+def test_the_policy_gives_up_a_copy_that_nobody_uses(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(adaptive, "UNUSED_HOURS", 4)
+    rules = [{"match": "recipes/*", "at": list(SITES), "always_at": ["north"], "policies": ["adaptive"]}]
+
+    async def main() -> None:
+        async with plant_with(rules) as plant:
+            north, south, west = plant.sites.values()
+            await fill(plant)
+            use = UseCounter(["recipes/*"], west.engine, member="1", run="a", on_demand=["recipes/*"])
+            counting = asyncio.create_task(use.run())
+            for hour in range(5):
+                assert hour > 2 or held(south) == RECIPES
+                use.need(b"r", b"s")  # as a watch does
+                await pass_time(plant, 1)
+            counting.cancel()
+            assert held(south) == {}
+            assert held(north) == held(west) == RECIPES
+            assert "is given up until" in (await ask(south, "explain", b'"recipes/1"'))["lead"][0]["says"]
+            assert not any(site.failures for site in plant.sites.values())
+
+    run(main())
+
+
+def test_a_copy_that_is_used_once_a_week_stays() -> None:
+    hours, found = 0, []
+    for hour in range(1, 24 * 40):
+        hours, is_time = adaptive.count_unused(hours, is_used=hour % 168 == 0 and hour < 24 * 30)
+        found += [hour // 24] * is_time
+    assert found == [36, 37, 38, 39]
+
+
+def test_nothing_goes_to_a_site_without_a_copy_until_a_program_reads(monkeypatch) -> None:
+    monkeypatch.setattr(copy_source, "PAGE_KEYS", 2)
+
+    async def story(plant) -> None:
+        north, south, west = plant.sites.values()
+        await fill(plant)
+        await give_up(south)
+        await south.crash()
+        await south.start()
+        await north.engine.change(Delete(b"recipes/1"))
+        await west.engine.change(Put(b"recipes/4", b"d"))
+        await north.engine.change(Put(b"notes/1", b"n"))
+        await asyncio.sleep(120)
+        assert held(south) == {b"notes/1": b"n"}
+        assert not [key for key, _ in south.copy.range(b"\x00") if key.endswith(tuple(RECIPES))]
+        assert not [one for site in plant.sites.values() for one in site.parts[0].backlogs()]
+        read = await service_at(south).Read(messages.ReadRequest(key="recipes/2"), CALL)
+        assert read.entry.value == b"b"
+        assert held(south) == held(north) == held(west)
+        assert len(held(south)) == 4
+        await south.engine.change(Put(b"recipes/2", b"of south"))
+        await north.engine.change(Put(b"recipes/3", b"of north"))
+        await asyncio.sleep(30)
+        assert held(south) == held(north) == held(west)
+        assert not [one for site in plant.sites.values() for one in site.parts[0].troubles()]
+
+    play(RULES, story, names=SITES)
+
+
+def test_no_program_takes_the_keys_for_deleted() -> None:
+    async def story(plant) -> None:
+        south = plant["south"]
+        service = service_at(south)
+        await fill(plant)
+        watch = service.Watch(messages.WatchRequest(), CALL)
+        await anext(watch)
+        await give_up(south)
+        with pytest.raises(Failure) as ended:
+            await anext(watch)
+        assert ended.value.reason == REASON_COMPACTED
+        assert len((await service.List(messages.ListRequest(), CALL)).entries) == 3
+        await give_up(south)
+        read = await service.ReadMany(messages.ReadManyRequest(keys=["recipes/3"]), CALL)
+        assert read.entries[0].value == b"c"
+        await give_up(south)
+        create = Transaction((Check(b"recipes/1", revision=0),), (Put(b"notes/1", b""),))
+        assert not (await service._engine.change(create)).is_done
+
+    play(RULES, story, names=SITES)
+
+
+def test_a_read_says_where_the_keys_are_while_no_site_answers() -> None:
+    async def story(plant) -> None:
+        south = plant["south"]
+        await fill(plant)
+        await give_up(south)
+        plant.cut("south", "north")
+        plant.cut("south", "west")
+        with pytest.raises(NoAnswer, match="given up its copy of these keys, which lie at north"):
+            await service_at(south).Read(messages.ReadRequest(key="recipes/2"), CALL)
+        assert "recipes/* is needed here, and cannot be fetched" in south.parts[0].troubles()[0]
+        plant.heal()
+        plant.cut("south", "north")
+        await asyncio.sleep(10)
+        assert held(south) == RECIPES  # west has one too
+        assert not south.parts[0].troubles()
+
+    play(RULES, story, names=SITES)
+
+
+async def only_here(plant) -> None:
+    plant["south"].parts[0]._senders["north"].pace.is_due = lambda *_, **__: False
+    plant.cut("south", "west")
+    await plant["south"].engine.change(Put(b"recipes/2", b"new"))
+
+
+async def cut_off(plant) -> None:
+    plant.cut("south", "north")
+
+
+async def in_conflict(plant) -> None:
+    for site in ("north", "south"):
+        await plant[site].engine.change(Put(b"recipes/1", site.encode()))
+
+
+async def with_a_lease(plant) -> None:
+    engine = plant["south"].engine
+    await engine.change(Put(b"recipes/2", b"b", (await engine.change(Grant(10**9))).revision))
+
+
+async def with_older_versions(plant) -> None:
+    await plant["south"].engine.change(Put(version_key(b"recipes/2", 1), b""))
+
+
+@pytest.mark.parametrize("trouble", [only_here, cut_off, in_conflict, with_a_lease, with_older_versions])
+def test_the_last_copy_of_anything_stays(trouble) -> None:
+    async def story(plant) -> None:
+        await fill(plant)
+        await trouble(plant)
+        await asyncio.sleep(5)
+        await give_up(plant["south"])
+        assert held(plant["south"]).keys() == RECIPES.keys()
+        await plant["south"].engine.change(Put(b"recipes/4", b""))  # no guard is left
+
+    play(RULES, story, names=SITES)
+
+
+def test_sites_whose_rules_differ_do_not_rely_on_each_other() -> None:
+    async def story(plant) -> None:
+        await fill(plant)
+        plant["north"].parts[0]._rules.all[0].always_at = ("south",)
+        await give_up(plant["south"])
+        assert held(plant["south"]) == RECIPES
+
+    play(RULES, story, names=SITES)
+
+
+def test_a_site_that_always_has_a_copy_keeps_it_and_fetches_one_that_it_gave_up_before() -> None:
+    rules = list(RULES)
+
+    async def story(plant) -> None:
+        await fill(plant)
+        for site in plant.sites.values():
+            await give_up(site)
+        assert [held(site) for site in plant.sites.values()] == [RECIPES, {}, {}]
+        rules[0] = rule("recipes/*")
+        await plant["south"].crash()
+        await plant["south"].start()
+        await asyncio.sleep(10)
+        assert held(plant["south"]) == RECIPES
+
+    play(rules, story, names=SITES)
+
+
+def test_objects_come_back_with_their_content() -> None:
+    shelves = {name: ChunkShelf() for name in SITES}
+    digest = hashlib.sha256(b"picture").digest()
+    manifest = Manifest(7, digest, digest)
+    details = Put(DETAILS + b"recipes/p", msgspec.msgpack.encode(Details(manifest=manifest)))
+
+    async def story(plant) -> None:
+        north, south, _ = plant.sites.values()
+        await fill(plant)
+        await give_up(south)
+        shelves["north"].chunks[digest] = b"picture"
+        await north.engine.change(Transaction((), (Put(b"recipes/p", object_line(manifest, "")), details)))
+        await asyncio.sleep(30)
+        assert not shelves["south"].chunks
+        await south.engine.change(Put(WANTED + b"recipes/", b""))
+        await asyncio.sleep(1)
+        assert south.copy.details(b"recipes/p", south.copy.get(b"recipes/p")).manifest == manifest
+        assert shelves["south"].chunks == {digest: b"picture"}
+
+    play(RULES, story, names=SITES, shelves=shelves)

@@ -1,0 +1,220 @@
+"""Each invariant notices a history that violates it, and a faulty agent in the simulator."""
+
+from __future__ import annotations
+
+import asyncio
+from types import SimpleNamespace
+
+import pytest
+
+from gateway.cluster.storage.sites.config import SiteRule
+from gateway.cluster.wire.commands import Delete
+from tests.cluster.storage.sites.combination_trial import Trial, agent_of, play
+from tests.cluster.storage.sites.combinations import Combination, Event, Kind, section_of
+from tests.cluster.storage.sites.invariants import (
+    History,
+    Loss,
+    Probe,
+    Resolution,
+    Result,
+    Secret,
+    Stored,
+    Transition,
+    Violation,
+    Write,
+    violations,
+)
+
+KEY = b"data/1"
+BOTH = ["north", "south"]
+
+
+def history_of(**rule) -> History:
+    """Return a correct history: north writes a key, and south gets it."""
+    history = History([SiteRule.model_validate({"match": "data/*", "at": BOTH, **rule})])
+    write(history, b"a", at_s=1)
+    return history
+
+
+def write(history: History, value: bytes | None, *, at_s: float) -> Write:
+    """Add a confirmed write at north that reaches south."""
+    parent, stored = history.writes[-1] if history.writes else None, value and Stored(value)
+    added = Write("north", KEY, value, history.rules[0], at_s, at_s + 0.5, Result.CONFIRMED, parent=parent)
+    added.elsewhere = {"south": stored}
+    history.writes.append(added)
+    history.transitions += [Transition(site, KEY, parent and parent.value, value, at_s) for site in BOTH]
+    history.final = {site: {KEY: stored} if stored else {} for site in BOTH}
+    return added
+
+
+def remove_everywhere(history: History, *, at_s: float) -> None:
+    history.transitions += [Transition(site, KEY, history.writes[-1].value, None, at_s) for site in BOTH]
+    history.final = {site: {} for site in BOTH}
+
+
+def test_a_removal_needs_a_deletion_that_is_newer_and_was_not_refused() -> None:
+    history = history_of()
+    deletion = write(history, None, at_s=2)
+    assert not violations(history)
+    deletion.result = Result.REFUSED
+    assert violations(history).keys() == {"only_deletions_delete"}
+    deletion.result = Result.CONFIRMED
+    write(history, b"b", at_s=3)
+    remove_everywhere(history, at_s=4)
+    assert violations(history).keys() == {"only_deletions_delete"}
+
+
+@pytest.mark.parametrize("value", [b"b", None])
+def test_a_restored_site_must_not_take_back_what_another_site_has(value: bytes | None) -> None:
+    history = history_of()
+    write(history, value, at_s=2)
+    history.losses.append(Loss("north", 1.5, 3))
+    history.final = {site: {KEY: Stored(b"a")} for site in BOTH}
+    assert violations(history).keys() == {"only_deletions_delete"}
+    history.losses.append(Loss("south", 1.5, 3))
+    assert not violations(history)
+
+
+def test_a_write_that_waited_is_not_set_aside() -> None:
+    lead = {"lead": "north", "take_over": "automatic", "witness": "west"}
+    for send, expected in (("later", set()), ("wait", {"only_deletions_delete"})):
+        history = history_of(send=send, **lead)
+        remove_everywhere(history, at_s=2)
+        assert violations(history).keys() == {"only_deletions_delete"}
+        history.set_aside.add(KEY)
+        assert violations(history).keys() == expected
+
+
+@pytest.mark.parametrize("elsewhere", [None, Stored(b"older"), Stored(b"a", is_readable=False)])
+def test_a_confirmed_write_must_be_readable_elsewhere(elsewhere: Stored | None) -> None:
+    for alone, expected in (("refuse", {"confirmed_writes_are_elsewhere"}), ("continue", set())):
+        history = history_of(send="wait", alone=alone)
+        assert not violations(history)
+        history.writes[0].elsewhere = {"south": elsewhere}
+        assert violations(history).keys() == expected
+
+
+@pytest.mark.parametrize("south", [{}, {KEY: Stored(b"b")}, {KEY: Stored(b"a", is_readable=False)}])
+def test_sites_must_end_with_the_same_keys_and_content(south: dict[bytes, Stored]) -> None:
+    history = history_of()
+    history.final["south"] = south
+    assert violations(history).keys() == {"sites_converge"}
+
+
+def test_a_secret_must_not_be_on_another_disk() -> None:
+    history = history_of()
+    history.secrets.add(Secret(b"finding", frozenset(["north"])))
+    history.disks = {"north": [b"a finding"], "south": [b"a bed"]}
+    assert not violations(history)
+    history.disks["south"].append(b"\x00record of a finding")
+    assert violations(history).keys() == {"private_data_stays"}
+
+
+@pytest.mark.parametrize("value", [b"b", None])
+def test_a_kept_key_must_not_change_before_its_time(value: bytes | None) -> None:
+    for at_s, expected in ((1.001, {"keep_holds_from_the_write"}), (62, set())):
+        history = history_of(keep="1m")
+        write(history, value, at_s=at_s)
+        assert violations(history).keys() == expected
+
+
+def test_a_key_must_not_wait_behind_a_stuck_one() -> None:
+    history = history_of()
+    history.probes.append(Probe(KEY, b"data/stuck", ("south",), 10))
+    assert violations(history).keys() == {"stuck_keys_delay_no_other"}
+
+
+class MirrorsAbsence(Trial):
+    """South deletes what north has lost."""
+
+    def parts(self, site):
+        async def mirror():
+            while True:
+                await asyncio.sleep(0.1)
+                lost = self.recorder.read_all("south").keys() - self.recorder.read_all("north").keys()
+                for key in sorted(lost) if self.recorder.history.losses else ():
+                    await site.store.change([Delete(key)])
+
+        extra = SimpleNamespace(handlers={}, answers={}, run=mirror)
+        return [*super().parts(site), *([extra] if site.own == "south" else [])]
+
+
+class AsksForNoChunks(Trial):
+    """A site claims to have the content of each object."""
+
+    def parts(self, site):
+        async def claim(_digests):
+            return set()
+
+        site.contents.claim = claim
+        return super().parts(site)
+
+
+class IgnoresNever(Trial):
+    """Agents send keys whatever their label says."""
+
+    def parts(self, site):
+        section = section_of(site.own, self.combination.sites, [self.combination.rule_text("later")])
+        return agent_of(site, section)
+
+
+class LocksLater(Trial):
+    """Programs write without the lock of `keep`, which the agent adds afterwards."""
+
+    def engine(self, site):
+        return site.engine
+
+
+class StopsAtAStuckKey(Trial):
+    """A site sends nothing while another one lacks the stuck key."""
+
+    def parts(self, site):
+        async def ask(other, request, **options):
+            if self.recorder.read(site.own, b"data/stuck") and not self.recorder.history.probes:
+                await asyncio.sleep(15)
+            return await type(site).ask(site, other, request, **options)
+
+        site.ask = ask
+        return super().parts(site)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("faulty", "rule", "kind", "invariant"),
+    [
+        (MirrorsAbsence, "later", Kind.KEY, "only_deletions_delete"),
+        (AsksForNoChunks, "wait", Kind.OBJECT, "confirmed_writes_are_elsewhere"),
+        (AsksForNoChunks, "lead", Kind.OBJECT, "sites_converge"),
+        (IgnoresNever, "label", Kind.KEY, "private_data_stays"),
+        (LocksLater, "keep", Kind.KEY, "keep_holds_from_the_write"),
+        (StopsAtAStuckKey, "later", Kind.KEY, "stuck_keys_delay_no_other"),
+    ],
+)
+def test_the_simulator_notices_a_faulty_agent(faulty, rule: str, kind: Kind, invariant: str) -> None:
+    combination = Combination(rule, kind, "sum", Event.REPLACEMENT, "north", 2)
+    for seed in range(30):
+        try:
+            play(faulty(combination, seed))
+        except Violation as violation:
+            if invariant in str(violation):
+                return
+    pytest.fail(f"no seed violated {invariant}")
+
+
+def test_an_operator_may_choose_a_replaced_value_only_where_its_successor_is_unknown() -> None:
+    history = history_of()
+    write(history, b"b", at_s=2)
+    history.final = {site: {KEY: Stored(b"a")} for site in BOTH}
+    history.resolutions = [Resolution(KEY, b"a", (b"a", b"b"))]
+    assert violations(history).keys() == {"only_deletions_delete"}
+    history.resolutions = [Resolution(KEY, b"a", (b"a", b"c"))]
+    assert not violations(history)
+
+
+def test_the_step_of_a_refused_deletion_must_be_undone_unless_its_disk_is_lost() -> None:
+    history = history_of(all_or_none="undo")
+    history.writes.append(Write("north", KEY, None, history.rules[0], 2, 9, Result.REFUSED))
+    history.transitions.append(Transition("south", KEY, b"a", None, 3))
+    assert violations(history).keys() == {"only_deletions_delete"}
+    history.losses.append(Loss("south", 1.5, 4))
+    assert not violations(history)

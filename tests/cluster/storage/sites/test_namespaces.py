@@ -1,0 +1,230 @@
+"""Three real clusters, each in a network of its own, with delayed lines and programs that write all the time.
+
+North has three members with the embedded store, south keeps its keys in etcd, west is the witness. First the
+gateway that speaks for north is drained, then north is lost.
+"""
+
+from __future__ import annotations
+
+import json
+import math
+import os
+import re
+import subprocess
+import sys
+import time
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, closing
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from tests.clients.programs import CLIENTS
+from tests.cluster.networks import SUBNET, Network, network
+from tests.cluster.storage.engines.etcd_members import EtcdMembers
+from tests.cluster.storage.sites import invariants
+from tests.cluster.storage.sites.far_line import FarLine
+from tests.cluster.storage.sites.invariants import History, Result, Secret, Stored, Transition, Write, rule_of
+from tests.cluster.storage.sites.judge import Porcupine
+from tests.cluster.storage.sites.load import APPLICATION, REGISTER
+from tests.cluster.storage.sites.site_processes import RealSite, RealSites
+from tests.patience import patience
+from tests.system.waiting import ROOT, Background, until
+
+pytestmark = [pytest.mark.kills, pytest.mark.long, pytest.mark.timeout(1200)]
+NUMBERS = {"north": 1, "south": 2, "west": 3}
+DELAY_S = 0.04
+RPO_S, RTO_S = 5, 45
+BOTH = ["north", "south"]
+RULES = [
+    {"match": "notes/*", "at": BOTH, "rpo": f"{RPO_S}s"},
+    {"match": "released/*", "at": BOTH, "all_or_none": True},
+    {"match": "pictures/*", "at": ["north"]},
+    {
+        "match": "orders/*", "at": BOTH, "lead": "north", "take_over": "automatic", "witness": "west",
+        "send": "wait", "alone": "continue", "rto": f"{RTO_S}s",
+    },
+]  # fmt: skip
+LIST = """
+import json, sys, edge_gateway as eg
+with eg.Client(sys.argv[1], application=sys.argv[2], secret=sys.argv[3]) as client:
+    print(json.dumps({entry.key: entry.text for entry in client.list()}))
+"""
+PICTURE = "a picture that stays at north"
+RESULTS = {"done": Result.CONFIRMED, "unknown": Result.UNKNOWN}
+
+
+class Program:
+    """`load.py` in the network of a site."""
+
+    def __init__(self, name: str, site: RealSite, number: int, before: tuple[str, ...], folder: Path) -> None:
+        """`number`: the member that it calls."""
+        storage = site.storages[number]
+        secret = re.search(r"secret: (\S+)", storage.app("add", APPLICATION, "--may", "read,write *"))[1]
+        self._python = [*before, sys.executable]
+        self._call = [storage.address, APPLICATION, secret]
+        self._options = {"cwd": ROOT, "env": {**os.environ, "PYTHONPATH": f"{ROOT}:{CLIENTS / 'python'}"}}
+        self.site = name
+        self._file = folder / f"{name}.jsonl"
+        with self._file.open("wb") as file:
+            command = [*self._python, "-m", "tests.cluster.storage.sites.load", name, secret, storage.address]
+            self._process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=file, **self._options)
+
+    def writes(self, prefix: str = "", *, after_ns: int = 0) -> list[dict[str, Any]]:
+        """Those that have their answer."""
+        found = map(json.loads, self._file.read_text().split("\n")[:-1])
+        return [one for one in found if one["key"].startswith(prefix) and one["begin"] > after_ns]
+
+    def done(self, prefix: str, *, after_ns: int = 0) -> list[dict[str, Any]]:
+        return [one for one in self.writes(prefix, after_ns=after_ns) if one["outcome"] == "done"]
+
+    def await_orders(self, count: int, *, within_s: float = 90) -> None:
+        """So many more."""
+        now_ns = time.monotonic_ns()
+        until(
+            lambda: len(self.done("orders/", after_ns=now_ns)) >= count,
+            lambda: f"{count} orders: {self.writes()[-3:]}",
+            within_s=within_s,
+        )
+
+    def values(self) -> dict[str, str]:
+        """Return all keys and values of its site."""
+        return json.loads(subprocess.check_output([*self._python, "-c", LIST, *self._call], **self._options))
+
+    def end(self) -> None:
+        """Once the calls that are under way have their answers."""
+        self._process.communicate(timeout=patience(120))
+
+    def close(self) -> None:
+        self._process.kill()
+        self._process.communicate()
+
+
+def check_invariants(
+    sites: RealSites, programs: Sequence[Program], before: dict[str, str], final: dict[str, str]
+) -> None:
+    """Check the run as south saw it; north stays lost. `before`: the keys of south just before the loss."""
+    history = History(sites.rules, secrets={Secret(PICTURE.encode(), frozenset({"north"}))})
+    for program in programs:
+        for record in program.writes():
+            key = record["key"].encode()
+            write = Write(
+                program.site,
+                key,
+                record["value"].encode(),
+                rule_of(sites.rules, key),
+                began_s=record["begin"] / 1e9,
+                ended_s=record.get("end", math.inf) / 1e9,
+                result=RESULTS.get(record["outcome"], Result.REFUSED),
+            )
+            if record.get("expected"):
+                write.parent = history.write_with(key, record["expected"].encode())
+            history.writes.append(write)
+    now_s = time.monotonic()
+    for old, new in (({}, before), (before, final)):
+        for name in old.keys() | new.keys():
+            if old.get(name) != new.get(name):
+                values = [held[name].encode() if name in held else None for held in (old, new)]
+                history.transitions.append(Transition("south", name.encode(), *values, now_s))
+    history.final["south"] = {key.encode(): Stored(value.encode()) for key, value in final.items()}
+    for name in ("south", "west"):
+        files = sites[name].members.gateways[1].state.rglob("*")
+        history.disks[name] = [path.read_bytes() for path in files if path.is_file()]
+    history.disks["south"] += [value.encode() for value in final.values()]  # its keys are in etcd
+    invariants.check(history)
+
+
+@pytest.fixture
+def networks() -> Iterator[tuple[Network, Background]]:
+    with network(NUMBERS.values()) as made, closing(Background()) as switch:
+        made.enter(switch)
+        yield made, switch
+
+
+def test_a_gateway_is_drained_and_a_site_is_lost_under_load(networks, tmp_path: Path) -> None:
+    made, switch = networks
+    porcupine, lines = Porcupine(tmp_path), dict[FarLine, set[str]]()
+    before = {name: made.before(number) for name, number in NUMBERS.items()}
+
+    def way(here: str, there: str, port: int) -> str:
+        line = FarLine(port, switch, delay_s=DELAY_S, host=made.host(NUMBERS[there]), listen=f"{SUBNET}.254")
+        lines[line] = {here, there}
+        return line.address
+
+    with ExitStack() as stack:
+        etcd = stack.enter_context(EtcdMembers(tmp_path, before=before["south"], max_txn_ops=1024))
+        on_etcd = {"engine": "etcd", "etcd": {"addresses": list(etcd.settings().addresses)}}
+        sites = RealSites(
+            tmp_path,
+            list(NUMBERS),
+            count={"north": 3, "south": 1, "west": 1},
+            rules=RULES,
+            ways=way,
+            hosts={name: made.host(number) for name, number in NUMBERS.items()},
+            before=before,
+            storage={"south": on_etcd},
+        )
+        stack.push(sites)
+        sites.start()
+        north, south = sites["north"], sites["south"]
+        until(
+            lambda: len(re.findall(r"(?<!not) reached for", north.cluster("sites"))) == 2,
+            "the lines",
+            within_s=90,
+        )
+        until(lambda: re.search(r"orders/\* +north", south.cluster("leads")), "that south knows who leads")
+        speaker = int(re.search(r"member (\d) speaks", north.cluster("sites"))[1])
+        at_north = stack.enter_context(closing(Program("north", north, speaker, before["north"], tmp_path)))
+        at_south = stack.enter_context(closing(Program("south", south, 1, before["south"], tmp_path)))
+        programs = at_north, at_south
+        for program in programs:
+            program.await_orders(10)
+        for key, value in (("released/bread", "1"), ("pictures/1", PICTURE)):
+            assert "put is done" in north.cluster("put", key, value)
+
+        north.cluster("drain", number=speaker)
+        other = speaker % 3 + 1
+        until(
+            lambda: re.search(rf"member [^{speaker}] speaks", north.cluster("sites", number=other)), "an heir"
+        )
+        for program in programs:
+            program.await_orders(20)
+        failed = [one for program in programs for one in program.writes() if "error" in one]
+        assert not failed, "a call failed while a gateway was drained"
+
+        before_loss = at_south.values()
+        lost_ns = time.monotonic_ns()
+        for line, ends in lines.items():
+            if "north" in ends:
+                line.cut()
+        north.stop()
+        at_north.close()
+        stopped_ns = time.monotonic_ns()
+        at_south.await_orders(5, within_s=3 * RTO_S)
+        at_south.end()
+        final = at_south.values()
+
+    check_invariants(sites, programs, before_loss, final)
+    kept = final.keys()
+    recovery_s = (at_south.done("orders/", after_ns=stopped_ns)[0]["end"] - lost_ns) / 1e9
+    lacking = [one["end"] for one in at_north.done("notes/") if one["key"] not in kept]
+    lacking_s = (lost_ns - min([lost_ns, *lacking])) / 1e9
+    print(f"recovery time {recovery_s:.1f} s, recovery point {lacking_s:.2f} s, {len(kept)} keys")
+    assert recovery_s <= RTO_S
+    assert lacking_s <= RPO_S
+    assert {"released/bread", "pictures/1"} & kept == {"released/bread"}
+    orders = [one for program in programs for one in program.done("orders/")]
+    assert {one["key"] for one in orders} <= kept, "a confirmed order is lost"
+    assert not [one for one in at_south.writes("notes/") if "error" in one], "south did not work alone"
+    history = [
+        one
+        for program in programs
+        for one in program.writes(REGISTER)
+        if one["outcome"] in {"done", "unknown"}
+    ]
+    # The write that north's program was killed in may have been made.
+    last = at_north.writes("notes/")[-1]
+    history.append({"value": f"north {last['key'].rpartition('/')[2]}", "begin": last["begin"]})
+    assert len(history) > 10
+    assert porcupine.is_linearizable(history)

@@ -1,0 +1,52 @@
+"""The sites that others are tested with: what they ask arrives, and does not where a line is cut."""
+
+from __future__ import annotations
+
+import asyncio
+from types import SimpleNamespace
+from typing import ClassVar
+
+import msgspec
+import pytest
+
+from gateway.cluster.storage.sites.ports import SiteRequest, SiteSilent
+from tests.cluster.storage.sites.plant import Plant
+from tests.virtual_time import run
+
+
+class Sum(msgspec.Struct, frozen=True, array_like=True):
+    value: int
+
+
+class Add(SiteRequest, frozen=True, array_like=True):
+    answer: ClassVar = Sum
+    one: int
+    other: int
+
+
+def adding(_site):
+    async def add(sender, request):
+        assert sender == "north"
+        return Sum(request.one + request.other)
+
+    return [SimpleNamespace(handlers={Add: add}, run=lambda: asyncio.sleep(1e6))]
+
+
+def test_questions_arrive_unless_a_line_is_cut() -> None:
+    async def main() -> None:
+        async with Plant(1, adding) as plant:
+            north = plant["north"]
+            assert await north.ask("south", Add(1, 2)) == Sum(3)
+            plant.cut("south", "north", one_way=True)
+            with pytest.raises(SiteSilent) as silent:
+                await north.ask("south", Add(1, 2))
+            assert silent.value.may_have_happened
+            plant.heal()
+            await plant["south"].crash()
+            with pytest.raises(SiteSilent):
+                await north.ask("south", Add(1, 2))
+            await plant["south"].start()
+            assert await north.ask("south", Add(2, 2)) == Sum(4)
+            assert not north.failures
+
+    run(main())

@@ -1,0 +1,220 @@
+"""What the policies decide is what the stream does, and `explain` says why."""
+
+from __future__ import annotations
+
+import asyncio
+
+import msgspec
+import pytest
+
+from gateway.cluster.replication.auto_tune import Tuner
+from gateway.cluster.storage.sites.policies import UseHere, shift_of
+from gateway.cluster.storage.sites.ports import Figures
+from gateway.cluster.storage.sites.use import UseCounter
+from gateway.cluster.wire.commands import Put
+from gateway.core.errors import GatewayError
+from tests.cluster.storage.sites.plant import held
+from tests.cluster.storage.sites.policy_sites import ask, pass_time, plant_with
+from tests.virtual_time import run
+
+AT = ["north", "south"]
+
+
+def verdicts(explained, site="south"):
+    for one in explained["sites"]:
+        if one["site"] == site:
+            return {verdict["policy"]: verdict for verdict in one["decision"]["verdicts"]}
+    raise AssertionError(site)
+
+
+def test_changes_wait_for_a_cheaper_line_as_long_as_the_rpo_allows() -> None:
+    rules = [
+        {"match": "alarms/*", "at": AT, "priority": "urgent", "policies": ["cost"]},
+        {"match": "*", "at": AT, "rpo": "4h", "policies": ["cost"]},
+    ]
+
+    async def main() -> None:
+        async with plant_with(rules, lines={"fibre": {}, "lte": {"price": 4}}) as plant:
+            north, south = plant["north"], plant["south"]
+            north.figures = lambda _site: Figures(line="lte", round_trip_s=0.05, bytes_per_s=1e5)
+            await north.engine.change(Put(b"alarms/1", b"a"))
+            await north.engine.change(Put(b"recipes/1", b"a"))
+            await asyncio.sleep(20)
+            assert held(south) == {b"alarms/1": b"a"}
+            cost = verdicts(await ask(north, "explain", b'"recipes/1"'))["cost"]
+            assert cost["says"] == "waits for a cheaper line"
+            assert cost["figures"]["price of lte"] == 4
+            await pass_time(plant, 3.3)
+            assert held(south) == {b"alarms/1": b"a", b"recipes/1": b"a"}
+            await north.engine.change(Put(b"recipes/2", b"a"))
+            await asyncio.sleep(20)
+            assert b"recipes/2" not in held(south)
+            north.figures = lambda _site: Figures(line="fibre", round_trip_s=0.05)
+            await asyncio.sleep(20)
+            assert held(south)[b"recipes/2"] == b"a"
+            assert not any(site.failures for site in plant.sites.values())
+
+    run(main())
+
+
+def test_a_copy_rests_where_nobody_reads_until_somebody_does() -> None:
+    rules = [{"match": "recipes/*", "at": AT, "policies": ["adaptive"]}]
+
+    async def main() -> None:
+        async with plant_with(rules) as plant:
+            north, south = plant["north"], plant["south"]
+            for hour in range(30):
+                await north.engine.change(Put(b"recipes/1", b"%d" % hour * 1000))
+                await pass_time(plant, 1)
+            resting = held(south)[b"recipes/1"]
+            assert resting != held(north)[b"recipes/1"]
+            says = verdicts(await ask(north, "explain", b'"recipes/*"'))["adaptive"]
+            assert says["says"].startswith("rests")
+            assert says["rivals"]["no copy"] < says["rivals"]["a copy always"]
+            reads = UseCounter(["recipes/*"], south.engine, member="1", run="a")
+            reads.read(b"recipes/1", 1000)
+            counting = asyncio.create_task(reads.run())
+            await asyncio.sleep(60)
+            counting.cancel()
+            assert held(south) == held(north)
+            assert not any(site.failures for site in plant.sites.values())
+
+    run(main())
+
+
+@pytest.mark.long
+def test_recipes_of_a_shift_are_there_before_it_begins() -> None:
+    """Nobody reads them in other shifts. They change at any time."""
+    rules = [{"match": "recipes/*", "at": AT, "policies": ["predictive"]}]
+
+    async def main() -> None:
+        async with plant_with(rules) as plant:
+            north, south = plant["north"], plant["south"]
+            fresh = []
+            for hour in range(24 * 16):
+                shift = shift_of(south.clock.wall_ns() / 1e9)
+                begins = shift_of(south.clock.wall_ns() / 1e9 - 3600) != shift
+                if hour % 4 == 0:
+                    await north.engine.change(Put(b"recipes/1", b"%d" % hour))
+                    before = b"%d" % hour
+                if shift % 3 == 1:
+                    if begins:
+                        fresh.append(held(south).get(b"recipes/1") == before)
+                    await south.ask("north", UseHere({"recipes/*": 10}, {}, {}))
+                for site in plant.sites.values():
+                    site.clock.off_ns += 3600 * 10**9
+                await asyncio.sleep(12)
+            assert not fresh[0]  # nobody could know
+            assert sum(fresh[-7:]) >= 6, fresh
+
+    run(main())
+
+
+def test_figures_that_cannot_be_change_nothing_and_are_told_once() -> None:
+    rules = [{"match": "recipes/*", "at": AT, "policies": ["cost", "adaptive"]}]
+
+    async def main() -> None:
+        async with plant_with(rules) as plant:
+            north = plant["north"]
+            policies = north.parts[1]
+            north.figures = lambda _site: Figures(line="line", bytes_per_s=float("nan"))
+            for _ in range(3):
+                await plant["south"].ask("north", UseHere({"recipes/*": -(10**9)}, {}, {}))
+                before = await ask(north, "explain", b'"recipes/1"')
+            assert verdicts(before)["cost"]["says"] == "over line, now"
+            assert len([one for one in policies.troubles() if "it is not used" in one]) == 3  # two speeds
+
+    run(main())
+
+
+@pytest.mark.long
+def test_settings_are_judged_by_how_late_changes_arrive(monkeypatch: pytest.MonkeyPatch) -> None:
+    rules = [{"match": "recipes/*", "at": AT, "policies": ["auto_tune"]}]
+
+    async def main() -> None:
+        async with plant_with(rules) as plant:
+            north, measured = plant["north"], []
+            monkeypatch.setattr(Tuner, "measure", lambda _tuner, cost: measured.append(cost))
+            for number in range(600):
+                await north.engine.change(Put(b"recipes/%d" % number, b"a"))
+                await asyncio.sleep(0.1)
+            assert 2 <= len(measured) <= 3  # a period takes 20 s
+            assert all(0.05 <= delay_s < 1 for delay_s in measured)  # changes are gathered for 50 ms
+            says = verdicts(await ask(north, "explain", b'"recipes/*"'))["auto_tune"]
+            assert says["says"] == "about 256 changes in a message"
+
+    run(main())
+
+
+def test_what_is_learned_outlives_the_agent() -> None:
+    rules = [{"match": "recipes/*", "at": AT, "policies": ["adaptive", "auto_tune"]}]
+
+    async def main() -> None:
+        async with plant_with(rules) as plant:
+            north = plant["north"]
+            for hour in range(30):
+                await north.engine.change(Put(b"recipes/1", b"%d" % hour * 1000))
+                await pass_time(plant, 1)
+            before = verdicts(await ask(north, "explain", b'"recipes/1"'))["adaptive"]["rivals"]
+            assert before["a copy always"] > 0
+            await north.crash()
+            await north.start()
+            await asyncio.sleep(20)
+            after = verdicts(await ask(north, "explain", b'"recipes/1"'))["adaptive"]["rivals"]
+            assert after == before
+            assert "no rule matches" in await ask(north, "explain", msgspec.json.encode("own/1"))
+
+    run(main())
+
+
+def test_the_site_leads_whose_programs_write_most() -> None:
+    rules = [{"match": "orders/*", "at": AT, "lead": "north", "policies": ["latency"]}]
+
+    async def main() -> None:
+        async with plant_with(rules) as plant:
+            north, south = plant["north"], plant["south"]
+            await asyncio.sleep(10)
+            await north.engine.change(Put(b"orders/1", b"a"))
+            writes = UseCounter(["orders/*"], south.engine, member="1", run="a")
+            counting = asyncio.create_task(writes.run())
+            for _ in range(4):
+                for _ in range(100):
+                    writes.write(b"orders/1")
+                await pass_time(plant, 1)
+            counting.cancel()
+            says = (await ask(north, "explain", b'"orders/1"'))["lead"][0]
+            assert says["says"] == "south leads, south is the nearest"
+            assert says["rivals"]["south"] < says["rivals"]["north"]
+            with pytest.raises(GatewayError, match="by way of south, which leads these keys"):
+                await north.engine.change(Put(b"orders/1", b"b"))
+            await south.engine.change(Put(b"orders/1", b"b"))
+            await asyncio.sleep(20)
+            assert held(north) == {b"orders/1": b"b"}
+
+    run(main())
+
+
+@pytest.mark.parametrize("together", ["", "recipes/{name}/*"])
+def test_no_recipe_is_ever_seen_in_part_where_a_rule_wants_it_whole(together) -> None:
+    """Its keys are written one after the other, and the line fails again and again."""
+
+    async def main() -> int:
+        halves = 0
+        async with plant_with([{"match": "recipes/*", "at": AT, "together": together}]) as plant:
+            north, south = plant["north"], plant["south"]
+            for number in range(9):
+                begin = b"recipes/%d/" % number
+                for at, key in enumerate((b"text", b"picture", b"limits")):
+                    await north.engine.change(Put(begin + key, b"a"))
+                    await asyncio.sleep(0.3)
+                    if at == number % 3:
+                        plant.cut("north", "south")
+                        halves += sum([name.startswith(begin) for name in held(south)]) in {1, 2}
+                await asyncio.sleep(2)
+                plant.heal()
+                await asyncio.sleep(2)
+            await asyncio.sleep(60)
+            assert held(south) == held(north)
+        return halves
+
+    assert bool(run(main())) == (not together)

@@ -1,0 +1,154 @@
+"""Data stays as long as its rule says, goes in time, and the report finds what does not."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import suppress
+
+import msgspec
+import pytest
+
+from gateway.cluster.guards import GUARDS, GUARDS_END
+from gateway.cluster.replication.compliance import Compliance
+from gateway.cluster.storage.sites import policies
+from gateway.cluster.storage.sites.changes.rules import KeyRule, KeyRules
+from gateway.cluster.wire.commands import Delete, Put
+from gateway.core.errors import GatewayError
+from tests.cluster.storage.sites.plant import held
+from tests.cluster.storage.sites.policy_sites import ask, pass_time, plant_with
+from tests.virtual_time import run
+
+ALL = ("north", "south", "west")
+RULES = [
+    {"match": "pictures/*", "at": ["north"], "keep": "10d"},
+    {"match": "logs/*", "at": ["north", "south"], "delete_after": "2d"},
+    {"match": "recipes/*", "at": ["north", "south"]},
+]
+
+
+def test_pictures_stay_in_the_building_and_nobody_removes_them_before_their_time() -> None:
+    async def main() -> None:
+        async with plant_with(RULES) as plant:
+            north, south = plant["north"], plant["south"]
+            for key in (b"pictures/1", b"logs/1", b"recipes/1"):
+                await north.engine.change(Put(key, b"a"))
+            await asyncio.sleep(10)
+            assert held(south) == {b"logs/1": b"a", b"recipes/1": b"a"}
+            for change in (Delete(b"pictures/1"), Put(b"pictures/1", b"b")):
+                with pytest.raises(GatewayError, match=r"pictures/1 is locked: kept until .* by the rule"):
+                    await north.engine.change(change)
+            await pass_time(plant, 49)
+            assert b"logs/1" not in held(north)
+            assert b"logs/1" not in held(south)
+            await pass_time(plant, 8 * 24)
+            await north.engine.change(Delete(b"pictures/1"))
+            await asyncio.sleep(10)
+            report = await ask(north, "report")
+            assert not report["silent"]
+            assert sum(rule["violations"] for site in report["sites"] for rule in site["rules"]) == 0
+            assert not any(site.failures for site in plant.sites.values())
+
+    run(main())
+
+
+def test_nothing_is_removed_while_the_clock_is_wrong() -> None:
+    async def main() -> None:
+        async with plant_with(RULES) as plant:
+            north = plant["north"]
+            await north.engine.change(Put(b"logs/1", b"a"))
+            await asyncio.sleep(10)
+            for site in plant.sites.values():
+                site.clock.is_right = False
+            await pass_time(plant, 400 * 24)
+            assert held(north) == {b"logs/1": b"a"}
+
+    run(main())
+
+
+def test_the_report_finds_what_is_against_a_rule() -> None:
+    """In whatever way it got there: past the guards, and past the stream."""
+
+    async def main() -> None:
+        async with plant_with(RULES) as plant:
+            north, south = plant["north"], plant["south"]
+            await north.engine.change(Put(b"pictures/1", b"a"))
+            await south.engine.change(Put(b"pictures/2", b"a"))
+            await asyncio.sleep(10)
+            await north.engine.change(Delete(GUARDS, GUARDS_END))
+            await north.engine.change(Delete(b"pictures/1"))
+            await asyncio.sleep(10)
+            await plant["west"].crash()
+            report = await ask(north, "report")
+            found = {
+                (site["site"], one["key"]): (one["found"], one["expected"])
+                for site in report["sites"]
+                for rule in site["rules"]
+                for one in rule["examples"]
+            }
+            assert found == {
+                ("north", "pictures/1"): ("removed after 10 s", "kept for 10 d"),
+                ("south", "pictures/2"): ("at south", "at north only"),
+            }
+            assert "west" in report["silent"]
+
+    run(main())
+
+
+def test_another_agent_goes_on_with_what_it_finds() -> None:
+    async def main() -> None:
+        async with plant_with(RULES) as plant:
+            north = plant["north"]
+            await north.engine.change(Put(b"logs/1", b"a"))
+            await asyncio.sleep(10)
+            await pass_time(plant, 24)
+            await north.crash()
+            await north.start()
+            await pass_time(plant, 25)
+            assert held(north) == {}
+
+    run(main())
+
+
+def everywhere(monkeypatch):
+    whole = KeyRules.of
+
+    def of(self, key):
+        rule = whole(self, key)
+        if rule is not None:
+            rule.at = frozenset(ALL)
+        return rule
+
+    facts = policies.facts_of
+    monkeypatch.setattr(
+        policies, "facts_of", lambda rule: msgspec.structs.replace(facts(rule), sites=frozenset(ALL))
+    )
+    monkeypatch.setattr(KeyRules, "of", of)
+    monkeypatch.setattr(KeyRule, "is_sent", property(lambda _: True, lambda *_: None), raising=False)
+
+
+BREAKS = {
+    "none": lambda _: None,
+    "where data may lie": everywhere,
+    "how long it must stay": lambda patch: patch.setattr(Compliance, "may_change", lambda *_: True),
+    "how long it may stay": lambda patch: patch.setattr(Compliance, "must_go", lambda *_: False),
+}
+
+
+@pytest.mark.parametrize("law", BREAKS)
+def test_a_law_that_does_not_hold_is_noticed(law, monkeypatch) -> None:
+    async def main() -> int:
+        async with plant_with(RULES) as plant:
+            north = plant["north"]
+            for key in (b"pictures/1", b"pictures/2", b"logs/1", b"recipes/1"):
+                await north.engine.change(Put(key, b"a"))
+            await asyncio.sleep(10)
+            await pass_time(plant, 24)
+            with suppress(GatewayError):
+                await north.engine.change(Delete(b"pictures/1"))
+            await pass_time(plant, 25)
+            report = await ask(north, "report")
+            assert len(report["sites"]) == 3
+            return sum(rule["violations"] for site in report["sites"] for rule in site["rules"])
+
+    BREAKS[law](monkeypatch)
+    assert bool(run(main())) == (law != "none")

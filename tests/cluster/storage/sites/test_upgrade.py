@@ -1,0 +1,171 @@
+"""Two real sites with state that the last release wrote are upgraded one at a time, and go on writing."""
+
+from __future__ import annotations
+
+import re
+import time
+from collections.abc import Iterable
+from pathlib import Path
+
+import pytest
+
+from tests.client.simulate.simulator import gateway
+from tests.cluster.storage.sites import invariants
+from tests.cluster.storage.sites.invariants import Result, Secret
+from tests.cluster.storage.sites.real_recording import RealRecorder, set_aside_at
+from tests.cluster.storage.sites.site_processes import RealSites
+from tests.release import release_prefix, unpack_release
+from tests.system.waiting import until
+
+pytestmark = [pytest.mark.kills, pytest.mark.long, pytest.mark.timeout(900)]
+BOTH = ["north", "south"]
+RULES = [
+    {"match": "plain/*", "at": BOTH},
+    {"match": "wait/*", "at": BOTH, "send": "wait"},
+    {"match": "released/*", "at": BOTH, "all_or_none": True},
+    {"match": "led/*", "at": BOTH, "lead": "north"},
+    {"match": "moved/*", "at": BOTH, "lead": "north"},  # south takes it over before the upgrade
+    {"match": "kept/*", "at": BOTH, "keep": "3650d"},
+    {"match": "home/*", "at": ["north"]},
+]
+UNLED = ("plain", "wait", "released")
+LEADERS = {"led": "north", "moved": "south"}
+SECRET = "only for north"
+
+
+class Upgrade:
+    """The steps of the test."""
+
+    def __init__(self, sites: RealSites, folder: Path) -> None:
+        self.sites = sites
+        self.recorder = RealRecorder(sites)
+        self.recorder.history.secrets.add(Secret(SECRET.encode(), frozenset(["north"])))
+        self._folder = folder
+
+    def put(self, site: str, key: str, value: str) -> None:
+        said = self.sites[site].cluster("put", key, value)
+        assert "is done" in said, f"{key} at {site}: {said}"
+
+    def delete(self, site: str, key: str) -> None:
+        said = self.sites[site].cluster("delete", key)
+        assert "is done" in said, f"{key} at {site}: {said}"
+
+    def put_file(self, site: str, key: str) -> None:
+        path = self._folder / "file.bin"
+        path.write_bytes(b"\xff\x00" + key.encode() * 20_000)
+        said = self.sites[site].cluster("put", key, "--file", str(path))
+        assert "is done" in said, f"{key} at {site}: {said}"
+
+    def upload(self, site: str, key: str) -> None:
+        write = self.recorder.upload(site, key, key.encode() * 100_000)
+        assert write.result is Result.CONFIRMED, write
+
+    def await_lines(self) -> None:
+        for site in self.sites.sites.values():
+            until(lambda site=site: re.search(r"(?<!not) reached for", site.cluster("sites")), "the line")
+
+    def await_same_keys(self, prefixes: Iterable[str]) -> None:
+        wanted = tuple(f"{prefix}/".encode() for prefix in prefixes)
+
+        def differences() -> set[object]:
+            time.sleep(0.2)  # each look opens two sessions
+            north, south = (set(self.recorder.read(name, is_checked=False).items()) for name in BOTH)
+            return {item for item in north ^ south if item[0].startswith(wanted)}
+
+        until(lambda: not differences(), lambda: f"the same keys: {differences()}", within_s=60)
+        self.recorder.observe()
+
+    def write_with_the_release(self) -> None:
+        for prefix in (*UNLED, *LEADERS):
+            for name in ("stays", "changes", "goes", "goes-later", "gone"):
+                self.put("north", f"{prefix}/{name}", "first")
+            self.put("south", f"{prefix}/of-south", "first")
+            self.delete("north", f"{prefix}/gone")
+        self.put("north", "kept/1", "first")
+        self.put("north", "home/1", SECRET)
+        for prefix in ("plain", "led"):  # the release sends no content of files and of led objects
+            self.put_file("north", f"{prefix}/old-file")
+            self.upload("north", f"{prefix}/old-object")
+        self.await_same_keys((*UNLED, *LEADERS, "kept"))
+
+    def depose_north(self) -> None:
+        north, south = self.sites["north"], self.sites["south"]
+        south.storages[1].kill()
+        self.put("north", "moved/unsent", "only the old leader had this")
+        self.put("north", "moved/stays", "and this")
+        north.storages[1].kill()
+        south.start_storage()
+        until(lambda: "south leads" in south.cluster("take-over", "moved/*", "--yes"), "the take-over")
+        self.put("south", "moved/after", "first")
+        north.start_storage()
+        self.await_lines()
+        self.await_same_keys(LEADERS)
+        assert set_aside_at(north).keys() == {"moved/unsent", "moved/stays"}
+
+    def upgrade(self, name: str) -> None:
+        """Replace the program of a site, while the other site changes a key."""
+        self.sites[name].shut_down()
+        self.put(next(other for other in BOTH if other != name), f"plain/while-{name}-is-down", "x")
+        self.sites[name].restart(before=())
+        self.await_lines()
+
+    def write_with_mixed_versions(self, new: str, old: str) -> None:
+        for prefix in UNLED:
+            self.put(new, f"{prefix}/changes", "by the new version")
+            self.put(old, f"{prefix}/of-south", "by the old version")
+            self.delete(new, f"{prefix}/goes")
+            self.delete(old, f"{prefix}/goes-later")
+        for prefix, leader in LEADERS.items():
+            self.put(leader, f"{prefix}/changes", "while versions were mixed")
+            self.put(leader, f"{prefix}/mixed", "first")
+            self.delete(leader, f"{prefix}/goes")
+        for name in BOTH:
+            self.upload(name, f"plain/object-of-{name}")
+        self.await_same_keys(UNLED)
+        self.put_file(new, "plain/mixed-file")
+        warning = re.compile(rf"(?i)led/\*.*(upgrade.*{old}|{old}.*upgrade)")
+        until(
+            lambda: warning.search(" ".join(self.sites[new].cluster("sites").split())),
+            lambda: f"a warning that names {old}: {self.sites[new].cluster('sites')}",
+        )
+        self.recorder.observe()
+        self.recorder.history.set_aside |= {key.encode() for key in set_aside_at(self.sites["north"])}
+        assert list(invariants.only_deletions_delete(self.recorder.history)) == []
+
+    def write_after_the_upgrade(self) -> None:
+        self.await_same_keys((*UNLED, *LEADERS))
+        for prefix in (*UNLED, *LEADERS):
+            for name in BOTH:
+                self.put(name, f"{prefix}/changes", f"by {name} after the upgrade")
+                self.await_same_keys([prefix])
+            self.delete("south", f"{prefix}/of-south")
+        for prefix in ("plain", "wait", *LEADERS):
+            self.put_file(LEADERS.get(prefix, "south"), f"{prefix}/new-file")
+            self.upload(LEADERS.get(prefix, "north"), f"{prefix}/new-object")
+        for name in BOTH:
+            assert "kept until" in self.sites[name].cluster("put", "kept/1", f"by {name}")
+
+
+@pytest.mark.parametrize("order", [BOTH, BOTH[::-1]], ids="-".join)
+def test_sites_are_upgraded_one_at_a_time(order: list[str], tmp_path: Path) -> None:
+    release = release_prefix(unpack_release(tmp_path / "release"))
+    with RealSites(tmp_path, rules=RULES, before=dict.fromkeys(BOTH, release)) as sites:
+        steps = Upgrade(sites, tmp_path)
+        steps.await_lines()
+        steps.write_with_the_release()
+        steps.depose_north()
+        steps.upgrade(order[0])
+        steps.write_with_mixed_versions(*order)
+        steps.upgrade(order[1])
+        steps.write_after_the_upgrade()
+
+        steps.recorder.check()
+        listed = set_aside_at(sites["north"]) | set_aside_at(sites["south"])
+        for prefix, leader in LEADERS.items():
+            if leader == order[1]:  # the release keeps no record of a deletion, so the copy keeps it aside
+                listed.pop(f"{prefix}/goes", None)
+        assert listed == {"moved/unsent": "only the old leader had this", "moved/stays": "and this"}
+        for site in sites.sites.values():
+            assert "no key waits for a decision" in site.cluster("conflicts")
+            done = gateway("cluster", "verify", "--state", str(site.members.gateways[1].state))
+            assert done.returncode == 0, done.stdout + done.stderr

@@ -1,0 +1,94 @@
+"""An engine without a cluster: the store that every member has, applied to directly."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncGenerator, Callable, Sequence
+from contextlib import suppress
+
+from gateway.cluster.client import Found
+from gateway.cluster.queries import FOUND_MAX, look_back, look_up
+from gateway.cluster.storage.embedded_engine import refusal_of
+from gateway.cluster.storage.engine import Gather, NoAnswer, WriteIdentity
+from gateway.cluster.store import Store
+from gateway.cluster.wire.changes import Change, Follow
+from gateway.cluster.wire.commands import Open, Operation, Outcome, Request, problem_of
+from gateway.cluster.wire.frames import Look, Reply
+from gateway.cluster.wire.watch import Course, Update
+from gateway.core.errors import GatewayError
+
+
+class StoreEngine:
+    """An `Engine`. `trouble`: why it does not answer."""
+
+    word_s = 1.0  # silence is never longer for who watches
+
+    def __init__(self) -> None:
+        self.store = Store()
+        self.trouble = ""
+        self.is_silent = False  # as one whose machine stands still
+        self.confirmations = 0
+        self.on_changes: Callable[[Sequence[Change]], None] | None = None  # called for each write
+        self._changed = asyncio.Event()
+
+    def _check(self) -> None:
+        if self.trouble:
+            raise NoAnswer(self.trouble, may_have_happened=False)
+
+    async def look(self, first: bytes, end: bytes = b"", *, limit: int = FOUND_MAX) -> Found:
+        await asyncio.sleep(0)
+        self._check()
+        found, is_all = look_up(self.store, Look(first, end, limit))
+        return Found(self.store.revision, found, is_all, self.store.changed)
+
+    async def confirm(self) -> int:
+        self.confirmations += 1
+        return (await self.look(b"\x00")).changed
+
+    async def change(self, operation: Operation, identity: WriteIdentity | None = None) -> Outcome:
+        await asyncio.sleep(0)
+        self._check()
+        if problem := problem_of(operation):
+            raise GatewayError(problem)
+        request = Request(0, operation)
+        if identity is not None:
+            request = Request(0, operation, identity.session, identity.serial, identity.settled)
+        revision = self.store.revision
+        outcome = self.store.apply(self.store.applied + 1, request)
+        if self.on_changes is not None:
+            self.on_changes(self.store.changes_after(revision) or ())
+        self._changed.set()
+        self._changed = asyncio.Event()
+        if outcome.error:
+            raise refusal_of(outcome.error)
+        return outcome
+
+    async def probe(self) -> None:
+        self._check()
+
+    async def close(self) -> None:
+        """Nothing is open."""
+
+    async def open_session(self) -> int:
+        return (await self.change(Open())).revision
+
+    async def watch(
+        self, first: bytes, end: bytes, *, from_revision: int, gather: Gather | None = None
+    ) -> AsyncGenerator[Update, None]:
+        course = Course(first, end, after=from_revision - 1)
+        while True:
+            self._check()
+            question = course.question()
+            changed = self._changed
+            outcome, changes = look_back(self.store, Follow(first, end, question.after, question.begun))
+            if changes or outcome.error or outcome.revision > question.after:
+                for update in course.take(Reply(0, outcome, changes=changes)):
+                    yield update
+                if gather is not None:
+                    await gather()
+                continue
+            with suppress(TimeoutError):
+                async with asyncio.timeout(self.word_s):
+                    await changed.wait()
+            if not changed.is_set() and not self.is_silent:
+                yield Update(self.store.revision)

@@ -1,0 +1,29 @@
+"""A refused watch shows in the health model."""
+
+import asyncio
+
+import msgspec
+import pytest
+
+from gateway.api.management.wire import StorageState
+from gateway.cluster.storage.components import SiteProgress, storage_components
+from gateway.cluster.storage.generated import storage_service_pb2 as m
+from gateway.core.components import ListenerLoad
+from tests.cluster.storage.serving import refusal, serving
+from tests.pipeline.status.test_model import Plant
+
+
+def test_a_refused_watch_degrades_the_server(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("gateway.cluster.storage.copy.WATCHES_MAX", 0)
+
+    async def run() -> StorageState:
+        async with serving() as it:
+            answers = aiter(it.storage.Watch(m.WatchRequest()))
+            await anext(answers)
+            await refusal(anext(answers))
+            listeners = {"grpc": ListenerLoad(connections=1, limit=64)}
+            return StorageState(listeners=listeners, tables=(it.copy.watch_load(),))
+
+    state = msgspec.msgpack.decode(msgspec.msgpack.encode(asyncio.run(run())), type=StorageState)
+    (warning,) = Plant(*storage_components(state, None, SiteProgress())).last.warnings
+    assert warning.startswith("server storage grpc: the watch table is full and turns watches away")

@@ -1,0 +1,85 @@
+"""The index after a restart: only what changed is read anew; a damaged file is made anew."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import msgspec
+import pytest
+
+from gateway.cluster.storage.entries import DETAILS, Details, Manifest, Version, version_key
+from gateway.cluster.storage.generated import storage_service_pb2 as schema
+from gateway.cluster.storage.index import EntryIndex
+from gateway.cluster.storage.queries import Query
+from gateway.cluster.wire.commands import Put, Transaction
+from tests.cluster.storage.plain_store import PlainStore
+
+
+def found(index: EntryIndex) -> list[tuple[bytes, bytes]]:
+    reader = index.reader()
+    try:
+        page = Query(schema.QueryRequest()).run(reader, may_read=lambda _: True)
+        return [(one.key, one.item.value) for one in page.entries]
+    finally:
+        reader.close()
+
+
+def test_begins_with_what_the_store_has_whatever_was_in_the_file(tmp_path: Path) -> None:
+    store = PlainStore()
+    for key in (b"a", b"b", b"c"):
+        store.write(Put(key, b"1"))
+    index = EntryIndex(tmp_path / "index")
+    index.begin(store.revision, store.items())
+    index.close()
+    other = PlainStore()  # another cluster, which came to the same revisions
+    for key, value in ((b"a", b"1"), (b"b", b"2"), (b"d", b"3")):
+        other.write(Put(key, value))
+    index = EntryIndex(tmp_path / "index")
+    assert index.revision == 3
+    index.begin(other.revision, other.items())
+    assert found(index) == [(b"a", b"1"), (b"b", b"2"), (b"d", b"3")]
+    index.close()
+
+
+@pytest.mark.parametrize("place", [0, 40, 4096 + 100])
+def test_a_damaged_file_is_made_anew(tmp_path: Path, place: int) -> None:
+    store = PlainStore()
+    store.write(Put(b"a", b"1"))
+    path = tmp_path / "index"
+    index = EntryIndex(path)
+    index.begin(store.revision, store.items())
+    index.close()
+    data = bytearray(path.read_bytes())
+    data[place : place + 60] = b"\xa5" * 60
+    path.write_bytes(data)
+    index = EntryIndex(path)
+    index.begin(store.revision, store.items())
+    assert found(index) == [(b"a", b"1")]
+    index.remove()
+    assert not path.exists()
+
+
+def test_knows_which_chunks_objects_have_and_their_older_versions(tmp_path: Path) -> None:
+    def details(*chunks: bytes) -> Details:
+        return Details(manifest=Manifest(5, b"", b"".join(chunks)), application="camera")
+
+    one, two, three = (bytes([number]) * 32 for number in (1, 2, 3))
+    store = PlainStore()
+    index = EntryIndex(tmp_path / "index")
+    encode = msgspec.msgpack.encode
+    store.write(Transaction((), (Put(b"a", b"object"), Put(DETAILS + b"a", encode(details(one, two, one))))))
+    old = Put(version_key(b"a", 1), encode(Version(1, details(one, two, one))))
+    store.write(Transaction((), (Put(b"a", b"object"), Put(DETAILS + b"a", encode(details(three))), old)))
+    index.apply(store.updates_after(0))
+    assert index.used(range(4)) == {one, two, three}
+    assert index.used(range(1, 2)) == {one}
+    assert index.usages() == {"camera": (1, 12, 10)}
+    assert index.keys_with(one) == ["a"]
+    store.write(Put(b"a", b"by hand"))
+    index.apply(store.updates_after(index.revision))
+    assert index.used(range(4)) == {one, two}
+    again = EntryIndex(tmp_path / "other")
+    again.begin(store.revision, store.items())
+    assert again.used(range(256)) == {one, two}
+    again.close()
+    index.close()

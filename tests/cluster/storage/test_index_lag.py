@@ -1,0 +1,43 @@
+"""An index that falls behind the store reports that."""
+
+from __future__ import annotations
+
+import asyncio
+import threading
+from pathlib import Path
+
+import pytest
+
+from gateway.cluster.storage import indexer as module
+from gateway.cluster.wire.commands import Put
+from tests.cluster.storage.objects.site import until
+from tests.cluster.storage.test_indexer import following
+from tests.patience import patience
+
+
+def test_a_lagging_index_warns_until_it_has_caught_up(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(module, "LAG_S", 0.02)
+
+    async def main() -> None:
+        async with following(tmp_path / "labels") as (engine, indexer):
+            await indexer.reach(0)
+            started, disk = threading.Event(), threading.Event()
+
+            def hang(_index: object) -> None:
+                started.set()
+                disk.wait(patience(20))
+
+            hanging = asyncio.create_task(indexer.ask(hang))
+            try:
+                await until(started.is_set)
+                revision = (await engine.change(Put(b"k", b"1"))).revision
+                await until(lambda: "has lagged behind the store" in indexer.warning)
+            finally:
+                disk.set()
+            await hanging
+            await indexer.reach(revision)
+            assert not indexer.warning
+
+    asyncio.run(main())

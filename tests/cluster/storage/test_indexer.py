@@ -1,0 +1,123 @@
+"""The index while its disk is in trouble: it says so, and is right again afterwards."""
+
+from __future__ import annotations
+
+import asyncio
+import threading
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from pathlib import Path
+
+import pytest
+
+from gateway.cluster.storage import indexer as module
+from gateway.cluster.storage.copy import StoreCopy
+from gateway.cluster.storage.generated import storage_service_pb2 as schema
+from gateway.cluster.storage.index import EntryIndex
+from gateway.cluster.storage.indexer import Indexer
+from gateway.cluster.storage.queries import Query
+from gateway.cluster.wire.commands import Put
+from gateway.core.errors import StorageError, StorageFull
+from tests.cluster.storage.objects.site import until
+from tests.cluster.storage.store_engine import StoreEngine
+from tests.patience import patience
+
+
+@asynccontextmanager
+async def following(path: Path) -> AsyncIterator[tuple[StoreEngine, Indexer]]:
+    engine = StoreEngine()
+    copy = StoreCopy(engine)
+    indexer = Indexer(path, copy)
+    tasks = [asyncio.create_task(copy.run()), asyncio.create_task(indexer.run())]
+    try:
+        async with asyncio.timeout(patience(20)):
+            yield engine, indexer
+    finally:
+        for task in tasks:
+            task.cancel()
+        await asyncio.wait(tasks)
+        await indexer.close()
+
+
+async def count(indexer: Indexer) -> int:
+    page = await indexer.query(Query(schema.QueryRequest(page_size=1000)), may_read=lambda _: True)
+    return len(page.entries)
+
+
+def test_a_file_that_is_damaged_while_it_is_used_is_made_anew(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(module, "AGAIN_S", 0.01)
+    path = tmp_path / "labels"
+
+    async def main() -> None:
+        async with following(path) as (engine, indexer):
+            for number in range(300):
+                await engine.change(Put(b"%d" % number, bytes(1000)))
+            await indexer.reach(300)
+            await indexer.ask(lambda index: index._database.execute("PRAGMA wal_checkpoint(TRUNCATE)"))
+            size = path.stat().st_size
+            with path.open("r+b") as file:
+                file.seek(4096)
+                file.write(b"\xa5" * (size - 4096))
+            with pytest.raises(StorageError):
+                await count(indexer)
+            found = 0
+            while found != 300:
+                await engine.change(Put(b"0", b""))
+                try:
+                    found = await count(indexer)
+                except StorageError:
+                    await asyncio.sleep(0.01)
+            assert indexer.trouble == ""
+
+    asyncio.run(main())
+
+
+def test_a_full_disk_only_stops_it(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(module, "FULL_S", 0.01)
+    apply, full = EntryIndex.apply, [True]
+
+    def fail(self: EntryIndex, updates: object) -> None:
+        if full[0]:
+            raise StorageFull("no room")
+        apply(self, updates)
+
+    async def main() -> None:
+        async with following(tmp_path / "labels") as (engine, indexer):
+            await indexer.reach(0)
+            monkeypatch.setattr(EntryIndex, "apply", fail)
+            monkeypatch.setattr(EntryIndex, "begin", lambda self, *_: fail(self, ()))
+            await engine.change(Put(b"a", b"1"))
+            await until(lambda: indexer.trouble)
+            assert await count(indexer) == 0  # what it knew is still found
+            full[0] = False
+            monkeypatch.undo()
+            await indexer.reach(1)
+            assert (await count(indexer), indexer.trouble) == (1, "")
+
+    asyncio.run(main())
+
+
+@pytest.mark.parametrize("fault", [None, StorageFull("no room")])
+def test_an_end_while_it_begins_closes_the_file(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, fault: StorageError | None
+) -> None:
+    begun: list[EntryIndex] = []
+    ends = threading.Event()
+
+    def begin(index: EntryIndex, *_: object) -> None:
+        begun.append(index)
+        ends.wait(patience(20))
+        if fault:
+            raise fault
+
+    async def main() -> None:
+        async with following(tmp_path / "labels"):
+            await until(lambda: begun)
+            ends.set()
+
+    monkeypatch.setattr(EntryIndex, "begin", begin)
+    asyncio.run(main())
+    with pytest.raises(StorageError, match="closed database"):
+        assert begun[0].revision

@@ -1,0 +1,133 @@
+"""A watch that resumes with a revision from before a restore must read all keys again."""
+
+from __future__ import annotations
+
+import asyncio
+import shutil
+from contextlib import asynccontextmanager
+
+import pytest
+
+from gateway.cluster.storage.generated import storage_service_pb2 as m
+from gateway.cluster.storage.generated.error_pb2 import REASON_COMPACTED
+from gateway.cluster.store import Store
+from gateway.cluster.wire.commands import Put
+from tests.cluster.storage.engines import test_etcd_engine as with_etcd
+from tests.cluster.storage.engines import test_nats_engine as with_nats
+from tests.cluster.storage.engines.etcd_members import EtcdMembers
+from tests.cluster.storage.engines.nats_servers import NatsServers
+from tests.cluster.storage.engines.test_engine_recovery import restore_etcd
+from tests.cluster.storage.objects.site import until
+from tests.cluster.storage.serving import refusal, serving
+
+
+async def write(engine, count):
+    for _ in range(count):
+        outcome = await engine.change(Put(b"key", b"1"))
+    return outcome.revision
+
+
+def resume(served, after):
+    return aiter(served.storage.Watch(m.WatchRequest(from_revision=after + 1)))
+
+
+async def is_compacted(answers):
+    return (await refusal(anext(answers)))[2].reason == REASON_COMPACTED
+
+
+@asynccontextmanager
+async def restored():
+    """Serve a store that was restored from revision 10 to revision 3."""
+    async with serving() as served:
+        engine = served.engine
+        engine.word_s = 0.01
+        await write(engine, 3)
+        backup = engine.store.encode()
+        await served.copy.reach(await write(engine, 7))
+        engine.store, engine.trouble = Store.decode(backup), "restoring"
+        await until(lambda: served.copy.trouble == "restoring")
+        engine.trouble = ""
+        await until(lambda: served.copy.loads == 2)
+        yield served
+
+
+@pytest.fixture(autouse=True)
+def retry_quickly(monkeypatch):
+    monkeypatch.setattr("gateway.cluster.storage.copy.AGAIN_S", 0.01)
+
+
+def test_old_revisions_are_refused_and_a_new_listing_can_always_be_watched():
+    async def run():
+        async with restored() as served:
+            for old in (2, 4, 10):
+                assert await is_compacted(resume(served, old))
+            assert (await anext(resume(served, 3))).revision == 3
+            assert await write(served.engine, 8) == 11
+            for old in (2, 3, 4, 10):
+                assert await is_compacted(resume(served, old))
+            assert (await anext(resume(served, 11))).revision == 11
+
+    asyncio.run(run())
+
+
+def test_a_watch_from_a_repeated_revision_ends_when_the_store_passes_the_old_one():
+    async def run():
+        async with restored() as served:
+            answers = resume(served, await write(served.engine, 2))
+            await anext(answers)
+            await write(served.engine, 6)
+
+            async def read_all():
+                async for _ in answers:
+                    pass
+
+            assert (await refusal(read_all()))[2].reason == REASON_COMPACTED
+
+    asyncio.run(run())
+
+
+async def check_real_restore(engine, save, restore):
+    async with serving(engine=engine) as served:
+        await write(engine, 1)
+        save()
+        old = await write(engine, 5)
+        await served.copy.reach(old)
+        restore()
+        await served.copy.catch_up()
+        new = await write(engine, 10)
+        assert new > old
+        assert await is_compacted(resume(served, old))
+        assert (await anext(resume(served, new))).revision == new
+
+
+@pytest.mark.interop
+@pytest.mark.long
+def test_with_a_restored_etcd(tmp_path):
+    async def run(etcd):
+        file = tmp_path / "saved.db"
+        async with with_etcd.opened(etcd) as engine:
+            await check_real_restore(
+                engine, lambda: etcd.control("snapshot", "save", str(file)), lambda: restore_etcd(etcd, file)
+            )
+
+    with EtcdMembers(tmp_path) as etcd:
+        asyncio.run(run(etcd))
+
+
+@pytest.mark.interop
+@pytest.mark.long
+def test_with_a_restored_nats(tmp_path):
+    data, backup = tmp_path / "nats0", tmp_path / "backup"
+
+    async def run(nats):
+        def replace(source, target):
+            nats.kill(0)
+            shutil.rmtree(target, ignore_errors=True)
+            shutil.copytree(source, target)
+            nats.start(0)
+
+        async with with_nats.opened(nats, "plant") as engine:
+            await check_real_restore(engine, lambda: replace(data, backup), lambda: replace(backup, data))
+
+    with NatsServers(tmp_path) as nats:
+        asyncio.run(run(nats))

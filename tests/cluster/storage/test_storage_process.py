@@ -1,0 +1,145 @@
+"""The whole way: a program, `gateway storage`, the member in the gateway, its disk, and back."""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+import random
+from collections.abc import Iterator
+from pathlib import Path
+
+import grpc
+import pytest
+
+from gateway.cluster.storage.generated import storage_service_pb2 as m
+from gateway.cluster.storage.generated.storage_service_pb2_grpc import StorageServiceStub
+from tests.cluster.members import Members
+from tests.cluster.storage.objects.uploads import Content, Uploader, digest_at
+from tests.cluster.storage.storage_process import Storage
+from tests.patience import patience
+from tests.system.waiting import until
+
+pytestmark = pytest.mark.kills
+
+
+@pytest.fixture(scope="module")
+def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Members, Storage]]:
+    members = Members(tmp_path_factory.mktemp("site"), 1, site={"storage": {"listen": "127.0.0.1:0"}})
+    members.begin()
+    storage = Storage(members.gateways[1])
+    storage.start()
+    yield members, storage
+    storage.kill()
+    members.stop()
+
+
+def test_what_a_program_writes_is_what_people_read_and_the_other_way_round(
+    site: tuple[Members, Storage],
+) -> None:
+    members, storage = site
+    with storage.channel() as channel:
+        stub = StorageServiceStub(channel)
+        written = stub.Write(m.WriteRequest(write=m.Write(key="recipe", value=b"42")), timeout=patience(10))
+        assert members.cluster(1, "get", "recipe").split()[:1] == ["42"]
+        members.cluster(1, "put", "recipe", "43")
+        found = stub.Read(m.ReadRequest(key="recipe"), timeout=patience(10))
+        assert found.entry.value == b"43"
+        assert found.entry.address.revision > written.revision
+        assert "details" not in members.cluster(1, "get", "*")
+
+
+def test_the_gateway_shows_how_it_is(site: tuple[Members, Storage]) -> None:
+    _, storage = site
+    shown = until(lambda: storage.status() if storage.status().get("keys") else None, "keys in the status")
+    assert shown["address"] == storage.address
+    assert shown.get("trouble", "") == ""
+
+
+def test_the_member_and_the_parts_of_the_platform_are_healthy_components(
+    site: tuple[Members, Storage],
+) -> None:
+    members, _ = site
+    expected = {"member/1", "service/storage", "replica/objects", "index/storage labels"}
+
+    def is_healthy() -> bool:
+        components = members.gateways[1].status()["components"]
+        states = {component["id"]: (component["state"], component["pending"]) for component in components}
+        return all(states.get(name) == ("ok", 0) for name in expected)
+
+    until(is_healthy, "healthy components")
+
+
+def test_objects_and_files_of_the_cluster_are_read_in_the_same_way(
+    site: tuple[Members, Storage], tmp_path: Path
+) -> None:
+    members, storage = site
+    content, file = random.Random(1).randbytes(3_000_000), tmp_path / "press.pdf"
+    file.write_bytes(content)
+    assert "put is done" in members.cluster(1, "put", "manual", "--file", str(file))
+    asyncio.run(Uploader([storage.address], storage.metadata).upload("film", Content(1, 3_000_000)))
+    who = storage.metadata()
+    assert asyncio.run(digest_at(storage.address, "manual", who)) == hashlib.sha256(content).digest()
+    assert asyncio.run(digest_at(storage.address, "film", who)) == Content(1, 3_000_000).digest()
+    with storage.channel() as channel:
+        condition = m.LabelCondition(label="@size", comparison=m.COMPARISON_EQUAL)
+        condition.value.integer = 3_000_000
+        query = m.QueryRequest(filter=m.Filter(label=condition))
+        found = StorageServiceStub(channel).Query(query, timeout=patience(10)).entries
+        assert [(one.address.key, one.object.size) for one in found] == [
+            ("film", 3_000_000),
+            ("manual", 3_000_000),
+        ]
+        assert found[1].content_type == "application/pdf"
+
+
+def test_it_goes_on_after_the_gateway_was_killed(site: tuple[Members, Storage]) -> None:
+    members, storage = site
+    with storage.channel() as channel:
+        stub = StorageServiceStub(channel)
+        stub.Write(m.WriteRequest(write=m.Write(key="before", value=b"1")), timeout=patience(10))
+        stub.Read(m.ReadRequest(key="before"), timeout=patience(10))  # now the copy has it too
+        members.gateways[1].kill()
+        old = m.ReadRequest(key="before", freshness=m.FRESHNESS_MAY_BE_OLD)
+        assert stub.Read(old, timeout=patience(10)).entry.value == b"1"
+        members.gateways[1].start()
+        members.leader()
+
+        refused: list[grpc.StatusCode] = []
+
+        def write() -> bool:
+            try:
+                stub.Write(m.WriteRequest(write=m.Write(key="after", value=b"2")), timeout=patience(10))
+            except grpc.RpcError as error:
+                refused.append(error.code())  # type: ignore[attr-defined]  # every call has one
+                return False
+            return True
+
+        until(write, "a write after the gateway has come again")
+        assert set(refused) <= {grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.UNKNOWN}
+        assert stub.Read(m.ReadRequest(key="after"), timeout=patience(10)).entry.value == b"2"
+
+
+def test_the_gateway_itself_loads_nothing_of_it(site: tuple[Members, Storage]) -> None:
+    members, storage = site
+    gateway, process = members.gateways[1].running, storage.process
+    assert process is not None
+    assert "cygrpc" in Path(f"/proc/{process.pid}/maps").read_text()
+    assert "cygrpc" not in Path(f"/proc/{gateway.pid}/maps").read_text()
+
+
+def test_it_ends_in_order(site: tuple[Members, Storage]) -> None:
+    _, storage = site
+    storage.metadata()
+    assert storage.stop() == 0
+    storage.start()
+    storage.await_applications()
+
+
+def test_people_are_told_why_a_gateway_that_is_out_of_service_does_not_answer(
+    site: tuple[Members, Storage],
+) -> None:
+    members, storage = site
+    assert "this gateway" in members.cluster(1, "drain")
+    until(lambda: "it is taken out of service" in storage.app("list"), lambda: storage.app("list"))
+    assert "served here again" in members.cluster(1, "drain", "--undo")
+    until(lambda: "everything" in storage.app("list"), lambda: storage.app("list"))

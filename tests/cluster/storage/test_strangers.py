@@ -1,0 +1,162 @@
+"""Clients that nobody here wrote use each storage operation: with the schema alone, or with none."""
+
+from __future__ import annotations
+
+import json
+import shutil
+import subprocess
+import sys
+from collections.abc import Iterator
+from importlib import resources
+from pathlib import Path
+from typing import Any
+
+import pytest
+from grpc_tools import protoc
+
+from gateway.cluster.storage.generated.storage_service_pb2 import DESCRIPTOR
+from tests.clients.programs import CLIENTS, build, cargo, go_program, node, run
+from tests.cluster.members import Members
+from tests.cluster.storage.storage_process import Storage
+from tests.patience import patience
+from tests.peers import require
+
+pytestmark = [pytest.mark.kills, pytest.mark.interop]
+
+SCHEMA = Path(__file__).parents[3] / "proto"
+SOURCES = [str(path.relative_to(SCHEMA)) for path in SCHEMA.rglob("*.proto")]
+WELL_KNOWN = resources.files("grpc_tools") / "_proto"
+STRANGERS = Path(__file__).with_name("strangers")
+SERVICE = DESCRIPTOR.services_by_name["StorageService"]
+OPERATIONS = {method.name for method in SERVICE.methods}
+
+
+@pytest.fixture(scope="module")
+def storage(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Storage]:
+    members = Members(tmp_path_factory.mktemp("site"), 1, site={"storage": {"listen": "127.0.0.1:0"}})
+    members.begin()
+    storage = Storage(members.gateways[1])
+    storage.start()
+    yield storage
+    storage.kill()
+    members.stop()
+
+
+def test_a_client_made_from_the_schema_alone_does_each_operation(storage: Storage, tmp_path: Path) -> None:
+    outputs = [f"--python_out={tmp_path}", f"--grpc_python_out={tmp_path}"]
+    assert not protoc.main(["protoc", f"-I{SCHEMA}", f"-I{WELL_KNOWN}", *outputs, *SOURCES])
+    program = STRANGERS / "stranger.py"
+    done = subprocess.run(
+        [
+            sys.executable,
+            "-I",
+            str(program),
+            str(tmp_path),
+            storage.address,
+            *storage.credentials(),
+            str(patience(10)),
+        ],
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    assert (done.returncode, done.stderr) == (0, "")
+    assert set(done.stdout.split()) == OPERATIONS
+
+
+STEPS: tuple[tuple[str, dict[str, Any], dict[str, Any]], ...] = (
+    ("Write", {"write": {"key": "c/1", "value": "NDI=", "labels": {"line": {"integer": "3"}}}}, {}),
+    ("Read", {"key": "c/1"}, {"entry": {"value": "NDI="}}),
+    ("WriteMany", {"writes": [{"key": "c/2", "value": "MQ=="}, {"key": "c/3", "value": "MQ=="}]}, {}),
+    ("WriteEach", {"writes": [{"write": {"key": "c/4", "value": "MQ=="}}]}, {}),
+    ("ReadMany", {"keys": ["c/2"], "freshness": "FRESHNESS_MAY_BE_OLD"}, {}),
+    ("List", {"range": {"prefix": "c/"}, "keys_only": True}, {}),
+    ("Query", {"filter": {"label": {"label": "line", "comparison": "COMPARISON_EXISTS"}}}, {}),
+    ("Transact", {"conditions": [{"key": "x", "revision": 0}], "then": [{"delete": "c/3"}]}, {"held": True}),
+    ("OpenSession", {}, {}),
+    ("GrantLease", {"ttl": "10s"}, {}),
+    ("RenewLeases", {"leases": ["1"]}, {"ended": ["1"]}),
+    ("RevokeLeases", {"leases": ["1"]}, {}),
+    ("Delete", {"key": "c/1"}, {"was_there": True}),
+    ("DeleteMany", {"keys": ["c/2", "c/3"]}, {"count": "1"}),
+)  # fmt: skip
+
+
+def fits(answer: Any, expected: Any) -> bool:
+    """Whether it has at least that."""
+    if isinstance(expected, dict):
+        return all(name in answer and fits(answer[name], value) for name, value in expected.items())
+    return bool(answer == expected)
+
+
+def check(said: str) -> None:
+    """A list in JSON for each call: the method, and the answer."""
+    answers = [json.loads(line) for line in said.splitlines()]
+    assert [method for method, _ in answers] == [*(method for method, _, _ in STEPS), "Watch"]
+    for (method, answer), (_, _, expected) in zip(answers, STEPS, strict=False):
+        assert fits(answer, expected), (method, answer)
+
+
+@pytest.fixture
+def steps(tmp_path: Path) -> Path:
+    file = tmp_path / "steps.json"
+    file.write_text(json.dumps([[method, request] for method, request, _ in STEPS]))
+    return file
+
+
+@pytest.mark.long
+def test_grpc_js_does_each_operation(storage: Storage, steps: Path) -> None:
+    modules = CLIENTS / "javascript/package.json"
+    where = storage.address, *storage.credentials()
+    check(run(node(), STRANGERS / "stranger.mjs", modules, SCHEMA, steps, *where))
+
+
+@pytest.mark.long
+@pytest.mark.timeout(1800)
+def test_grpc_go_does_each_operation(storage: Storage, steps: Path, tmp_path: Path) -> None:
+    (tmp_path / "go").mkdir()
+    program = go_program((STRANGERS / "stranger.go").read_text(), tmp_path / "go")
+    check(run(program, steps, storage.address, *storage.credentials()))
+
+
+@pytest.mark.long
+@pytest.mark.timeout(1800)
+def test_grpc_java_does_each_operation(storage: Storage, steps: Path, tmp_path: Path) -> None:
+    made = tmp_path / "java"
+    shutil.copytree(STRANGERS / "java", made)
+    goals = "compile", "dependency:copy-dependencies", f"-DoutputDirectory={made}/lib", f"-Dschema={SCHEMA}"
+    build("mvn", "-q", "-B", *goals, cwd=made)
+    command = "java", "-cp", f"{made}/target/classes:{made}/lib/*", "Stranger"
+    check(run(*command, steps, storage.address, *storage.credentials()))
+
+
+@pytest.mark.long
+@pytest.mark.timeout(3600)
+def test_tonic_does_each_operation(storage: Storage, steps: Path, tmp_path: Path) -> None:
+    made = tmp_path / "tonic"
+    shutil.copytree(STRANGERS / "tonic", made)
+    compiler = Path(sys.executable).with_name("python-grpc-tools-protoc")
+    settings = f'env.SCHEMA="{SCHEMA}"', f'env.PROTOC="{compiler}"'
+    program = cargo("build", *(f"--config={setting}" for setting in settings), cwd=made) / "stranger"
+    check(run(program, steps, storage.address, *storage.credentials()))
+
+
+@pytest.mark.long
+def test_grpcurl_does_each_operation_with_what_the_server_says_of_itself(storage: Storage) -> None:
+    program = require("grpcurl")
+    [(name, text)] = storage.metadata()
+    who = ["-H", f"{name}: {text}"]
+
+    def call(method: str, request: dict[str, Any], *options: str) -> str:
+        name = f"{SERVICE.full_name}/{method}"
+        command = [program, "-plaintext", *who, *options, "-d", json.dumps(request), storage.address, name]
+        done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=patience(30))
+        assert done.returncode == 0 or options, done.stderr
+        return done.stdout
+
+    for method, request, expected in STEPS:
+        found = json.loads(call(method, request))
+        assert fits(found, expected), (method, found)
+    heard = call("Watch", {"from_revision": "1"}, "-max-time", "2")
+    assert '"key": "c/1"' in heard
+    assert {method for method, _, _ in STEPS} | {"Watch"} == OPERATIONS

@@ -1,0 +1,178 @@
+"""Files up and down over the control socket: larger than any buffer, slow, broken off, refused."""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+import json
+from collections.abc import Awaitable, Callable
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from gateway.aio.threads import Worker
+from gateway.api.http import HttpServer
+from gateway.cluster.api import Applied, ClusterSource, KeyView
+from gateway.cluster.contents import Contents
+from gateway.cluster.file_api import ClusterFiles
+from gateway.cluster.wire import files as limits
+from gateway.cluster.wire.files import FileReference
+from gateway.core.errors import StorageError
+from gateway.disk.filesystem import RealFileSystem
+from tests.api.fake_source import FakeSource
+from tests.declared_limits import reaches
+from tests.patience import patience
+
+DATA = bytes(range(256)) * 20_000
+Scenario = Callable[["Store", asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]
+
+
+class Store(ClusterSource):
+    """Keys in memory, contents in a folder."""
+
+    def __init__(self, folder: Path) -> None:
+        self.keys: dict[str, str] = {"text": "42"}
+        self.contents = Contents(folder / "files", RealFileSystem())
+        self.worker = Worker("test")
+
+    def execute(self, request: Any, *, done: Any, refused: Any) -> None:
+        if request.action == "put":
+            self.keys[request.key] = request.value
+            done(Applied(done="put is done", revision=len(self.keys)))
+        else:
+            done(KeyView(key=request.key, value=self.keys.get(request.key)))
+
+    async def add(self, reference: FileReference) -> None:
+        assert self.contents.size(reference.digest) == reference.size
+
+    async def have(self, reference: FileReference) -> None:
+        if self.contents.size(reference.digest) is None:
+            raise StorageError("it is nowhere")
+
+    async def make_room(self) -> None:
+        """There is enough."""
+
+
+def served(folder: Path, scenario: Scenario) -> None:
+    async def main() -> None:
+        store, tasks = Store(folder), set()
+
+        def launch(_name: str, work: Any) -> None:
+            tasks.add(asyncio.ensure_future(work))
+
+        files = ClusterFiles(store, store, launch)
+        socket = folder / "control"
+        server = HttpServer(
+            FakeSource(), host="127.0.0.1", port=0, control=socket,
+            others=lambda *asked: files.answer(*asked) if asked[1].startswith("/v1/cluster/files/") else None,
+        )  # fmt: skip
+        await server.start()
+        reader, writer = await asyncio.open_unix_connection(str(socket), limit=1 << 16)
+        try:
+            async with asyncio.timeout(patience(20)):
+                await scenario(store, reader, writer)
+        finally:
+            writer.close()
+            await server.close()
+            store.worker.close()
+
+    asyncio.run(main())
+
+
+def head(method: str, key: str, *fields: str) -> bytes:
+    lines = [f"{method} /v1/cluster/files/{key} HTTP/1.1", "Host: gateway", *fields]
+    return "\r\n".join([*lines, "", ""]).encode()
+
+
+async def answer(reader: asyncio.StreamReader) -> tuple[int, dict[str, str], bytes]:
+    lines = (await reader.readuntil(b"\r\n\r\n")).decode().split("\r\n")
+    fields = {name.lower(): value for name, _, value in (line.partition(": ") for line in lines[1:] if line)}
+    return int(lines[0].split()[1]), fields, await reader.readexactly(int(fields["content-length"]))
+
+
+async def until(condition: Callable[[], bool]) -> None:
+    while not condition():  # noqa: ASYNC110 - nobody tells
+        await asyncio.sleep(0.001)
+
+
+def test_a_file_goes_up_and_down_on_one_connection(tmp_path: Path) -> None:
+    async def scenario(store: Store, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        for _ in range(2):
+            writer.write(
+                head("PUT", "a%2Fb", "Content-Type: image/png", f"Content-Length: {len(DATA)}") + DATA
+            )
+            code, _, body = await answer(reader)
+            assert (code, json.loads(body)["done"]) == (200, "put is done")
+            writer.write(head("GET", "a%2Fb"))
+            await asyncio.sleep(0.02)  # who reads slowly holds nothing up, and gets all
+            code, fields, body = await answer(reader)
+            assert (code, fields["content-type"], body == DATA) == (200, "image/png", True)
+            assert fields["etag"] == f'"{hashlib.sha256(DATA).hexdigest()}"'
+        writer.write(head("HEAD", "a%2Fb"))
+        assert f"content-length: {len(DATA)}" in (await reader.readuntil(b"\r\n\r\n")).decode().lower()
+        writer.write(head("GET", "text") + head("GET", "none"))
+        assert (await answer(reader))[2] == b"42"
+        assert (await answer(reader))[0] == 404
+        writer.write(head("PUT", "empty", "Content-Length: 0") + head("GET", "empty") * 2)
+        assert [(await answer(reader))[2] for _ in range(3)][1:] == [b"", b""]
+        store.contents.remove(hashlib.sha256(DATA).hexdigest())
+        writer.write(head("GET", "a%2Fb"))
+        assert (await answer(reader))[0] == 503
+
+    served(tmp_path, scenario)
+
+
+def test_a_body_of_unknown_length_is_taken(tmp_path: Path) -> None:
+    async def scenario(store: Store, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        writer.write(head("PUT", "x", "Transfer-Encoding: chunked"))
+        for part in (b"ab", b"\x00\xff"):
+            writer.write(b"2\r\n" + part + b"\r\n")
+        writer.write(b"0\r\n\r\n")
+        assert (await answer(reader))[0] == 200
+        reference = FileReference.of(store.keys["x"].encode())
+        assert reference is not None
+        assert store.contents.read(reference.digest, 0, 9) == b"ab\x00\xff"
+        assert reference.content_type == "application/octet-stream"
+
+    served(tmp_path, scenario)
+
+
+@pytest.mark.parametrize(
+    ("key", "fields", "code", "why"),
+    [
+        ("x", ("Content-Length: 100000001",), 413, "found 100000001 bytes, expected at most 100000000"),
+        ("x", ("Content-Length: 1", "Content-Type: nonsense"), 400, "found content type 'nonsense'"),
+        ("x" * 1025, ("Content-Length: 1",), 400, "found a key of 1025 bytes"),
+    ],
+)
+def test_what_cannot_be_kept_is_refused_before_it_is_sent(
+    tmp_path: Path, key: str, fields: tuple[str, ...], code: int, why: str
+) -> None:
+    async def scenario(store: Store, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        writer.write(head("PUT", key, "Expect: 100-continue", *fields))
+        found, _, body = await answer(reader)
+        assert (found, why in json.loads(body)["error"]) == (code, True), body
+        assert list(store.keys) == ["text"]
+
+    served(tmp_path, scenario)
+
+
+@reaches("gateway.cluster.wire.files.FILE_BYTES_MAX")
+def test_one_that_becomes_too_large_or_breaks_off_leaves_nothing(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(limits, "FILE_BYTES_MAX", 1000)
+
+    async def scenario(store: Store, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        writer.write(head("PUT", "x", "Transfer-Encoding: chunked"))
+        writer.write(b"7d0\r\n" + bytes(2000) + b"\r\n0\r\n\r\n")
+        code, _, body = await answer(reader)
+        assert (code, "found 2000 bytes" in body.decode()) == (400, True)
+        writer.write(head("PUT", "x", "Content-Length: 900") + bytes(500))
+        await until(lambda: bool(list(tmp_path.glob("files/*.new"))))
+        writer.close()
+        await until(lambda: not list(tmp_path.glob("files/*")))
+        assert list(store.keys) == ["text"]
+
+    served(tmp_path, scenario)

@@ -1,0 +1,86 @@
+"""What counts where both sides changed the same, as each line of the manual says."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+from typing import Any, get_args
+
+import pytest
+
+from gateway.core.both_changed import BothChanged, read, write
+from gateway.core.replica import Replica, State
+
+MANUAL = (Path(__file__).parents[2] / "docs" / "shadow.md").read_text()
+TABLE = MANUAL.split("## Both sides changed it")[1].split("## ")[0]
+PATH = "desired/sp"
+
+
+def both(rule: BothChanged, before: Any, by_gateway: Any, by_cloud: Any) -> tuple[Any, tuple[Any, ...]]:
+    """The value and the choices, the same on both sides."""
+    gateway, cloud = Replica(State(site="gw/1")), Replica(State(site="cloud"))
+    write(gateway, PATH, before, rule, 1_000)
+    cloud.merge(gateway.news_for(cloud.seen))
+    write(gateway, PATH, by_gateway, rule, 2_000)
+    write(cloud, PATH, by_cloud, rule, 62_000)
+    news = gateway.news_for(cloud.seen), cloud.news_for(gateway.seen)
+    cloud.merge(news[0])
+    gateway.merge(news[1])
+    found = []
+    for replica in (gateway, cloud):
+        settled = read(replica, PATH, rule)
+        choices = () if settled is None else tuple(one.value for one in settled.choices)
+        found.append((None if settled is None else settled.value, choices))
+    assert found[0] == found[1]
+    return found[0]
+
+
+@pytest.mark.parametrize(
+    ("rule", "said", "expected"),
+    [
+        ("newest", "| 80 |", (80, ())),
+        ("gateway", "70, 80", (70, ())),
+        ("cloud", "70, 80", (80, ())),
+        ("sum", "from 50 to 100", (100, ())),
+        ("ask", "neither", (None, (70, 80))),
+    ],
+)
+def test_table_of_the_manual_is_true(rule: BothChanged, said: str, expected: object) -> None:
+    """aws-greengrass-shadow-manager#121: its manual did not say which change counts."""
+    [line] = [line for line in TABLE.splitlines() if re.match(rf"\| .*`{rule}`", line)]
+    assert said in line
+    assert both(rule, 50, 70, 80) == expected
+
+
+def test_manual_has_every_rule() -> None:
+    assert all(f"`{rule}`" in TABLE for rule in get_args(BothChanged))
+
+
+def test_each_field_counts_by_itself() -> None:
+    before = {"speed": 1, "heat": {"low": 1, "high": 2}, "a/b~c": "x"}
+    by_gateway = {**before, "speed": 2, "heat": {"low": 1, "high": 3}}
+    by_cloud = {"speed": 1, "heat": {"low": 0, "high": 2}, "new": []}
+    expected = {"speed": 2, "heat": {"low": 0, "high": 3}, "new": []}
+    assert both("fields", before, by_gateway, by_cloud) == (expected, ())
+
+
+def test_lists_are_united() -> None:
+    assert both("set", ["a", "b"], ["b", "c"], ["a", "b", "d/e"]) == (["b", "c", "d/e"], ())
+    assert both("set", ["a"], [], ["a"]) == ([], ())
+
+
+def test_removed_by_one_and_changed_by_the_other_counts_by_the_rule() -> None:
+    assert both("newest", 50, 70, None) == (None, ())
+    assert both("gateway", 50, 70, None) == (70, ())
+    assert both("ask", 50, None, 50) == (None, (None, 50))
+
+
+def test_who_knew_the_other_change_replaces_it_whatever_the_clocks_say() -> None:
+    gateway, cloud = Replica(State(site="gw/1")), Replica(State(site="cloud"))
+    write(gateway, PATH, 70, "gateway", 9_000_000)
+    cloud.merge(gateway.news_for(cloud.seen))
+    write(cloud, PATH, 80, "gateway", 1_000)  # its clock is behind, and the gateway is preferred
+    gateway.merge(cloud.news_for(gateway.seen))
+    settled = read(gateway, PATH, "gateway")
+    assert settled is not None
+    assert settled.value == 80

@@ -1,0 +1,421 @@
+"""Recordings as people save them, and as other programs write and read them."""
+
+import datetime
+import gzip
+import random
+from pathlib import Path
+
+import pytest
+
+from drivers.can.recording import blf
+from drivers.can.recording.dates import parse_date
+from drivers.can.recording.open import FORMATS, Recording, open_writer, zone_named
+from drivers.can.recording.recorded import Recorded, channel_number
+from drivers.can.wire.frame import BIT_RATE_SWITCH, ERROR, ERROR_STATE, EXTENDED, FD, REMOTE
+from gateway.core.errors import GatewayError
+
+LOGS = Path(__file__).parents[5] / "shared" / "can" / "logs"
+START_NS = 1_622_547_830_084_000_000
+FRAMES = [
+    Recorded((0x123, b"", START_NS), "can0"),
+    Recorded((0x123 | EXTENDED, b"\x01\xff", START_NS + 600_000), "can0", is_sent=True),
+    Recorded((0x7FF | REMOTE, b"", START_NS + 1_000_000), "can0"),
+    Recorded((0x18FEF100 | EXTENDED, bytes(range(8)), START_NS + 2_000_000_000), "can0"),
+    Recorded((0x321 | FD, bytes(range(12)), START_NS + 3_000_000_000), "can0"),
+    Recorded((0x1ABCDEF0 | EXTENDED | FD | BIT_RATE_SWITCH, bytes(64), START_NS + 3_000_001_000), "can0"),
+    Recorded((0x322 | FD | BIT_RATE_SWITCH | ERROR_STATE, b"\x05", START_NS + 4_000_000_000), "can0"),
+]
+ERROR_FRAME = Recorded((ERROR, b"", START_NS + 5_000_000_000), "can0")
+
+
+def written(path, frames, zone=datetime.UTC):
+    writer = open_writer(path, zone)
+    for frame in frames:
+        writer.write(frame)
+    writer.close()
+    return path
+
+
+def frames_of(path, zone=datetime.UTC):
+    recording = Recording(path, zone)
+    frames = [(one.frame, one.is_sent) for one in recording]
+    return frames, recording.notes
+
+
+@pytest.mark.parametrize("ending", FORMATS)
+def test_what_is_written_is_read_again(ending, tmp_path):
+    path = written(tmp_path / f"bus.{ending}", FRAMES)
+    frames, notes = frames_of(path)
+    assert frames == [(one.frame, one.is_sent) for one in FRAMES]
+    assert (notes.unreadable, notes.has_date, notes.uses_zone) == (0, True, ending != "log")
+
+
+@pytest.mark.interop
+@pytest.mark.parametrize("ending", ["log", "asc", "blf"])
+def test_errors_of_the_bus_are_recorded(ending, tmp_path):
+    import can
+
+    path = written(tmp_path / f"bus.{ending}", [FRAMES[0], ERROR_FRAME])
+    frame, error = [frame for frame, _ in frames_of(path)[0]]
+    assert frame == FRAMES[0].frame
+    assert (error[0] & ERROR, error[1:]) == (ERROR, ERROR_FRAME.frame[1:])
+    assert [one.is_error_frame for one in can.LogReader(path)] == [False, True]
+
+
+@pytest.mark.parametrize("ending", ["asc", "blf", "trc"])
+def test_local_times_need_the_zone_in_which_they_were_written(ending, tmp_path):
+    berlin, utc = zone_named("Europe/Berlin"), zone_named("UTC")
+    path = written(tmp_path / f"bus.{ending}", FRAMES, berlin)
+    assert frames_of(path, berlin)[0][0][0][2] == START_NS
+    assert frames_of(path, utc)[0][0][0][2] == START_NS + 2 * 3600 * 1_000_000_000  # in summer
+
+
+def test_times_of_candump_have_no_zone(tmp_path):
+    path = written(tmp_path / "bus.log", FRAMES, zone_named("Asia/Tokyo"))
+    frames, notes = frames_of(path, zone_named("America/New_York"))
+    assert frames[0][0][2] == START_NS
+    assert not notes.uses_zone
+
+
+@pytest.mark.skipif(not LOGS.is_dir(), reason="the shared recordings are not here")
+@pytest.mark.parametrize("ending", ["asc", "blf"])
+def test_a_recording_says_the_same_in_each_format(ending):
+    expected, _ = frames_of(LOGS / "tractor.log")
+    frames, notes = frames_of(LOGS / f"tractor.{ending}")
+    assert len(frames) == 1800
+    assert notes.unreadable == 0
+    assert [frame[:2] for frame, _ in frames] == [frame[:2] for frame, _ in expected]
+    # python-can rounds the times in BLF to the digits of a float.
+    assert all(abs(one[2] - other[2]) < 1000 for (one, _), (other, _) in zip(frames, expected, strict=True))
+
+
+def lower(data):
+    return data.decode().replace("Rx", "rx").replace("Tx", "tx").lower().encode()
+
+
+SAVED_AGAIN = {
+    "by Windows": lambda data: data.replace(b"\r\n", b"\n").replace(b"\n", b"\r\n"),
+    "by an old Mac": lambda data: data.replace(b"\r\n", b"\n").replace(b"\n", b"\r"),
+    "by Notepad": lambda data: b"\xef\xbb\xbf" + data,
+    "by PowerShell": lambda data: data.decode().encode("utf-16"),
+    "in lower case": lower,
+    "with empty lines": lambda data: b"\n\n" + data.replace(b"\n", b"\n\n"),
+    "compressed": gzip.compress,
+    "without its last end of line": lambda data: data.rstrip(),
+}
+
+
+@pytest.mark.parametrize("ending", ["log", "asc"])
+@pytest.mark.parametrize("how", SAVED_AGAIN)
+def test_texts_that_were_saved_again(ending, how, tmp_path):
+    path = written(tmp_path / f"bus.{ending}", FRAMES)
+    again = tmp_path / f"again.{ending}"
+    again.write_bytes(SAVED_AGAIN[how](path.read_bytes()))
+    frames, notes = frames_of(again)
+    assert frames == [(one.frame, one.is_sent) for one in FRAMES]
+    assert notes.unreadable == 0
+
+
+@pytest.mark.parametrize("ending", FORMATS)
+def test_a_file_that_was_cut_gives_what_is_whole(ending, tmp_path):
+    data = written(tmp_path / f"bus.{ending}", FRAMES).read_bytes()
+    cut, expected = tmp_path / "cut", [one.frame for one in FRAMES]
+    read_in_full = 0
+    for size in range(200, len(data), 3):
+        cut.write_bytes(data[:size])
+        frames = [frame for frame, _ in frames_of(cut)[0]]
+        whole = frames[:-1] if ending != "blf" else frames  # a shorter last line may be a frame, too
+        assert whole == expected[: len(whole)]
+        read_in_full = max(read_in_full, len(frames))
+    assert read_in_full >= len(FRAMES) - 1
+
+
+def test_a_line_that_is_no_frame_is_named(tmp_path):
+    path = tmp_path / "bus.log"
+    path.write_text("(1.5) can0 123#01\n(1.6) can0 12G#01\n(1.7) can0 123#0\n(1.8) can0 123#02\n")
+    frames, notes = frames_of(path)
+    assert [frame[1] for frame, _ in frames] == [b"\x01", b"\x02"]
+    assert notes.unreadable == 2
+    assert notes.examples == [
+        f"{path}:2: found '(1.6) can0 12G#01', expected (TIME) INTERFACE IDENTIFIER#DATA",
+        f"{path}:3: found '(1.7) can0 123#0', expected two digits for each byte",
+    ]
+
+
+@pytest.mark.parametrize(
+    ("content", "said"), [(b"", "an empty file"), (b"a;b;c\n1;2;3\n", "'a;b;c'"), (b"\0" * 9999, "found")]
+)
+def test_other_files_are_refused(content, said, tmp_path):
+    path = tmp_path / "bus.log"
+    path.write_bytes(content)
+    with pytest.raises(
+        GatewayError, match=r"expected a recording: asc, blf, trc, or log of candump"
+    ) as refused:
+        Recording(path, datetime.UTC)
+    assert said in str(refused.value)
+
+
+def test_frames_as_candump_prints_them(tmp_path):
+    path = tmp_path / "bus.txt"
+    path.write_text(
+        " (1622547830.084000)  can0  123   [2]  01 FF   '..'\n"
+        " (1622547830.084600)  can0  18FEF100   [8]  00 01 02 03 04 05 06 07\n"
+        " (2021-06-01 11:43:51.084000)  can0  7FF   [0]  remote request\n"
+        " (1622547832.084000)  can0  TX B -  321  [12]  00 01 02 03 04 05 06 07 08 09 0A 0B\n"
+    )
+    frames, notes = frames_of(path)
+    assert notes.unreadable == 0
+    assert frames == [
+        ((0x123, b"\x01\xff", START_NS), False),
+        ((0x18FEF100 | EXTENDED, bytes(range(8)), START_NS + 600_000), False),
+        ((0x7FF | REMOTE, b"", START_NS + 1_000_000_000), False),
+        ((0x321 | FD, bytes(range(12)), START_NS + 2_000_000_000), True),
+    ]
+
+
+ASC_HEAD = "date Fre Jan 22 13:20:12.005 2021\nbase {base}  timestamps {times}\ninternal events logged\n"
+
+
+@pytest.mark.parametrize("time", ["2026-1 04:29:36.229269", "2026-12-269", "2026-13-41 99:00:00"])
+def test_a_printed_frame_with_a_time_that_there_is_not_is_left_out(time, tmp_path):
+    path = tmp_path / "printed.log"
+    good = " (2026-12-24 04:29:36.229269)  can0  123   [1]  FF\n"
+    path.write_text(good + f" ({time})  can0  124   [1]  FF\n" + good)
+    frames, notes = frames_of(path)
+    assert [frame[0] for frame, _ in frames] == [0x123, 0x123]
+    assert notes.unreadable == 1
+
+
+def test_asc_with_decimal_numbers_and_times_since_the_last_event(tmp_path):
+    path = tmp_path / "bus.asc"
+    path.write_text(
+        ASC_HEAD.format(base="dec", times="relative")
+        + "  0.100000 1  291             Rx   d 2 16 255\n"
+        + "  0.200000 1  Statistic: D 0 R 0 XD 0 XR 0 E 0 O 0 B 0.00%\n"
+        + "  0.300000 1  EngineData      Tx   d 1 1 Length = 0 BitCount = 0 ID = 419360256x\n"
+    )
+    frames, notes = frames_of(path)
+    start = 1_611_321_612_005_000_000
+    assert notes.unreadable == 0
+    assert frames == [
+        ((291, b"\x10\xff", start + 100_000_000), False),
+        ((419360256 | EXTENDED, b"\x01", start + 600_000_000), True),
+    ]
+
+
+def test_asc_with_a_broken_line_and_with_other_events(tmp_path):
+    path = tmp_path / "bus.asc"
+    path.write_text(
+        ASC_HEAD.format(base="hex", times="absolute")
+        + "  0.1 1  123\u00a0 Rx d 1 01\n  0.2 1  12\x00 4 Rx d 1 01\n"
+        + "  0.3 1  J1939TP FEE3p 6 0 0 - Rx d 9 01 02 03 04 05 06 07 08 09\n  0.4 SV: 2 0 1 ::Rx = 1\n"
+    )
+    frames, notes = frames_of(path)
+    assert [frame[:2] for frame, _ in frames] == [(0x123, b"\x01")]
+    assert notes.unreadable == 1
+    assert notes.examples[0].startswith(f"{path}:5: found '0.2 1  12")
+
+
+def test_asc_with_names_that_look_like_numbers_and_with_classic_frames_of_a_bus_with_can_fd(tmp_path):
+    path = tmp_path / "bus.asc"
+    tail = "102203  133   {flags} e0006659 46500250 4b140250 20011736 2001040d"
+    path.write_text(
+        ASC_HEAD.format(base="hex", times="absolute")
+        + "  0.1 1  ACC  Rx d 1 01 Length = 1 BitCount = 1 ID = 291\n"
+        + f"  0.2 CANFD 1 Rx 300 Speed_1 1 0 8 8 11 22 33 44 55 66 77 88 {tail.format(flags=303000)}\n"
+        + f"  0.3 CANFD 1 Tx 1C4D80A7x 0 0 1 1 05 {tail.format(flags=200000)}\n"
+        + f"  0.4 CANFD 1 Tx 50005x 0 0 5 0 {tail.format(flags=200050)}\n"
+    )
+    frames, notes = frames_of(path)
+    assert notes.unreadable == 0
+    assert [frame[:2] for frame, _ in frames] == [
+        (0x123, b"\x01"),
+        (0x300 | FD | BIT_RATE_SWITCH, bytes.fromhex("1122334455667788")),
+        (0x1C4D80A7 | EXTENDED, b"\x05"),
+        (0x50005 | EXTENDED | REMOTE, b""),
+    ]
+
+
+def test_a_trigger_long_after_the_start_does_not_move_times(tmp_path):
+    path = tmp_path / "bus.asc"
+    path.write_text(
+        ASC_HEAD.format(base="hex", times="absolute")
+        + "Begin Triggerblock Fre Jan 22 13:21:12.105 2021\n  60.100000 1  123 Rx d 1 01\nEnd TriggerBlock\n"
+    )
+    assert frames_of(path)[0] == [((0x123, b"\x01", 1_611_321_672_105_000_000), False)]
+
+
+TRC = {
+    "1.0": ";   Start time: 22.01.2021 13:20:12.005\n     1)      100 0123     2 10 FF\n"
+    "     2)    200 FFFFFFFF 4 00 00 00 04 ------BUSLIGHT\n",
+    "1.1": "     1)       100.0  Rx         0123  2  10 FF\n"
+    "     2)       200.0  Warng  FFFFFFFF  4  00 00 00 08  BUSHEAVY\n",
+    "1.2": "     1)       100.000 1  Rx         0123  2  10 FF\n",
+    "1.3": "     1)       100.000 1  Rx         0123 -  2    10 FF\n",
+    "2.0": "      1       100.000 DT     0123 Rx 2  10 FF\n      2  200.0 ST          Rx    00 00 00 08\n",
+    "2.1": "      1       100.000 DT 1      0123 Rx -  2    10 FF\n",
+}
+
+
+@pytest.mark.parametrize("version", TRC)
+def test_each_version_of_trc(version, tmp_path):
+    path = tmp_path / "bus.trc"
+    head = f";$FILEVERSION={version}\n;$STARTTIME=44218.5556945023\n" if version != "1.0" else ";##########\n"
+    columns = ";$COLUMNS=N,O,T,B,I,d,R,L,D\n" if version == "2.1" else ""
+    path.write_text(head + columns + TRC[version])
+    frames, notes = frames_of(path)
+    assert notes.unreadable == 0
+    [((identifier, data, time_ns), is_sent)] = frames
+    assert (identifier, data, is_sent) == (0x123, b"\x10\xff", False)
+    assert abs(time_ns - 1_611_321_612_105_000_000) < 20_000
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "Tue Jun 01 11:43:50.084 2021",
+        "Tue Jun 01 11:43:50.84 2021",  # python-can: 84 ms
+        "Tue Jun  1 11:43:50.084 am 2021",
+        "Die Jun 01 11:43:50,084 2021",
+        "mar. juin 01 11:43:50.084 2021",
+        "mar giu 01 11:43:50.084 2021",
+        "周二 6月 01 11:43:50.084 2021",
+        "01.06.2021 11:43:50.084",
+        "6/1/2021 11:43:50.084 AM",
+        "2021-06-01 11:43:50.084",
+    ],
+)
+def test_dates_of_many_countries(text):
+    assert parse_date(text) == datetime.datetime.fromisoformat("2021-06-01T11:43:50.084")
+
+
+def test_march_in_german_as_utf8_and_as_latin_1():
+    text = "Mär 02 01:02:03.004 pm 2021"
+    expected = datetime.datetime.fromisoformat("2021-03-02T13:02:03.004")
+    assert parse_date(text) == expected
+    assert parse_date(text.encode("latin-1").decode("utf-8", "surrogateescape")) == expected
+
+
+@pytest.mark.parametrize("text", ["", "yesterday", "Tue Jun 31 11:43:50 2021", "Tue Jun 01 25:43:50 2021"])
+def test_no_date_is_invented(text):
+    assert parse_date(text) is None
+
+
+def test_zones():
+    assert zone_named("+02:00").utcoffset(None) == datetime.timedelta(hours=2)
+    with pytest.raises(ValueError, match="expected a time zone such as UTC, Europe/Berlin"):
+        zone_named("Berlin")
+
+
+def test_an_existing_file_is_not_overwritten(tmp_path):
+    (tmp_path / "bus.log").write_text("kept")
+    with pytest.raises(GatewayError, match="is there already"):
+        open_writer(tmp_path / "bus.log", datetime.UTC)
+    with pytest.raises(GatewayError, match=r"found .csv, expected .log, .asc, .blf, .trc"):
+        open_writer(tmp_path / "bus.csv", datetime.UTC)
+
+
+def test_what_was_flushed_is_there_after_a_crash(tmp_path):
+    for ending in FORMATS:
+        path = tmp_path / f"bus.{ending}"
+        writer = open_writer(path, datetime.UTC)
+        writer.write(FRAMES[0])
+        writer.write(FRAMES[1])
+        writer.flush()
+        assert [frame for frame, _ in frames_of(path)[0]] == [FRAMES[0].frame, FRAMES[1].frame]
+        writer.write(FRAMES[3])
+        writer.close()
+        assert len(frames_of(path)[0]) == 3
+
+
+def as_python_can(frame):
+    import can
+
+    (identifier, data, time_ns), _, is_sent = frame
+    return can.Message(
+        timestamp=time_ns / 1e9,
+        arbitration_id=identifier & 0x1FFFFFFF,
+        is_extended_id=bool(identifier & EXTENDED),
+        is_remote_frame=bool(identifier & REMOTE),
+        is_fd=bool(identifier & FD),
+        bitrate_switch=bool(identifier & BIT_RATE_SWITCH),
+        error_state_indicator=bool(identifier & ERROR_STATE),
+        is_rx=not is_sent,
+        data=data,
+        channel=0,
+    )
+
+
+def same(one, other):
+    return one.equals(other, timestamp_delta=2e-6, check_channel=False)
+
+
+@pytest.mark.interop
+@pytest.mark.parametrize("ending", FORMATS)
+def test_python_can_reads_what_we_write(ending, tmp_path, monkeypatch):
+    import can
+
+    ours = [one for one in FRAMES if ending != "trc" or not one.frame[0] & FD]  # takes its codes for lengths
+    path = written(tmp_path / f"bus.{ending}", ours)
+    options = {"relative_timestamp": False} if ending == "asc" else {}
+    with can.LogReader(path, **options) as reader:
+        theirs = list(reader)
+    offset = theirs[0].timestamp - FRAMES[0].frame[2] / 1e9  # ASC: it reads the time of this computer's zone
+    assert offset % 900 < 1e-3 or offset % 900 > 899.999
+    for one in theirs:
+        one.timestamp -= offset
+    assert len(theirs) == len(ours)
+    assert all(same(one, as_python_can(other)) for one, other in zip(theirs, ours, strict=True))
+
+
+@pytest.mark.interop
+@pytest.mark.parametrize("ending", FORMATS)
+def test_we_read_what_python_can_writes(ending, tmp_path):
+    import can
+
+    ours = [
+        one for one in FRAMES if ending != "trc" or not one.frame[0] & (FD | REMOTE)
+    ]  # it leaves them out
+    path = tmp_path / f"bus.{ending}"
+    with can.Logger(path) as logger:
+        for one in ours:
+            logger.on_message_received(as_python_can(one))
+    frames, notes = frames_of(path, zone_named(None) if ending == "asc" else datetime.UTC)
+    assert notes.unreadable == 0
+    assert [(frame[:2], is_sent) for frame, is_sent in frames] == [
+        (one.frame[:2], one.is_sent) for one in ours
+    ]
+    assert all(abs(frame[2] - one.frame[2]) < 2000 for (frame, _), one in zip(frames, ours, strict=True))
+
+
+@pytest.mark.parametrize("ending", FORMATS)
+def test_damaged_files_give_frames_or_a_reason(ending, tmp_path):
+    data = written(tmp_path / f"bus.{ending}", FRAMES * 3).read_bytes()
+    chance = random.Random(ending)
+    damaged = tmp_path / "damaged"
+    for _ in range(300):
+        content = bytearray(data)
+        for _ in range(chance.randint(1, 8)):
+            place = chance.randrange(len(content))
+            content[place : place + chance.randint(0, 3)] = chance.randbytes(chance.randint(0, 4))
+        damaged.write_bytes(content)
+        try:
+            frames, _ = frames_of(damaged)
+        except GatewayError:
+            continue
+        assert [frame for frame, _ in frames if len(frame[1]) > 64 or frame[0] >= 1 << 35] == []
+
+
+def test_a_container_that_grows_without_end_is_left_out(tmp_path, monkeypatch):
+    monkeypatch.setattr(blf, "_CONTAINER_BYTES_MAX", 1000)
+    path = written(tmp_path / "bus.blf", FRAMES * 10)
+    frames, notes = frames_of(path)
+    assert frames == []
+    assert notes.examples == [f"{path}:container: found 'a longer one', expected at most 1000 bytes"]
+
+
+@pytest.mark.parametrize(
+    ("name", "number"), [("can0", 1), ("vcan1", 2), ("3", 3), ("PCAN_USBBUS2", 1), ("239.74.163.2", 1)]
+)
+def test_only_interfaces_that_are_counted_give_a_number_of_their_channel(name, number):
+    assert channel_number(name) == number

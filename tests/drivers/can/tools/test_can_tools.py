@@ -1,0 +1,129 @@
+"""`gateway can …`, `gateway probe can` and `gateway simulate can` as people type them."""
+
+import asyncio
+import re
+from pathlib import Path
+
+import pytest
+from click.testing import CliRunner
+
+from drivers.can.bus.network_interface import InterfaceState
+from drivers.can.models import CanLink
+from drivers.can.recording.open import Recording, zone_named
+from drivers.can.tools import bus
+from drivers.can.tools.record import record
+from drivers.can.tools.replay import Replay, replay
+from drivers.can.wire.frame import ERROR_STATE
+from gateway.cli.main import cli
+from gateway.core.errors import GatewayError
+from tests.drivers.can.recording.test_recording import FRAMES, written
+
+VIRTUAL = ("--interface", "virtual")
+
+
+def gateway(*words, stdin=""):
+    return CliRunner().invoke(cli, [str(word) for word in words], input=stdin)
+
+
+def frames_of(path):
+    return [one.frame[:2] for one in Recording(path, zone_named("UTC"))]
+
+
+@pytest.mark.parametrize(
+    ("words", "said"),
+    [
+        (("can", "replay", "LOG", "can77"), "this machine has no interface can77"),
+        (("can", "replay", "LOG", "ttyACM0", "--interface", "slcan"), "found slcan ttyACM0, where machines"),
+        (("simulate", "can", "ttyACM0", "--interface", "slcan"), "--transmit if it is meant"),
+        (
+            ("can", "replay", "LOG", "x", *VIRTUAL, "--speed", "fast"),
+            "found 'fast', expected a factor such as",
+        ),
+        (("can", "replay", "LOG", "x", *VIRTUAL, "--zone", "Berlin"), "expected a time zone such as UTC"),
+        (("can", "replay", "missing.log", "x", *VIRTUAL), "missing.log: No such file or directory"),
+        (("can", "record", "vcan0", "bus.csv"), "found .csv, expected .log, .asc, .blf, .trc"),
+        (("can", "sniff", "x", "--interface", "slcan", "--set", "rate"), "found 'rate', expected NAME=VALUE"),
+        (("can", "sniff", "can0", "--bitrate", "12"), "--bitrate: "),
+        (("can", "sniff", "x", "--interface", "nonsense"), "nonsense"),
+        (("can", "sniff", "missing.blf"), "missing.blf: No such file or directory"),
+        (("can", "sniff", "/dev/ttyACM0"), "interface: slcan for a serial adapter"),
+    ],
+)
+def test_what_cannot_be_done_is_said(words, said, tmp_path):
+    log = written(tmp_path / "bus.log", FRAMES)
+    done = gateway(*(log if word == "LOG" else word for word in words))
+    assert done.exit_code != 0
+    assert said in " ".join((done.output + str(done.exception or "")).split())
+
+
+def test_a_recording_in_another_format(tmp_path):
+    log = written(tmp_path / "bus.log", FRAMES)
+    done = gateway("can", "convert", log, tmp_path / "bus.asc", "--zone", "Europe/Berlin")
+    assert done.output == f"{tmp_path}/bus.asc: 7 frames\n"
+    done = gateway("can", "convert", tmp_path / "bus.asc", tmp_path / "again.log", "--zone", "Europe/Berlin")
+    assert "has local times without their zone: Europe/Berlin was taken, see --zone" in done.output
+    assert frames_of(tmp_path / "again.log") == frames_of(log)
+    assert (tmp_path / "again.log").read_text() == log.read_text()
+
+
+def test_what_is_replayed_is_recorded(tmp_path):
+    log = written(tmp_path / "bus.log", FRAMES)
+    link = CanLink.model_validate(
+        {"driver": "can", "channel": tmp_path.name, "interface": "virtual", "fd": True}
+    )
+
+    async def both():
+        recording = asyncio.create_task(record(link, tmp_path / "new.blf", zone=zone_named("UTC"), for_s=2.0))
+        await asyncio.sleep(0.5)
+        one = Replay(log, zone=zone_named("UTC"), speed=None, channel=None)
+        await replay(link, one, for_s=None)
+        assert one.sent == len(FRAMES)
+        await recording
+
+    asyncio.run(both())
+    sent = [(one.frame[0] & ~ERROR_STATE, one.frame[1]) for one in FRAMES]  # it is the sender's own state
+    assert frames_of(tmp_path / "new.blf") == sent
+
+
+def test_help_names_every_command():
+    done = gateway("can", "--help")
+    assert re.findall(r"^  (\w+)  ", done.output, re.MULTILINE) == ["convert", "record", "replay", "sniff"]
+
+
+@pytest.mark.parametrize(
+    ("kind", "is_allowed"), [("vcan", True), ("vxcan", True), ("can", False), ("slcan", False)]
+)
+def test_only_interfaces_between_programs_get_frames_unasked(kind, is_allowed, monkeypatch):
+    monkeypatch.setattr(bus, "read_interface", lambda name: InterfaceState(name=name, is_up=True, kind=kind))
+    link = CanLink.model_validate({"driver": "can", "channel": "can0"})
+    assert bus.is_virtual(link) is is_allowed
+    bus.allow_sending(link, is_meant=True)
+    if not is_allowed:
+        with pytest.raises(GatewayError, match="found can0, where machines may act on what is sent"):
+            bus.allow_sending(link, is_meant=False)
+
+
+def test_a_bus_that_cannot_be_opened_leaves_no_file(tmp_path):
+    done = gateway("can", "record", "can77", tmp_path / "bus.log")
+    assert "this machine has no interface can77" in str(done.exception)
+    assert list(tmp_path.iterdir()) == []
+
+
+def test_the_site_in_the_manual_has_no_errors(tmp_path):
+    manual = (Path(__file__).parents[4] / "docs" / "can-tools.md").read_text()
+    [site] = re.findall(r"^```yaml\n(version:.*?)^```$", manual, re.DOTALL | re.MULTILINE)
+    (tmp_path / "gateway.yaml").write_text(site)
+    done = gateway("check", tmp_path)
+    assert "no errors: 1 link, 2 devices, 21 tags" in done.output
+
+
+def test_what_is_in_a_recording(tmp_path):
+    database = tmp_path / "pump.dbc"
+    database.write_text('BO_ 291 Pump: 8 X\n SG_ Flow : 0|8@1+ (0.5,0) [0|0] "l/min" X\n')
+    log = tmp_path / "bus.log"
+    log.write_text(
+        "".join(f"({10 + index / 10}) can0 123#{index:02X}\n" for index in range(11)) + "(12) can0 #\n"
+    )
+    done = gateway("can", "sniff", log, "--database", database)
+    assert done.output.splitlines()[1].split("\t") == ["0x123", "", "Pump", "11", "10", "0A", "Flow 5 l/min"]
+    assert "bus.log:12: found '(12) can0 #'" in done.output

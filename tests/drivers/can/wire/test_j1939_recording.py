@@ -1,0 +1,51 @@
+"""The shared recording of a real tractor: the configuration of its engine, which comes as broadcasts."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+
+import pytest
+
+from drivers.can.wire.frame import EXTENDED
+from tests.drivers.can.j1939_bench import Bench, S
+
+SHARED = Path(__file__).parents[5] / "shared" / "can"
+RECORDING = SHARED / "logs" / "tractor.log"
+EXPECTED = SHARED / "logs" / "tractor.expected.jsonl"
+pytestmark = pytest.mark.skipif(not RECORDING.exists(), reason="the shared recording is not on this machine")
+
+SITE = """
+links: {{bus: {{driver: can, channel: can0, database: [{database}]}}}}
+devices:
+  engine:
+    link: bus
+    {node}
+    tags:
+      point5: {{at: EC1.EngineSpeedAtPoint5}}
+      speed: {{at: "spn:190"}}
+"""
+
+
+@pytest.mark.parametrize("node", ["source: 0x00", "name: engine@0x00"])
+def test_the_engine_speed_at_point_5_is_as_given_there(node: str) -> None:
+    """Nothing in the database says that it is J1939; the device's address does."""
+    bench = Bench(SITE.format(database=SHARED / "dbc" / "css" / "tp_j1939.dbc", node=node))
+    assert bench.problems == []
+    engine, found = bench.devices["engine"], []
+    lines = [line.split() for line in RECORDING.read_text().splitlines()]
+    times = [float(time[1:-1]) for time, *_ in lines]
+    for time, (_, _, frame, *_) in zip(times, lines, strict=True):
+        bench.wait(round((time - times[0]) * S))
+        engine.now.pop("point5", None)
+        identifier, _, data = frame.partition("#")
+        bench.take((int(identifier, 16) | EXTENDED, bytes.fromhex(data), bench.clock.now_ns))
+        if "point5" in engine.now:
+            found.append((time, *engine.now["point5"]))
+    expected = [json.loads(line) for line in EXPECTED.read_text().splitlines()]
+    assert len(found) == len(expected) == 13
+    assert [(time, value) for time, value, _ in found] == [
+        (one["t"], one["value"]["EngineSpeedAtPoint5"]) for one in expected
+    ]
+    assert {quality for _, _, quality in found} == {"good"}
+    assert engine.now["speed"][1] == "good"

@@ -1,0 +1,107 @@
+"""What `gateway validate fhir` finds wrong, and that the official examples are right."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+from typing import Any
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from drivers.fhir.definitions.definitions import Definitions
+from drivers.fhir.definitions.resource import read_json
+from drivers.fhir.validation import validate
+from drivers.fhir.xml.writing import write_xml
+
+EXAMPLES = Path(__file__).parents[5] / "shared" / "medical" / "fhir" / "examples"
+
+
+def told(resource: Any) -> list[str]:
+    text = resource if isinstance(resource, bytes) else json.dumps(resource).encode()
+    findings = [one for one in validate(text).findings if not one.is_warning]
+    return [f"{one.place}: found {one.found}, expected {one.expected}" for one in findings]
+
+
+@pytest.mark.parametrize(
+    ("elements", "expected"),
+    [
+        ({}, None),
+        ({"birthDate": "1970"}, None),
+        ({"birthDate": "1970-02-30"}, "Patient.birthDate: found '1970-02-30', expected a date"),
+        ({"birthDate": "30.01.1970"}, "Patient.birthDate: found '30.01.1970'"),
+        ({"deceasedDateTime": "2026-01-31T08:05:00Z"}, None),
+        ({"deceasedDateTime": "2026-01-31T08:05Z"}, "Patient.deceasedDateTime: found '2026-01-31T08:05Z'"),
+        ({"deceasedDateTime": "2026-01-31T08:05:00"}, "Patient.deceasedDateTime: found"),
+        ({"meta": {"lastUpdated": "2026-01-31"}}, "Patient.meta.lastUpdated: found '2026-01-31'"),
+        ({"id": "a b"}, "Patient.id: found 'a b', expected 1 to 64 letters"),
+        ({"gender": None}, "Patient.gender: found null, expected no element"),
+        ({"gender": " "}, "Patient.gender: found ' ', expected no element"),
+        ({"name": []}, "Patient.name: found an empty list"),
+        ({"name": [{}]}, "Patient.name[0]: found an empty object"),
+        ({"name": [{"given": ["Jane", None], "_given": [None, {"id": "x"}]}]}, None),
+        ({"name": [{"given": ["Jane", None]}]}, "Patient.name[0].given[1]: found null"),
+        ({"extension": [{"url": "x", "valueInteger": "1"}]}, "Patient.extension[0].valueInteger: found '1'"),
+        ({"extension": [{"url": "x", "valueBoolean": 1}]}, "Patient.extension[0].valueBoolean: found 1"),
+        ({"contained": [{"id": "x"}]}, "Patient.contained[0].resourceType: found nothing"),
+        ({"contained": [{"resourceType": "Patiant"}]}, "Patient.contained[0].resourceType: found 'Patiant'"),
+    ],
+)  # fmt: skip
+def test_each_fault_is_named_with_its_path(elements: dict[str, Any], expected: str | None) -> None:
+    found = told({"resourceType": "Patient", **elements})
+    assert bool(found) == (expected is not None), found
+    assert not expected or found[0].startswith(expected)
+
+
+@pytest.mark.parametrize(
+    ("data", "found"),
+    [
+        (b"", "column 1: found an empty file"),
+        (b'{"resourceType": "Patient",\n "id": }', "column 8: found no JSON"),
+        (b"[]", ": found other JSON"),
+        (b"{}", "resourceType: found nothing"),
+        (b'{"resourceType": "Patient", "id": "a", "id": "b"}', "Patient.id: found 'id' twice"),
+        (b"MSH|^~\\&|", "column 1: found no JSON"),
+        (b"[" * 100_000, ": found no JSON that can be read"),
+    ],
+)
+def test_what_is_no_resource_is_said(data: bytes, found: str) -> None:
+    assert told(data)[0].startswith(found)
+
+
+def test_a_file_can_have_a_resource_on_each_line() -> None:
+    lines = b'{"resourceType": "Patient"}\n\n{"resourceType": "Patient", "gender": ""}\n'
+    verdict = validate(lines)
+    errors = [(one.line, one.place) for one in verdict.findings if not one.is_warning]
+    assert errors == [(3, "Patient.gender")]
+    assert verdict.summary == "2 resources"
+
+
+@pytest.mark.long
+@pytest.mark.skipif(not EXAMPLES.is_dir(), reason="the official examples are not there")
+def test_official_examples_are_right() -> None:
+    files = sorted(EXAMPLES.glob("*.json"))
+    assert len(files) == 400
+    assert {file.name: found for file in files if (found := told(file.read_bytes()))} == {}
+
+
+@pytest.mark.skipif(not EXAMPLES.is_dir(), reason="the official examples are not there")
+def test_xml_is_judged_as_json_is() -> None:
+    """With the same warnings, too, and what is not checked."""
+
+    def found(data: bytes) -> list[tuple[str, str, str]]:
+        return sorted((one.place, one.found, one.rule) for one in validate(data).findings)
+
+    definitions = Definitions()
+    for file in sorted(EXAMPLES.glob("*.json"))[::8]:
+        data = file.read_bytes()
+        assert found(write_xml(read_json(data), definitions)) == found(data), file.name
+
+
+@given(st.binary(), st.recursive(st.none() | st.booleans() | st.floats() | st.text(), st.lists))
+def test_whatever_the_bytes_there_is_a_verdict(data: bytes, value: Any) -> None:
+    assert isinstance(validate(data).summary, str)
+    assert isinstance(
+        validate(json.dumps({"resourceType": "Basic", "valueDate": value}).encode()).summary, str
+    )

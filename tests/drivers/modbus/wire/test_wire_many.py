@@ -1,0 +1,50 @@
+"""Fifty thousand inputs for each parser of requests and answers: noise, and what is nearly right."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Callable, Iterator
+
+import pytest
+
+from tests.drivers.modbus.wire.test_wire_describe import fuzz_words
+from tests.drivers.modbus.wire.test_wire_pdu import EXAMPLES, example, fuzz_answer, fuzz_identity, fuzz_sizes
+from tests.drivers.modbus.wire.test_wire_respond import fuzz_server
+
+INPUTS = 50_000
+SEEDS = [part for name in EXAMPLES for part in example(name.split(maxsplit=1)[0])]
+
+
+def some_bytes(rng: random.Random) -> Iterator[bytes]:
+    """Requests and answers of the standard with some bytes changed, cut or added; and noise."""
+    for _ in range(INPUTS):
+        if rng.random() < 0.2:
+            yield rng.randbytes(rng.randrange(1, 40))
+            continue
+        data = bytearray(rng.choice(SEEDS))
+        for _ in range(rng.randrange(4)):
+            data[rng.randrange(len(data))] = rng.choice((0, 1, 2, 6, 0x7F, 0x80, 0xFF, rng.randrange(256)))
+        fate = rng.random()
+        if fate < 0.2:
+            del data[rng.randrange(1, len(data) + 1) :]
+        elif fate < 0.4:
+            data += rng.randbytes(rng.randrange(1, 8))
+        yield bytes(data)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    "check",
+    [
+        pytest.param(lambda data: fuzz_server(data[-1] % 3, data), id="server"),
+        pytest.param(lambda data: fuzz_answer(data[0], data[1:]), id="answers"),
+        pytest.param(lambda data: fuzz_sizes(data[:24]), id="sizes"),
+        pytest.param(lambda data: fuzz_identity([data[3:], data[1:]]), id="identity"),
+        pytest.param(lambda data: fuzz_words(data, data[1:]), id="words"),
+    ],
+)
+def test_any_bytes_do_no_harm(check: Callable[[bytes], None]) -> None:
+    for data in some_bytes(
+        random.Random(1979)
+    ):  # any seed will do; a fixed one makes a failure repeat itself
+        check(data)

@@ -1,0 +1,164 @@
+"""What users write to read a server, and what they are told where it cannot be."""
+
+from __future__ import annotations
+
+import sys
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from drivers.opcua.client.address import NodeAddress, parse_address
+from drivers.opcua.client.explain import read_steps, write_steps
+from drivers.opcua.client.trust import ServerTrust
+from drivers.opcua.wire.binary import write_data_value
+from drivers.opcua.wire.values import BuiltInType, DataValue, Variant
+from gateway.aio.clock import SystemClock
+from gateway.config.load import ConfigErrors, check, load
+from gateway.pipeline.plan.compiled import compile_site
+from tests.config.kinds import kinds
+
+SITE = """\
+version: 1
+gateway: {{name: g}}
+links:
+  press: {{driver: opcua, url: "{url}"}}
+devices:
+  press-1: {{link: press, tags: {{temp: {{at: "{at}"}}}}}}
+"""
+
+
+def compiled(folder, url="opc.tcp://10.0.0.30:4840", at="nsu=urn:acme:press;s=Temp"):
+    (folder / "gateway.yaml").write_text(SITE.format(url=url, at=at))
+    return compile_site(load(folder, kinds()))
+
+
+@pytest.mark.parametrize(
+    ("text", "address"),
+    [
+        ("nsu=urn:acme:press;s=Temp", NodeAddress("", "urn:acme:press", 0, "Temp")),
+        ("nsu=urn:a%3Bb%25;i=7", NodeAddress("", "urn:a;b%", 0, 7)),
+        ("ns=2;s=a;b=c/d", NodeAddress("", None, 2, "a;b=c/d")),
+        ("i=2258", NodeAddress("", None, 0, 2258)),
+        ("ns=3;b=AQI=", NodeAddress("", None, 3, b"\1\2")),
+        ("/Press/Speed m&/s", NodeAddress("", path=("Press", "Speed m/s"))),
+    ],
+)
+def test_addresses(text, address):
+    assert parse_address(text) == address._replace(text=text)
+
+
+@pytest.mark.parametrize(
+    "text", ["", "/", "/a//b", "Temp", "ns=2", "ns=99999;i=1", "i=x", "i=4294967296", "g=1"]
+)
+def test_what_is_no_address_is_refused(text):
+    with pytest.raises(ValueError):
+        parse_address(text)
+
+
+@pytest.mark.parametrize(
+    ("url", "meant"),
+    [
+        ("10.0.0.30", "opc.tcp://10.0.0.30:4840"),
+        ("opc.tcp://plc:4841/path", "opc.tcp://plc:4841/path"),
+        ("opc.tcp://[fe80::1]", "opc.tcp://[fe80::1]:4840"),
+    ],
+)
+def test_the_usual_port_need_not_be_written(tmp_path, url, meant):
+    assert compiled(tmp_path, url).site.links["press"].model.peer() == meant
+
+
+@pytest.mark.parametrize("url", ["http://10.0.0.30", "opc.tcp://anna:secret@plc", "opc.tcp://plc:x", ""])
+def test_a_wrong_url_is_named_without_its_password(tmp_path, url):
+    with pytest.raises(ConfigErrors) as caught:
+        compiled(tmp_path, url)
+    assert "opc.tcp://10.0.0.30:4840" in str(caught.value)
+    assert "secret" not in str(caught.value)
+
+
+def test_without_the_library_only_such_links_are_left_out(tmp_path, monkeypatch):
+    monkeypatch.setitem(sys.modules, "asyncua", None)
+    text = SITE.format(url="opc.tcp://10.0.0.30:4840", at="i=2258")
+    (tmp_path / "gateway.yaml").write_text(
+        text.replace("links:\n", "links:\n  plc: {driver: modbus, host: 10.0.0.2}\n")
+    )
+    report = check(tmp_path, kinds())
+    assert report.errors == ()
+    assert list(report.site.links) == ["plc"]
+    assert "press-1" not in report.site.devices
+    (line,) = report.left_out
+    assert "no package asyncua" in line
+    assert "install 'edge-gateway[opcua]'" in line
+
+
+def test_a_library_that_does_not_load_costs_its_link_alone(tmp_path, monkeypatch):
+    (tmp_path / "asyncua").mkdir()
+    (tmp_path / "asyncua/__init__.py").write_text("raise ImportError('libssl is missing')")
+    for name in [name for name in sys.modules if name.partition(".")[0] == "asyncua"]:
+        monkeypatch.delitem(sys.modules, name)
+    monkeypatch.syspath_prepend(tmp_path)
+    with pytest.raises(ImportError, match="libssl"):
+        import asyncua  # noqa: F401 - as it does where the driver is made, which the state of the link tells
+    assert list(compiled(tmp_path).links) == ["press"]
+
+
+def test_explain_shows_the_node_and_what_the_server_said(tmp_path):
+    parts = compiled(tmp_path).links["press"]
+    octets: list[bytes] = []
+    write_data_value(DataValue(Variant(BuiltInType.FLOAT, 21.5), 0, 1_800_000_000 * 10**9), octets.append)
+    steps, value, quality = read_steps(parts, "press-1", "temp", b"".join(octets))
+    assert [(step.name, step.how, step.value) for step in steps] == [
+        ("node", "nsu=urn:acme:press;s=Temp", None),
+        ("float", "Good, 2027-01-15T08:00:00Z", 21.5),
+    ]
+    assert (value, quality) == (21.5, 0)
+    with pytest.raises(ValueError, match="expected a DataValue"):
+        read_steps(parts, "press-1", "temp", b"\xff")
+    (step,) = write_steps(parts, "press-1", "temp", 5.0, b"".join(octets))
+    assert (step.how, step.value) == ("nsu=urn:acme:press;s=Temp, as float", 5.0)
+
+
+def test_attempts_that_overlap_make_one_certificate(tmp_path):
+    """A small computer may need longer for a key than a connection may take."""
+    trust = ServerTrust(tmp_path / "press", SystemClock())
+    with ThreadPoolExecutor(3) as threads:
+        found = [*threads.map(lambda _: trust.open_identity()[0].certificate, range(3))]
+    assert len(set(found)) == 1
+
+
+@pytest.mark.parametrize(
+    ("keys", "expected"),
+    [
+        ('at: "/Press/*/Temp"', "`match: /Press/*/Temp` at the device"),
+        ("at: /P/Start, call: [value]", "write: {} beside it"),
+        ("at: /P/Start, call: [1], write: {}", "type: bool"),
+        ("at: /P/Start, call: values, write: {}", "type: structure"),
+        ("at: /P/Start, call: 5, write: {}", "such as [value, 5]"),
+        ("at: /P/Start, call: [value], write: {verify: readback}", "no verify"),
+        ("at: /P, events: [Severity], write: {}", "they cannot be written"),
+        ("at: /P, events: [Severity], sampling: 1s", "all of them are told"),
+        ("at: /P, events: []", "at least 1"),
+        ("at: /P, events: [a//b]", "a field such as Severity"),
+    ],
+)
+def test_what_does_not_go_together_is_said(tmp_path, keys, expected):
+    site = SITE.format(url="10.0.0.30", at="X").replace('at: "X"', keys)
+    (tmp_path / "gateway.yaml").write_text(site)
+    (fault,) = check(tmp_path, kinds()).errors
+    assert expected in str(fault)
+
+
+@pytest.mark.parametrize(
+    ("keys", "expected"),
+    [
+        ("cert: a.pem", "both or none of them"),
+        ("cert: a.pem, key_file: a.pem, username: anna", "the certificate says who it is"),
+        ("cert: a.pem, key_file: a.pem, security: none", "sign or sign_encrypt"),
+    ],
+)
+def test_who_logs_in_is_one_user(tmp_path, keys, expected):
+    (tmp_path / "a.pem").write_text("x")
+    (tmp_path / "a.pem").chmod(0o600)
+    site = SITE.format(url="10.0.0.30", at="i=1").replace("driver: opcua,", f"driver: opcua, {keys},")
+    (tmp_path / "gateway.yaml").write_text(site)
+    (fault,) = check(tmp_path, kinds()).errors
+    assert expected in str(fault)

@@ -1,0 +1,53 @@
+"""Where the history of a server is read from after a start: where a real journal ends."""
+
+import asyncio
+from types import SimpleNamespace
+
+import pytest
+
+pytest.importorskip("asyncua", reason="the client runs on it")
+
+from drivers.opcua.client.last_values import LOOK_BACK_NS, last_stop, recall
+from gateway.core.point import Point, ValueType
+from gateway.pipeline.status.history import HistoryService
+from tests.patience import patience
+from tests.pipeline.journal.historian_model import PUMP, Past
+from tests.pipeline.journal.support import SECOND_NS as S
+
+HOUR = 3600 * S
+
+
+@pytest.mark.parametrize("ahead_ns", [0, -2 * HOUR, 26 * HOUR], ids=["same clock", "behind", "ahead"])
+def test_it_goes_on_after_the_last_value_by_the_clock_of_the_server(ahead_ns):
+    async def main():
+        past = Past()
+        for number in range(200):
+            source_ns = past.clock.wall_ns() + ahead_ns
+            past.put(PUMP, (float(number), 0.0), source_ns=source_ns, columns=(0, 1))
+            past.wait(S)
+        stopped_ns = past.clock.wall_ns()
+        past.restart(HOUR)
+        past.bench.journal.commit()
+        service = HistoryService(past.bench.journal, clock=past.clock)
+        known, quiet = [
+            SimpleNamespace(
+                point=Point(device=PUMP.device, tag=tag, type=ValueType.FLOAT),
+                call=None,
+                source_ns=0,
+                source_value=None,
+            )
+            for tag in ("t0", "quiet")
+        ]
+        try:
+            async with asyncio.timeout(patience(20)):
+                lost_ns = await last_stop(service, past.clock.wall_ns())
+                assert abs(lost_ns - stopped_ns) < 2 * S
+                await recall(
+                    [known, quiet], service, lost_ns=lost_ns, ahead_ns=ahead_ns, silence_ns=0, is_new=False
+                )
+        finally:
+            service.close()
+        assert (known.source_ns, known.source_value) == (source_ns, 199.0)
+        assert abs(quiet.source_ns - (stopped_ns + ahead_ns - LOOK_BACK_NS)) < 2 * S
+
+    asyncio.run(main())

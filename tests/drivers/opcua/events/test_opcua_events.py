@@ -1,0 +1,303 @@
+"""Events: what happens, who is told, and the filters of clients."""
+
+import random
+import time
+import uuid
+from types import SimpleNamespace
+
+import pytest
+
+from drivers.opcua import structures
+from drivers.opcua.events.event import BASE, DEVICE_FAILURE, QUEUE_OVERFLOW, SYSTEM, make_event
+from drivers.opcua.events.event_items import event_queue
+from drivers.opcua.events.like import like
+from drivers.opcua.events.where_clause import WhereClause
+from drivers.opcua.nodes.node import AttributeId
+from drivers.opcua.subscriptions.refusing import Refused
+from drivers.opcua.wire.status_codes import StatusCode
+from drivers.opcua.wire.values import BuiltInType, LocalizedText, NodeId, QualifiedName, Variant
+from gateway.api.users.store import Role
+from gateway.core import quality as q
+from gateway.core.command import Command, Outcome
+from tests.drivers.opcua.served import ServedSite, point
+from tests.drivers.opcua.test_opcua_subscribe import Client, pass_time
+
+Operator = structures.FilterOperator
+SERVER = NodeId(0, 2253)
+AUDIT = NodeId(0, 2052)
+FIELDS = ("EventType", "SourceName", "Message", "Severity")
+
+
+def field(*names, kind=BASE, attribute=13):
+    return structures.SimpleAttributeOperand(
+        type_definition_id=kind, browse_path=[QualifiedName(0, one) for one in names], attribute_id=attribute
+    )
+
+
+def literal(kind, value):
+    return structures.LiteralOperand(value=Variant(kind, value))
+
+
+def number(value):
+    return literal(BuiltInType.INT32, value)
+
+
+def text(value):
+    return literal(BuiltInType.STRING, value)
+
+
+def type_of(value):
+    return literal(BuiltInType.NODE_ID, value)
+
+
+def element(place):
+    return structures.ElementOperand(index=place)
+
+
+def clause(*elements):
+    return structures.ContentFilter(
+        elements=[
+            structures.ContentFilterElement(filter_operator=operator, filter_operands=list(operands))
+            for operator, *operands in elements
+        ]
+    )
+
+
+@pytest.fixture(scope="module")
+def site(tmp_path_factory):
+    return ServedSite(tmp_path_factory.mktemp("site"))
+
+
+FAILURE = make_event(
+    DEVICE_FAILURE, id_=b"1", source=point("pump"), name="pump 1", at_ns=0, message="no answer", severity=900
+)
+SEVERITY = field("Severity")
+
+
+@pytest.mark.parametrize(
+    ("passes", "elements"),
+    [
+        (True, []),
+        (True, [(Operator.GREATER_THAN, SEVERITY, number(500))]),
+        (False, [(Operator.GREATER_THAN, SEVERITY, number(900))]),
+        (True, [(Operator.GREATER_THAN_OR_EQUAL, SEVERITY, number(900))]),
+        (False, [(Operator.GREATER_THAN_OR_EQUAL, SEVERITY, number(901))]),
+        (False, [(Operator.LESS_THAN, SEVERITY, number(900))]),
+        (True, [(Operator.LESS_THAN, SEVERITY, number(901))]),
+        (False, [(Operator.LESS_THAN_OR_EQUAL, SEVERITY, number(899))]),
+        (True, [(Operator.LESS_THAN_OR_EQUAL, SEVERITY, literal(BuiltInType.DOUBLE, 900.0))]),
+        (True, [(Operator.EQUALS, SEVERITY, text("900"))]),  # a text is converted to the number's type
+        (False, [(Operator.EQUALS, SEVERITY, text("many"))]),
+        (True, [(Operator.BETWEEN, SEVERITY, number(900), number(1000))]),
+        (True, [(Operator.IN_LIST, SEVERITY, number(1), number(900))]),
+        (True, [(Operator.IN_LIST, field("EventType"), type_of(SYSTEM), type_of(DEVICE_FAILURE))]),
+        (True, [(Operator.LIKE, field("SourceName"), text("pump%"))]),
+        (True, [(Operator.OF_TYPE, type_of(SYSTEM))]),
+        (False, [(Operator.OF_TYPE, type_of(AUDIT))]),
+        (True, [(Operator.IS_NULL, field("Nothing"))]),
+        (False, [(Operator.NOT, element(1)), (Operator.OF_TYPE, type_of(BASE))]),
+        (False, [(Operator.NOT, field("Nothing"))]),  # neither true nor false
+        (True, [(Operator.OR, field("Nothing"), element(1)), (Operator.OF_TYPE, type_of(BASE))]),
+        (False, [(Operator.AND, field("Nothing"), element(1)), (Operator.OF_TYPE, type_of(BASE))]),
+        (
+            True,
+            [(Operator.EQUALS, element(1), text("900")), (Operator.CAST, SEVERITY, type_of(NodeId(0, 12)))],
+        ),
+        (True, [(Operator.EQUALS, element(1), number(4)), (Operator.BITWISE_AND, SEVERITY, number(6))]),
+        (True, [(Operator.EQUALS, element(1), number(903)), (Operator.BITWISE_OR, SEVERITY, number(3))]),
+        (True, [(Operator.IS_NULL, field("Severity", kind=AUDIT))]),  # a field of another type
+    ],
+)
+def test_a_where_clause_decides(site, passes, elements):
+    found = WhereClause(clause(*elements), site.server._point_services.space.is_subtype)
+    assert found.passes(FAILURE) is passes
+
+
+@pytest.mark.parametrize(
+    ("status", "elements"),
+    [
+        (StatusCode.BadFilterOperandCountMismatch, [(Operator.EQUALS, SEVERITY)]),
+        (StatusCode.BadFilterOperatorUnsupported, [(Operator.IN_VIEW, SEVERITY)]),
+        (StatusCode.BadFilterOperatorUnsupported, [(99, SEVERITY)]),
+        (StatusCode.BadFilterOperandInvalid, [(Operator.NOT, element(0))]),  # it would never end
+        (StatusCode.BadFilterOperandInvalid, [(Operator.NOT, element(7))]),
+        (StatusCode.BadFilterOperandInvalid, [(Operator.NOT, None)]),
+        (StatusCode.BadContentFilterInvalid, [(Operator.IS_NULL, SEVERITY)] * 101),
+    ],
+)
+def test_a_where_clause_that_makes_no_sense_is_refused(status, elements):
+    with pytest.raises(Refused) as refused:
+        WhereClause(clause(*elements), lambda *_: True)
+    assert refused.value.status is status
+
+
+def test_each_element_is_worked_out_once(site):
+    """Else this one would take longer than the world is old."""
+    elements = [(Operator.AND, element(place + 1), element(place + 1)) for place in range(99)]
+    found = WhereClause(
+        clause(*elements, (Operator.OF_TYPE, type_of(BASE))), site.server._point_services.space.is_subtype
+    )
+    assert found.passes(FAILURE)
+
+
+VALUES = [
+    (BuiltInType.BOOLEAN, True), (BuiltInType.DOUBLE, float("nan")), (BuiltInType.DOUBLE, float("inf")),
+    (BuiltInType.DOUBLE, -1e300), (BuiltInType.UINT64, (1 << 64) - 1), (BuiltInType.INT32, [1, 2]),
+    (BuiltInType.STRING, None), (BuiltInType.STRING, "9" * 5000), (BuiltInType.STRING, "ns=1;i=x"),
+    (BuiltInType.STRING, "[^"), (BuiltInType.BYTE_STRING, b"x"), (BuiltInType.DATE_TIME, None),
+    (BuiltInType.GUID, uuid.UUID(int=5)), (BuiltInType.NODE_ID, NodeId(0, 2130)), (BuiltInType.NULL, None),
+    (BuiltInType.NODE_ID, NodeId(0, "x")), (BuiltInType.QUALIFIED_NAME, QualifiedName(0, None)),
+    (BuiltInType.LOCALIZED_TEXT, LocalizedText(None)), (BuiltInType.NODE_ID, NodeId(0, 13)),
+]  # fmt: skip
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_any_values_in_a_where_clause_are_decided(site, seed):
+    dice = random.Random(seed)
+    counts = {Operator.IS_NULL: 1, Operator.NOT: 1, Operator.OF_TYPE: 1, Operator.BETWEEN: 3}
+    operators = [one for one in Operator if one not in {Operator.IN_VIEW, Operator.RELATED_TO}]
+    passed = 0
+    for _ in range(1000):
+        elements = []
+        for place in range(4):
+            operator = dice.choice(operators)
+            operands = [
+                element(dice.randrange(place + 1, 4))
+                if place < 3 and dice.random() < 0.4
+                else dice.choice((SEVERITY, field("Message"), field("Time"), literal(*dice.choice(VALUES))))
+                for _ in range(counts.get(operator, 2))
+            ]
+            elements.append((operator, *operands))
+        found = WhereClause(clause(*elements), site.server._point_services.space.is_subtype)
+        passed += found.passes(FAILURE)
+    assert 0 < passed < 1000
+
+
+@pytest.mark.parametrize(
+    ("is_like", "value", "pattern"),
+    [
+        (True, "main", "%ai%"), (False, "main", "%ai"), (True, "", "%"), (False, "", "_"),
+        (True, "may", "ma_"), (True, "5%", r"5\%"), (False, "50", r"5\%"), (True, "abf", "ab[a-f]"),
+        (False, "abg", "ab[a-f]"), (True, "abg", "ab[^a-f]"), (True, "a.c", "a.c"), (False, "abc", "a.c"),
+        (True, "a[", "a["),
+    ],
+)  # fmt: skip
+def test_like(is_like, value, pattern):
+    assert like(value, pattern) is is_like
+
+
+def test_no_pattern_takes_long():
+    began = time.process_time()
+    assert not like("a" * 10_000, "%a" * 400 + "b")
+    assert time.process_time() - began < 20
+
+
+def watch(client, subscription, node=SERVER, where=None, **parameters):
+    asked = structures.EventFilter(
+        select_clauses=[field(one) for one in FIELDS], where_clause=where or structures.ContentFilter()
+    )
+    (result,) = client.monitor(
+        subscription, node, attribute=AttributeId.EVENT_NOTIFIER, filter=asked, **parameters
+    )
+    return result
+
+
+def events(client):
+    return [
+        [one.value for one in event.event_fields]
+        for answer in client.answers
+        for part in answer.notification_message.notification_data
+        for event in structures.decode_extension(part).events
+    ]
+
+
+def told(site, client):
+    client.publish()
+    pass_time(site, 1)
+    return [(kind, name, severity) for kind, name, _, severity in events(client)]
+
+
+def test_a_device_that_stops_answering_is_an_event_of_itself_and_of_the_server(tmp_path):
+    site = ServedSite(tmp_path)
+    site.put("press-1/temp", 1.0)
+    clients = [Client(site) for _ in range(3)]
+    for client, node in zip(clients, (SERVER, point("press-1"), point("press-2")), strict=True):
+        assert watch(client, client.subscribe().subscription_id, node).status_code == 0
+    site.put("press-1/temp", None, q.BAD | q.COMM_LOST)
+    site.put("press-1/temp", None, q.BAD | q.COMM_LOST)
+    site.put("press-1/temp", 2.0)
+    expected = [(DEVICE_FAILURE, "press-1", 900), (SYSTEM, "press-1", 100)]
+    assert [told(site, client) for client in clients] == [expected, expected, []]
+
+
+def test_who_commands_what_is_for_engineers(tmp_path):
+    site = ServedSite(tmp_path)
+    operator, engineer = Client(site), Client(site)
+    engineer.role = Role.ENGINEER
+    for client in (operator, engineer):
+        watch(client, client.subscribe().subscription_id)
+    command = Command(
+        id="1",
+        device="press-1",
+        tag="sp",
+        value=5.0,
+        issuer="api:10.0.0.5",
+        received_ns=1,
+        deadline_monotonic_ns=1,
+    )
+    site.server.commanded(command, command.result(Outcome.REJECTED, "too hot"))
+    assert told(site, operator) == []
+    assert told(site, engineer) == [(NodeId(0, 2100), "Attribute/Write", 500)]
+    assert events(engineer)[0][2].text == "press-1/sp = 5.0: rejected, too hot"
+    engineer.role = Role.OPERATOR  # somebody changed it meanwhile
+    site.server.commanded(command, command.result(Outcome.VERIFIED))
+    assert len(told(site, engineer)) == 1
+
+
+def test_events_that_a_queue_lost_are_said_by_one(tmp_path):
+    site = ServedSite(tmp_path)
+    client = Client(site)
+    subscription = client.subscribe().subscription_id
+    assert watch(client, subscription, queue_size=3).revised_queue_size == 3
+    for _ in range(5):
+        site.server._point_services.events.report(FAILURE)
+    assert [kind for kind, *_ in told(site, client)] == [QUEUE_OVERFLOW, DEVICE_FAILURE, DEVICE_FAILURE]
+
+
+def test_the_usual_sizes_of_a_queue_ask_for_ours():
+    assert [event_queue(asked, 1000) for asked in (0, 1, 0xFFFF_FFFF, 5, 5000)] == [1000, 1000, 1000, 5, 1000]
+
+
+def test_what_has_no_events_is_refused(site):
+    client = Client(site)
+    subscription = client.subscribe().subscription_id
+    assert watch(client, subscription, point("press-1/temp")).status_code == StatusCode.BadAttributeIdInvalid
+    assert watch(client, subscription, point("press-9")).status_code == StatusCode.BadNodeIdUnknown
+    (result,) = client.monitor(subscription, SERVER, attribute=AttributeId.EVENT_NOTIFIER)
+    assert result.status_code == StatusCode.BadEventFilterInvalid
+
+
+def test_nothing_is_watched_for_nobody(tmp_path):
+    site = ServedSite(tmp_path)
+    client = Client(site)
+    subscription = client.subscribe().subscription_id
+    layout, _ = site.image.place("press-1", "temp")
+    item = watch(client, subscription)
+    assert len(site.image.snapshot(layout).watchers) == 1
+    request = structures.DeleteMonitoredItemsRequest(
+        subscription_id=subscription, monitored_item_ids=[item.monitored_item_id]
+    )
+    client.ask(request)
+    assert site.image.snapshot(layout).watchers == ()
+
+
+def test_clients_and_the_log_say_in_time_that_the_certificate_ends(tmp_path, caplog):
+    site = ServedSite(tmp_path)
+    client = Client(site)
+    watch(client, client.subscribe().subscription_id)
+    ends_ns = site.clock.wall_ns() + 30 * 86_400 * 10**9
+    site.server.endpoints = SimpleNamespace(identity=SimpleNamespace(ends_ns=ends_ns))
+    site.server._look_at_certificate()
+    assert told(site, client) == [(SYSTEM, "Server", 500)]
+    assert "ends in 30 days" in events(client)[0][2].text
+    assert [record.next for record in caplog.records] == ["gateway opcua renew"]

@@ -1,0 +1,293 @@
+"""History from a real journal: raw values both ways and in pages, values at times, and aggregates."""
+
+import asyncio
+from types import SimpleNamespace
+
+import pytest
+
+from drivers.opcua import structures
+from drivers.opcua.history import continuation
+from drivers.opcua.history.history_reading import HistoryReading
+from drivers.opcua.services import ServiceError
+from drivers.opcua.wire.status_codes import StatusCode
+from drivers.opcua.wire.values import BuiltInType, NodeId
+from gateway.core import quality as q
+from gateway.pipeline.status.history import HistoryService
+from tests.drivers.opcua.served import Session
+from tests.patience import patience
+from tests.pipeline.journal.historian_model import PUMP, Past
+from tests.pipeline.journal.support import SECOND_NS as S
+
+TREND, OTHER = NodeId(1, "trend"), NodeId(1, "other")
+AVERAGE, SLOPED, MINIMUM, MAXIMUM, COUNT, START, END, DELTA, GOOD_MS, TIME_AVERAGE, INTERPOLATIVE = (
+    NodeId(0, number) for number in (2342, 2343, 2346, 2347, 2352, 2357, 2358, 2359, 2360, 11285, 2341)
+)
+
+RANGE, BAD_MS, PERCENT_GOOD, PERCENT_BAD, TOTAL, TOTAL_2 = (
+    NodeId(0, number) for number in (2350, 2361, 2362, 2363, 2344, 11304)
+)
+
+
+class Space:
+    """One point with a history, and one without."""
+
+    def __init__(self):
+        point = SimpleNamespace(device=PUMP.device, tag="t0")
+        self.served = SimpleNamespace(point=point, type=BuiltInType.DOUBLE)
+        self.points = SimpleNamespace(has_history=lambda point: point is self.served)
+
+    def find(self, node_id):
+        return node_id if node_id in {TREND, OTHER} else None
+
+    def point(self, node_id):
+        return self.served if node_id == TREND else None
+
+
+class Client(Session):
+    """Asks and waits."""
+
+    def __init__(self, reading, past):
+        super().__init__()
+        self.reading = reading
+        self.past = past
+        self.begin_ns = past.samples[0].time_ns
+        self.now_ns = past.clock.wall_ns()
+        self.tasks = []
+
+    def at(self, second):
+        return None if second is None else self.begin_ns + int(second * S)
+
+    async def ask(self, details, node=TREND, point=None, **more):
+        request = structures.HistoryReadRequest(
+            history_read_details=details,
+            nodes_to_read=[structures.HistoryReadValueId(node_id=node, continuation_point=point)],
+            **({"timestamps_to_return": 2} | more),
+        )
+        response = self.reading.read(self, request, self.now_ns)
+        if response is None:
+            await asyncio.gather(*self.tasks)
+            self.tasks.clear()
+            response = self.answers.pop()
+        if isinstance(response, ServiceError):
+            return response.status
+        return structures.decode(structures.encode(response)).results[0]
+
+    async def raw(self, start, end, count=0, point=None, **more):
+        details = structures.ReadRawModifiedDetails(
+            start_time=self.at(start), end_time=self.at(end), num_values_per_node=count, **more
+        )
+        return await self.ask(details, point=point)
+
+    async def processed(self, aggregate, start, end, every):
+        return await self.ask(
+            structures.ReadProcessedDetails(
+                start_time=self.at(start),
+                end_time=self.at(end),
+                processing_interval=every * 1000.0,
+                aggregate_type=[aggregate],
+            )
+        )
+
+    def values(self, result):
+        """(seconds, value) of each."""
+        return [
+            ((one.source_time_ns - self.begin_ns) / S, one.value and one.value.value)
+            for one in result.history_data.data_values
+        ]
+
+
+def run(scenario, *, bad=(), off_at=None):
+    """Fifty values, one a second: 0, 1, 2 …"""
+
+    async def main():
+        past = Past()
+        for number in range(50):
+            if number == off_at:
+                past.restart(0)
+            if number in bad:
+                past.put(PUMP, (None, 0.0), quality=(q.BAD | q.COMM_LOST, 0))
+            else:
+                past.put(PUMP, (float(number), 0.0))
+            past.wait(S)
+        past.bench.journal.commit()
+        service = HistoryService(past.bench.journal, clock=past.clock)
+        client = None
+        reading = HistoryReading(
+            Space(), launch=lambda _name, work: client.tasks.append(asyncio.ensure_future(work))
+        )
+        reading.recall_from(service)
+        client = Client(reading, past)
+        try:
+            async with asyncio.timeout(patience(20)):
+                await scenario(client)
+        finally:
+            service.close()
+
+    asyncio.run(main())
+
+
+def numbers(first, last, step=1):
+    return [(float(one), float(one)) for one in range(first, last, step)]
+
+
+def test_forwards_the_start_is_in_it_and_the_end_is_not():
+    async def scenario(client):
+        assert client.values(await client.raw(5, 10)) == numbers(5, 10)
+        assert client.values(await client.raw(5, None, 3)) == numbers(5, 8)
+
+    run(scenario)
+
+
+def test_backwards_the_newest_comes_first():
+    async def scenario(client):
+        assert client.values(await client.raw(10, 5)) == numbers(10, 5, -1)
+        assert client.values(await client.raw(None, 10, 3)) == numbers(10, 7, -1)
+
+    run(scenario)
+
+
+@pytest.mark.parametrize("ready", [50_000, 0])  # with what was read ahead, and without room for it
+@pytest.mark.parametrize(("start", "end"), [(0, 60), (60, -1)])
+def test_pages_are_the_whole_in_order_and_none_twice(start, end, ready, monkeypatch):
+    monkeypatch.setattr(continuation, "READY_MAX", ready)
+
+    async def scenario(client):
+        whole = client.values(await client.raw(start, end))
+        page = await client.raw(start, end, 7)
+        found = client.values(page)
+        assert len(found) == 7
+        while page.continuation_point:
+            page = await client.raw(start, end, 7, page.continuation_point)
+            found += client.values(page)
+        assert found == whole
+        assert len(whole) == 50
+
+    run(scenario)
+
+
+@pytest.mark.parametrize("ready", [50_000, 0])  # as above
+@pytest.mark.parametrize(
+    ("start", "end", "expected"), [(0, 50, numbers(0, 50)), (60, -1, numbers(49, -1, -1))]
+)
+def test_new_values_do_not_move_a_continuation_point(start, end, expected, ready, monkeypatch):
+    monkeypatch.setattr(continuation, "READY_MAX", ready)
+
+    async def scenario(client):
+        page = await client.raw(start, end, 7)
+        found = client.values(page)
+        while page.continuation_point:
+            client.past.put(PUMP, (99.0, 0.0))
+            client.past.wait(S)
+            client.now_ns = client.past.clock.wall_ns()
+            page = await client.raw(start, end, 7, page.continuation_point)
+            found += client.values(page)
+        assert found == expected
+
+    run(scenario)
+
+
+def test_continuation_points_are_released_and_never_made_up():
+    async def scenario(client):
+        page = await client.raw(0, 50, 7)
+        release = await client.ask(
+            structures.ReadRawModifiedDetails(),
+            point=page.continuation_point,
+            release_continuation_points=True,
+        )
+        assert release.status_code == 0
+        for point in (page.continuation_point, b"no such point"):
+            result = await client.raw(0, 50, 7, point)
+            assert result.status_code == StatusCode.BadContinuationPointInvalid
+
+    run(scenario)
+
+
+def test_bounds_say_what_held_before_and_came_after():
+    async def scenario(client):
+        found = client.values(await client.raw(5.5, 7.5, return_bounds=True))
+        assert found == numbers(5, 9)
+        missing = await client.raw(-5, 1, return_bounds=True)
+        assert missing.history_data.data_values[0].status == StatusCode.BadBoundNotFound
+
+    run(scenario)
+
+
+def test_at_a_time_it_is_the_value_that_held():
+    async def scenario(client):
+        times = [client.at(second) for second in (7, 3.5, -1)]
+        result = await client.ask(structures.ReadAtTimeDetails(req_times=times))
+        assert client.values(result) == [(7.0, 7.0), (3.5, 3.0), (-1.0, None)]
+        status = [one.status for one in result.history_data.data_values]
+        assert status == [0, 0x402, StatusCode.BadNoData]
+
+    run(scenario)
+
+
+@pytest.mark.parametrize(
+    ("aggregate", "expected"),
+    [
+        (AVERAGE, [4.5, 14.5]),
+        (TIME_AVERAGE, [4.5, 14.5]),
+        (SLOPED, [5.0, 15.0]),
+        (MINIMUM, [0.0, 10.0]),
+        (MAXIMUM, [9.0, 19.0]),
+        (COUNT, [10, 10]),
+        (START, [0.0, 10.0]),
+        (END, [9.0, 19.0]),
+        (DELTA, [9.0, 9.0]),
+        (GOOD_MS, [10_000.0, 10_000.0]),
+        (RANGE, [9.0, 9.0]),
+        (TOTAL, [50.0, 150.0]),
+        (TOTAL_2, [45.0, 145.0]),
+        (PERCENT_GOOD, [100.0, 100.0]),
+        (INTERPOLATIVE, [0.0, 10.0]),
+    ],
+)
+def test_aggregates_over_spans(aggregate, expected):
+    async def scenario(client):
+        result = await client.processed(aggregate, 0, 20, 10)
+        assert [value for _, value in client.values(result)] == expected
+        backwards = await client.processed(aggregate, 20, 0, 10)
+        assert [value for _, value in client.values(backwards)] == expected[::-1]
+
+    run(scenario)
+
+
+def test_bad_values_are_left_out_and_doubted():
+    async def scenario(client):
+        (average,) = (await client.processed(AVERAGE, 0, 10, 10)).history_data.data_values
+        assert average.value.value == pytest.approx(sum(range(8)) / 8)
+        assert average.status & ~0xFFFF == StatusCode.UncertainDataSubNormal
+        (good,) = (await client.processed(GOOD_MS, 0, 10, 10)).history_data.data_values
+        assert good.value.value == 8000.0
+        for aggregate, expected in ((PERCENT_GOOD, 80.0), (PERCENT_BAD, 20.0), (BAD_MS, 2000.0)):
+            (found,) = (await client.processed(aggregate, 0, 10, 10)).history_data.data_values
+            assert found.value.value == expected
+
+    run(scenario, bad=(8, 9))
+
+
+def test_a_time_without_a_gateway_is_shown_as_bad():
+    async def scenario(client):
+        data = (await client.raw(0, 50)).history_data.data_values
+        lost = [one for one in data if one.status == StatusCode.BadDataLost]
+        assert len(lost) == 1
+        assert len(data) == 51
+
+    run(scenario, off_at=20)
+
+
+def test_what_cannot_be_answered_has_its_status():
+    async def scenario(client):
+        raw = structures.ReadRawModifiedDetails(start_time=client.at(0), end_time=client.at(5))
+        assert (await client.ask(raw, OTHER)).status_code == StatusCode.BadHistoryOperationUnsupported
+        assert (await client.ask(raw, NodeId(1, "x"))).status_code == StatusCode.BadNodeIdUnknown
+        assert (await client.raw(0, None)).status_code == StatusCode.BadHistoryOperationInvalid
+        modified = structures.ReadRawModifiedDetails(is_read_modified=True)
+        assert await client.ask(modified) == StatusCode.BadHistoryOperationUnsupported
+        unknown = await client.processed(NodeId(0, 2351), 0, 10, 10)
+        assert unknown.status_code == StatusCode.BadAggregateNotSupported
+        with pytest.raises(ServiceError, match="BadTimestampsToReturnInvalid"):
+            await client.ask(raw, timestamps_to_return=3)
+
+    run(scenario)

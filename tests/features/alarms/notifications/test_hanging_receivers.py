@@ -1,0 +1,72 @@
+"""Who hangs holds up nobody else who is to be told."""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+from gateway.config.load import load
+from gateway.disk.filesystem import RealFileSystem
+from gateway.features.alarms.notifications.service import Notifications
+from gateway.pipeline.plan.kinds import kinds
+from tests.patience import patience
+from tests.pipeline.flow.hub_rig import Told
+
+SITE = """
+version: 1
+gateway: {{name: gw1}}
+links: {{plc: {{driver: modbus, host: 127.0.0.1}}}}
+devices:
+  tank:
+    link: plc
+    unit: 1
+    tags: {{level: {{at: "ir:1", type: uint16, alarm: {{high: 90, priority: high}}}}}}
+notify:
+  server: {{server: "127.0.0.1:{hangs}", from: gw1@plant.example}}
+  to: {{shift: {{mail: [anna@plant.example]}}, pager: {{webhook: "http://127.0.0.1:{answers}/x"}}}}
+"""
+
+
+async def answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    await reader.readuntil(b"\r\n\r\n")
+    writer.write(b"HTTP/1.1 204 No Content\r\n\r\n")
+    writer.close()
+
+
+def test_a_mail_server_that_hangs_delays_neither_the_pager_nor_the_end(tmp_path: Path) -> None:
+    async def main() -> None:
+        hangs = socket.create_server(("127.0.0.1", 0))  # takes connections, and says nothing
+        pager = await asyncio.start_server(answer, "127.0.0.1", 0)
+        ports = {"hangs": hangs.getsockname()[1], "answers": pager.sockets[0].getsockname()[1]}
+        (tmp_path / "gateway.yaml").write_text(SITE.format(**ports))
+        alarms: Any = SimpleNamespace(
+            current=list,
+            find=lambda _name: None,
+            subscribe=lambda _told: lambda: None,
+            report=lambda *_: None,
+            lost=lambda _: None,
+        )
+        service = Notifications(
+            alarms=lambda: alarms,
+            clock=Told(),
+            filesystem=RealFileSystem(),
+            state=tmp_path,
+            launch=lambda _name, work: work.close(),
+            publish=None,  # type: ignore[arg-type]  # there is no uplink
+        )
+        await service.start(load(tmp_path, kinds()))
+        mail = asyncio.create_task(service.test("shift"))
+        link, _ = await asyncio.get_running_loop().run_in_executor(None, hangs.accept)
+        async with asyncio.timeout(patience(5)):  # the mail would take six times as long
+            assert await service.test("pager") == ""
+            assert not mail.done()
+            await service.stop()
+        link.close()
+        hangs.close()
+        assert "127.0.0.1" in await mail
+        pager.close()
+
+    asyncio.run(main())

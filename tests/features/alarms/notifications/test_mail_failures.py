@@ -1,0 +1,123 @@
+"""Partial SMTP failures, non-ASCII logins and deadlines, against aiosmtpd and a silent server."""
+
+from __future__ import annotations
+
+import contextlib
+import socket
+import ssl
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from gateway.features.alarms.config import MailServer
+from gateway.features.alarms.notifications import mail, webhook
+from gateway.features.alarms.notifications.mail import NotSent, send_mail
+from gateway.features.demo.ports import free_port
+from tests.certificates import Authority
+from tests.declared_limits import reaches
+from tests.patience import patience
+from tests.peers import LOOPBACK, require
+
+ANNA = "anna@plant.example"
+
+
+class Mailbox:
+    """Answers RCPT with the code in the address, as in `550@plant.example`, and fails at QUIT."""
+
+    def __init__(self) -> None:
+        self.delivered: list[list[str]] = []
+
+    async def handle_RCPT(
+        self, _server: Any, _session: Any, envelope: Any, address: str, _options: Any
+    ) -> str:
+        if address[:3].isdigit():
+            return f"{address[:3]} no"
+        envelope.rcpt_tos.append(address)
+        return "250 OK"
+
+    async def handle_DATA(self, _server: Any, _session: Any, envelope: Any) -> str:
+        self.delivered.append(envelope.rcpt_tos)
+        return "250 OK"
+
+    async def handle_QUIT(self, *_: Any) -> str:
+        return "421 going down"
+
+
+def mail_server(port: int, **keys: Any) -> MailServer:
+    return MailServer.model_validate({"server": f"{LOOPBACK}:{port}", "from": "gw1@plant.example", **keys})
+
+
+@contextlib.contextmanager
+def serving(**options: Any) -> Iterator[tuple[Mailbox, int]]:
+    require("aiosmtpd")
+    from aiosmtpd.controller import Controller
+
+    box = Mailbox()
+    controller = Controller(box, hostname=LOOPBACK, port=free_port(), ready_timeout=patience(10), **options)
+    controller.start()
+    try:
+        yield box, controller.port
+    finally:
+        controller.stop()
+
+
+@pytest.mark.interop
+def test_only_the_rejected_addresses_are_reported() -> None:
+    with serving(enable_SMTPUTF8=False) as (box, port):
+        server = mail_server(port, tls="off")
+        rejected = send_mail(
+            server, [ANNA, "550@plant.example", "450@plant.example", "jörg@plant.example"], "a", "b"
+        )
+        assert {address[:4]: one.is_permanent for address, one in rejected.items()} == {
+            "550@": True,
+            "450@": False,
+            "jörg": True,
+        }
+        assert rejected["550@plant.example"].reason.endswith("refuses 550@plant.example: 550 no")
+        assert list(send_mail(server, ["550@plant.example"], "a", "b")) == ["550@plant.example"]
+        with pytest.raises(NotSent, match="421"):  # anna was accepted, but gets nothing
+            send_mail(server, [ANNA, "421@plant.example"], "a", "b")
+        assert box.delivered == [[ANNA]]
+
+
+@pytest.mark.interop
+@pytest.mark.parametrize("excluded", ["LOGIN", "PLAIN"])
+def test_a_non_ascii_login_is_sent_as_utf_8(excluded: str, tmp_path: Path) -> None:
+    require("aiosmtpd")
+    from aiosmtpd.smtp import AuthResult
+
+    authority = Authority(tmp_path, "authority")
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(*authority.issue("mail"))
+    right = ("jörg".encode(), "Gebläse".encode())
+    with serving(
+        tls_context=context,
+        auth_required=True,
+        auth_exclude_mechanism=[excluded],
+        authenticator=lambda *given: AuthResult(success=tuple(given[-1]) == right, handled=False),
+    ) as (box, port):
+        file = tmp_path / "password"
+        server = mail_server(port, username="jörg", password_file=str(file), ca=str(authority.file))
+        file.write_bytes("Gebläse\r\n".encode("utf-8-sig"))
+        assert send_mail(server, [ANNA], "a", "b") == {}
+        file.write_bytes("Gebläse".encode("latin-1"))
+        with pytest.raises(NotSent, match="535"):
+            send_mail(server, [ANNA], "a", "b")
+        assert box.delivered == [[ANNA]]
+
+
+@reaches(
+    "gateway.features.alarms.notifications.mail.TIMEOUT_S",
+    "gateway.features.alarms.notifications.webhook.TIMEOUT_S",
+)
+def test_a_silent_server_is_a_failure(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(mail, "TIMEOUT_S", 0.05)
+    monkeypatch.setattr(webhook, "TIMEOUT_S", 0.05)
+    with socket.create_server((LOOPBACK, 0)) as silent:
+        port = silent.getsockname()[1]
+        with pytest.raises(NotSent, match="timed out"):
+            send_mail(mail_server(port), [ANNA], "a", "b")
+        with pytest.raises(NotSent, match="timed out"):
+            webhook.post(f"http://{LOOPBACK}:{port}/", None, "msg_1", b"{}", now_s=0)

@@ -1,0 +1,349 @@
+"""What a recipient is sent, and when: the real alarm register, with a clock that the test moves."""
+
+from __future__ import annotations
+
+import random
+from typing import Any
+
+import msgspec
+import pytest
+
+from gateway.core.alarms import AlarmAction, AlarmPriority, AlarmState
+from gateway.core.components import ComponentState
+from gateway.features.alarms.actions import Request, changes, objection
+from gateway.features.alarms.alarm import AlarmSpec, ClockReading, Reading
+from gateway.features.alarms.api import alarm_view
+from gateway.features.alarms.config import Recipient
+from gateway.features.alarms.notifications.ledger import Now, SavedLedger
+from gateway.features.alarms.notifications.mail import Rejection
+from gateway.features.alarms.notifications.outbox import ENTRIES_MAX, Piece
+from gateway.features.alarms.notifications.recipient import RecipientState
+from gateway.features.alarms.register import AlarmRegister
+from tests.declared_limits import reaches
+
+S = 1_000_000_000
+WALL_NS = 1_800_000_000 * S
+ANNA, BEN = "anna@plant.example", "ben@plant.example"
+URGENT = AlarmPriority.URGENT
+
+
+def alarm(source: str, **fields: Any) -> AlarmSpec:
+    return AlarmSpec(source=source, condition="high", **{"priority": AlarmPriority.HIGH, **fields})
+
+
+class Plant:
+    """Alarms and one recipient. The addresses in `down` reject everything."""
+
+    def __init__(self, *specs: AlarmSpec, **recipient: Any) -> None:
+        self.specs = list(specs or [alarm("tank")])
+        self.config: dict[str, Any] = {"mail": [ANNA], **recipient}
+        self.second = self.boot_second = 0
+        self.minute = 12 * 60
+        self.down: set[str] = set()
+        self.mails: list[tuple[str, tuple[Piece, ...]]] = []
+        self.attempts: list[int] = []
+        self.register = AlarmRegister(lambda *_: None)
+        self.start(b"{}")
+
+    @property
+    def now(self) -> Now:
+        return Now(WALL_NS + self.second * S, (self.second - self.boot_second) * S)
+
+    def start(self, saved: bytes) -> None:
+        self.boot_second = self.second
+        known, first = list(self.register.saved()), self.register.last + 1
+        self.register = AlarmRegister(lambda state, _: self.recipient.observe(state, self.now), first=first)
+        self.register.set(self.specs, ClockReading(*self.now), known=known)
+        config = Recipient.model_validate(self.config)
+        self.recipient = RecipientState(
+            "shift", config, msgspec.json.decode(saved, type=SavedLedger), self.now
+        )
+        self.recipient.reconcile([one.state for one in self.register.listed()], self.find, self.now)
+        self.recipient.set_local_time(weekday=0, minute=self.minute)
+
+    def restart(self, *, after_s: int = 0) -> None:
+        saved = msgspec.json.encode(self.recipient.saved(self.now))
+        self.second += after_s
+        self.start(saved)
+
+    def find(self, name: str) -> AlarmState | None:
+        found = self.register.find(name)
+        return None if found is None else found.shown()
+
+    def set(self, holds: bool, source: str = "tank") -> None:
+        reading = Reading(value=95 if holds else 0)
+        self.register.judge(
+            self.register.get(f"{source}:high"), reading, ClockReading(*self.now), holds=holds
+        )
+
+    def do(self, action: AlarmAction, source: str = "tank", **fields: Any) -> None:
+        found, now = self.register.get(f"{source}:high"), ClockReading(*self.now)
+        request = Request(action=action, by="anna", comment="seen", **fields)
+        if not objection(request, found.state, shelve_max_ns=3600 * S):
+            self.register.accept(self.register.proposed(found, now, **changes(request, now.wall_ns)), now)
+
+    def run(self, seconds: int, address: str = ANNA) -> list[str]:
+        """Let time pass, and return the mails that `address` gets meanwhile."""
+        first = len(self.mails)
+        for _ in range(seconds):
+            self.second += 1
+            self.register.each_second(ClockReading(*self.now))
+            self.recipient.set_local_time(weekday=0, minute=self.minute)
+            for ledger in list(self.recipient.ledgers):
+                ledger.advance(self.find, self.now)
+                if ledger.outbox.is_due(self.now.monotonic_ns):
+                    pieces = ledger.outbox.take(lambda _: True)
+                    self.attempts.append(self.second)
+                    self.mails += [(one, pieces) for one in ledger.addresses if one not in self.down]
+                    rejected = {one: Rejection(f"450 {one}") for one in ledger.addresses if one in self.down}
+                    self.recipient.finish(ledger, rejected, self.now)
+        mails = [pieces for to, pieces in self.mails[first:] if to == address]
+        return [" ".join(f"{one.what}:{one.alarm.device}" for one in pieces) for pieces in mails]
+
+
+def test_an_alarm_and_its_end_are_sent_once() -> None:
+    plant = Plant()
+    plant.set(True)
+    assert plant.run(700) == ["new:tank"]
+    plant.set(False)
+    assert plant.run(700) == ["over:tank"]
+
+
+def test_an_alarm_that_ends_or_is_acknowledged_in_time_is_not_sent() -> None:
+    plant = Plant(alarm("tank"), alarm("pump"), after="2m")
+    plant.set(True)
+    plant.set(True, "pump")
+    assert plant.run(119) == []
+    plant.set(False)
+    plant.do(AlarmAction.ACKNOWLEDGE, "pump")
+    assert plant.run(600) == []
+
+
+def test_reminders_end_with_the_acknowledgement_even_if_one_is_queued() -> None:
+    plant = Plant(repeat="10m")
+    plant.set(True)
+    assert plant.run(1801) == ["new:tank", "reminder:tank", "reminder:tank"]
+    assert plant.recipient.waiting == 1
+    plant.do(AlarmAction.ACKNOWLEDGE)
+    assert plant.run(1300) == []
+
+
+def test_the_filter_and_silenced_alarms() -> None:
+    low = alarm("door", priority=AlarmPriority.MEDIUM)
+    plant = Plant(low, alarm("boiler"), alarm("tank"), match=["*/*", "!boiler/*"])
+    plant.do(AlarmAction.OUT_OF_SERVICE)
+    for source in ("door", "boiler", "tank"):
+        plant.set(True, source)
+    assert plant.run(100) == []
+    plant.do(AlarmAction.IN_SERVICE)
+    assert plant.run(100) == ["new:tank"]
+
+
+def test_outside_the_hours_only_what_still_needs_attention_waits() -> None:
+    plant = Plant(alarm("tank"), alarm("pump"), hours="06:00-18:00", days=["monday"])
+    plant.minute = 3 * 60
+    plant.run(1)
+    plant.set(True)
+    plant.set(True, "pump")
+    assert plant.run(100) == []
+    plant.set(False, "pump")
+    plant.minute = 6 * 60
+    assert plant.run(100) == ["new:tank"]
+    assert not plant.recipient.config.is_told_at(1, plant.minute)
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+def test_a_latched_trip_is_sent_although_it_is_short_or_chatters(restarts: bool) -> None:
+    plant = Plant(alarm("tank", latch=True), after="30s", repeat="2m")
+    for _ in range(5):
+        plant.set(True)
+        plant.set(False)
+        if restarts:
+            plant.restart()
+        assert plant.run(5) == []
+    assert plant.run(10) == ["new:tank"]
+    assert plant.mails[0][1][0].alarm.state == "latched"
+    assert plant.run(180) == ["reminder:tank"]
+    plant.do(AlarmAction.ACKNOWLEDGE)
+    assert plant.run(300) == ["over:tank"]
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+@pytest.mark.parametrize(("before_s", "expected"), [(1, "new:tank"), (100, "reminder:tank")])
+def test_the_end_of_shelving_is_sent(before_s: int, expected: str, restarts: bool) -> None:
+    plant = Plant(after="10s")
+    plant.set(True)
+    plant.run(before_s)
+    plant.do(AlarmAction.SHELVE, for_ns=100 * S)
+    assert plant.run(90) == []
+    if restarts:
+        plant.restart(after_s=60)
+    assert plant.run(300) == [expected]
+
+
+@reaches("gateway.features.alarms.notifications.outbox.ENTRIES_MAX")
+def test_a_flood_is_sent_worst_first_and_completely() -> None:
+    doors = [f"door{number}" for number in range(1200)]
+    plant = Plant(*map(alarm, doors), alarm("gas", priority=URGENT), after="1s")
+    for source in (*doors, "gas"):
+        plant.set(True, source)
+    mails = plant.run(1600)
+    assert mails[0].startswith("new:gas ")
+    assert mails[0].count("new:") == ENTRIES_MAX
+    assert sorted(" ".join(mails).split()) == sorted(f"new:{source}" for source in (*doors, "gas"))
+    assert plant.attempts[:3] == [6, 66, 126]
+
+
+def test_chatter_during_an_outage_is_counted_and_takes_no_room() -> None:
+    plant = Plant()
+    plant.down = {ANNA}
+    for _ in range(100):
+        plant.set(True)
+        plant.set(False)
+        plant.run(1)
+    assert plant.recipient.waiting == 2
+    plant.down = set()
+    assert plant.run(700) == ["new:tank over:tank"]
+    assert plant.mails[0][1][0].occurrences == 100
+
+
+@pytest.mark.parametrize(("arrives", "expected"), [(True, "over:tank"), (False, "new:tank over:tank")])
+def test_a_change_during_a_delivery_is_neither_lost_nor_repeated(arrives: bool, expected: str) -> None:
+    plant = Plant()
+    plant.set(True)
+    [ledger] = plant.recipient.ledgers
+    ledger.outbox.take(lambda _: True)
+    plant.set(False)
+    plant.recipient.finish(ledger, {} if arrives else {ANNA: Rejection("timed out")}, plant.now)
+    assert plant.run(200) == [expected]
+
+
+def test_an_acknowledgement_does_not_change_what_is_already_queued() -> None:
+    plant = Plant()
+    plant.set(True)
+    plant.do(AlarmAction.ACKNOWLEDGE)
+    assert plant.run(10) == ["new:tank"]
+    assert plant.mails[0][1][0].alarm.state == "active"
+
+
+def test_an_urgent_alarm_does_not_wait_for_a_long_backoff() -> None:
+    plant = Plant(alarm("tank"), alarm("gas", priority=URGENT))
+    plant.down = {ANNA}
+    plant.set(True)
+    plant.run(80)
+    assert plant.attempts == [5, 15, 75]
+    plant.set(True, "gas")
+    plant.run(70)
+    assert plant.attempts[3:] == [85, 115, 145]
+    plant.down = set()
+    assert plant.run(30) == ["new:gas new:tank"]
+
+
+def test_a_rejected_address_does_not_affect_the_others_and_catches_up() -> None:
+    plant = Plant(alarm("tank"), alarm("pump"), mail=[ANNA, BEN])
+    plant.down = {BEN}
+    plant.set(True)
+    assert plant.run(100) == ["new:tank"]
+    plant.restart()
+    component = plant.recipient.component(plant.now.monotonic_ns)
+    assert (component.state, component.reason, component.pending) == (
+        ComponentState.DEGRADED,
+        f"450 {BEN}",
+        1,
+    )
+    plant.set(True, "pump")
+    assert plant.run(100) == ["new:pump"]
+    plant.down = set()
+    assert plant.run(700, BEN) == ["new:tank new:pump"]
+    assert [to for to, _ in plant.mails].count(ANNA) == 2
+    assert [sorted(one.addresses) for one in plant.recipient.ledgers] == [[ANNA, BEN]]
+    assert plant.recipient.component(plant.now.monotonic_ns).state is ComponentState.OK
+
+
+def test_a_corrected_address_gets_what_the_wrong_one_missed() -> None:
+    plant = Plant(mail=[ANNA, "bne@plant.example"])
+    plant.down = {"bne@plant.example"}
+    plant.set(True)
+    plant.set(False)
+    plant.run(100)
+    plant.config["mail"] = [ANNA, BEN]
+    plant.restart()
+    assert plant.run(100, BEN) == ["new:tank over:tank"]
+    assert not plant.recipient.failure_text
+
+
+def test_the_end_of_an_acknowledged_alarm_is_sent_after_a_restart() -> None:
+    plant = Plant()
+    plant.set(True)
+    plant.run(100)
+    plant.do(AlarmAction.ACKNOWLEDGE)
+    plant.restart()
+    plant.restart()
+    assert plant.run(100) == []
+    plant.set(False)
+    assert plant.run(100) == ["over:tank"]
+
+
+def test_an_alarm_that_was_removed_during_a_restart_is_over() -> None:
+    plant = Plant()
+    plant.set(True)
+    plant.run(100)
+    plant.specs = []
+    plant.restart()
+    assert plant.run(100) == ["over:tank"]
+
+
+def test_an_alarm_is_not_over_before_its_value_was_read() -> None:
+    plant = Plant()
+    plant.set(True)
+    plant.run(100)
+    plant.register = AlarmRegister(lambda *_: None, first=10)  # the list of alarms is lost
+    plant.restart()
+    assert plant.run(100) == []
+    plant.set(False)
+    assert plant.run(100) == ["over:tank"]
+
+
+def test_the_state_of_an_older_release_is_taken_over_whole() -> None:
+    plant = Plant(alarm("tank"), alarm("pump"))
+    plant.set(True)
+    waiting = []
+    for holds in (True, False, True, False):
+        plant.set(holds, "pump")
+        view = alarm_view(plant.register.get("pump:high").state)
+        waiting.append({"what": "new" if holds else "over", "alarm": view})
+    plant.start(msgspec.json.encode({"told": {"tank:high": 1}, "waiting": waiting}))
+    assert plant.run(100) == ["new:pump over:pump new:pump over:pump"]
+    assert plant.recipient.saved(plant.now).told == {"tank:high": 1}  # for a rollback
+    plant.set(False)
+    assert plant.run(100) == ["over:tank"]
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_after_any_history_each_address_ends_up_with_the_truth(seed: int) -> None:
+    chance, sources = random.Random(seed), ("tank", "pump", "gas")
+    specs = alarm("tank"), alarm("pump", latch=True), alarm("gas", priority=URGENT)
+    plant = Plant(*specs, mail=[ANNA, BEN], after=chance.choice(["0s", "20s"]))
+    for _ in range(60):
+        source, step = chance.choice(sources), chance.randrange(7)
+        if step < 3:
+            plant.set(chance.random() < 0.6, source)
+        elif step == 3:
+            plant.do(AlarmAction.ACKNOWLEDGE, source)
+        elif step == 4:
+            plant.do(AlarmAction.SHELVE, source, for_ns=30 * S)
+        elif step == 5:
+            plant.restart(after_s=chance.randrange(40))
+        else:
+            plant.down = set(chance.sample([ANNA, BEN], chance.randrange(3)))
+        plant.run(chance.randrange(30))
+    plant.down = set()
+    plant.run(800)
+    for address in (ANNA, BEN):
+        last = {one.alarm.device: one.what for to, pieces in plant.mails if to == address for one in pieces}
+        for source in sources:
+            state = plant.register.get(f"{source}:high").state
+            if state.is_active and not state.is_acknowledged:
+                assert last[source] != "over"
+            elif not state.is_active and not state.is_latched:
+                assert last.get(source, "over") == "over"

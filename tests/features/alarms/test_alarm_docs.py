@@ -1,0 +1,83 @@
+"""docs/alarms.md: its examples are sound, and messages and lists look as it says."""
+
+from __future__ import annotations
+
+import json
+import re
+from pathlib import Path
+
+import msgspec
+import pytest
+
+from gateway.config.load import check
+from gateway.core.alarms import AlarmPriority, AlarmState
+from gateway.features.alarms.api import AlarmList, alarm_view
+from gateway.features.alarms.cli_client import lines_of
+from gateway.pipeline.plan.compiled import compile_site
+from gateway.pipeline.plan.kinds import kinds
+
+DOCUMENT = Path(__file__).parents[3] / "docs" / "alarms.md"
+BLOCK = re.compile(r"^```(\w+)\n(.*?)^```$", re.DOTALL | re.MULTILINE)
+AROUND = """version: 1
+gateway: {name: gw1, site: north}
+links: {plc1: {driver: modbus, host: 10.0.0.99}}
+uplinks: {cloud: {kind: mqtt, url: "mqtt://b"}}
+"""
+DEVICES = (
+    'devices: {tank: {link: plc1, unit: 1, tags: {level: {at: "ir:1", type: uint16, alarm: {high: 90}}}}}\n'
+)
+ONSET_NS = 1_777_619_451_317_000_000
+HIGH = AlarmState(
+    source="tank/level",
+    condition="high",
+    text="Feed tank above 90 %",
+    is_active=True,
+    is_acknowledged=False,
+    is_confirmed=False,
+    value=91,
+    unit="%",
+    limit=90.0,
+    onset_ns=ONSET_NS,
+    changed_ns=ONSET_NS,
+    sequence=1_777_619_451_317,
+)
+
+
+def blocks(language: str) -> list[str]:
+    return [found[2] for found in BLOCK.finditer(DOCUMENT.read_text()) if found[1] == language]
+
+
+@pytest.mark.parametrize("text", blocks("yaml"))
+def test_every_example_is_sound(text: str, tmp_path: Path) -> None:
+    (tmp_path / "gateway.yaml").write_text(AROUND + text + ("" if "devices:" in text else DEVICES))
+    for name in re.findall(r"credential:(\w+)", text):
+        (tmp_path / "credentials").mkdir(exist_ok=True)
+        (tmp_path / "credentials" / name).write_text("secret")
+        (tmp_path / "credentials" / name).chmod(0o600)
+    report = check(tmp_path, kinds())
+    assert (report.errors, report.warnings) == ((), ())
+    assert report.site is not None
+    assert compile_site(report.site).alarms is not None
+
+
+def test_a_message_is_as_it_says() -> None:
+    [text] = blocks("json")
+    assert json.loads(text) == to_json(HIGH)
+
+
+def to_json(state: AlarmState) -> object:
+    return msgspec.json.decode(msgspec.json.encode(alarm_view(state)))
+
+
+def test_the_list_is_as_it_says() -> None:
+    urgent = msgspec.structs.replace(
+        HIGH,
+        condition="high_high",
+        priority=AlarmPriority.URGENT,
+        text="Feed tank above 95 %",
+        value=96,
+        onset_ns=ONSET_NS + 73_201_000_000,
+    )
+    seen = msgspec.structs.replace(HIGH, is_acknowledged=True, comment="valve V3 is open", changed_by="anna")
+    [text] = blocks("console")
+    assert text.splitlines()[1:] == list(lines_of(AlarmList(alarms=(alarm_view(urgent), alarm_view(seen)))))

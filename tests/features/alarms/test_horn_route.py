@@ -1,0 +1,45 @@
+"""A locked session learns whether the horn sounds, and nothing else."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from typing import Any
+
+from gateway.aio.clock import SystemClock
+from gateway.api.management.request import Caller, Request
+from gateway.api.management.router import Router
+from gateway.core.role import Role
+from gateway.features.alarms.api import AlarmCounts
+from gateway.features.alarms.history_routes import AlarmRoutes
+
+LOCKED = Caller(name="otto", session="1", is_locked=True)
+
+
+class Counts:
+    """The part of the alarm service that the route reads."""
+
+    def __init__(self, unacknowledged: int) -> None:
+        self._counts = AlarmCounts(active=5, unacknowledged=unacknowledged)
+
+    def status(self) -> AlarmCounts:
+        return self._counts
+
+
+def get(path: str, caller: Caller, alarms: Counts | None) -> tuple[int, Any]:
+    routes = AlarmRoutes(alarms=lambda: alarms, notifying=lambda: None, clock=SystemClock()).routes()
+    answer = asyncio.run(Router(routes).answer(Request(caller=caller, method="GET", path=path)))
+    return answer.code, json.loads(answer.body)
+
+
+def test_a_locked_session_gets_one_bit() -> None:
+    assert get("/alarms/horn", LOCKED, Counts(2)) == (200, {"sounding": True, "unacknowledged": None})
+    assert get("/alarms/horn", LOCKED, Counts(0)) == (200, {"sounding": False, "unacknowledged": None})
+    assert get("/alarms/history", LOCKED, Counts(2))[0] == 401
+
+
+def test_a_viewer_gets_the_count_and_a_stranger_nothing() -> None:
+    viewer = Caller(name="vera", role=Role.VIEWER)
+    assert get("/alarms/horn", viewer, Counts(2)) == (200, {"sounding": True, "unacknowledged": 2})
+    assert get("/alarms/horn", viewer, None) == (200, {"sounding": False, "unacknowledged": 0})
+    assert get("/alarms/horn", Caller(), Counts(2))[0] == 401

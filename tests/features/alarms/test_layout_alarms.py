@@ -1,0 +1,148 @@
+"""Whole scans are compared with ranges in which no alarm changes: that finds what looking at each does."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from hypothesis import given
+from hypothesis import strategies as st
+
+from gateway.core.alarms import AlarmState
+from gateway.core.batch import Batch, Cause, Kind
+from gateway.core.point import Layout, Point, ValueType
+from gateway.core.quality import BAD, COMM_LOST, UNCERTAIN
+from gateway.features.alarms.alarm import AlarmSpec, ClockReading, Limit, Rate, State
+from gateway.features.alarms.layout_alarms import LayoutAlarms, reading_at
+from gateway.features.alarms.register import AlarmRegister
+
+S = 1_000_000_000
+LOST = BAD | COMM_LOST
+COUNT = 3
+LAYOUT = Layout(
+    device="d",
+    scan="s",
+    points=[Point(device="d", tag=f"t{number}", type=ValueType.INT) for number in range(COUNT)],
+)
+
+
+def specs(column: int, on_delay_ns: int = 0) -> list[AlarmSpec]:
+    checks: dict[str, Limit | State | Rate] = {
+        "high_high": Limit(at=8, clears_at=7, is_above=True),
+        "high": Limit(at=6, clears_at=4, is_above=True),
+        "low": Limit(at=2, clears_at=3, is_above=False),
+    }
+    if column == 1:
+        checks = {"high": Limit(at=8, clears_at=7, is_above=True), "state": State(values=(5,))}
+    if column == 2:
+        checks = {"rate": Rate(limit=3, over_ns=3 * S), "state": State(bits=4)}
+    return [
+        AlarmSpec(source=f"d/t{column}", condition=name, check=check, on_delay_ns=on_delay_ns * (2 - column))
+        for name, check in checks.items()
+    ]
+
+
+class Room:
+    def __init__(self, on_delay_ns: int) -> None:
+        self.told: list[tuple[str, bool, Any, int]] = []
+        self.register = AlarmRegister(self._tell)
+        own = [specs(column, on_delay_ns) for column in range(COUNT)]
+        self.register.set([one for each in own for one in each], ClockReading(0, 0))
+        alarms = [[self.register.get(one.name) for one in each] for each in own]
+        self.layout = LayoutAlarms(self.register, range(COUNT), alarms)
+
+    def _tell(self, state: AlarmState, _before: AlarmState) -> None:
+        self.told.append((state.name, state.is_active, state.value, state.quality))
+
+
+class EachByItself(Room):
+    """Looks at every value of every scan."""
+
+    def take(self, batch: Batch, now: ClockReading) -> None:
+        columns = batch.columns or range(COUNT)
+        for row, column in enumerate(columns):
+            self.layout._look(column, reading_at(batch, row), now)
+
+
+VALUES = st.integers(0, 10)
+QUALITIES = st.sampled_from([0, 0, 0, UNCERTAIN, LOST])
+SCAN = st.tuples(*[st.tuples(VALUES, QUALITIES)] * COUNT).map(lambda cells: ("scan", cells))
+EVENT = st.tuples(st.integers(0, COUNT - 1), VALUES, QUALITIES).map(lambda cell: ("event", cell))
+
+
+@given(st.lists(st.one_of(SCAN, SCAN, EVENT), max_size=25), st.sampled_from([0, S]))
+def test_nothing_is_missed(steps: list[Any], on_delay_ns: int) -> None:
+    quick, slow = Room(on_delay_ns), EachByItself(on_delay_ns)
+    for number, (kind, what) in enumerate(steps, 1):
+        now = ClockReading(number * S, number * S)
+        if kind == "scan":
+            cells, columns = what, None
+        else:
+            cells, columns = [what[1:]], (what[0],)
+        qualities = tuple(quality for _, quality in cells)
+        batch = Batch(
+            layout=LAYOUT,
+            values=tuple(None if quality & BAD else value for value, quality in cells),
+            quality=qualities if len(set(qualities)) > 1 else qualities[0],
+            columns=columns,
+            kind=Kind.SCAN if kind == "scan" else Kind.EVENT,
+            cause=Cause.CYCLIC,
+            received_ns=now.wall_ns,
+        )
+        quick.register.due(now)
+        slow.register.due(now)
+        quick.layout.take(batch, lambda now=now: now)
+        slow.take(batch, now)
+        assert quick.told == slow.told
+
+
+def test_a_text_and_a_value_of_another_type_stop_nobody() -> None:
+    told: list[AlarmState] = []
+    register = AlarmRegister(lambda state, _: told.append(state))
+    spec = AlarmSpec(source="d/t", condition="state", check=State(values=("fault", "")))
+    register.set([spec], ClockReading(0, 0))
+    layout = LayoutAlarms(register, [0], [[register.get(spec.name)]])
+    for number, value in enumerate(["ok", "fault", "ok", 5, "fault", float("nan"), float("nan"), None, ""]):
+        batch = Batch(layout=LAYOUT, values=(value,), received_ns=0, quality=LOST if value is None else 0)
+        layout.take(batch, lambda number=number: ClockReading(number, number))
+    assert len(told) == 5  # bad values are told once
+    assert [(one.value, one.is_active) for one in told[:4]] == [
+        ("fault", True), ("ok", False), ("fault", True), ("fault", True)
+    ]  # fmt: skip
+
+
+def test_a_rate_is_over_once_the_value_stood_still_for_its_time() -> None:
+    told: list[AlarmState] = []
+    register = AlarmRegister(lambda state, _: told.append(state))
+    spec = AlarmSpec(source="d/t", condition="rate", check=Rate(limit=5, over_ns=60 * S))
+    register.set([spec], ClockReading(0, 0))
+    layout = LayoutAlarms(register, [0], [[register.get(spec.name)]])
+
+    def event(value: float, seconds: int) -> None:
+        batch = Batch(layout=LAYOUT, values=(value,), received_ns=0, kind=Kind.EVENT, columns=(0,))
+        layout.take(batch, lambda: ClockReading(seconds * S, seconds * S))
+
+    for second in range(0, 120, 10):
+        event(second * 0.05, second)  # 3 in a minute
+    assert told == []
+    event(12.0, 120)
+    assert [one.is_active for one in told] == [True]
+    for second in range(121, 200):
+        layout.each_second(ClockReading(second * S, second * S))
+    assert [one.is_active for one in told] == [True, False]
+    assert 179 * S <= told[1].changed_ns <= 182 * S
+
+
+def test_a_value_that_moved_slowly_while_nobody_could_read_it_is_no_fast_change() -> None:
+    """A tank cools by 20 °C in an hour without connection."""
+    register = AlarmRegister(lambda _state, _before: None)
+    spec = AlarmSpec(source="d/t", condition="rate", check=Rate(limit=5, over_ns=60 * S))
+    register.set([spec], ClockReading(0, 0))
+    alarms = LayoutAlarms(register, (0,), [[register.get(spec.name)]])
+    for at_s, value, quality in ((0, 80, 0), (10, None, LOST), (3600, 60, 0), (3610, 60, 0)):
+        now = ClockReading(at_s * S, at_s * S)
+        batch = Batch(layout=LAYOUT, values=(value, 0, 0), received_ns=now.wall_ns, quality=quality)
+        alarms.take(batch, lambda now=now: now)
+        assert not register.get(spec.name).state.is_active
+    now = ClockReading(3620 * S, 3620 * S)
+    alarms.take(Batch(layout=LAYOUT, values=(66, 0, 0), received_ns=now.wall_ns), lambda: now)
+    assert register.get(spec.name).state.is_active

@@ -1,0 +1,66 @@
+"""A factory reset leaves no configuration or key, also where only root can delete them."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from gateway.disk.state_directory import RESET_REQUEST
+from gateway.features.backup import as_delivered
+from gateway.features.backup.as_delivered import back_to_as_delivered, finish_reset
+from gateway.fleet.locations import Locations
+
+MARK = "-----BEGIN PRIVATE KEY-----"
+LEFTOVERS = (
+    "etc/gateway.yaml.by-hand",
+    "etc/devices/oven.yaml.by-hand-2",
+    "etc/gateway.yaml.before-20260101T000000",
+    "etc/certs/unnamed.pem",
+    "etc/fleet-maps/site/meter.csv",
+    "etc.before-20260101T000000/credentials/broker",
+    "state/fleet/key.pem",
+)
+
+
+def plant(home: Path, *names: str) -> None:
+    for name in names:
+        (home / name).parent.mkdir(parents=True, exist_ok=True)
+        (home / name).write_text(MARK)
+    (home / "etc/gateway.yaml").write_text("version: 1\ngateway: {name: gw}\n")
+
+
+def marked(home: Path) -> set[str]:
+    files = [path for path in home.rglob("*") if path.is_file() and MARK in path.read_text()]
+    return {str(path.relative_to(home)) for path in files}
+
+
+def test_only_credentials_stay(tmp_path: Path) -> None:
+    keys = ("state/console-files/authority.key", "state/fleet-updates/decryption.key")
+    plant(tmp_path, *LEFTOVERS, *keys, "etc/credentials/broker")
+    assert back_to_as_delivered(tmp_path / "etc", tmp_path / "state") == []
+    assert marked(tmp_path) == {"etc/credentials/broker"}
+    assert not (tmp_path / "state" / RESET_REQUEST).exists()
+
+
+def test_root_finishes_the_reset_of_an_installed_gateway(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    config, state = tmp_path / "etc", tmp_path / "state"
+    locations = Locations(programs=tmp_path / "opt", updates=tmp_path / "updates", state=state)
+    monkeypatch.setattr(Locations, "of", lambda _state: locations)
+    monkeypatch.setattr(Locations, "is_installed", True)
+    monkeypatch.setattr(as_delivered, "INSTALLED_CONFIG", config)
+    monkeypatch.setattr(as_delivered, "console_home", lambda _state: tmp_path / "console")
+    monkeypatch.setattr(as_delivered, "storage_home", lambda _state: tmp_path / "storage")
+    monkeypatch.setattr("os.sync", lambda: None)  # it would wait for the files of all other tests
+    stays = {"etc/credentials/broker", "updates/formats.env", "opt/releases/1/bin"}
+    of_root = ("updates/identity.json", "updates/installer/snapshots/1", "opt/unpacked/1/map.yaml")
+    plant(tmp_path, *LEFTOVERS, *stays, *of_root, "etc/notes.txt", "console/own.key", "storage/objects/ab/1")
+    assert finish_reset(config, state) is None, "root deletes nothing without a request"
+    assert back_to_as_delivered(config, state) == []
+    (state / "users.json").write_text("{}")  # the gateway runs again meanwhile
+    assert finish_reset(config, state) == []
+    assert marked(tmp_path) == stays
+    assert (state / "users.json").exists()
+    assert finish_reset(config, state) is None

@@ -1,0 +1,348 @@
+"""A restore keeps what the backup lacks, checks the gateway before it switches, and lists what is missing."""
+
+from __future__ import annotations
+
+import json
+import os
+import pwd
+import shutil
+import socket
+import tempfile
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import msgspec
+import pytest
+from click.testing import CliRunner
+
+from gateway.api import certificates
+from gateway.api.management.job import EndedJob
+from gateway.cli.main import cli
+from gateway.disk.filesystem import RealFileSystem
+from gateway.disk.state_directory import RESTORE_RESULT
+from gateway.features.backup import swap
+from gateway.features.backup.api import RestoreRequest, write_request
+from gateway.features.backup.archive import ArchiveWriter, BackupError
+from gateway.features.backup.contents import contents_of
+from gateway.features.backup.machine import service_user
+from gateway.features.backup.restore import CannotStart, Check, Restored, restore
+from gateway.features.backup.restore_at_start import restore_at_start
+from gateway.features.backup.save import save
+
+PLAIN = "version: 1\ngateway: {name: gw}\nhttp: {listen: '127.0.0.1:0'}\n"
+BROKER = PLAIN + "uplinks: {up: {kind: mqtt, url: 'mqtt://127.0.0.1:1', username: gw, password_file: '%s'}}\n"
+KEY = "-----BEGIN PRIVATE KEY-----\n"
+needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="only root restores owners")
+both_ways = pytest.mark.parametrize("in_place", [False, True])
+
+
+class Machine:
+    """The directories of a gateway."""
+
+    def __init__(self, home: Path) -> None:
+        self.home, self.config, self.state = home, home / "config", home / "state"
+        self.write({"config/gateway.yaml": PLAIN, "state/journal/x": "", "state/audit/a.jsonl": ""})
+
+    def write(self, files: dict[str, str]) -> None:
+        for name, text in files.items():
+            (self.home / name).parent.mkdir(parents=True, exist_ok=True)
+            (self.home / name).write_text(text)
+
+    def read(self, *names: str) -> dict[str, str]:
+        return {name: (self.home / name).read_text() for name in names}
+
+    def files(self) -> dict[Path, bytes]:
+        return {
+            path: path.read_bytes() for path in self.home.rglob("*") if path.is_file() and path.name != "lock"
+        }
+
+    def save(self, *, with_secrets: bool = False) -> Path:
+        file = self.home.with_suffix(".backup")
+        save(file, config=self.config, state=self.state, with_secrets=with_secrets, version="1")
+        return file
+
+    def restore(self, file: Path, **options: Any) -> Restored:
+        return restore(file, config=self.config, state=self.state, force=True, **options)
+
+
+@pytest.fixture
+def old(tmp_path: Path) -> Machine:
+    return Machine(tmp_path / "old")
+
+
+@pytest.fixture
+def spare(tmp_path: Path) -> Machine:
+    return Machine(tmp_path / "spare")
+
+
+def accounts(kind: str, **entries: str) -> dict[str, str]:
+    document = {"version": 1, kind: {name: {"role": "viewer", "key": key} for name, key in entries.items()}}
+    return {f"state/{kind}.json": json.dumps(document)}
+
+
+LEFT_OUT = {
+    "config/certs/password": "named by the configuration",
+    "config/certs/unnamed.pem": KEY,
+    "config/credentials/broker": "of root",
+    "config/.git/HEAD": "history",
+    "state/credentials/mail": "set in the console",
+    "state/opcua/mes/own/key.pem": KEY,
+    "state/patients/beds": "personal",
+    "state/journal/documents/main/1": "an undelivered document" * 50_000,
+    "state/fleet-server/records.sqlite": "the registry",
+    "state/fleet-server/authority.pem": "its certificate",
+    "state/configuration/revisions/000001": "an earlier configuration",
+    **accounts("users", anna="1"),
+    **accounts("tokens", historian="1"),
+}
+
+
+@both_ways
+@pytest.mark.parametrize("existed", [True, False], ids=["older than the backup", "newer"])
+def test_the_same_gateway_keeps_what_the_backup_lacks(old: Machine, *, in_place: bool, existed: bool) -> None:
+    site = {"config/gateway.yaml": BROKER % "certs/password", "config/certs/ca.pem": "then"}
+    old.write(site | (LEFT_OUT if existed else {}))
+    file = old.save()
+    newer = ["config/new.yaml", "config/certs/new.yaml", "state/configuration/change/pending"]
+    old.write(LEFT_OUT | dict.fromkeys([*newer, "config/certs/ca.pem"], "now"))
+    (old.config / "certs/password").chmod(0o600)
+    done = old.restore(file, in_place=in_place)
+    assert old.read(*LEFT_OUT, *site) == LEFT_OUT | site
+    assert (old.config / "certs/password").stat().st_mode & 0o777 == 0o600
+    assert not [name for name in newer if (old.home / name).exists()]
+    assert (done.missing, done.warnings) == ((), ())
+
+
+def test_a_kept_key_keeps_its_certificate(old: Machine) -> None:
+    certificates.prepare(old.config, ["then"])
+    file = old.save()
+    for path in old.config.glob("*.pem"):
+        path.unlink()
+    certificates.prepare(old.config, ["now"])
+    renewed = old.read("config/server.pem", "config/server.key")
+    old.restore(file)
+    assert old.read(*renewed) == renewed
+
+
+def test_a_link_to_a_folder_of_secrets_stays_a_link(old: Machine) -> None:
+    old.write({"vault/password": "secret", "config/gateway.yaml": BROKER % "secrets/password"})
+    (old.config / "secrets").symlink_to(old.home / "vault")
+    old.restore(old.save())
+    assert (old.config / "secrets").readlink() == old.home / "vault"
+
+
+def test_accounts_are_merged_and_returning_access_is_reported(old: Machine) -> None:
+    old.write(accounts("users", anna="1", fired="1") | accounts("tokens", leaked="1", rotated="1"))
+    file = old.save(with_secrets=True)
+    old.write(accounts("users", anna="2", hired="1") | accounts("tokens", rotated="2", new="1"))
+    preview = contents_of(file, "", told=lambda _done, _size: None, state=old.state).warnings
+    done = old.restore(file)
+    for expected in (
+        accounts("users", anna="1", fired="1", hired="1"),
+        accounts("tokens", leaked="1", rotated="2", new="1"),
+    ):
+        [(name, text)] = expected.items()
+        assert json.loads(old.read(name)[name]) == json.loads(text)
+    assert sorted(preview) == sorted(done.warnings)
+    assert [line.partition(": ")[2].partition(".")[0] for line in done.warnings] == [
+        "fired",
+        "anna",
+        "leaked",
+    ]
+
+
+def test_inline_secrets_return_only_on_their_own_gateway(old: Machine, spare: Machine) -> None:
+    text = PLAIN + "notify: {to: {chat: {webhook: 'https://chat.example/hooks/%s'}}}\n"
+    old.write({"config/gateway.yaml": text % "T0PSECRET"})
+    spare.write({"config/gateway.yaml": text.replace("name: gw", "name: other") % "OTHER"})
+    file = old.save()
+    assert old.restore(file).missing == ()
+    assert (old.config / "gateway.yaml").read_text() == text % "T0PSECRET"
+    [missing] = spare.restore(file).missing
+    assert "notify.to.chat.webhook" in missing
+    assert "OTHER" not in (spare.config / "gateway.yaml").read_text()
+
+
+@pytest.mark.parametrize("with_secrets", [False, True])
+def test_a_replacement_lists_what_is_missing(old: Machine, spare: Machine, *, with_secrets: bool) -> None:
+    secrets = {
+        "state/credentials/mail": "secret",
+        "state/console-files/authority.key": KEY,
+        "state/fleet-server/records.sqlite": "the registry",
+        "state/fleet-server/server.pem": "useless without its key",
+    }
+    identity = '{"gateway": "gw", "group": "all", "encryption_key": "ab"}'
+    old.write(secrets | {"state/fleet-updates/identity.json": identity})
+    missing = "\n".join(spare.restore(old.save(with_secrets=with_secrets)).missing)
+    assert "the fleet identity" in missing
+    for thing in ("credentials/mail", "the console's certificate", "the fleet (its"):
+        assert (thing in missing) != with_secrets
+    assert [(spare.home / name).exists() for name in secrets] == [with_secrets] * len(secrets)
+
+
+@pytest.mark.parametrize("options", [[], ["--with-secrets"]])
+def test_the_backup_of_a_fleet_server_warns(
+    old: Machine, options: list[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("gateway.features.backup.cli_output.NICE", 0)
+    old.write({"state/fleet-server/records.sqlite": "the registry"})
+    words = ["backup", str(old.home / "b"), "--config", str(old.config), "--state", str(old.state), *options]
+    output = CliRunner().invoke(cli, words, catch_exceptions=False).output
+    assert ("cannot restore the fleet" in output) == (not options)
+
+
+def test_the_console_puts_roots_credentials_where_it_may_write(old: Machine, spare: Machine) -> None:
+    old.write({"config/credentials/broker": "of root", "state/credentials/broker": "hidden by it"})
+    spare.restore(old.save(with_secrets=True), in_place=True)
+    assert (spare.state / "credentials/broker").read_text() == "of root"
+
+
+def test_a_rename_that_fails_is_rolled_back(
+    old: Machine, spare: Machine, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    class Refusing(RealFileSystem):
+        def rename(self, source: Path, target: Path) -> None:
+            if source.name == "journal":
+                raise PermissionError(13, "Permission denied", str(source))
+            super().rename(source, target)
+
+    old.write({"config/more.yaml": "", "state/audit/b.jsonl": ""})
+    before = spare.files()
+    monkeypatch.setattr(swap, "_files", Refusing())
+    with pytest.raises(BackupError, match="Permission denied: nothing was changed"):
+        spare.restore(old.save())
+    assert spare.files() == before
+
+
+def test_a_console_restore_that_would_not_start_changes_nothing(old: Machine, spare: Machine) -> None:
+    old.write({"config/gateway.yaml": BROKER % "credential:broker", "state/credentials/broker": "secret"})
+    before = spare.files()
+    write_request(spare.state, RestoreRequest(backup=str(old.save()), by="anna"))
+    restore_at_start(spare.config, spare.state)
+    after = spare.files()
+    ended = msgspec.json.decode(after.pop(spare.state / RESTORE_RESULT), type=EndedJob)
+    assert after == before
+    assert ended.state == "failed"
+    assert f"{spare.config}/gateway.yaml:4" in ended.lines[-1]
+    assert "credential:broker" in ended.lines[-1]
+
+
+@pytest.mark.long
+@both_ways
+def test_the_check_sees_the_files_as_they_will_be(old: Machine, *, in_place: bool) -> None:
+    text = (
+        BROKER % "credential:broker" + f"include: [parts/**/*.yaml, ../shared.yaml, {old.config}/more.yaml]\n"
+    )
+    parts = {"config/parts/a/b.yaml": "scan: {a: 1s}\n", "config/more.yaml": "scan: {b: 1s}\n"}
+    old.write(
+        {
+            "config/gateway.yaml": text,
+            "shared.yaml": "scan: {c: 1s}\n",
+            "state/credentials/broker": "s",
+            **parts,
+        }
+    )
+    file = old.save()
+    shutil.rmtree(old.config / "parts")
+    old.write({"config/more.yaml": "broken: [", "config/parts/c.yaml": "broken: ["})
+    assert old.restore(file, in_place=in_place, check=Check.STARTS).errors == ()
+
+
+@pytest.mark.long
+def test_the_command_accepts_missing_secrets_and_refuses_other_errors(old: Machine, spare: Machine) -> None:
+    old.write({"config/gateway.yaml": BROKER % "credential:broker", "state/credentials/broker": "secret"})
+    words = [
+        "restore",
+        str(old.save()),
+        "--config",
+        str(spare.config),
+        "--state",
+        str(spare.state),
+        "--force",
+    ]
+    output = CliRunner().invoke(cli, words, catch_exceptions=False).output
+    assert "still missing:\n  state/credentials/broker" in output
+    assert "will not start until" in output
+    old.write({"config/gateway.yaml": PLAIN + "unknown: 1\n"})
+    old.save()
+    before = spare.files()
+    assert "--no-check" in str(CliRunner().invoke(cli, words).exception)
+    assert spare.files() == before
+    assert CliRunner().invoke(cli, [*words, "--no-check"]).exit_code == 0
+
+
+@pytest.mark.long
+def test_a_fleet_server_without_its_repository_is_reported(old: Machine, spare: Machine) -> None:
+    old.write({"config/gateway.yaml": PLAIN + "fleet: {server: {repository: ../repo}}\n"})
+    [missing] = spare.restore(old.save(with_secrets=True), check=Check.STARTS).missing
+    assert f"copy it to {spare.config}/../repo" in missing
+
+
+@pytest.mark.long
+def test_an_address_in_use_stops_a_console_restore(old: Machine, spare: Machine) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as other:
+        old.write({"config/gateway.yaml": PLAIN.replace(":0", f":{other.getsockname()[1]}")})
+        with pytest.raises(CannotStart, match="http: cannot listen"):
+            spare.restore(old.save(), check=Check.STARTS)
+
+
+@pytest.fixture
+def installed() -> Iterator[tuple[Machine, Machine]]:
+    """Two machines with the owners that the package sets; `nobody` is the gateway's user."""
+    user = pwd.getpwnam("nobody")
+    with tempfile.TemporaryDirectory() as folder:
+        Path(folder).chmod(0o755)
+        machines = Machine(Path(folder, "old")), Machine(Path(folder, "spare"))
+        machines[0].write({"config/certs/password": "secret", "config/credentials/broker": "of root"})
+        certs = machines[0].config / "certs"
+        for machine in machines:
+            for path in (machine.state, *machine.state.rglob("*"), certs, *certs.iterdir()):
+                os.chown(path, user.pw_uid, user.pw_gid)
+            os.chown(machine.config, 0, user.pw_gid)
+            machine.config.chmod(0o775)
+        for path in (certs, machines[0].config / "credentials"):
+            path.chmod(0o700)
+        yield machines
+
+
+@needs_root
+@pytest.mark.parametrize("has_owners", [True, False], ids=["this release", "earlier releases"])
+def test_owners_and_modes_return(
+    installed: tuple[Machine, Machine], monkeypatch: pytest.MonkeyPatch, *, has_owners: bool
+) -> None:
+    def rights(machine: Machine) -> dict[Path, tuple[int, int, int]]:
+        paths = [path for path in machine.home.rglob("*") if ".before-" not in str(path)]
+        found = {path.relative_to(machine.home): path.stat() for path in paths}
+        return {name: (status.st_uid, status.st_gid, status.st_mode) for name, status in found.items()}
+
+    old, spare = installed
+    if not has_owners:
+        finish = ArchiveWriter.finish
+        monkeypatch.setattr(ArchiveWriter, "finish", lambda self, folders, _owners: finish(self, folders))
+    spare.restore(old.save(with_secrets=True))
+    assert rights(old).items() <= rights(spare).items()
+
+
+@needs_root
+@pytest.mark.long
+def test_the_check_has_the_rights_of_the_gateways_user(installed: tuple[Machine, Machine]) -> None:
+    old, spare = installed
+    if not service_user(spare.state).is_another:
+        pytest.skip("the user nobody cannot run this Python")
+    old.write({"config/gateway.yaml": BROKER % "credential:broker"})
+    assert spare.restore(old.save(with_secrets=True), check=Check.STARTS).errors == ()
+    old.write({"config/gateway.yaml": BROKER % "password", "config/password": "secret"})
+    (old.config / "password").chmod(0o600)
+    with pytest.raises(CannotStart, match="cannot be read"):
+        spare.restore(old.save(with_secrets=True), check=Check.REPAIRABLE)
+
+
+@needs_root
+def test_the_installed_user_cannot_make_root_read_for_it(
+    installed: tuple[Machine, Machine], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    state = installed[0].state
+    monkeypatch.setattr("gateway.features.backup.machine.INSTALLED_STATE", state)
+    state.chmod(0)
+    assert service_user(state).is_another

@@ -1,0 +1,149 @@
+"""A restore and a factory reset that root runs change nothing through links of the gateway's user."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+import msgspec
+import pytest
+
+from gateway.disk.state_directory import INTENT, RESET_REQUEST
+from gateway.features.backup.archive import BackupError
+from gateway.features.backup.as_delivered import back_to_as_delivered, finish_reset
+from gateway.features.backup.root_writes import UNSAFE_LINK, make_link, open_file, pinned, real_path
+from gateway.features.backup.staging import Staging
+from gateway.features.backup.swap import Intent, Swap, finish_if_begun
+from gateway.fleet.locations import Locations
+from tests.disk.test_root_reads import USER, link
+from tests.features.backup.test_restore_keeps import Machine
+
+pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="the rules apply only to root")
+
+
+@pytest.fixture
+def machine(tmp_path: Path) -> Machine:
+    machine = Machine(tmp_path / "machine")
+    machine.write({"state/audit/old/b.jsonl": "audit"})
+    for path in (machine.state, *machine.state.rglob("*")):
+        os.chown(path, USER, USER)
+    return machine
+
+
+@pytest.fixture
+def private(tmp_path: Path) -> Iterator[Path]:
+    """A directory of root that must be unchanged after the test."""
+    folder = tmp_path / "private"
+    (folder / "journal").mkdir(parents=True)
+    (folder / "file").write_text("of root")
+
+    def snapshot() -> dict[Path, tuple[int, ...]]:
+        found = {path: path.lstat() for path in (folder, *folder.rglob("*"))}
+        return {path: (s.st_uid, s.st_mode, s.st_size, s.st_ctime_ns) for path, s in found.items()}
+
+    before = snapshot()
+    yield folder
+    assert snapshot() == before
+
+
+@pytest.mark.parametrize("name", ["lock", "restore.json.restoring", "audit.restoring", "journal.restoring"])
+@pytest.mark.parametrize("target", [".", "file", "new"])
+def test_a_link_in_place_of_a_working_file(machine: Machine, private: Path, name: str, target: str) -> None:
+    file = machine.save()
+    link(machine.state / name, private / target)
+    if name == "lock":
+        with pytest.raises(BackupError, match=f"state/lock: {UNSAFE_LINK}"):
+            machine.restore(file)
+    else:
+        machine.restore(file)
+        assert (machine.state / "lock").stat().st_uid == USER
+
+
+@pytest.mark.parametrize("name", ["state", "config"])
+def test_a_link_in_place_of_a_whole_directory(machine: Machine, private: Path, name: str) -> None:
+    file = machine.save()
+    (machine.home / name).rename(machine.home / "moved")
+    link(machine.home / name, private)
+    with pytest.raises(BackupError, match=f"{name}: {UNSAFE_LINK}"):
+        machine.restore(file)
+    with pytest.raises((BackupError, PermissionError), match=UNSAFE_LINK):
+        back_to_as_delivered(machine.config, machine.state)
+
+
+@pytest.mark.parametrize("staged", ["audit", "audit/old", "journal"])
+def test_a_staged_directory_that_becomes_a_link(
+    machine: Machine, private: Path, staged: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    make: Callable[[Staging, str], None] = Staging._make_directory
+
+    def make_and_replace(staging: Staging, name: str) -> None:
+        make(staging, name)
+        path = staging._layout.staged(name)
+        if name.removeprefix("state/") == staged and not path.is_symlink():
+            path.rename(machine.home / "moved")
+            link(path, private)
+
+    file = machine.save()
+    monkeypatch.setattr(Staging, "_make_directory", make_and_replace)
+    with pytest.raises(BackupError, match=f"{UNSAFE_LINK}: nothing was changed"):
+        machine.restore(file)
+
+
+def test_a_directory_that_is_replaced_after_the_check(machine: Machine, private: Path) -> None:
+    with pinned(machine.state / "audit/new") as alias:
+        (machine.state / "audit").rename(machine.state / "moved")
+        link(machine.state / "audit", private)
+        alias.mkdir()
+    assert (machine.state / "moved/new").is_dir()
+    with pytest.raises(PermissionError, match=UNSAFE_LINK):
+        open_file(machine.state / "audit/file", os.O_WRONLY | os.O_TRUNC)
+
+
+def test_the_users_intent_has_only_the_users_rights(machine: Machine, private: Path) -> None:
+    swap = Swap(place=str(private / "file"), aside=str(machine.state / "taken"), staged=None)
+    (machine.state / INTENT).write_bytes(msgspec.json.encode(Intent(backup="b", swaps=(swap,))))
+    os.chown(machine.state / INTENT, USER, USER)
+    with pytest.raises(BackupError, match="Permission denied"):
+        finish_if_begun(machine.state)
+
+
+def test_roots_part_of_a_reset(machine: Machine, private: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    home = machine.home
+    locations = Locations(programs=home / "opt", updates=home / "updates", state=machine.state)
+    monkeypatch.setattr(Locations, "of", lambda _state: locations)
+    monkeypatch.setattr(Locations, "is_installed", True)
+    monkeypatch.setattr("os.sync", lambda: None)
+    machine.write({f"state/{RESET_REQUEST}": "", "disk/objects/ab/1": ""})
+    link(machine.state / "fleet", private)
+    link(machine.state / "storage-files", home / "disk", owner=0)
+    link(machine.state / "console-files", private)
+    assert finish_reset(machine.config, machine.state) == [f"{machine.state}/console-files: {UNSAFE_LINK}"]
+    (machine.state / "console-files").unlink()
+    assert finish_reset(machine.config, machine.state) == []
+    assert not any((home / "disk").iterdir())
+
+
+@pytest.mark.parametrize(("owner", "target"), [(0, "{}/disk"), (0, "../machine/disk"), (USER, "disk")])
+def test_a_state_on_another_disk(machine: Machine, owner: int, target: str) -> None:
+    file = machine.save()
+    machine.state.rename(machine.home / "disk")
+    link(machine.state, target.format(machine.home), owner)
+    (machine.state / "audit/old/b.jsonl").unlink()
+    machine.restore(file)
+    assert machine.state.is_symlink()
+    assert (machine.home / "disk/audit/old/b.jsonl").stat().st_uid == USER
+    assert back_to_as_delivered(machine.config, machine.state) == []
+    assert [path.name for path in (machine.home / "disk").iterdir()] == ["lock"]
+
+
+def test_links_that_root_must_not_trust(machine: Machine, private: Path) -> None:
+    link(machine.state / "movable", "../../private", owner=0)
+    make_link(machine.state / "copied", str(private), (USER, USER))
+    link(machine.state / "chain", machine.state / "copied", owner=0)
+    for name in ("movable", "copied", "chain"):
+        with pytest.raises(PermissionError, match=UNSAFE_LINK):
+            real_path(machine.state / name / "file")
+    link(machine.state / "loop", "loop", owner=0)
+    with pytest.raises(OSError, match="Too many levels"):
+        real_path(machine.state / "loop")

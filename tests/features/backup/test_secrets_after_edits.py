@@ -1,0 +1,137 @@
+"""Secrets neither leak nor get lost when the configuration was edited by hand, with or without errors."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from gateway.api.management.configuration_files import ConfigurationFiles
+from gateway.config.left_out_secrets import leave_out, put_back
+from gateway.core.errors import GatewayError
+from gateway.disk.filesystem import RealFileSystem
+from gateway.features.backup import missing
+from gateway.features.backup.as_delivered import back_to_as_delivered
+from gateway.pipeline.plan.kinds import kinds
+from tests.features.backup.test_restore_keeps import BROKER, PLAIN, Machine
+
+MAIN = "config/gateway.yaml"
+HOOK = "notify:\n  to:\n    a:\n      webhook: https://h/s3cret\n      headers: {X-Auth: s3cond}\n"
+BODY = "notify:\n  to:\n    a:\n      body: "
+LEAKS = [
+    "notify:\n  to:\n  a:\n    webhook: https://h/s3cret\n",
+    "notify:\n  to:\n    a:\n    webhook: https://h/s3cret\n    headers: {X-Auth: s3cret}\n",
+    "notfy: {to: {a: {webhook: 'https://h/s3cret', headers: {X-Auth: s3cret}, body: {key: s3cret}}}}\n",
+    "notify: {to: {a: {hook: 'https://h/s3cret', header: {X-Auth: s3cret}}, b: 'https://h/s3cret'}}\n",
+    "server: {webhooks: [{url: 'https://h/s3cret'}]}\n",
+    "uplink: {a: {url: 'https://h/?id=s3cret', password: [s3cret]}}\n",
+    BODY + "{routingKey: s3cret, integrationKey: s3cret, token: [s3cret], basicAuth: {value: s3cret}}\n",
+    BODY + """'{"routing_key" : "s3cret", "token":  "a s3cret", "authorization": "Bearer s3cret"}'\n""",
+    BODY + """'{"a": {"tokens": ["s3cret", "s3cret"], "auth": {"a": {"b": "s3cret"}, "c": "s3cret"}}}'\n""",
+    BODY + r'''"{\"token\": \"s3cret\"}"''' + "\n",
+    BODY + '|\n        {"apiKey":\n          "s3cret"}\n',
+    BODY + "'<a><token>s3cret</token></a> Authorization: Bearer s3cret'\n",
+]
+
+
+@pytest.mark.parametrize("text", LEAKS)
+def test_a_secret_is_left_out_and_put_back(text: str) -> None:
+    saved, _keys = leave_out(text.encode(), kinds())
+    assert b"s3cret" not in saved
+    restored, keys = put_back(saved, [b"version: 1\n" + text.encode()], kinds())
+    assert (restored.count(b"s3cret"), keys) == (text.count("s3cret"), ())
+
+
+def test_templates_and_other_entries_of_a_body_stay() -> None:
+    text = BODY + """'{"dedupKey": "{id}", "authorization": "Bearer {token}", "author": "gw"}'\n"""
+    assert leave_out(text.encode(), kinds()) == (text.encode(), ())
+
+
+@pytest.fixture
+def site(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Machine:
+    monkeypatch.setattr(missing, "origin", lambda _state: "")  # only its name identifies the gateway
+    machine = Machine(tmp_path / "site")
+    machine.write({MAIN: PLAIN + HOOK})
+    return machine
+
+
+@pytest.mark.parametrize(
+    "edited",
+    [
+        PLAIN + HOOK + "devices: [\n",
+        "devices: [\n" + PLAIN + HOOK,
+        PLAIN + HOOK.replace("  to:", "  x: [\n  to:"),
+        PLAIN + HOOK + "include: [absent.yaml]\n",
+    ],
+)
+def test_a_restore_recovers_secrets_after_an_edit(site: Machine, edited: str) -> None:
+    file = site.save()
+    site.write({MAIN: edited})
+    done = site.restore(file)
+    assert site.read(MAIN) == {MAIN: PLAIN + HOOK}
+    assert (done.missing, len(done.warnings)) == ((), 0)
+
+
+def test_a_restore_recovers_secrets_from_a_revision(site: Machine) -> None:
+    file = site.save()
+    files = ConfigurationFiles(RealFileSystem(), site.config, site.state)
+    files.revisions.note(files.read(), by="anna", why="", at_ms=0)
+    site.write({MAIN: "["})
+    assert "revision 1" in site.restore(file).warnings[0]
+    assert site.read(MAIN) == {MAIN: PLAIN + HOOK}
+
+
+@pytest.mark.parametrize("in_place", [False, True])
+@pytest.mark.parametrize(
+    "edited",
+    [
+        PLAIN + HOOK.replace(" a:", " vendor:"),  # a new name may be another party
+        PLAIN + HOOK.replace(" a:", " b:") + "    c: {webhook: 'https://h/other'}\n",
+        PLAIN.replace("gw", "other") + HOOK + "devices: [\n",
+        PLAIN + HOOK.replace("https", '"https') + '    c: {webhook: "https://h/other"}\n',
+    ],
+)
+def test_an_uncertain_secret_is_named_with_the_previous_file(
+    site: Machine, edited: str, *, in_place: bool
+) -> None:
+    file = site.save()
+    site.write({MAIN: edited})
+    [line] = [line for line in site.restore(file, in_place=in_place).missing if "to.a.webhook" in line]
+    assert Path(line.partition("kept as ")[2]).read_text() == edited
+    assert "https://h/" not in site.read(MAIN)[MAIN]
+
+
+def test_a_secret_file_that_a_broken_configuration_names_stays(site: Machine) -> None:
+    file = site.save()
+    site.write({MAIN: "devices: [\n" + BROKER % "broker.txt", "config/broker.txt": "s3cret"})
+    site.restore(file)
+    assert (site.config / "broker.txt").read_text() == "s3cret"
+
+
+def test_copies_of_a_secret_file_are_left_out(site: Machine, tmp_path: Path) -> None:
+    site.write({MAIN: BROKER % "pw"} | {f"config/{name}": "s3cret" for name in ("pw", "pw~", "pw.bak")})
+    spare = Machine(tmp_path / "spare")
+    spare.restore(site.save())
+    assert [path.name for path in spare.config.iterdir()] == ["gateway.yaml"]
+
+
+def test_a_factory_reset_deletes_copies_and_the_secrets_of_a_broken_configuration(site: Machine) -> None:
+    names = (
+        "gateway.yaml.bak",
+        "gateway.yaml~",
+        ".gateway.yaml.swp",
+        "#gateway.yaml#",
+        "a/b.yml.1",
+        "pw",
+        "pw~",
+    )
+    site.write({f"config/{name}": "s3cret" for name in (*names, "notes.txt")})
+    site.write({MAIN: BROKER % "pw" + "devices: [\n"})
+    assert back_to_as_delivered(site.config, site.state) == []
+    assert sorted(path.name for path in site.config.iterdir()) == ["gateway.yaml", "notes.txt"]
+
+
+def test_the_backup_of_a_broken_configuration_says_what_to_do(site: Machine) -> None:
+    site.write({MAIN: PLAIN + "devices: [\n"})
+    with pytest.raises(GatewayError, match=r"(?s)gateway.yaml:\d.*no backup was made.*correct"):
+        site.save()

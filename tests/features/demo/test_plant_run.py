@@ -1,0 +1,73 @@
+"""`gateway demo plant` with its real processes, also on a machine with a quarter of the speed."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import re
+import shutil
+import subprocess
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from gateway.features.demo.ports import demo_config
+from tests.patience import Limit
+from tests.slow_machine import stand_and_run
+from tests.system.waiting import until
+
+pytestmark = [pytest.mark.kills, pytest.mark.long, pytest.mark.timeout(900)]
+COMMAND = (sys.executable, "-m", "gateway.cli.main", "demo", "plant")
+
+
+@contextlib.contextmanager
+def started(folder: Path, *command: str) -> Iterator[subprocess.Popen[bytes]]:
+    """Its output goes to `folder/output`, and its own files to `folder/tmp`."""
+    (folder / "tmp").mkdir()
+    with (folder / "output").open("wb") as output:
+        environment = {**os.environ, "TMPDIR": str(folder / "tmp"), "PYTHONUNBUFFERED": "1"}
+        with subprocess.Popen(command, stdout=output, stderr=output, env=environment) as process:
+            try:
+                yield process
+            finally:
+                process.terminate()
+
+
+def right(output: str, title: str) -> int:
+    found = re.search(rf"^  {title} +([\d,]+) right, 0 wrong", output, re.MULTILINE)
+    assert found, output
+    return int(found[1].replace(",", ""))
+
+
+def test_it_runs_with_a_quarter_of_the_processor_and_leaves_nothing(tmp_path: Path) -> None:
+    """All of its processes stand still for three quarters of the time."""
+    seen, limit = set(), Limit(200)
+    with started(tmp_path, *COMMAND, "--for", "60s") as plant:
+        while plant.poll() is None and not limit.passed():
+            seen.update(stand_and_run(plant.pid))
+    output = (tmp_path / "output").read_text()
+    print(output)
+    assert plant.returncode == 0
+    assert right(output, "values") > 600, "of about 1,500 that the devices make in a minute"
+    assert right(output, "documents") > 50
+    assert right(output, "bridged") > 5
+    assert list((tmp_path / "tmp").iterdir()) == []
+    until(lambda: not any(Path(f"/proc/{pid}").exists() for pid in seen), "the end of its processes")
+
+
+def test_a_gateway_that_changes_a_value_ends_it_with_1(tmp_path: Path) -> None:
+    shutil.copytree(demo_config("plant"), tmp_path / "plant")
+    file = tmp_path / "plant/areas/water.yaml"
+    file.write_text(file.read_text().replace('"ai:1",', '"ai:1", expr: value + 0.001,'))
+    program = "import sys, pathlib, gateway.features.demo.whole_plant.run as run; "
+    program += "sys.exit(run.whole_plant(config=pathlib.Path(sys.argv[1])))"
+    output = tmp_path / "output"
+    with started(tmp_path, sys.executable, "-c", program, str(tmp_path / "plant")) as plant:
+        until(
+            lambda: re.search(r"values: \S+ right, [1-9]", output.read_text()), output.read_text, within_s=60
+        )
+    assert plant.returncode == 1
+    assert re.search(r"failed +water-tank/flow at \d+: found [\d.]+, expected one of", output.read_text())
+    assert "logs are kept in" in output.read_text()

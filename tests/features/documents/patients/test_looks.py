@@ -1,0 +1,61 @@
+"""Who looks at patients is written down before anybody sees them."""
+
+from __future__ import annotations
+
+import asyncio
+from pathlib import Path
+
+from drivers.hl7.documents import KIND
+from gateway.api.answers import Pending, Response
+from gateway.config.patients import PatientsSection
+from gateway.core.errors import StorageError
+from gateway.disk.filesystem import RealFileSystem
+from gateway.features.documents.patients.api import PATH
+from gateway.features.documents.patients.service import AssignedDevices
+from tests.pipeline.journal.support import ToldClock
+
+
+async def looks(folder: Path) -> list[Response]:
+    """One with an audit that works, one where its disk has failed."""
+    has_failed = False
+
+    async def work_now(work) -> None:
+        if has_failed:
+            raise StorageError("audit: Input/output error")
+        work()
+
+    devices = AssignedDevices(
+        filesystem=RealFileSystem(), state=folder, clock=ToldClock(), run_in_thread=work_now,
+        types={"hl7v2": KIND},
+    )  # fmt: skip
+    await devices.use(PatientsSection.model_validate({"adt": "his", "beds": {"ICU^3": "monitor-3"}}))
+    confirm = "do=confirm&device=monitor-3&number=4711&by=anna"
+    answers: list[Response] = []
+    for method, query in ((b"PUT", confirm), (b"GET", ""), (b"GET", "")):
+        has_failed = len(answers) == 2
+        pending = devices.handlers()[PATH](method, PATH, query, "root")
+        assert isinstance(pending, Pending)
+        answered = asyncio.Event()
+
+        def take(response: Response, answered=answered) -> None:
+            answers.append(response)
+            answered.set()
+
+        pending.then(take)
+        await answered.wait()
+    devices.close()
+    return answers
+
+
+def test_nobody_sees_patients_while_the_audit_cannot_be_written(tmp_path: Path) -> None:
+    confirmed, seen, hidden = asyncio.run(looks(tmp_path))
+    assert (confirmed.code, seen.code, hidden.code) == (200, 200, 503)
+    assert b"4711" in seen.body
+    assert b"4711" not in hidden.body
+    assert b"the audit cannot be written" in hidden.body
+    (file,) = (tmp_path / "audit").glob("patients-*")
+    assert [line.split(b'"did":"')[1].split(b'"')[0] for line in file.read_bytes().splitlines()] == [
+        b"confirm",
+        b"look",
+        b"look",
+    ]

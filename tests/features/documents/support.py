@@ -1,0 +1,83 @@
+"""A document store on a file system in memory, with a clock that is told the time."""
+
+from __future__ import annotations
+
+from gateway.core.document import Document
+from gateway.disk.filesystem import FileSystem
+from gateway.features.documents.queue import DocumentQueue
+from gateway.features.documents.store import Destination, DocumentSettings, DocumentStore
+from gateway.pipeline.journal.jobs import Writing
+from gateway.pipeline.journal.settings import JournalSettings
+from tests.pipeline.journal.support import HERE, ToldClock
+
+SMALL = DocumentSettings(
+    inline_bytes_max=200,
+    release_after_ns=0,
+    references_save_ns=0,
+    journal=JournalSettings(segment_bytes=1600, cursor_save_ms=1000, mark_ms=1000, commit_interval_ms=0),
+)
+BOTH = ("archive", "lab")
+
+
+class Bench:
+    """One run of a store; make another one on the same disk for the next."""
+
+    def __init__(
+        self,
+        disk: FileSystem,
+        *,
+        clock: ToldClock | None = None,
+        settings: DocumentSettings = SMALL,
+        destinations=BOTH,
+        max_bytes: int = 1 << 30,
+    ):
+        self.clock = clock or ToldClock()
+        self.disk = disk
+        self.store = DocumentStore(
+            HERE,
+            filesystem=disk,
+            notify=lambda call: call(),
+            clock=self.clock,
+            settings=settings,
+            boot_id="boot-1",
+            writing=Writing.CALLER,
+        )
+        self.messages = self.store.open([Destination(name=one, max_bytes=max_bytes) for one in destinations])
+
+    def put(self, text: str, *destinations: str, **more):
+        """Stored and on disk."""
+        receipt = self.store.put(message(text), destinations=destinations or BOTH, **more)
+        self.store.journal.commit()
+        assert receipt.is_committed()
+
+    def keep(self, data: bytes) -> Document:
+        """An object in the spool, no record names it yet."""
+        incoming = self.store.spool.begin("dicom")
+        incoming.write(data[:100])
+        incoming.write(data[100:])
+        return incoming.finish()
+
+    def maintain(self) -> None:
+        """A second passes, with what has to be written then."""
+        self.clock.now_ns += 1_000_000_000
+        for _ in range(3):  # an errand may wait for a commit
+            self.store.maintain()
+            self.store.journal.commit()
+
+    def close(self) -> None:
+        self.store.close()
+
+
+def message(text: str) -> Document:
+    return Document.of("hl7v2", text.encode())
+
+
+def deliver(bench: Bench, name: str, count: int = 1 << 30) -> list[str]:
+    """Take so many out of a queue, each acknowledged on disk before the next."""
+    queue: DocumentQueue = bench.store.queues[name]
+    found = []
+    while len(found) < count and (delivery := queue.read()) is not None:
+        found.append(b"".join(bench.store.spool.chunks(delivery.stored.document)).decode())
+        queue.acknowledge(delivery)
+        bench.store.journal.commit()
+    return found

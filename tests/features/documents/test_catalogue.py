@@ -1,0 +1,167 @@
+"""The list of documents says what became of each one, in whichever order and however far it was read."""
+
+from __future__ import annotations
+
+from contextlib import ExitStack
+from typing import Any
+
+import msgspec
+import pytest
+
+from gateway.features.documents.catalogue import DocumentCatalogue
+from gateway.features.documents.records import LANE
+from gateway.features.documents.search import DocumentQuery, FoundDocument
+from tests.disk.faulty import FaultyFileSystem
+from tests.features.documents.support import SMALL, Bench, deliver
+
+KEPT = msgspec.structs.replace(SMALL, keep_ns=3600 * 10**9)
+OPEN = ExitStack()
+
+
+@pytest.fixture(autouse=True)
+def closed_afterwards():
+    with OPEN:
+        yield
+
+
+class Reading:
+    """A list of a store's documents, and how many of its files were read."""
+
+    def __init__(self, bench: Bench) -> None:
+        self.bench = bench
+        self.files = 0
+        self.catalogue = DocumentCatalogue(self.read_from)
+        OPEN.callback(self.catalogue.close)
+
+    def read_from(self, after: Any) -> Any:
+        self.files += 1
+        return self.bench.store.journal.reader(LANE, after)
+
+    def find(self, limit: int = 1000, **query: Any) -> list[FoundDocument]:
+        store = self.bench.store
+        store.journal.commit()
+        done = {name: queue.acknowledged() for name, queue in store.queues.items()}
+        self.catalogue.read_on(store.journal.segments(LANE), done, is_wanted=lambda: True)
+        return self.catalogue.find(DocumentQuery(**query), limit)
+
+    def labels(self, limit: int = 1000, **query: Any) -> list[str]:
+        return [one.label for one in self.find(limit, **query)]
+
+
+@pytest.fixture
+def bench() -> Bench:
+    """Thirty documents in several files, the first twenty delivered to the archive, the third one refused."""
+    made = Bench(FaultyFileSystem(), settings=KEPT)
+    for number in range(30):
+        made.put(
+            f"text {number}", label=f"ADT^A{number:02} of {'LAB' if number % 2 else 'his'}", source="ward"
+        )
+        made.clock.now_wall_ns += 10**9
+    deliver_to(made, "archive", 20)
+    deliver_to(made, "lab", 2)
+    queue = made.store.queues["lab"]
+    made.store.refuse(queue, queue.read(), "AE: unknown")
+    made.store.journal.commit()
+    assert len(made.store.journal.segments(LANE)) > 4
+    return made
+
+
+def deliver_to(bench: Bench, name: str, count: int) -> None:
+    queue = bench.store.queues[name]
+    for _ in range(count):
+        queue.acknowledge(queue.read())
+        bench.store.journal.commit()
+
+
+def states(one: FoundDocument) -> dict[str, str]:
+    return {name: outcome.state for name, outcome in one.outcomes.items()}
+
+
+def test_the_first_page_reads_the_newest_files_alone(bench: Bench) -> None:
+    reading = Reading(bench)
+    assert reading.labels(2) == ["ADT^A29 of LAB", "ADT^A28 of his"]
+    files = len(bench.store.journal.segments(LANE))
+    assert reading.files <= files / 2
+    assert len(reading.labels()) == 30
+    assert reading.files == files
+
+
+def test_reading_back_in_the_background_bears_that_a_question_has_read_all_files(bench: Bench) -> None:
+    reading = Reading(bench)
+    assert len(reading.labels()) == 30
+    reading.catalogue.read_back()
+    assert len(reading.labels()) == 30
+
+
+def test_what_became_of_a_document_is_that_of_its_last_record(bench: Bench) -> None:
+    found = Reading(bench).find()[::-1]
+    assert states(found[0]) == {"archive": "delivered", "lab": "delivered"}
+    assert states(found[2]) == {"archive": "delivered", "lab": "refused"}
+    assert found[2].outcomes["lab"].reason == "AE: unknown"
+    assert states(found[25]) == {"archive": "waiting", "lab": "waiting"}
+
+
+def test_a_refused_document_is_whole_though_only_its_last_record_was_read(bench: Bench) -> None:
+    [one] = Reading(bench).find(state="refused")
+    assert (one.label, states(one)) == ("ADT^A02 of his", {"archive": "delivered", "lab": "refused"})
+
+
+def test_pages_go_on_behind_the_last_document_while_others_come(bench: Bench) -> None:
+    reading = Reading(bench)
+    first = reading.find(5)
+    bench.put("new", label="new")
+    second = reading.find(5, before=first[-1].id)
+    assert [one.label[5:7] for one in (*first, *second)] == [f"{number}" for number in range(29, 19, -1)]
+    assert reading.labels(1) == ["new"]
+
+
+def test_what_is_delivered_or_sent_again_later_is_seen(bench: Bench) -> None:
+    reading = Reading(bench)
+    assert len(reading.find(state="waiting", destination="archive")) == 10
+    deliver_to(bench, "archive", 10)
+    assert reading.find(state="waiting", destination="archive") == []
+    aside = bench.store.refused("lab")
+    bench.store.move(aside, aside.read(), "lab")
+    assert reading.find(state="refused") == []
+    assert states(reading.find(ids=(reading.find()[-3].id,))[0])["lab"] == "waiting"
+
+
+@pytest.mark.parametrize(
+    ("query", "count"),
+    [
+        ({"labels": ("ADT^A0*",)}, 10),
+        ({"labels": ("ADT^A0*", "!*LAB")}, 5),
+        ({"labels": ("adt*",)}, 0),
+        ({"labels": ("ADT^A0[1]*",)}, 0),
+        ({"labels": ("ADT^A0? *",)}, 0),
+        ({"words": ("lab", "a1")}, 5),
+        ({"sources": ("ward",), "types": ("!hl7*",)}, 0),
+        ({"destination": "nobody"}, 0),
+        ({"words": ("' OR 1=1 --",)}, 0),
+    ],
+)
+def test_texts_are_found_as_people_type_them(bench: Bench, query: dict[str, Any], count: int) -> None:
+    assert len(Reading(bench).find(**query)) == count
+
+
+def test_a_time_reads_no_older_files(bench: Bench) -> None:
+    reading = Reading(bench)
+    newest = reading.find(1)[0].received_ns
+    assert len(reading.find(since_ns=newest - 10**9)) == 2
+    assert reading.files < len(bench.store.journal.segments(LANE))
+    assert len(reading.find(until_ns=newest)) == 29
+
+
+def test_what_was_deleted_from_the_disk_is_in_the_list_no_more(bench: Bench) -> None:
+    reading = Reading(bench)
+    assert len(reading.find()) == 30
+    bench.clock.now_ns += 2 * KEPT.keep_ns
+    bench.clock.now_wall_ns += 2 * KEPT.keep_ns
+    for name in ("archive", "lab"):
+        deliver(bench, name)
+        deliver_to(bench, name, bench.store.queues[name].waiting)
+    for _ in range(3):
+        bench.maintain()
+    left = {stored.id for stored in bench.store.documents()}
+    assert len(left) < 30
+    assert {one.id for one in reading.find()} == left

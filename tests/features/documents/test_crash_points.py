@@ -1,0 +1,98 @@
+"""The power goes at every disk operation: what a sender was promised reaches each destination, once."""
+
+from __future__ import annotations
+
+import random
+from collections import Counter, defaultdict
+
+import pytest
+
+from tests.disk.faulty import Crash, FaultyFileSystem
+from tests.features.documents.support import BOTH, Bench, message
+from tests.pipeline.journal.support import SECOND_NS, ToldClock
+
+
+class Story:
+    """What senders and destinations know of all runs on one disk."""
+
+    def __init__(self) -> None:
+        self.offered: dict[str, tuple[str, ...]] = {}  # text → for whom
+        self.promised: set[str] = set()
+        self.arrived: dict[str, list[str]] = defaultdict(list)  # destination → texts
+        self.repeated: Counter[str] = Counter()
+
+    def run(self, disk: FaultyFileSystem, seed: int, rounds: int) -> None:
+        """One life, in an order given by the seed. May end in `Crash`."""
+        chance = random.Random(seed)
+        bench = Bench(disk, clock=ToldClock(seed * SECOND_NS))
+        assert not [one for one in bench.messages if "missing" in one or "quarantined" in one]
+        for text in [one for one in self.offered if one not in self.promised]:
+            self.send(bench, text)  # its sender got no answer
+        for number in range(rounds):
+            text = f"{seed}/{number}"
+            to = chance.choice([("lab",), ("archive",), BOTH, BOTH])
+            text = text.ljust(300, "x") if chance.random() < 0.3 else text
+            self.offered[text] = to
+            self.send(bench, text)
+            for name in BOTH:
+                self.deliver(bench, name, chance.randrange(3))
+            if chance.random() < 0.5:
+                bench.maintain()
+        bench.close()
+
+    def send(self, bench: Bench, text: str) -> None:
+        document = bench.keep(text.encode()) if len(text) > 200 else message(text)
+        receipt = bench.store.put(
+            document, destinations=self.offered[text], repeated_within_ns=60 * SECOND_NS
+        )
+        receipt.on_commit(lambda: self.promised.add(text))
+        bench.store.journal.commit()
+
+    def deliver(self, bench: Bench, name: str, count: int) -> None:
+        queue = bench.store.queues[name]
+        for _ in range(count):
+            delivery = queue.read()
+            if delivery is None:
+                return
+            text = b"".join(bench.store.spool.chunks(delivery.stored.document)).decode()
+            if text in self.arrived[name]:
+                assert delivery.may_be_repeated
+                assert text == self.arrived[name][-1]  # the one that was under way
+                self.repeated[name] += 1
+            else:
+                self.arrived[name].append(text)
+            queue.acknowledge(delivery)
+            bench.store.journal.commit()
+
+    def finish(self, disk: FaultyFileSystem) -> None:
+        """The last life delivers what is left."""
+        bench = Bench(disk)
+        assert self.promised == set(self.offered)
+        for name in BOTH:
+            self.deliver(bench, name, 1 << 30)
+            assert bench.store.queues[name].waiting == bench.store.queues[name].waiting_bytes == 0
+            assert set(self.arrived[name]) == {text for text, to in self.offered.items() if name in to}
+            assert self.repeated[name] <= 1  # there was one crash
+        bench.close()
+
+
+@pytest.mark.parametrize("seed", [1, pytest.param(2, marks=pytest.mark.long)])
+def test_a_crash_at_every_operation_loses_no_document(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    def salts() -> None:
+        monkeypatch.setattr("os.urandom", random.Random(seed).randbytes)
+
+    disk = FaultyFileSystem(seed)
+    salts()
+    Story().run(disk, seed, rounds=8)
+    where: Counter[str] = Counter()
+    for crash_at in range(1, len(disk.operations) + 1):
+        story, disk = Story(), FaultyFileSystem(seed)
+        disk.crash_at = crash_at
+        salts()
+        with pytest.raises(Crash):
+            story.run(disk, seed, rounds=8)
+        where[disk.operations[-1]] += 1
+        disk = disk.after_crash(seed * 1000 + crash_at)
+        story.run(disk, seed + 100, rounds=3)
+        story.finish(disk)
+    assert min(where[kind] for kind in ("write", "sync", "create", "rename", "unlink", "sync directory")) > 0

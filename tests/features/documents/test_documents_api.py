@@ -1,0 +1,133 @@
+"""Requests about documents: what is understood, what is refused with words, and who may do what."""
+
+from __future__ import annotations
+
+import asyncio
+
+import msgspec
+import pytest
+
+from gateway.api.answers import Pending, Response
+from gateway.features.documents.api import (
+    PATH,
+    ContentRequest,
+    DocumentList,
+    DocumentRequest,
+    DocumentsDone,
+    DocumentsView,
+    answer_documents,
+)
+from gateway.features.documents.search import DocumentQuery
+
+NOW_NS = 1_700_000_000 * 10**9
+
+
+class Source:
+    """Remembers what it is asked."""
+
+    def __init__(self) -> None:
+        self.listed: list[tuple[DocumentQuery, int]] = []
+        self.done: list[DocumentRequest] = []
+        self.looked: list[ContentRequest] = []
+
+    def view(self) -> DocumentsView:
+        return DocumentsView(limit_bytes=7)
+
+    async def list(self, query, limit, *, by) -> DocumentList:
+        self.listed.append((query, limit, by))
+        return DocumentList(documents=())
+
+    async def content(self, request) -> bytes:
+        self.looked.append(request)
+        return b'"MSH|"'
+
+    async def execute(self, request) -> DocumentsDone:
+        self.done.append(request)
+        return DocumentsDone(done="so it is")
+
+
+def ask(source: Source, method: str, path: str, query: str = "", who: str = "joe") -> tuple[int, dict]:
+    answer = answer_documents(
+        source, lambda _, work: asyncio.run(work), NOW_NS, method.encode(), f"{PATH}{path}", query, who
+    )
+    got: list[Response] = []
+    if isinstance(answer, Pending):
+        answer.then(got.append)
+    else:
+        got.append(answer)
+    return got[0].code, msgspec.json.decode(got[0].body)
+
+
+def test_everybody_sees_queues_and_only_who_has_the_socket_documents() -> None:
+    source = Source()
+    assert ask(source, "GET", "", who="")[1]["limit_bytes"] == 7
+    for method, path in (("GET", "/list"), ("GET", "/content"), ("PUT", "/lab"), ("DELETE", "/lab")):
+        assert ask(source, method, path, "do=hold", who="")[0] == 403
+    assert (source.listed, source.done, source.looked) == ([], [], [])
+
+
+def test_the_right_to_look_is_that_of_who_says_so_over_the_socket() -> None:
+    source = Source()
+    assert ask(source, "GET", "/content", "id=17/4") == (200, "MSH|")
+    assert ask(source, "GET", "/content", "id=17/4&by=anna&why=refused", who="root") == (200, "MSH|")
+    assert source.looked == [
+        ContentRequest(id=(17, 4), reader="joe", by="joe"),
+        ContentRequest(id=(17, 4), reader="anna", by="anna (root)", why="refused"),
+    ]
+
+
+def test_a_question_says_which_documents() -> None:
+    source = Source()
+    query = "type=hl7v2&from=-1h&to=now&where=PID-3%3D4711&where=PID-3%3D!x&for=lab&outcome=refused"
+    assert ask(source, "GET", "/list", f"{query}&limit=5&id=17/4")[0] == 200
+    assert source.listed == [
+        (
+            DocumentQuery(
+                ids=((17, 4),),
+                since_ns=NOW_NS - 3600 * 10**9,
+                until_ns=NOW_NS,
+                types=("hl7v2",),
+                where={"PID-3": ("4711", "!x")},
+                destination="lab",
+                state="refused",
+            ),
+            5,
+            "joe",
+        )
+    ]
+
+
+def test_who_did_it_is_the_user_of_the_socket() -> None:
+    source = Source()
+    assert ask(source, "PUT", "/new%20lab", "do=hold&why=moving&by=Jane")[0] == 200
+    (request,) = source.done
+    assert (request.action, request.destination, request.by, request.why) == (
+        "hold", "new lab", "Jane (joe)", "moving",
+    )  # fmt: skip
+
+
+@pytest.mark.parametrize(
+    ("method", "path", "query", "said"),
+    [
+        ("GET", "/content", "", "id: found 0, expected that of one document"),
+        ("GET", "/content", "id=1/2&id=1/3", "id: found 2"),
+        ("GET", "/content", "id=1/2&where=PID-3=1", "unknown parameter 'where'"),
+        ("GET", "/list", "since=1h", "unknown parameter 'since', expected for, from, id"),
+        ("GET", "/list", "from=soon", "from: found 'soon', expected a time"),
+        ("GET", "/list", "from=-1h&from=-2h", "from: found 2 of them, expected one"),
+        ("GET", "/list", "where=PID-3", "where: expected a place and a pattern"),
+        ("GET", "/list", "outcome=lost", "outcome: found 'lost', expected one of waiting"),
+        ("GET", "/list", "limit=0", "limit: found '0', expected a number from 1"),
+        ("GET", "/list", "id=4", "found '4', expected the id of a document"),
+        ("PUT", "/lab", "", "do: found '', expected one of hold, release"),
+        ("PUT", "/lab", "do=hold&id=1/2", "unknown parameter 'id', expected by, do, why"),
+        ("PUT", "/lab", "do=replay", "found no document, expected id=…, or from=…"),
+        ("PUT", "/lab", "do=hold&why=a%0Ab", "why: found 3 characters, expected 200 at most, all printable"),
+    ],
+)
+def test_what_is_not_understood_is_said(method: str, path: str, query: str, said: str) -> None:
+    source = Source()
+    code, body = ask(source, method, path, query)
+    assert code == 400
+    assert said in body["error"]
+    assert (source.listed, source.done) == ([], [])

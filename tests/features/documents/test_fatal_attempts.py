@@ -1,0 +1,136 @@
+"""A document that kills the process is set aside after a few restarts, and a good one is not."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import signal
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from gateway.aio.threads import Worker
+from gateway.features.documents.fatal_attempts import FILE_NAME, KILLS_MAX, FatalAttempts
+from tests.declared_limits import reaches
+from tests.patience import patience
+
+ATTEMPT = ("lab", (1, 1))
+GATEWAY = """
+import asyncio, os, signal, sys
+from pathlib import Path
+from gateway.aio.clock import SystemClock
+from gateway.features.documents.routes import Route
+from gateway.features.documents.router import DocumentService
+from gateway.features.documents.store import Destination
+
+async def main(journal, where, is_first):
+    service = DocumentService(journal, clock=SystemClock())
+    await service.start([Destination(name="lab")], [Route(to=("lab",))])
+    for data in (b"JANE", b"good") if is_first else ():
+        await service.accept(service.in_memory("hl7v2", data), fields={})
+
+    async def process(delivery, step):
+        if delivery.stored.document.data == b"JANE" and step == where:
+            os.kill(os.getpid(), signal.SIGKILL)
+
+    async def keys_of(delivery):
+        await process(delivery, "keys")
+        return frozenset({1})
+
+    at_once = 3 if where == "keys" else 1
+    task = asyncio.create_task(
+        service.deliver("lab", lambda delivery: process(delivery, "send"), at_once=at_once, keys_of=keys_of)
+    )
+    while service.status()[0].waiting:
+        await asyncio.sleep(0.01)
+    task.cancel()
+    await asyncio.wait([task])
+    aside = service.store.refused("lab")
+    notes = await service.look_up(lambda _: [found.stored.note for found in aside.each_waiting()])
+    print(service.status()[0].delivered, *notes)
+    await service.stop()
+
+asyncio.run(main(Path(sys.argv[1]), sys.argv[2], sys.argv[3] == "0"))
+"""
+
+
+@reaches("gateway.features.documents.fatal_attempts.KILLS_MAX")
+@pytest.mark.parametrize("where", ["send", "keys"])
+def test_a_document_that_kills_the_process_is_set_aside(tmp_path: Path, where: str) -> None:
+    runs = [
+        subprocess.run(
+            [sys.executable, "-c", GATEWAY, str(tmp_path), where, str(number)],
+            capture_output=True, text=True, timeout=patience(60), check=False,
+        )
+        for number in range(KILLS_MAX + 2)
+    ]  # fmt: skip
+    assert [run.returncode for run in runs] == [-signal.SIGKILL] * (KILLS_MAX + 1) + [0], runs[-1].stderr
+    assert runs[-1].stdout.startswith("1 the gateway was killed 3 times in a row")
+    assert not list(tmp_path.rglob(FILE_NAME))
+
+
+class Restarts:
+    """Runs that end abruptly: the next one finds the file as it was at that moment."""
+
+    def __init__(self, directory: Path) -> None:
+        self.path, self.worker = directory / FILE_NAME, Worker("test")
+
+    def start(self, boot_id: str = "boot") -> FatalAttempts:
+        fatal = FatalAttempts(self.path.parent, boot_id=boot_id, worker=self.worker)
+        fatal.open(2)
+        return fatal
+
+    async def kill_during(self, fatal: FatalAttempts, attempt: tuple[str, tuple[int, int]]) -> None:
+        async with fatal.watch(attempt):
+            found = self.path.read_bytes()
+        await self.worker.run(lambda: self.path.write_bytes(found))
+
+
+def test_power_cuts_never_count(tmp_path: Path) -> None:
+    async def main() -> None:
+        restarts = Restarts(tmp_path)
+        for number in range(KILLS_MAX + 2):
+            fatal = restarts.start(f"boot {number}")
+            assert not fatal.is_watched(ATTEMPT[1])
+            assert not fatal.refusal(ATTEMPT)
+            await restarts.kill_during(fatal, ATTEMPT)
+        os.truncate(restarts.path, 5)
+        assert not restarts.start().is_watched(ATTEMPT[1])
+        restarts.worker.close()
+
+    asyncio.run(main())
+
+
+def test_a_document_beside_the_fatal_one_is_not_blamed(tmp_path: Path) -> None:
+    other = ("archive", (1, 2))
+
+    async def main() -> None:
+        restarts = Restarts(tmp_path)
+        restarts.start()
+        fatal = restarts.start()
+        assert not fatal.is_watched((2, 1))  # new documents cost nothing
+        async with fatal.watch(other), fatal.watch(ATTEMPT):
+            found = restarts.path.read_bytes()
+        await restarts.worker.run(lambda: restarts.path.write_bytes(found))
+
+        async def send_slowly(fatal: FatalAttempts) -> None:
+            async with fatal.watch(other):
+                await asyncio.Event().wait()
+
+        for _ in range(KILLS_MAX - 1):
+            fatal = restarts.start()
+            async with fatal.watch(ATTEMPT):
+                task = asyncio.create_task(send_slowly(fatal))
+                await asyncio.sleep(0)
+                found = await restarts.worker.run(restarts.path.read_bytes)
+                task.cancel()
+                await asyncio.wait([task])
+            await restarts.worker.run(lambda found=found: restarts.path.write_bytes(found))
+        fatal = restarts.start()
+        assert fatal.refusal(ATTEMPT)
+        assert not fatal.refusal(other)
+        restarts.worker.close()
+
+    asyncio.run(main())

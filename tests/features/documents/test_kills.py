@@ -1,0 +1,57 @@
+"""A real process with documents is killed again and again, and its sender and destinations compare notes."""
+
+from __future__ import annotations
+
+import random
+import subprocess
+import sys
+from collections import Counter
+from pathlib import Path
+
+import pytest
+
+ROOT = Path(__file__).parents[3]
+LIVES = 5
+
+
+def start(directory: Path) -> subprocess.Popen[str]:
+    return subprocess.Popen(
+        [sys.executable, "-m", "tests.features.documents.site", str(directory)],
+        cwd=ROOT,
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+        text=True,
+    )
+
+
+@pytest.mark.kills
+def test_every_document_reaches_both_destinations_however_often_it_is_killed(tmp_path: Path) -> None:
+    chance = random.Random(7)
+    offered: list[str] = []
+    said: list[str] = []
+    for life in range(LIVES):
+        answered = {line.removeprefix("ok ") for line in said if line.startswith("ok ")}
+        again = [text for text in offered if text not in answered]
+        fresh = [f"{life}/{number}".ljust(chance.choice([10, 300]), ".") for number in range(40)]
+        offered += fresh
+        with start(tmp_path) as process:
+            process.stdin.write("".join(f"{text}\n" for text in (*again, *fresh)))
+            process.stdin.flush()  # all of it fits into the pipe
+            if life < LIVES - 1:
+                said += [process.stdout.readline().rstrip("\n") for _ in range(chance.randrange(1, 100))]
+                process.kill()
+            else:
+                process.stdin.close()
+            said += process.stdout.read().splitlines()
+    assert process.returncode == 0
+    for name in ("lab", "archive"):
+        arrived = Counter(line.split()[1] for line in said if line.startswith(f"{name} "))
+        assert set(arrived) == {text.split()[0] for text in offered}
+        assert sum(arrived.values()) - len(arrived) <= LIVES - 1  # the one that was under way
+        seen: set[str] = set()
+        for line in said:
+            if line.startswith(f"{name} "):
+                assert line.split()[1] not in seen or line.endswith(" ?")
+                seen.add(line.split()[1])
+    answers = Counter(line for line in said if line.startswith("ok "))
+    assert len(answers) == len(offered)

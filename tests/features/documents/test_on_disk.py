@@ -1,0 +1,126 @@
+"""Documents on a real disk: what the commands say of them, and their way through a backup."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+
+import pytest
+from click.testing import CliRunner
+
+from gateway.cli.main import cli
+from gateway.core.document import Document
+from gateway.disk.filesystem import RealFileSystem
+from gateway.features.backup import encryption
+from gateway.features.backup.restore import restore
+from gateway.features.backup.save import save
+from gateway.features.documents.store import Destination, DocumentStore
+from gateway.pipeline.journal.jobs import Writing
+from tests.features.documents.support import SMALL
+from tests.pipeline.journal.support import N, ToldClock
+from tests.pipeline.journal.test_inspection import real_journal
+
+SECRET = "PID|1||4711^^^CLINIC||DOE^JANE"
+SCAN = b"DICM" + b"DOE^JANE" * 100
+
+
+def open_store(state: Path) -> DocumentStore:
+    store = DocumentStore(
+        state / "journal",
+        filesystem=RealFileSystem(),
+        notify=lambda call: call(),
+        clock=ToldClock(),
+        settings=SMALL,
+        boot_id="boot",
+        writing=Writing.CALLER,
+    )
+    assert store.open([Destination(name="archive"), Destination(name="lab")]) == ()
+    return store
+
+
+def take(store: DocumentStore, name: str) -> list[bytes]:
+    found, queue = [], store.queues[name]
+    while (delivery := queue.read()) is not None:
+        found.append(b"".join(store.spool.chunks(delivery.stored.document)))
+        queue.acknowledge(delivery)
+        store.journal.commit()
+    return found
+
+
+@pytest.fixture
+def state(tmp_path: Path) -> Path:
+    """A message that waits for both, one that waits for the archive alone, and a large object for the lab."""
+    state = tmp_path / "state"
+    real_journal(state).close()
+    store = open_store(state)
+    fields = {"patient": "4711"}
+    store.put(Document.of("hl7v2", b"MSH|1"), destinations=["archive", "lab"], label="ADT^A01", fields=fields)
+    store.journal.commit()
+    assert take(store, "lab") == [b"MSH|1"]
+    store.put(Document.of("hl7v2", SECRET.encode()), destinations=["archive", "lab"], label="ADT^A08")
+    incoming = store.spool.begin("dicom")
+    incoming.write(SCAN)
+    store.put(incoming.finish(), destinations=["lab"], label="CT")
+    store.hold("lab", "the laboratory is moving")
+    store.journal.commit()
+    store.close()
+    return state
+
+
+def run(*words: object, code: int = 0) -> str:
+    done = CliRunner().invoke(cli, [str(word) for word in words])
+    assert done.exit_code == code, done.output
+    assert not {"DOE", "4711", "MSH"} & set(done.output.replace("^", " ").replace('"', " ").split())
+    assert "DOE" not in done.output
+    return done.output
+
+
+def test_stat_says_who_waits_for_what(state: Path) -> None:
+    said = run("journal", "stat", state)
+    assert "documents: 3 records" in said
+    assert f"1 large objects with {len(SCAN)} bytes" in said
+    size = len(SECRET)
+    assert f"  for archive: 2 wait, {5 + size} bytes (as last saved)" in said
+    assert (
+        f"  for lab: 2 wait, {size + len(SCAN)} bytes; held: the laboratory is moving (as last saved)" in said
+    )
+
+
+@pytest.mark.parametrize("words", [("documents", "."), ("dump", "journal/documents")])
+def test_documents_are_listed_without_their_contents(state: Path, words: tuple[str, str]) -> None:
+    said = [json.loads(line) for line in run("journal", words[0], state / words[1]).splitlines()]
+    assert [(one["type"], one["label"], one["for"], one["waiting"]) for one in said] == [
+        ("hl7v2", "ADT^A01", ["archive", "lab"], ["archive"]),
+        ("hl7v2", "ADT^A08", ["archive", "lab"], ["archive", "lab"]),
+        ("dicom", "CT", ["lab"], ["lab"]),
+    ]
+    assert said[2]["size"] == len(SCAN)
+    assert run("journal", "dump", state) == ""  # they are no values
+
+
+def test_damage_is_said_with_its_place(state: Path) -> None:
+    files = (state / "journal/documents" / N.name.lower()).iterdir()
+    file = next(one for one in files if b"ADT^A08" in one.read_bytes())
+    data = bytearray(file.read_bytes())
+    data[data.index(b"ADT^A08")] ^= 1
+    file.write_bytes(data)
+    assert "lane documents: damaged" in run("journal", "documents", state, code=1)
+
+
+def test_a_restored_backup_delivers_what_waited(
+    state: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(encryption, "COST", (4, 1, 1))
+    secret = {"passphrase": "correct horse"}
+    config = tmp_path / "config"
+    config.mkdir()
+    (config / "gateway.yaml").write_text("gateway: plant\n")
+    backup, other = tmp_path / "gw.backup", tmp_path / "other"
+    save(backup, config=config, state=state, with_secrets=False, version="1", **secret)
+    restore(backup, config=other / "config", state=other / "state", force=False, **secret)
+    store = open_store(other / "state")
+    assert store.queues["lab"].held == "the laboratory is moving"
+    store.release("lab")
+    assert take(store, "archive") == [b"MSH|1", SECRET.encode()]
+    assert take(store, "lab") == [SECRET.encode(), SCAN]
+    assert store.journal.epoch > open_store(state).journal.epoch + 1000  # never a number of the original's

@@ -1,0 +1,234 @@
+"""What people do with documents: find, hold, put aside, send again, give up. Real files and threads."""
+
+from __future__ import annotations
+
+import asyncio
+import sqlite3
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from pathlib import Path
+
+import pytest
+
+from gateway.aio.clock import SystemClock
+from gateway.core.document import Document
+from gateway.core.errors import LinkError, StorageError
+from gateway.features.documents.catalogue import DocumentCatalogue
+from gateway.features.documents.operations import DocumentOperations, Refused
+from gateway.features.documents.records import id_of, id_text
+from gateway.features.documents.router import DocumentService
+from gateway.features.documents.routes import Route
+from gateway.features.documents.search import DocumentQuery
+from gateway.features.documents.store import Destination
+from tests.features.documents.site import SMALL
+from tests.patience import patience
+
+
+class Site:
+    """Two destinations: `lab` answers as it is told, `archive` takes everything."""
+
+    def __init__(self, directory: Path) -> None:
+        self.service = DocumentService(directory, clock=SystemClock(), settings=SMALL)
+        self.do = DocumentOperations(
+            self.service, look=lambda stored, _: {"text": stored.document.data.decode()}
+        )
+        self.lab: list[str] = []
+        self.archive: list[str] = []
+        self.answer: Callable[[str], str | None] = lambda _: None
+
+    async def send_lab(self, delivery) -> str | None:
+        text = delivery.stored.document.data.decode()
+        refusal = self.answer(text)
+        if refusal is None:
+            self.lab.append(text)
+        return refusal
+
+    async def send_archive(self, delivery) -> None:
+        self.archive.append(delivery.stored.document.data.decode())
+
+    async def put(self, *texts: str) -> None:
+        for text in texts:
+            document = Document.of("hl7v2", text.encode())
+            await self.service.accept(document, fields={}, label=f"label {text}", source="ward")
+
+    async def until(self, true: Callable[[], bool]) -> None:
+        async with asyncio.timeout(patience(10)):
+            while not true():  # noqa: ASYNC110 - of a test alone
+                await asyncio.sleep(0.001)
+
+    def waiting(self, name: str = "lab") -> int:
+        return next(one.waiting for one in self.service.status() if one.name == name)
+
+    async def outcomes(self, **query) -> list[tuple[str, str, str]]:
+        found, _ = await self.do.find(DocumentQuery(**query))
+        return [
+            (one.label.removeprefix("label "), one.outcomes["lab"].state, one.outcomes["lab"].reason)
+            for one in found
+        ]
+
+
+def at_work(directory: Path, work: Callable[[Site], Awaitable[None]]) -> None:
+    async def main() -> None:
+        site = Site(directory)
+        service = site.service
+        await service.start(
+            [Destination(name="lab"), Destination(name="archive")], [Route(to=("lab", "archive"))]
+        )
+        tasks = [
+            asyncio.create_task(service.deliver("lab", site.send_lab), name="to lab"),
+            asyncio.create_task(service.deliver("archive", site.send_archive)),
+        ]
+        try:
+            await work(site)
+        finally:
+            for task in tasks:
+                task.cancel()
+                with suppress(asyncio.CancelledError):
+                    await task
+            await service.stop()
+
+    asyncio.run(main())
+
+
+def unreachable(_text: str) -> None:
+    raise LinkError("lab: connection refused")
+
+
+def test_a_document_that_cannot_be_sent_is_put_aside_and_the_others_go_on(tmp_path: Path) -> None:
+    async def work(site: Site) -> None:
+        def answer(text: str) -> str | None:
+            return unreachable(text) if text == "bad" else None
+
+        site.answer = answer
+        await site.put("bad", "good")
+        await site.until(lambda: any(one.trouble for one in site.service.status()))
+        stored = await site.do.set_aside("lab", "by joe: broken")
+        assert stored.label == "label bad"
+        await site.until(lambda: site.lab == ["good"])
+        assert await site.outcomes() == [("bad", "refused", "by joe: broken"), ("good", "delivered", "")]
+        assert await site.outcomes(state="refused") == [("bad", "refused", "by joe: broken")]
+        with pytest.raises(Refused, match="no document waits for lab any more"):
+            await site.do.set_aside("lab", "")
+        site.answer = lambda _: None
+        assert await site.do.retry("lab") == 1
+        await site.until(lambda: site.lab == ["good", "bad"])
+        assert [one[:2] for one in await site.outcomes()] == [("bad", "delivered"), ("good", "delivered")]
+        assert site.archive == ["bad", "good"]
+        assert sorted(one.delivered for one in site.service.status()) == [2, 2]
+
+    at_work(tmp_path, work)
+
+
+def test_a_list_that_has_no_room_is_said_and_made_anew(tmp_path: Path) -> None:
+    def fail(_list: DocumentCatalogue) -> None:
+        raise sqlite3.OperationalError("database or disk is full")
+
+    async def work(site: Site) -> None:
+        await site.put("one")
+        await site.until(lambda: site.lab == ["one"])
+        before = await site.service.look_up(lambda one: one)
+        with pytest.raises(StorageError, match="folder for temporary files: database or disk is full"):
+            await site.service.look_up(fail)
+        assert await site.outcomes() == [("one", "delivered", "")]
+        assert await site.service.look_up(lambda one: one) is not before
+
+    at_work(tmp_path, work)
+
+
+def test_a_held_queue_can_lose_its_first_document_and_goes_on_at_once(tmp_path: Path) -> None:
+    async def work(site: Site) -> None:
+        await site.do.hold("lab", "moving")
+        await site.put("1", "2", "3")
+        assert (await site.do.set_aside("lab", "by joe")).label == "label 1"
+        assert (site.lab, site.waiting()) == ([], 2)
+        await site.do.release("lab")
+        await site.until(lambda: site.lab == ["2", "3"])
+
+    at_work(tmp_path, work)
+
+
+def test_a_release_does_not_wait_for_the_next_attempt(tmp_path: Path) -> None:
+    async def work(site: Site) -> None:
+        site.answer = unreachable
+        await site.put("1")
+        await site.until(lambda: any(one.trouble for one in site.service.status()))
+        began_s = asyncio.get_running_loop().time()
+        site.answer = lambda _: None
+        site.service.senders["lab"]._backoff.wait_s = lambda: 3600.0
+        await site.do.release("lab")
+        await site.until(lambda: site.lab == ["1"])
+        assert asyncio.get_running_loop().time() - began_s < 3600
+
+    at_work(tmp_path, work)
+
+
+def test_what_is_refused_again_and_again_is_sent_once_each_time(tmp_path: Path) -> None:
+    async def work(site: Site) -> None:
+        site.answer = lambda text: f"AR {text}"
+        await site.put("1", "2", "3")
+        await site.until(lambda: site.waiting() == 0)
+        assert await site.do.retry("lab") == 3
+        await site.until(lambda: site.waiting() == 0)
+        found, _ = await site.do.find(DocumentQuery())
+        assert [one.outcomes["lab"].reason for one in found] == ["AR 1", "AR 2", "AR 3"]
+        second = found[1].id
+        assert await site.do.delete("lab", (second,)) == 1
+        assert [one[1] for one in await site.outcomes()] == ["refused", "deleted", "refused"]
+        with pytest.raises(Refused, match=f"lab has not refused {id_text(second)}; it was done to 0 others"):
+            await site.do.retry("lab", (second,))
+        site.answer = lambda _: None
+        assert await site.do.retry("lab", (found[2].id,)) == 1
+        await site.until(lambda: site.lab == ["3"])
+        assert await site.do.delete("lab") == 1
+        with pytest.raises(Refused, match="lab has refused nothing"):
+            await site.do.delete("lab")
+
+    at_work(tmp_path, work)
+
+
+def test_documents_are_replayed_in_their_order_and_stay_one_document_each(tmp_path: Path) -> None:
+    async def work(site: Site) -> None:
+        await site.put(*"123456")
+        await site.until(lambda: len(site.lab) == len(site.archive) == 6)
+        assert await site.do.replay("lab", DocumentQuery(where={"text": ("!3",)}, labels=("!label 6",))) == 4
+        await site.until(lambda: site.lab == [*"123456", *"1245"])
+        found, left_out = await site.do.find(DocumentQuery())
+        assert ([one.label[-1] for one in found], left_out) == ([*"123456"], 0)
+        assert await site.do.replay("archive", DocumentQuery(ids=(found[1].id,))) == 1
+        await site.until(lambda: site.archive == [*"123456", "2"])
+        assert await site.do.replay("lab", DocumentQuery(ids=((1, 1),))) == 0
+        with pytest.raises(Refused, match="found no destination 'lib', expected one of: archive, lab"):
+            await site.do.replay("lib", DocumentQuery())
+
+    at_work(tmp_path, work)
+
+
+def test_what_waits_for_a_removed_destination_can_be_given_up(tmp_path: Path) -> None:
+    async def work(site: Site) -> None:
+        site.answer = unreachable
+        await site.put("1", "2")
+        with pytest.raises(Refused, match="lab is configured"):
+            await site.do.forget("lab")
+        site.service.reload([Destination(name="archive")], [Route(to=("archive",))])
+        assert [(one.name, one.is_configured) for one in site.service.status()] == [
+            ("lab", False),
+            ("archive", True),
+        ]
+        with pytest.raises(Refused, match="its sending has not ended yet"):
+            await site.do.forget("lab")
+        (sending,) = [task for task in asyncio.all_tasks() if task.get_name() == "to lab"]
+        sending.cancel()  # as the reload goes on to do
+        await asyncio.wait([sending])
+        assert await site.do.forget("lab") == 2
+        assert [one.name for one in site.service.status()] == ["archive"]
+        assert [one[1] for one in await site.outcomes()] == ["deleted", "deleted"]
+
+    at_work(tmp_path, work)
+
+
+@pytest.mark.parametrize(
+    "text", ["", "1", "1/", "/1", "a/1", "1/2/3", "\N{ARABIC-INDIC DIGIT ONE}/1", "1" * 50 + "/1"]
+)
+def test_what_is_no_id_is_said(text: str) -> None:
+    with pytest.raises(ValueError, match="expected the id of a document"):
+        id_of(text)

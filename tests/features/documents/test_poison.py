@@ -1,0 +1,147 @@
+"""A document whose processing raises is refused or set aside, and the next one is processed."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from types import SimpleNamespace
+
+import pytest
+
+from drivers.hl7.documents import KIND
+from gateway.core.components import ComponentState
+from gateway.core.document import Document
+from gateway.core.document_transport import ConfirmationFollows
+from gateway.core.errors import InvariantError
+from gateway.core.poison import PoisonInput, isolated
+from gateway.features.documents.components import destination_component, source_components
+from gateway.features.documents.crashes import CRASHES_MAX
+from gateway.features.documents.fields import FieldReader
+from gateway.features.documents.router import QueueStatus
+from gateway.features.documents.sender import DocumentSender
+from gateway.features.documents.translation import Translation, unfit, written
+from gateway.features.documents.views import queue_view
+from tests.declared_limits import reaches
+from tests.disk.faulty import FaultyFileSystem
+from tests.features.documents.support import Bench
+from tests.features.documents.test_sender import Peer, while_sending
+from tests.virtual_time import run
+
+ERRORS = [RecursionError, MemoryError, OverflowError, KeyError]
+MESSAGE = Document.of("hl7v2", b"MSH|^~\\&|LAB||||20260101||ORU^R01|1|P|2.5\rPID|||7\r")
+
+
+class PoisonedPeer(Peer):
+    """Raises for the document `JANE`, at once or in its confirmation."""
+
+    def __init__(self, error: Exception, *, is_late: bool = False) -> None:
+        super().__init__()
+        self.error, self.is_late = error, is_late
+
+    async def send(self, delivery) -> str | None:
+        await super().send(delivery)
+        if delivery.stored.document.data != b"JANE":
+            return None
+        if not self.is_late:
+            raise self.error
+        answer = asyncio.get_running_loop().create_future()
+        answer.set_exception(self.error)
+        raise ConfirmationFollows(answer)
+
+
+def deliver(peer: Peer, **options: object) -> Bench:
+    bench = Bench(FaultyFileSystem())
+    for text in ("JANE", "2"):
+        bench.put(text, "lab")
+
+    async def wait(_sender: DocumentSender) -> None:
+        await asyncio.sleep(10)
+
+    run(while_sending(bench, peer, wait, **options))
+    return bench
+
+
+@reaches("gateway.features.documents.crashes.CRASHES_MAX")
+@pytest.mark.parametrize("kind", [*ERRORS, ValueError])
+@pytest.mark.parametrize(("at_once", "is_late"), [(1, False), (3, False), (1, True)])
+def test_a_document_that_crashes_the_driver_is_set_aside(
+    kind: type[Exception], at_once: int, is_late: bool, caplog: pytest.LogCaptureFixture
+) -> None:
+    peer = PoisonedPeer(kind("JANE"), is_late=is_late)
+    bench = deliver(peer, at_once=at_once)
+    assert sorted(text for text, _ in peer.got) == ["2", *["JANE"] * CRASHES_MAX]
+    assert bench.store.queues["lab"].waiting == 0
+    (aside,) = bench.store.refused("lab").each_waiting()
+    assert kind.__name__ in aside.stored.note
+    assert "JANE" not in aside.stored.note + str([vars(one) for one in caplog.records])
+    assert re.fullmatch(r"\d+/1", next(one.document for one in caplog.records if hasattr(one, "document")))
+
+
+def test_a_network_error_is_not_the_fault_of_the_document() -> None:
+    bench = deliver(PoisonedPeer(ConnectionResetError()))
+    assert (bench.store.queues["lab"].waiting, bench.store.refused("lab")) == (2, None)
+
+
+def test_a_queue_that_must_keep_its_order_is_held() -> None:
+    queue = deliver(PoisonedPeer(KeyError()), is_held_when_refused=True).store.queues["lab"]
+    assert queue.waiting == 2
+    assert "KeyError" in queue.held
+
+
+def test_a_document_whose_order_is_unknown_is_not_sent() -> None:
+    async def keys_of(delivery) -> frozenset[int]:
+        return frozenset({1 // (delivery.stored.document.data != b"JANE")})
+
+    peer = Peer()
+    assert deliver(peer, at_once=3, keys_of=keys_of).store.refused("lab").waiting == 1
+    assert peer.got == [("2", False)]
+
+
+@pytest.mark.parametrize("kind", ERRORS)
+def test_parsers_and_maps_that_raise_refuse_the_document(kind: type[Exception]) -> None:
+    def fail(*_arguments: object, **_options: object) -> bytes:
+        raise kind("JANE")
+
+    with pytest.raises(
+        PoisonInput, match=f"raised {kind.__name__} in gateway.features.documents.fields, line"
+    ):
+        FieldReader(KIND, ["PID-3"]).read(MESSAGE, fail)
+    assert FieldReader(KIND, []).read(MESSAGE, fail) == ("", {})  # no route needs its content
+    translator = SimpleNamespace(spec=SimpleNamespace(type="hl7v2"), kind=KIND, takes=fail, forward=fail)
+    assert not unfit(MESSAGE, [("lab", translator)], lambda _most: b"")
+    with pytest.raises(ValueError, match=f"map lab: processing it raised {kind.__name__}"):
+        written(MESSAGE, Translation(maps=("lab",)), {"lab": translator}, fail)
+
+
+@pytest.mark.parametrize("kind", [InvariantError, asyncio.CancelledError, FileNotFoundError])
+def test_what_is_not_caused_by_the_input_propagates(kind: type[BaseException]) -> None:
+    with pytest.raises(kind), isolated(OSError):
+        raise kind
+
+
+@pytest.mark.parametrize(
+    ("facts", "state", "pending"),
+    [
+        ({"waiting": 3}, ComponentState.OK, 3),
+        ({"waiting": 3, "awaiting_confirmation": 3}, ComponentState.OK, 0),
+        ({"waiting": 3, "awaiting_confirmation": 3, "trouble": "lost"}, ComponentState.OK, 3),
+        ({"waiting": 3, "trouble": "lost", "oldest_ns": -(10**12)}, ComponentState.DOWN, 3),
+        ({"waiting": 3, "held": "by anna"}, ComponentState.DOWN, 0),
+        ({"held": "by anna"}, ComponentState.STANDBY, 0),
+        ({"refused": 1}, ComponentState.DEGRADED, 0),
+    ],
+)
+def test_a_destination_as_a_component(facts: dict[str, object], state: ComponentState, pending: int) -> None:
+    counts = dict.fromkeys(("waiting", "waiting_bytes", "oldest_ns", "delivered", "refused", "lost"), 0)
+    queue = QueueStatus(
+        **{"name": "lab", "is_configured": True, "held": None, "trouble": "", **counts, **facts}
+    )
+    view = queue_view(queue, driver="hl7", now_ns=0, counters={})
+    component = destination_component(queue, view, task="documents to lab", is_uplink=False)
+    assert (component.id, component.state, component.pending) == ("destination/lab", state, pending)
+
+
+def test_a_source_as_a_component() -> None:
+    (source,) = source_components("his", SimpleNamespace(trouble="no folder"), handled=0, task="t")
+    assert (source.id, source.state, source.tasks) == ("source/his", ComponentState.DOWN, ("t",))
+    assert source.message == "nothing arrives from his: no folder"

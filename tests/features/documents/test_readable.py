@@ -1,0 +1,78 @@
+"""What people see of a document: named fields or text, and what is wrong with it."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+import pytest
+
+from drivers.fhir.documents import KIND as FHIR
+from drivers.hl7.documents import KIND as HL7
+from gateway.core.document import ShownPart
+from gateway.features.documents.readable import FIELD_CHARACTERS_MAX, FIELDS_MAX, readable
+from tests.declared_limits import reaches
+
+MESSAGE = b"MSH|^~\\&|LAB||GW||20260131||ORU^R01|1|P|2.5||||||UNICODE UTF-8\r"
+
+
+def texts(parts: Sequence[ShownPart]) -> dict[str, tuple[str, str]]:
+    return {field.place: (field.name, field.text) for part in parts for field in part.fields}
+
+
+def test_a_message_is_its_segments_with_named_fields() -> None:
+    found = readable(
+        HL7, MESSAGE + "PID|||4711^^^HIS||Müller^Jörg\rOBX|1|ST|x||a\\F\\b\\T\\c\rZ01|own\r".encode()
+    )
+    assert [(part.title, part.name) for part in found.parts] == [
+        ("MSH", "Message header"), ("PID", "Patient identification"),
+        ("OBX", "Observation result"), ("Z01", ""),
+    ]  # fmt: skip
+    shown = texts(found.parts)
+    assert shown["MSH-2"] == ("Encoding characters", "^~\\&")
+    assert shown["PID-5"] == ("Patient name", "Müller^Jörg")
+    assert shown["OBX-5"] == ("Observation value", "a|b&c")
+    assert shown["Z01-1"] == ("", "own")
+    assert "PID-1" not in shown
+
+
+def test_what_is_no_such_document_is_shown_as_text_with_the_reason() -> None:
+    found = readable(HL7, b"PID|||4711\r")
+    assert (found.text, found.trouble) == (
+        "PID|||4711\r",
+        "found no MSH segment at the start, expected an HL7 v2 message",
+    )
+    broken = readable(FHIR, b'{"resourceType": ')
+    assert broken.text == '{"resourceType": '
+    assert broken.trouble.startswith("it is no JSON")
+
+
+def test_numbers_of_a_resource_keep_their_digits() -> None:
+    assert readable(FHIR, b'{"a":[1.50]}').text == '{\n  "a": [\n    1.50\n  ]\n}'
+
+
+@pytest.mark.parametrize(
+    ("data", "text", "is_whole"),
+    [
+        ("Größe".encode("utf-8-sig"), "Größe", True),
+        ("Größe".encode("utf-16"), "Größe", True),
+        ("Größe".encode("cp1252"), "Größe", True),
+        ("Größe €".encode()[:-1], "Größe \N{REPLACEMENT CHARACTER}", False),
+        (b"%PDF\0", "", True),
+        (b"", "", True),
+    ],
+)
+def test_texts_are_read_as_they_were_saved(data: bytes, text: str, is_whole: bool) -> None:
+    assert readable(None, data, is_whole=is_whole).text == text
+
+
+@reaches(
+    "gateway.features.documents.readable.FIELDS_MAX",
+    "gateway.features.documents.readable.FIELD_CHARACTERS_MAX",
+)
+def test_long_ones_are_cut_and_say_so() -> None:
+    pdf = readable(HL7, MESSAGE + b"OBX|1|ED|x||" + b"A" * 100_000 + b"\r")
+    assert texts(pdf.parts)["OBX-5"][1].endswith("A… (100000 characters)")
+    assert len(texts(pdf.parts)["OBX-5"][1]) < FIELD_CHARACTERS_MAX + 50
+    many = readable(HL7, MESSAGE + b"OBX|1|2|3|4|5\r" * 5000)
+    assert many.is_cut
+    assert sum(len(part.fields) for part in many.parts) == FIELDS_MAX

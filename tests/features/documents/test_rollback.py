@@ -1,0 +1,223 @@
+"""The restored configuration gets each document of a trial once, with and without restarts."""
+
+from __future__ import annotations
+
+import asyncio
+import shutil
+from collections.abc import Callable, Mapping
+from pathlib import Path
+
+import msgspec
+import pytest
+
+from gateway.aio.clock import SystemClock
+from gateway.change.trial_record import TrialRecord, TrialState
+from gateway.core.document import Document
+from gateway.disk.filesystem import RealFileSystem
+from gateway.disk.state_directory import DOCUMENT_ROUTING
+from gateway.features.documents.records import LANE, StoredDocument
+from gateway.features.documents.rollback import DocumentRollback, Routed
+from gateway.features.documents.router import DocumentService
+from gateway.features.documents.routes import Route, Routes
+from gateway.features.documents.sender import committed
+from gateway.features.documents.store import Destination, DocumentStore
+from gateway.features.documents.translation import Translation
+from gateway.fleet.install_request import ROLLING_BACK, InstallerStatus
+from gateway.fleet.locations import Locations
+from gateway.fleet.report import Installed, Update
+from tests.features.documents.test_service import service
+
+GOOD = {"lab": "text", "archive": "text"}  # the type that is routed to each destination
+LARGE = b"2" * 5_000_000  # goes to the spool
+
+
+def routed(types: Mapping[str, str]) -> Routed:
+    routes = [Route(to=(name,), types=(type_,)) for name, type_ in types.items()]
+
+    def route(_store: DocumentStore, stored: StoredDocument) -> Mapping[str, Translation]:
+        return Routes(routes, destinations=types).destinations(stored.document.type, {})
+
+    return Routed(destinations=[Destination(name=name) for name in types], routes=routes, route=route)
+
+
+class Site:
+    """The documents of a gateway whose destinations deliver only on request."""
+
+    def __init__(self, folder: Path) -> None:
+        self.state = folder
+        self.record = TrialRecord(RealFileSystem(), folder)
+        self.service: DocumentService | None = None
+
+    async def start(self, types: Mapping[str, str], journal: str = "first") -> None:
+        if self.service is not None:
+            await self.service.stop()
+        self.service, wanted = service(self.state / journal), routed(types)
+        await self.service.start(wanted.destinations, wanted.routes)
+        self.rollback = DocumentRollback(
+            journal=self.state / journal / "journal",
+            state=self.state,
+            filesystem=RealFileSystem(),
+            clock=SystemClock(),
+        )
+        await self.rollback.start(self.service, wanted)
+
+    async def reload(self, types: Mapping[str, str]) -> None:
+        assert self.service is not None
+        wanted = routed(types)
+        async with self.rollback.switching(self.service, wanted):
+            self.service.reload(wanted.destinations, wanted.routes)
+
+    def begin_trial(self) -> None:
+        trial = TrialState(by="erik", why="", files=(), applied_ms=7, confirm_s=5, baseline=b"{}")
+        self.record.files.replace(self.state, {"gateway.yaml": b""}, trial.about())
+
+    async def accept(self, content: bytes, *not_to: str) -> None:
+        assert self.service is not None
+        await self.service.accept(Document.of("text", content), fields={}, not_to=not_to)
+
+    async def deliver(self) -> dict[str, bytes]:
+        """Empty all queues, and return the first byte of each document."""
+        assert self.service is not None
+        store, _ = self.service.opened()
+        await committed(store.journal.save_cursors(LANE), store)
+        found: dict[str, bytes] = {}
+        for name, queue in store.queues.items():
+            for delivery in list(queue.each_waiting()):
+                found[name] = found.get(name, b"") + store.spool.read(delivery.stored.document)[:1]
+                queue.acknowledge(delivery)
+        return found
+
+    async def finish(self) -> dict[str, bytes]:
+        assert self.service is not None
+        found = await self.deliver()
+        await self.service.stop()
+        return found
+
+
+@pytest.mark.parametrize(
+    ("tried", "journal", "is_reloaded_back"),
+    [
+        ({"lab2": "text", "archive": "text"}, "first", True),
+        pytest.param({"lab": "json", "archive": "json"}, "first", False, marks=pytest.mark.long),
+        ({"lab2": "text", "archive": "json"}, "second", False),
+        ({"lab": "json", "archive": "text"}, "second", True),
+        ({"lab2": "*", "archive": "text"}, "first", False),
+        pytest.param(GOOD, "second", True, marks=pytest.mark.long),
+    ],
+)
+def test_a_rollback_after_a_restart(
+    tmp_path: Path, tried: dict[str, str], journal: str, is_reloaded_back: bool
+) -> None:
+    async def main() -> None:
+        site = Site(tmp_path)
+        await site.start(GOOD)
+        await site.accept(b"0")
+        await site.deliver()
+        site.begin_trial()
+        await site.reload(tried)
+        await site.accept(b"1")
+        await site.start(tried, journal)
+        await site.accept(LARGE if tried is GOOD else b"2")
+        site.record.roll_back("nobody confirmed it")
+        if is_reloaded_back:
+            await site.reload(GOOD)
+        await site.start(GOOD)
+        await site.accept(b"3")
+        assert not site.rollback.warnings
+        assert await site.finish() == {"lab": b"123", "archive": b"123"}
+
+    asyncio.run(main())
+
+
+def test_a_crash_during_the_rollback_duplicates_nothing(tmp_path: Path) -> None:
+    async def main() -> None:
+        site, wrong = Site(tmp_path), GOOD | {"lab": "json"}
+        await site.start(GOOD)
+        site.begin_trial()
+        await site.reload(wrong)
+        await site.accept(b"1")
+        await site.start(wrong, "second")
+        await site.accept(b"2")
+        await site.start(wrong, "second")
+        site.record.roll_back("nobody confirmed it")
+        history = (tmp_path / DOCUMENT_ROUTING).read_bytes()
+        shutil.copytree(tmp_path / "second", tmp_path / "copy")
+        await site.start(GOOD)
+        (tmp_path / DOCUMENT_ROUTING).write_bytes(history)
+        shutil.rmtree(tmp_path / "second")
+        (tmp_path / "copy").rename(tmp_path / "second")
+        await site.start(GOOD)
+        assert await site.finish() == {"lab": b"12", "archive": b"12"}
+
+    asyncio.run(main())
+
+
+@pytest.mark.parametrize(
+    ("end", "expected"),
+    [("rollback", b"13"), ("keep", b"3"), ("fleet rollback", b"13"), ("fleet undo", b"3")],
+)
+def test_only_a_rollback_routes_again(tmp_path: Path, end: str, expected: bytes) -> None:
+    def publish(reason: str, *installed: Installed) -> None:
+        path = Locations.of(tmp_path).installer_status
+        path.parent.mkdir(exist_ok=True)
+        update = Update(rollout=4, phase="installing", reason=reason, attempt=1)
+        path.write_bytes(msgspec.json.encode(InstallerStatus(installed=installed, updates=(update,))))
+
+    async def main() -> None:
+        site = Site(tmp_path)
+        await site.start(GOOD)
+        publish("") if end.startswith("fleet") else site.begin_trial()
+        await site.reload(GOOD | {"lab": "json"})
+        await site.accept(b"1")
+        await site.accept(b"2", "lab")  # an acknowledgement that came from there
+        assert await site.deliver() == {"archive": b"12"}
+        kept = Installed(kind="configuration", name="site", version="2", rollout=4)
+        ends: dict[str, Callable[[], object]] = {
+            "rollback": lambda: site.record.roll_back("nobody confirmed it"),
+            "keep": site.record.keep,
+            "fleet rollback": lambda: publish(ROLLING_BACK + "no route takes documents"),
+            "fleet undo": lambda: publish(ROLLING_BACK + "root said so", kept),
+        }
+        ends[end]()
+        await site.reload(GOOD)
+        await site.accept(b"3")
+        assert await site.finish() == {"lab": expected, "archive": b"3"}
+
+    asyncio.run(main())
+
+
+def test_what_a_removed_destination_took_is_not_sent_again(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    async def main() -> None:
+        site = Site(tmp_path)
+        await site.start({"lab": "text"})
+        site.begin_trial()
+        await site.reload({"lab2": "*"})
+        await site.accept(b"1")
+        await site.deliver()
+        site.record.roll_back("nobody confirmed it")
+        await site.reload({"lab": "text"})
+        assert await site.finish() == {}
+
+    asyncio.run(main())
+    assert any(
+        "gateway documents replay lab " in vars(entry).get("to_send_it", "") for entry in caplog.records
+    )
+
+
+def test_a_journal_that_cannot_be_opened_is_a_warning_and_is_retried(tmp_path: Path) -> None:
+    async def main() -> None:
+        site = Site(tmp_path)
+        await site.start(GOOD)
+        await site.start(GOOD, "second")
+        await site.accept(b"1")
+        running, site.service = site.service, None  # it keeps the lock
+        assert running is not None
+        await site.start(GOOD)
+        assert f"documents still wait in {tmp_path}/second" in "".join(site.rollback.warnings.values())
+        await running.stop()
+        await site.start(GOOD)
+        assert await site.finish() == {"lab": b"1", "archive": b"1"}
+
+    asyncio.run(main())

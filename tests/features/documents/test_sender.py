@@ -1,0 +1,319 @@
+"""Documents on their way: one at a time, again until there is an answer, refused ones put aside."""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+from contextlib import suppress
+from itertools import pairwise
+
+import pytest
+
+from gateway.aio.threads import Worker
+from gateway.core.document_transport import ConfirmationFollows
+from gateway.core.errors import LinkError, StorageError
+from gateway.features.documents.sender import DocumentSender, committed
+from tests.disk.faulty import FaultyFile, FaultyFileSystem
+from tests.features.documents.support import Bench, message
+from tests.virtual_time import run
+
+
+class Peer:
+    """A destination that answers as it is told."""
+
+    def __init__(self, *answers: object) -> None:
+        self.answers = list(answers)  # an error, a refusal; None and nothing: it takes what comes
+        self.got: list[tuple[str, bool]] = []
+        self.at_s: list[float] = []
+
+    async def send(self, delivery) -> str | None:
+        answer = self.answers.pop(0) if self.answers else None
+        self.got.append((delivery.stored.document.data.decode(), delivery.may_be_repeated))
+        self.at_s.append(asyncio.get_running_loop().time())
+        if isinstance(answer, Exception):
+            raise answer
+        return answer
+
+
+async def while_sending(bench: Bench, peer: Peer, work, **more: object) -> DocumentSender:
+    """`work(sender)` beside a sender to the lab; the disk takes what waits each 10 ms."""
+    worker = Worker("documents")
+    sender = DocumentSender(bench.store, bench.store.queues["lab"], peer.send, worker=worker, **more)
+
+    async def write() -> None:
+        while True:
+            bench.store.journal.commit()
+            await asyncio.sleep(0.01)
+
+    tasks = [asyncio.create_task(write()), asyncio.create_task(sender.run())]
+    try:
+        await work(sender)
+    finally:
+        for task in tasks:
+            task.cancel()
+            with suppress(asyncio.CancelledError):
+                await task
+        worker.close()
+    return sender
+
+
+def test_documents_go_out_as_they_come_in() -> None:
+    async def main() -> None:
+        bench, peer = Bench(FaultyFileSystem()), Peer()
+
+        async def work(_sender: DocumentSender) -> None:
+            for text in "123":
+                await committed(bench.store.put(message(text), destinations=["lab"]), bench.store)
+                await asyncio.sleep(1)
+
+        await while_sending(bench, peer, work)
+        assert peer.got == [("1", False), ("2", False), ("3", False)]
+        assert bench.store.queues["lab"].waiting == 0
+
+    run(main())
+
+
+def test_a_lost_link_is_tried_again_with_the_same_document(caplog: pytest.LogCaptureFixture) -> None:
+    async def main() -> None:
+        bench, peer = Bench(FaultyFileSystem()), Peer(LinkError("lab: refused"), TimeoutError())
+        bench.put("1", "lab")
+        bench.put("2", "lab")
+
+        async def work(sender: DocumentSender) -> None:
+            await asyncio.sleep(0.2)
+            assert sender.trouble == "lab: refused"
+            await asyncio.sleep(10)
+            assert sender.trouble == ""
+
+        await while_sending(bench, peer, work)
+        assert peer.got == [("1", False), ("1", True), ("1", True), ("2", False)]
+
+    with caplog.at_level("INFO", logger="gateway.documents"):
+        run(main())
+    assert [one.message for one in caplog.records] == [
+        "documents cannot be delivered: they wait",
+        "documents are delivered again",
+    ]
+
+
+def test_pauses_between_copies_grow_up_to_a_minute() -> None:
+    async def main() -> None:
+        bench, peer = Bench(FaultyFileSystem()), Peer(*[TimeoutError()] * 7)
+        bench.put("1", "lab")
+
+        async def work(_sender: DocumentSender) -> None:
+            await asyncio.sleep(124)
+
+        await while_sending(bench, peer, work)
+        pauses = [after - before for before, after in pairwise(peer.at_s)]
+        for pause, longest in zip(pauses, (1, 2, 4, 8, 16, 32, 60), strict=True):
+            assert longest / 2 <= pause <= longest + 0.1
+
+    run(main())
+
+
+def test_a_refused_document_holds_up_nobody(caplog: pytest.LogCaptureFixture) -> None:
+    async def main() -> None:
+        bench, peer = Bench(FaultyFileSystem()), Peer("AR: unknown test code")
+        bench.put("JANE DOE", "lab")
+        bench.put("2", "lab")
+
+        async def work(_sender: DocumentSender) -> None:
+            await asyncio.sleep(1)
+            assert [text for text, _ in peer.got] == ["JANE DOE", "2"]
+
+        await while_sending(bench, peer, work)
+
+    run(main())
+    assert "a document was refused and is put aside" in caplog.text
+    assert not [one for one in caplog.records if "JANE" in str(vars(one))]
+
+
+def test_a_damaged_object_holds_up_nobody() -> None:
+    async def main() -> None:
+        disk = FaultyFileSystem()
+        bench, peer = Bench(disk), Peer()
+        document = bench.keep(b"x" * 300)
+        bench.store.put(document, destinations=["lab"])
+        bench.put("2", "lab")
+        next(inode for path, inode in disk.entries.items() if path.name == document.digest).content[7] ^= 1
+
+        async def send(delivery) -> str | None:
+            b"".join(bench.store.spool.chunks(delivery.stored.document))
+            return await Peer.send(peer, delivery)
+
+        peer.send = send
+
+        async def work(_sender: DocumentSender) -> None:
+            await asyncio.sleep(1)
+
+        await while_sending(bench, peer, work)
+        assert peer.got == [("2", False)]
+        assert "is damaged: found 300 bytes with SHA-256" in bench.store.refused("lab").read().stored.note
+
+    run(main())
+
+
+def test_a_disk_that_cannot_be_read_for_a_while_is_tried_again(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def main() -> None:
+        bench, peer = Bench(FaultyFileSystem()), Peer()
+        bench.put("1", "lab")
+
+        def fail(*_) -> None:
+            raise OSError(errno.EIO, "Input/output error")
+
+        monkeypatch.setattr(FaultyFile, "pread", fail)
+
+        async def work(sender: DocumentSender) -> None:
+            await asyncio.sleep(0.2)
+            assert "Input/output error" in sender.trouble
+            monkeypatch.undo()
+            await asyncio.sleep(10)
+            assert (sender.trouble, peer.got) == ("", [("1", False)])
+
+        await while_sending(bench, peer, work)
+
+    run(main())
+
+
+def test_a_held_queue_sends_nothing_until_it_is_released() -> None:
+    async def main() -> None:
+        bench, peer = Bench(FaultyFileSystem()), Peer()
+        bench.store.hold("lab", "moving")
+
+        async def work(_sender: DocumentSender) -> None:
+            await committed(bench.store.put(message("1"), destinations=["lab"]), bench.store)
+            await asyncio.sleep(1)
+            assert peer.got == []
+            bench.store.release("lab")
+            await asyncio.sleep(1)
+            assert peer.got == [("1", False)]
+
+        await while_sending(bench, peer, work)
+
+    run(main())
+
+
+def test_a_failed_disk_is_told_to_the_sender_and_ends_delivery() -> None:
+    async def main() -> None:
+        disk = FaultyFileSystem()
+        bench, peer = Bench(disk), Peer()
+        bench.put("1", "lab")
+        disk.sync_error = errno.EIO
+
+        async def work(_sender: DocumentSender) -> None:
+            with pytest.raises(StorageError, match="check the disk"):
+                await committed(bench.store.put(message("2"), destinations=["archive"]), bench.store)
+            with pytest.raises(StorageError, match="check the disk"):
+                bench.store.put(message("3"), destinations=["archive"])
+            await asyncio.sleep(60)
+
+        with pytest.raises(StorageError, match="check the disk"):
+            await while_sending(bench, peer, work)
+        assert [text for text, _ in peer.got] == ["1"]  # once, though nobody could note it
+
+    run(main())
+
+
+@pytest.mark.long
+def test_a_confirmation_that_follows_holds_up_nobody(caplog: pytest.LogCaptureFixture) -> None:
+    async def main() -> None:
+        bench, answers = Bench(FaultyFileSystem()), [asyncio.Future() for _ in range(5)]
+        queue = bench.store.queues["lab"]
+        peer = Peer(*map(ConfirmationFollows, answers))
+        for text in "123":
+            bench.put(text, "lab")
+
+        async def work(sender: DocumentSender) -> None:
+            await asyncio.sleep(600)
+            bench.maintain()
+            assert [text for text, _ in peer.got] == ["1", "2", "3"]
+            assert (queue.waiting, queue.unconfirmed, queue.lost) == (3, 3, 0)
+            answers[1].set_result(None)
+            answers[2].set_result("it has another one with this number")
+            await asyncio.sleep(1)
+            assert (queue.waiting, queue.delivered) == (1, 1)
+            answers[0].set_exception(LinkError("the archive lost it"))
+            await asyncio.sleep(2)
+            assert [text for text, _ in peer.got] == ["1", "2", "3", "1"]
+            assert sender.unconfirmed_reason == "the archive lost it"
+            bench.maintain()
+            answers[3].set_result(None)
+            await asyncio.sleep(1)
+            assert (queue.waiting, queue.delivered, queue.lost) == (0, 2, 0)
+            assert sender.unconfirmed_reason == ""
+            bench.put("4", "lab")
+            await asyncio.sleep(1)
+
+        await while_sending(bench, peer, work)
+        assert queue.unconfirmed == 0
+        await while_sending(bench, peer, lambda _sender: asyncio.sleep(1))  # as after a reload
+        assert [text for text, _ in peer.got] == ["1", "2", "3", "1", "4", "4"]
+        assert bench.store.refused("lab").waiting == 1
+
+    run(main())
+    assert "documents are not confirmed: they are sent again" in caplog.text
+
+
+def test_documents_whose_confirmations_fail_together_come_again_together() -> None:
+    async def main() -> None:
+        bench, answers = Bench(FaultyFileSystem()), [asyncio.Future() for _ in range(50)]
+        peer = Peer(*map(ConfirmationFollows, answers))
+        for number in range(50):
+            bench.put(str(number), "lab")
+
+        async def work(_sender: DocumentSender) -> None:
+            await asyncio.sleep(1)
+            for one in answers:
+                one.set_exception(LinkError("the server lost them"))
+            await asyncio.sleep(2)  # and not after growing pauses, each of its own
+            assert len(peer.got) == 100
+            assert bench.store.queues["lab"].waiting == 0
+
+        await while_sending(bench, peer, work)
+
+    run(main())
+
+
+def test_a_fault_while_a_confirmation_is_waited_for_loses_nothing() -> None:
+    async def main() -> None:
+        bench, answers = Bench(FaultyFileSystem()), [asyncio.Future() for _ in range(2)]
+        peer = Peer(*map(ConfirmationFollows, answers))
+        bench.put("1", "lab")
+
+        async def fail(_sender: DocumentSender) -> None:
+            await asyncio.sleep(1)
+            answers[0].set_exception(KeyError("a fault"))
+            await asyncio.sleep(60)
+
+        async def go_on(_sender: DocumentSender) -> None:
+            await asyncio.sleep(1)
+            answers[1].set_result(None)
+            await asyncio.sleep(1)
+
+        async def work(sender: DocumentSender) -> None:
+            await fail(sender)
+            await go_on(sender)
+
+        await while_sending(bench, peer, work)
+        assert [text for text, _ in peer.got] == ["1", "1"]
+        assert bench.store.queues["lab"].waiting == 0
+
+    run(main())
+
+
+def test_a_direct_answer_to_the_retry_clears_the_reason_of_a_failed_confirmation() -> None:
+    async def main() -> None:
+        bench, answer = Bench(FaultyFileSystem()), asyncio.get_running_loop().create_future()
+        answer.set_exception(LinkError("out of resources"))
+        peer = Peer(ConfirmationFollows(answer))
+        bench.put("1", "lab")
+
+        async def work(sender: DocumentSender) -> None:
+            await asyncio.sleep(5)
+            assert [text for text, _ in peer.got] == ["1", "1"]
+            assert sender.unconfirmed_reason == ""
+
+        await while_sending(bench, peer, work)
+
+    run(main())

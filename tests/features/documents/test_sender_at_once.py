@@ -1,0 +1,173 @@
+"""Several documents under way to one destination: none waits for another, none is lost, none comes twice."""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+
+import pytest
+
+from gateway.core.document_transport import HoldQueue
+from gateway.core.errors import LinkError, StorageError
+from gateway.features.documents.sender import DocumentSender
+from tests.disk.faulty import FaultyFileSystem
+from tests.features.documents.support import Bench
+from tests.features.documents.test_sender import while_sending
+from tests.virtual_time import run
+
+
+class SlowPeer:
+    """A destination that takes an hour for each document, unless a test answers before."""
+
+    def __init__(self) -> None:
+        self.got: list[str] = []
+        self.open: dict[str, asyncio.Future[str | None]] = {}
+        self.repeated: list[str] = []
+
+    async def send(self, delivery) -> str | None:
+        text = delivery.stored.document.data.decode()
+        self.got.append(text)
+        if delivery.may_be_repeated:
+            self.repeated.append(text)
+        answer = self.open[text] = asyncio.Future()
+        try:
+            async with asyncio.timeout(3600):
+                return await answer
+        finally:
+            del self.open[text]
+
+
+def sending(texts: str, work, **more: object) -> tuple[Bench, SlowPeer]:
+    """`work(sender, bench, peer)` while these wait for the lab, which gets three at once."""
+    bench, peer = Bench(FaultyFileSystem()), SlowPeer()
+    for text in texts:
+        bench.put(text, "lab")
+
+    async def main() -> None:
+        await while_sending(bench, peer, lambda sender: work(sender, bench, peer), at_once=3, **more)
+
+    run(main())
+    return bench, peer
+
+
+def test_a_slow_document_holds_up_no_other_one() -> None:
+    async def work(_sender: DocumentSender, bench: Bench, peer: SlowPeer) -> None:
+        await asyncio.sleep(1)
+        assert peer.got == ["1", "2", "3"]
+        for text in "2345678":
+            peer.open[text].set_result(None)
+            await asyncio.sleep(1)
+        assert list(peer.open) == ["1", "9"]
+        bench.maintain()
+        assert bench.store.queues["lab"].waiting == 2
+
+    bench, peer = sending("123456789", work)
+    assert peer.got == list("123456789")
+    queue = bench.store.queues["lab"]
+    assert [queue.read().stored.document.data, queue.lost] == [b"1", 0]  # ended while it was under way
+
+
+def test_those_that_failed_are_sent_again_first_after_a_pause(caplog: pytest.LogCaptureFixture) -> None:
+    async def work(sender: DocumentSender, _bench: Bench, peer: SlowPeer) -> None:
+        await asyncio.sleep(1)
+        peer.open["3"].set_exception(LinkError("closed"))
+        peer.open["1"].set_exception(LinkError("closed"))
+        await asyncio.sleep(10)
+        assert peer.got == ["1", "2", "3"]  # nothing new before the second one has ended
+        peer.open["2"].set_result(None)
+        await asyncio.sleep(0.1)
+        assert sender.trouble == "closed"
+        await asyncio.sleep(10)
+        assert peer.got == ["1", "2", "3", "1", "3", "4"]
+        peer.open["4"].set_result(None)
+        peer.open["1"].set_result(None)
+        await asyncio.sleep(1)
+        assert sender.trouble == "closed"
+        peer.open["3"].set_result(None)
+        await asyncio.sleep(1)
+        assert sender.trouble == ""
+
+    with caplog.at_level("INFO", logger="gateway.documents"):
+        _, peer = sending("123456", work)
+    assert peer.repeated == ["1", "3"]
+    assert [one.message for one in caplog.records] == [
+        "documents cannot be delivered: they wait",
+        "documents are delivered again",
+    ]
+
+
+def test_a_refused_one_can_hold_the_queue() -> None:
+    async def work(_sender: DocumentSender, bench: Bench, peer: SlowPeer) -> None:
+        await asyncio.sleep(1)
+        peer.open["2"].set_result("AR")
+        await asyncio.sleep(1)
+        peer.open["1"].set_result(None)
+        await asyncio.sleep(60)
+        assert (peer.got, bench.store.queues["lab"].held) == (["1", "2", "3"], "a document was refused: AR")
+        bench.store.release("lab")
+        await asyncio.sleep(1)
+        assert peer.got == ["1", "2", "3", "2", "4"]
+
+    sending("12345", work, is_held_when_refused=True)
+
+
+def test_who_holds_the_queue_for_one_document_keeps_it() -> None:
+    async def work(_sender: DocumentSender, bench: Bench, peer: SlowPeer) -> None:
+        await asyncio.sleep(1)
+        peer.open["1"].set_exception(HoldQueue("no answer to 10 copies"))
+        for text in "23":
+            peer.open[text].set_result(None)
+        await asyncio.sleep(60)
+        assert (peer.got, bench.store.queues["lab"].waiting) == (["1", "2", "3"], 2)
+
+    sending("1234", work)
+
+
+def test_somebody_puts_the_oldest_aside_once_it_has_failed() -> None:
+    async def work(sender: DocumentSender, bench: Bench, peer: SlowPeer) -> None:
+        await asyncio.sleep(1)
+        aside = asyncio.create_task(sender.set_aside("poison"))
+        await asyncio.sleep(1)
+        peer.open["2"].set_result(None)
+        await asyncio.sleep(1)
+        assert not aside.done()
+        peer.open["1"].set_exception(LinkError("closed"))
+        peer.open["3"].set_result(None)
+        stored = await aside
+        assert stored.document.data == b"1"
+        assert bench.store.refused("lab").waiting == 1
+        await asyncio.sleep(10)
+        assert peer.got == ["1", "2", "3", "4"]
+
+    sending("1234", work)
+
+
+def test_a_failed_disk_ends_delivery() -> None:
+    async def work(_sender: DocumentSender, bench: Bench, peer: SlowPeer) -> None:
+        await asyncio.sleep(1)
+        bench.disk.sync_error = errno.EIO
+        peer.open["1"].set_result(None)
+        await asyncio.sleep(60)
+        assert peer.got == ["1", "2", "3"]
+
+    with pytest.raises(StorageError, match="check the disk"):
+        sending("1234", work)
+
+
+def test_a_fault_of_a_driver_repeats_only_that_document() -> None:
+    bench, peer = Bench(FaultyFileSystem()), SlowPeer()
+    for text in "123":
+        bench.put(text, "lab")
+
+    async def fail(_sender: DocumentSender) -> None:
+        await asyncio.sleep(1)
+        peer.open["2"].set_exception(KeyError("a fault"))
+        for text in "13":
+            peer.open[text].set_result(None)
+        await asyncio.sleep(60)
+        peer.open["2"].set_result(None)
+        await asyncio.sleep(1)
+        assert bench.store.queues["lab"].waiting == 0
+
+    run(while_sending(bench, peer, fail, at_once=3))
+    assert sorted(peer.got) == ["1", "2", "2", "3"]

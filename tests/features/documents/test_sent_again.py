@@ -1,0 +1,114 @@
+"""A repeated document goes to the destinations that lack it, and a large one passes an empty queue."""
+
+from __future__ import annotations
+
+import pytest
+
+from gateway.core.errors import StorageFull
+from gateway.features.documents.store import Destination, DocumentSettings
+from tests.disk.faulty import FaultyFileSystem
+from tests.features.documents.support import BOTH, Bench, deliver, message
+
+ALWAYS_NS = 1 << 62
+KEPT = DocumentSettings(keep_ns=ALWAYS_NS)  # large files: a start looks for repetitions only in the newest
+
+
+def send(bench: Bench, text: str) -> None:
+    bench.put(text, repeated_within_ns=ALWAYS_NS)
+
+
+def refuse(bench: Bench, name: str) -> None:
+    queue = bench.store.queues[name]
+    bench.store.refuse(queue, queue.read(), "no order")
+    bench.store.journal.commit()
+
+
+def restart(bench: Bench) -> Bench:
+    bench.close()
+    return Bench(bench.disk, settings=KEPT)
+
+
+@pytest.mark.parametrize("is_deleted", [False, True])
+@pytest.mark.parametrize("is_restarted", [False, True])
+def test_only_the_destination_that_refused_gets_it_again(is_deleted: bool, is_restarted: bool) -> None:
+    bench = Bench(FaultyFileSystem(), settings=KEPT)
+    send(bench, "1")
+    assert deliver(bench, "archive") == ["1"]
+    for _ in range(2):
+        refuse(bench, "lab")
+        if is_deleted:
+            deliver(bench, "lab (refused)")
+        bench = restart(bench) if is_restarted else bench
+        send(bench, "1")
+        send(bench, "1")  # it is waiting now
+    assert deliver(bench, "lab") == ["1"]
+    bench = restart(bench) if is_restarted else bench
+    send(bench, "1")
+    assert (deliver(bench, "lab"), deliver(bench, "archive")) == ([], [])
+
+
+def test_after_a_retry_the_same_bytes_are_a_repetition() -> None:
+    bench = Bench(FaultyFileSystem(), settings=KEPT)
+    send(bench, "1")
+    refuse(bench, "lab")
+    aside = bench.store.refused("lab")
+    bench.store.move(aside, aside.read(), "lab")
+    send(bench, "1")
+    assert deliver(bench, "lab") == ["1"]
+
+
+@pytest.mark.parametrize("restarts", [0, 2])
+def test_what_forget_discarded_can_be_sent_again(restarts: int) -> None:
+    bench = Bench(FaultyFileSystem(), settings=KEPT)
+    send(bench, "1")
+    send(bench, "2")
+    assert deliver(bench, "lab", 1) == ["1"]
+    bench.store.configure([Destination(name="archive")])
+    bench.store.forget("lab")
+    bench.store.journal.commit()
+    bench.store.configure([Destination(name=one) for one in BOTH])
+    for _ in range(restarts):
+        bench = restart(bench)
+    send(bench, "1")
+    send(bench, "2")
+    assert deliver(bench, "lab") == ["2"]
+    bench = restart(bench)
+    send(bench, "2")
+    assert (deliver(bench, "lab"), deliver(bench, "archive")) == ([], ["1", "2"])
+
+
+def test_a_document_above_the_limit_waits_for_an_empty_queue() -> None:
+    bench = Bench(FaultyFileSystem(), max_bytes=10)
+    bench.put("1", "lab")
+    with pytest.raises(StorageFull, match="a document of 30 bytes has to wait until the queue is empty"):
+        bench.store.put(message("x" * 30), destinations=["lab"])
+    assert deliver(bench, "lab") == ["1"]
+    bench.put("x" * 30, "lab")
+    with pytest.raises(StorageFull):
+        bench.store.put(message("2"), destinations=["lab"])
+    assert deliver(bench, "lab") == ["x" * 30]
+
+
+def test_a_refused_document_above_the_limit_does_not_block_the_queue() -> None:
+    bench = Bench(FaultyFileSystem(), max_bytes=10)
+    for text in ("1", "x" * 30, "2"):
+        bench.put(text, "lab")
+        refuse(bench, "lab")
+        bench = Bench(bench.disk.after_crash(1), max_bytes=10)
+    bench.put("y" * 30, "lab")
+    with pytest.raises(StorageFull, match="retry or delete the refused documents"):
+        refuse(bench, "lab")
+
+
+def test_each_forget_is_remembered_after_a_restart() -> None:
+    bench = Bench(FaultyFileSystem(), settings=KEPT)
+    for text in "12":
+        send(bench, text)
+        bench.store.configure([Destination(name="archive")])
+        bench.store.forget("lab")
+        bench.store.journal.commit()
+        bench.store.configure([Destination(name=one) for one in BOTH])
+    bench = restart(bench)
+    send(bench, "1")
+    send(bench, "2")
+    assert deliver(bench, "lab") == ["1", "2"]

@@ -1,0 +1,57 @@
+"""`keep` and `max` change while the store is open."""
+
+from __future__ import annotations
+
+import asyncio
+from pathlib import Path
+
+import msgspec
+import pytest
+
+from gateway.aio.clock import SystemClock
+from gateway.core.document import Document
+from gateway.features.documents.records import LANE
+from gateway.features.documents.router import DocumentService
+from gateway.features.documents.routes import Route
+from gateway.features.documents.store import Destination
+from tests.declared_limits import reaches
+from tests.features.documents.site import SMALL
+from tests.patience import patience
+
+DAY_NS = 86_400 * 10**9
+
+
+async def take(_delivery: object) -> None:
+    """Accept the document."""
+
+
+@pytest.mark.parametrize(("keep_ns", "max_bytes"), [(0, 1 << 30), (DAY_NS, 1)])
+@reaches("gateway.config.document_models.DocumentsSection.max_bytes")
+def test_history_begins_and_ends_with_the_limits(tmp_path: Path, keep_ns: int, max_bytes: int) -> None:
+    async def work() -> None:
+        settings = msgspec.structs.replace(SMALL, keep_ns=0)
+        service = DocumentService(tmp_path, clock=SystemClock(), settings=settings)
+        await service.start([Destination(name="lab")], [Route(to=("lab",))])
+        store, _ = service.opened()
+        sender = asyncio.create_task(service.deliver("lab", take))
+
+        def kept_bytes() -> int:
+            store.maintain()
+            assert store.journal.retention is not None
+            return store.journal.retention.stats().kept_bytes
+
+        store.set_limits(keep_ns=DAY_NS, max_bytes=1 << 30)
+        async with asyncio.timeout(patience(20)):
+            while not kept_bytes():
+                await service.accept(Document.of("hl7v2", b"MSH|"), fields={})
+                store.journal.seal(LANE)
+                store.journal.save_cursors(LANE)
+        oldest = store.journal.segments(LANE)[0].after
+        store.set_limits(keep_ns=keep_ns, max_bytes=max_bytes)
+        store.maintain()
+        assert store.journal.segments(LANE)[0].after > oldest
+        sender.cancel()
+        await asyncio.gather(sender, return_exceptions=True)
+        await service.stop()
+
+    asyncio.run(work())

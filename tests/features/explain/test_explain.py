@@ -1,0 +1,205 @@
+"""`gateway explain`: every step is what runs, forward and backward, for people and as JSON."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+from typing import Any
+
+import pytest
+from click.testing import CliRunner, Result
+
+from drivers.modbus.cases import Registers
+from drivers.modbus.explain import read_steps, write_steps
+from drivers.modbus.tag import ModbusTag
+from gateway.cli.main import cli
+from gateway.config.maps import is_equal, load_map
+from gateway.core.quality import describe
+from gateway.pipeline.maps.trial import DEVICE, Trial, try_map
+from tests.dead_port import dead_port
+
+ROOT = Path(__file__).parents[3]
+MAPS = sorted((ROOT / "translation_maps" / "modbus").glob("*.yaml"))
+DEMO = str(ROOT / "configs" / "demo")
+
+SITE = """
+version: 1
+gateway: {name: gw1, site: north}
+links: {plc: {driver: modbus, host: 10.0.0.1}}
+scan: {normal: 1s}
+devices:
+  pump:
+    link: plc
+    unit: 7
+    bit_write: rmw
+    tags:
+      speed: {at: "hr:0", type: float32, unit: rpm, deadband: 0.5}
+      flow: {at: "hr:2", type: uint16, invalid: [0xFFFF], expr: value * 60, unit: l/h, write: {max: 600}}
+      mode: {at: "hr:3", type: uint16, enum: {0: "off", 1: auto}, write: {}}
+      total: {at: "hr:4", type: uint32, expr: "(value - prev) / dt"}
+      lamp: {at: "hr:6", bit: 3, write: {}}
+      trip: {at: "di:9", type: bool}
+      power: {at: "hr:10", type: int16, scale: {power: "hr:12"}, unit: W, write: {}}
+  all: {tags: {sum: {expr: pump/speed + pump/flow}}}
+uplinks: {cloud: {kind: mqtt, url: "mqtt://b1"}, scada: {kind: sparkplug, url: "mqtt://b2", group: north}}
+publish:
+  - {match: "*/*", uplink: cloud, topic: "a/{device}/{tag}", fields: {v: value, x: label}, retain: true}
+  - {match: "*/mode", uplink: cloud, topic: "b/{device}/{tag}", format: msgpack, fields: {v: value}}
+  - {match: "*/speed", uplink: scada}
+commands: [{uplink: cloud, topic: "a/{device}/{tag}/set"}, {match: "*/mode", uplink: scada}]
+"""
+
+
+def ask(directory: Path, *words: str) -> Result:
+    (directory / "gateway.yaml").write_text(SITE)
+    return CliRunner().invoke(cli, ["explain", words[0], str(directory), *words[1:]])
+
+
+def asked(directory: Path, *words: str) -> Any:
+    done = ask(directory, *words, "--json")
+    assert done.exception is None or isinstance(done.exception, SystemExit), done.exception
+    return json.loads(done.output)
+
+
+def steps(found: Any) -> list[tuple[Any, ...]]:
+    return [(one["name"], one.get("value")) for one in found["steps"]]
+
+
+@pytest.mark.parametrize("file", MAPS, ids=lambda file: file.stem)
+def test_the_way_ends_where_the_cases_of_every_map_say(file: Path) -> None:
+    trial = try_map(load_map(file))
+    followed = 0
+    for case, place in trial.map.cases:
+        registers = Registers(case.given)
+        for tag, expected in case.expect.items():
+            data = _data(trial, tag, registers)
+            value, quality = read_steps(trial.parts, DEVICE, tag, data)[1:]
+            assert is_equal(value, expected.value), (place, tag)
+            assert describe(quality) == expected.quality, (place, tag)
+            followed += 1
+        if case.sent:
+            assert case.command is not None
+            data = _data(trial, case.command.tag, registers)
+            found = write_steps(trial.parts, DEVICE, case.command.tag, case.command.value, data)
+            sent = [bytes.fromhex(str(step.value)) for step in found if step.name == "request"]
+            assert sent == case.sent, place
+    assert followed
+
+
+def _data(trial: Trial, tag: str, registers: Registers) -> bytes:
+    model = trial.device.tags[tag].model
+    assert isinstance(model, ModbusTag)
+    (one,) = [part.fields[part.layout.index[tag]] for part in trial.parts.scans if tag in part.layout.index]
+    return registers.data(model.at.table, one.first, one.extent)
+
+
+def test_registers_become_a_payload_step_by_step(tmp_path: Path) -> None:
+    found = asked(tmp_path, "pump/flow", "--raw", "0x00 0x02")
+    assert steps(found) == [
+        ("register", "00 02"), ("raw", 2), ("expression", 120), ("quality", "good"),
+    ]  # fmt: skip
+    assert (found["value"], found["unit"], found["source"]) == (120, "l/h", "given")
+    (message,) = found["messages"]
+    assert (message["topic"], json.loads(message["payload"])) == ("a/pump/flow", {"v": 120.0, "x": None})
+    assert (message["retain"], message["report"]) == (True, "when it changes")
+    assert asked(tmp_path, "pump/speed", "--value", "1.5")["messages"][0]["report"] == (
+        "when it changes by more than 0.5 rpm"
+    )
+
+
+def test_every_rule_that_matches_is_shown_binary_payloads_as_digits(tmp_path: Path) -> None:
+    found = asked(tmp_path, "pump/mode", "--value", "auto")
+    assert ("text", "auto") in steps(found)
+    assert [one["topic"] for one in found["messages"]] == ["a/pump/mode", "b/pump/mode"]
+    assert found["messages"][1]["payload"] == "81 A1 76 01"
+
+
+def test_a_metric_is_shown_with_the_topic_of_its_device(tmp_path: Path) -> None:
+    metric = asked(tmp_path, "pump/speed", "--value", "1.5")["messages"][1]
+    assert (metric["topic"], metric["payload"]) == ("spBv1.0/north/DDATA/gw1/pump", "metric speed = 1.5")
+    metric = asked(tmp_path, "pump/speed", "--raw", "7FC00000")["messages"][1]
+    assert metric["payload"] == "metric speed = null, Quality 0 (bad/invalid)"
+    topics = asked(tmp_path, "pump/mode", "--write", "auto")["topics"]
+    assert topics == ["a/pump/mode/set", "spBv1.0/north/DCMD/gw1/pump"]
+
+
+def test_what_a_device_calls_no_value_says_why(tmp_path: Path) -> None:
+    found = asked(tmp_path, "pump/flow", "--raw", "FFFF")
+    assert steps(found)[1] == ("raw", 65535)
+    assert {"name": "invalid", "how": "0xffff in the device: no value"} in found["steps"]
+    assert (found.get("value"), found["quality"]) == (None, "bad/invalid")
+
+
+def test_a_command_goes_back_to_requests_and_nothing_is_sent(tmp_path: Path) -> None:
+    found = asked(tmp_path, "pump/flow", "--write", "120")
+    assert steps(found) == [
+        ("checks", "passed"), ("expression", 2), ("raw", 2), ("request", "06 00 02 00 02"),
+    ]  # fmt: skip
+    assert found["topics"] == ["a/pump/flow/set"]
+    said = ask(tmp_path, "pump/flow", "--write", "120")
+    assert said.exit_code == 0
+    assert "function 06: write register 2 = 0002" in said.output
+    assert said.output.endswith("nothing was sent\n")
+
+
+@pytest.mark.parametrize(
+    ("words", "reason"),
+    [
+        (("pump/flow", "--write", "601"), "601.0 l/h is above 600 l/h"),
+        (("pump/speed", "--write", "1"), "read-only"),
+        (("pump/lamp", "--write", "true"), "nothing is known yet of hr:6, on which this write depends"),
+        (("pump/power", "--write", "5"), "nothing is known yet of hr:12"),
+    ],
+)
+def test_a_command_that_would_be_refused_says_why(
+    words: tuple[str, ...], reason: str, tmp_path: Path
+) -> None:
+    assert reason in asked(tmp_path, *words)["refused"]
+    assert ask(tmp_path, *words).exit_code == 1
+
+
+@pytest.mark.parametrize(
+    ("words", "reason"),
+    [
+        (("pomp/flow", "--raw", "00"), "found no device 'pomp', expected"),
+        (("pump/flaw", "--raw", "00"), "found no tag 'pump/flaw'"),
+        (("pump/flow", "--raw", "00"), "found 1 bytes, expected 2 for the 1 registers of pump/flow"),
+        (("pump/flow", "--raw", "zz"), "found 'zz', expected bytes in hexadecimal, such as '0x42 0x94'"),
+        (("pump/flow", "--value", "x"), "found 'x', expected"),
+        (("pump/flow", "--value", "1", "--write", "2"), "found value and write, expected one of them"),
+        (("pump/flow",), "found no value to follow, expected --raw, --value or --write, or a running"),
+        (("pump/total", "--value", "1"), "looks back at earlier values"),
+        (("all/sum", "--value", "1"), "which is calculated: expected none, to see it live"),
+    ],
+)
+def test_what_cannot_be_explained_says_what_was_expected(
+    words: tuple[str, ...], reason: str, tmp_path: Path
+) -> None:
+    assert reason in str(ask(tmp_path, *words).exception)
+
+
+def test_where_no_gateway_answers_it_is_said_what_to_do() -> None:
+    url = f"http://127.0.0.1:{dead_port()}"
+    done = CliRunner().invoke(cli, ["explain", "pump/flow", "--url", url])
+    assert str(done.exception) == (
+        f"no gateway answers at {url}: Connection refused. `--url` says where it listens; "
+        "`gateway explain pump/flow DIR` needs none"
+    )
+
+
+@pytest.mark.parametrize("columns", ["80", "120"])
+def test_it_fits_a_terminal_and_keeps_topics_whole(columns: str) -> None:
+    done = CliRunner().invoke(
+        cli, ["explain", "boiler/burner", DEMO, "--raw", "01A9"], env={"COLUMNS": columns}
+    )
+    assert done.exit_code == 0
+    lines = done.output.splitlines()
+    assert max(map(len, lines)) <= int(columns)
+    assert lines[0] == "boiler/burner  42.5 %  good  as given"
+    assert "\N{RIGHTWARDS ARROW} plant/demo/boiler/burner" in lines
+
+
+def test_payloads_stay_whole_to_be_copied() -> None:
+    done = CliRunner().invoke(cli, ["explain", "boiler/burner", DEMO, "--raw", "01A9"], env={"COLUMNS": "40"})
+    payloads = [json.loads(line) for line in done.output.splitlines() if line.startswith("  {")]
+    assert [one["v"] for one in payloads] == [42.5, {"burner": 42.5}]

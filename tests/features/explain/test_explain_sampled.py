@@ -1,0 +1,67 @@
+"""`gateway explain` at a CAN device, which says more values than are taken."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from drivers.can import explain
+from gateway.aio.clock import SystemClock
+from gateway.config.load import load
+from gateway.core.quality import GOOD
+from gateway.features.explain.api import Question
+from gateway.features.explain.guide import Guide
+from gateway.pipeline.flow.image import Reading
+from gateway.pipeline.plan.compiled import compile_site
+from gateway.pipeline.plan.kinds import kinds
+
+SITE = """
+version: 1
+gateway: {name: gw}
+links: {bus: {driver: can, channel: can0}}
+devices: {pump: {link: bus, tags: {speed: {at: "0x181:0|16@1+"}}}}
+"""
+
+
+class Running:
+    """A gateway whose last scan had this value. As `LivePorts`."""
+
+    def __init__(self, reading: Reading) -> None:
+        self._reading = reading
+
+    def reading(self, _device: str, _tag: str) -> Reading:
+        return self._reading
+
+    def driver(self, _device: str) -> object:
+        return object()
+
+    def interventions(self, _point: str) -> tuple[()]:
+        return ()
+
+    def standing(self, *_place: object) -> None:
+        return None
+
+
+@pytest.mark.parametrize(("value", "last"), [(5, ["message", "bits", "raw", "quality"]), (4, ["last scan"])])
+def test_a_message_that_came_after_the_last_scan_is_told_from_it(
+    value: int, last: list[str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (tmp_path / "gateway.yaml").write_text(SITE)
+    compiled = compile_site(load(tmp_path, kinds()))
+    (layout,) = compiled.layouts
+    reading = Reading(
+        point=layout.points[0], value=value, quality=GOOD, received_ns=1, monotonic_ns=1,
+        source_time_ns=None, scan="normal", change=1,
+    )  # fmt: skip
+    monkeypatch.setattr(explain, "held", lambda *_place: b"\x05\x00")
+    guide = Guide(
+        compiled, clock=SystemClock(), routes=lambda *_rule: (), objection=lambda _said: "",
+        command_topics=lambda _tag: (), live=Running(reading),  # type: ignore[arg-type]  # what it asks of one
+    )  # fmt: skip
+    found = guide.explain(Question(tag="pump/speed"))
+    assert found.value == value
+    steps = {step.name: step.value for step in found.steps}
+    assert steps["raw"] == 5
+    assert set(last) <= set(steps)
+    assert ("last scan" in steps) == (value != 5)

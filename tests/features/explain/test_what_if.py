@@ -1,0 +1,114 @@
+"""What calculated tags would be, beside what a gateway with these values makes of them."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from click.testing import CliRunner, Result
+
+from gateway.cli.main import cli
+from gateway.core.quality import BAD, COMM_LOST
+from gateway.features.explain.what_if import Change, what_if
+from tests.api.fake_source import FakeSource, point
+from tests.pipeline.plan.test_virtual import SITE, compiled
+from tests.terminal.test_watch import served
+
+TAGS = (
+    "sum: {expr: pump-1/u + pump-2/u}",
+    "half: {expr: sum / 2}",
+    "rarely: {expr: pump-1/u * 10, scan: slow}",
+    "other: {expr: pump-2/max + 1}",
+    "energy: {expr: prev + pump-1/u, start: 0}",
+    "cost: {expr: energy * 2}",
+    "strange: {expr: outlier(pump-1/u)}",
+)
+NOW = {
+    "pump-1/u": (1, 0),
+    "pump-1/i": (0, 0),
+    "pump-1/on": (True, 0),
+    "pump-2/u": (2, 0),
+    "pump-2/max": (0, 0),
+    "hall/sum": (3.0, 0),
+    "hall/half": (1.5, 0),
+    "hall/rarely": (10.0, 0),
+    "hall/other": (1.0, 0),
+    "hall/energy": (50.0, 0),
+    "hall/cost": (100.0, 0),
+    "hall/strange": (0.5, 0),
+}
+
+
+def test_what_follows_from_other_values(tmp_path: Path) -> None:
+    plan = compiled(tmp_path, *TAGS).virtual
+    found = what_if(plan, NOW, {"pump-1/u": 5})
+    assert set(found.changes) == {
+        Change("hall/sum", (3.0, 0), (7.0, 0)),
+        Change("hall/half", (1.5, 0), (3.5, 0)),
+        Change("hall/rarely", (10.0, 0), (50.0, 0)),
+    }
+    assert found.unknown == ("hall/energy", "hall/cost", "hall/strange")
+
+
+def test_calculated_tags_can_have_other_values_too(tmp_path: Path) -> None:
+    plan = compiled(tmp_path, *TAGS).virtual
+    assert what_if(plan, NOW, {"hall/sum": 8.0}).changes == (Change("hall/half", (1.5, 0), (4.0, 0)),)
+    assert what_if(plan, NOW, {"hall/energy": 1.0}).changes == (Change("hall/cost", (100.0, 0), (2.0, 0)),)
+
+
+def test_what_is_bad_stays_bad(tmp_path: Path) -> None:
+    plan, lost = compiled(tmp_path, *TAGS).virtual, (None, BAD | COMM_LOST)
+    now = NOW | {"pump-2/u": lost, "hall/sum": lost, "hall/half": lost}
+    assert [one.tag for one in what_if(plan, now, {"pump-1/u": 5}).changes] == ["hall/rarely"]
+
+
+OVER_TIME = (
+    "peak: {expr: max(pump-1/u), every: 1h}",
+    "month: {expr: max(peak), every: month}",
+    "rest: {expr: 100 - peak}",
+    'high: {expr: "share(pump-1/u > 4)", over: 1h}',
+    "batch: {expr: count(pump-2/u), while: pump-1/on}",
+    "away: {expr: max(pump-2/u), every: 1h}",
+)
+
+
+def test_tags_over_time_and_what_is_made_of_them_are_named(tmp_path: Path) -> None:
+    site = compiled(tmp_path, *OVER_TIME)
+    found = what_if(site.virtual, NOW, {"pump-1/u": 5}, site.windows)
+    assert (found.changes, set(found.unknown)) == (
+        (),
+        {"hall/peak", "hall/month", "hall/rest", "hall/high"},
+    )
+    assert what_if(site.virtual, NOW, {"pump-1/u": 3}, site.windows).unknown.count("hall/high") == 0
+    assert what_if(site.virtual, NOW, {"pump-1/on": False}, site.windows).unknown == ("hall/batch",)
+    found = what_if(site.virtual, NOW | {"hall/peak": (1.0, 0)}, {"hall/peak": 40.0}, site.windows)
+    assert found.changes == (Change("hall/rest", (99.0, 0), (60.0, 0)),)
+    assert found.unknown == ("hall/month",)
+
+
+def test_what_a_bridge_gives_is_shown(tmp_path: Path) -> None:
+    bridge = "bridge: [{from: pump-1/u, to: pump-2/max, expr: value * 2}]\n"
+    site = compiled(
+        tmp_path,
+        *OVER_TIME,
+        site=bridge + SITE.replace('"hr:1", type: uint16', '"hr:1", type: uint16, write: {}'),
+    )
+    found = what_if(site.virtual, NOW, {"pump-1/u": 5}, site.windows)
+    assert [(one.tag, one.after) for one in found.changes] == [
+        ("bridge:pump-1/u = value * 2 as int", (10, 0))
+    ]
+
+
+def test_the_command_asks_a_running_gateway(tmp_path: Path) -> None:
+    compiled(tmp_path, *TAGS, *OVER_TIME)
+    source = FakeSource()
+    source.point_list = [point(name, value) for name, (value, _) in NOW.items()]
+    with served(source) as url:
+
+        def ask(word: str) -> Result:
+            return CliRunner().invoke(cli, ["what-if", word, "--config", str(tmp_path), "--url", url])
+
+        lines = [line.split() for line in ask("pump-1/u=5").output.splitlines()]
+        assert ["hall/sum", "3", "\N{RIGHTWARDS ARROW}", "7"] in lines
+        assert "hall/peak would change too, but depends on earlier values".split() in lines
+        assert lines[-1] == ["nothing", "was", "written"]
+        assert "found no tag 'pump-1/uu', expected" in str(ask("pump-1/uu=5").exception)

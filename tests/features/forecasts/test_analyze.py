@@ -1,0 +1,215 @@
+"""Questions with a deadline: an analyst far away answers, else a process of this machine."""
+
+import asyncio
+import importlib.util
+import json
+from pathlib import Path
+
+import msgspec
+import pytest
+
+from gateway.core.errors import GatewayError
+from gateway.core.point import Point, ValueType
+from gateway.features.forecasts import service as analyze
+from gateway.features.forecasts.api import SeriesQuestion, answer_analyze
+from gateway.features.forecasts.config import AnalyzeSection
+from gateway.features.forecasts.service import Analysis
+from gateway.pipeline.flow.image import Reading
+from gateway.pipeline.flow.uplink import CommandMessage
+from gateway.pipeline.journal.buckets import Bucket
+from gateway.pipeline.journal.historian import Page
+
+LEVEL = Point(device="tank", tag="level", type=ValueType.FLOAT, unit="%", low=0.0, high=100.0)
+MINUTE_NS = 60_000_000_000
+EXAMPLE = Path(__file__).parents[3] / "examples" / "analyst.py"
+
+
+class Site:
+    """A history, and an uplink whose other end says what `answer` gives."""
+
+    def __init__(self, values, answer=None, **section):
+        self.values, self.answer, self.asked = values, answer, []
+        self.was_asked = asyncio.Event()
+        self.analysis = Analysis(
+            history=self,
+            read=lambda device, tag: self.reading() if (device, tag) == ("tank", "level") else None,
+            publish=self.publish,
+            connection=lambda _uplink: 1,
+            launch=lambda _name, work: asyncio.ensure_future(work),
+        )
+        self.section = AnalyzeSection.model_validate(section)
+
+    def reading(self):
+        return Reading(LEVEL, 1.0, 0, 0, 0, None, "normal", 1)
+
+    def wall_ns(self):
+        return 1_000_000 * MINUTE_NS
+
+    def ask(self, question, *, done, failed):
+        end = question.to_ns // question.every_ns * question.every_ns
+        done(
+            Page(
+                rows=tuple(
+                    Bucket(
+                        point=LEVEL, start_ns=end - (back + 1) * question.every_ns,
+                        end_ns=end - back * question.every_ns, count=1, not_good=0,
+                        minimum=value, maximum=value, mean=value, first=value, last=value, good=1.0,
+                    )
+                    for back, value in reversed(list(enumerate(reversed(self.values))))
+                ),
+                after="",
+            )
+        )  # fmt: skip
+        return lambda: None
+
+    async def publish(self, uplink, topic, payload):
+        self.asked.append((uplink, topic.decode(), json.loads(payload)))
+        self.was_asked.set()
+        if self.answer is not None and (said := self.answer(payload)) is not None:
+            message = CommandMessage(
+                uplink=uplink,
+                topic="a/answer",
+                payload=said,
+                arrival=None,
+                acknowledge=lambda: None,
+                reply=None,
+            )
+            asyncio.get_running_loop().call_soon(self.analysis.hear, message)
+
+    def forecast(self, tag="tank/level", ahead_s=3600.0):
+        async def go():
+            await self.analysis.start(self.section)
+            return await self.analysis.forecast(tag, ahead_s)
+
+        return asyncio.run(go())
+
+
+def test_a_process_of_this_machine_answers_and_stays_within_the_range_of_the_tag():
+    advice = Site([float(value) for value in range(20, 99)]).forecast()
+    assert (advice.tag, advice.unit, advice.value, advice.high) == ("tank/level", "%", 100.0, 100.0)
+    assert advice.clamped
+    assert advice.by.startswith("this gateway, ")
+
+
+def test_a_value_that_nobody_knows_now_is_foreseen_from_when_it_was_known():
+    advice = Site([float(value) for value in range(60)] + [None] * 6).forecast()
+    assert advice.value == pytest.approx(59 + 6 + 12, abs=3)
+
+
+def test_an_analyst_far_away_answers_first_and_the_example_is_one():
+    spec = importlib.util.spec_from_file_location("analyst", EXAMPLE)
+    example = importlib.util.module_from_spec(spec)
+    spec.loader.exec_module(example)
+    site = Site([50.0, None, 51.0] * 10, example.answer, uplink="cloud", topic="plant/gw1/analyze")
+    advice = site.forecast()
+    assert advice.by == "cloud, example"
+    assert 50 < advice.value < 51
+    [(uplink, topic, question)] = site.asked
+    assert (uplink, topic, question["every_s"], question["unit"]) == ("cloud", "plant/gw1/analyze", 300, "%")
+    assert question["values"][-3:] == [50.0, None, 51.0]
+
+
+@pytest.mark.parametrize(
+    "said",
+    [
+        b"{",
+        b'{"id": "another", "value": 1, "low": 0, "high": 2, "confidence": 1}',
+        b'{"id": "%s", "value": 3, "low": 0, "high": 2, "confidence": 1}',
+        None,
+    ],
+)
+def test_without_a_useful_answer_in_time_this_gateway_answers(said):
+
+    def answer(payload):
+        return said and said.replace(b"%s", json.loads(payload)["id"].encode())
+
+    site = Site([50.0] * 50, answer, uplink="cloud", topic="t", within="1s")
+    site.section = site.section.model_copy(update={"within_ns": 50_000_000})
+    assert site.forecast().by == "this gateway, smoothing"
+
+
+@pytest.mark.parametrize(
+    ("values", "tag", "ahead_s", "why"),
+    [
+        ([50.0] * 50, "tank/levle", 60, "there is no tag tank/levle"),
+        ([50.0] * 50, "tank/level", 8 * 86_400, "expected 1s to 7d"),
+        ([None] * 50, "tank/level", 60, "nothing is recorded of tank/level"),
+        ([50.0] * 30, "tank/level", 60, "too little is recorded of tank/level: 150s, and 3m are needed"),
+        ([50.0] * 50 + [None] * 24, "tank/level", 60, "9m are needed, as it has no good value since 2m"),
+    ],
+)
+def test_why_nobody_can_say(values, tag, ahead_s, why):
+    with pytest.raises(GatewayError, match=why):
+        Site(values).forecast(tag, ahead_s)
+
+
+def test_over_http_and_only_two_at_once():
+    async def go():
+        site = Site([50.0] * 50)
+        ask = "tag=tank/level&ahead=1h"
+        pending = [answer_analyze(site.analysis, b"GET", "", ask, "") for _ in range(2)]
+        await asyncio.sleep(0)
+        found = []
+        answer_analyze(site.analysis, b"GET", "", ask, "").then(found.append)
+        assert (found[0].code, b"ask again" in found[0].body) == (503, True)
+        both = asyncio.get_running_loop().create_future()
+        pending[0].then(lambda response: pending[1].then(lambda other: both.set_result((response, other))))
+        async with asyncio.timeout(analyze.LOCAL_S):
+            response, _ = await both
+        assert msgspec.json.decode(response.body)["value"] == 50.0
+        assert answer_analyze(site.analysis, b"GET", "", "tag=tank/level", "").code == 400
+
+    asyncio.run(go())
+
+
+def test_who_waits_for_an_analyst_far_away_is_told_that_the_gateway_stops():
+    async def go():
+        site = Site([50.0] * 50, uplink="cloud", topic="t", within="30s")
+        await site.analysis.start(site.section)
+        pending = answer_analyze(site.analysis, b"GET", "", "tag=tank/level&ahead=1h", "")
+        await site.was_asked.wait()
+        await site.analysis.stop()
+        found = asyncio.get_running_loop().create_future()
+        pending.then(found.set_result)
+        async with asyncio.timeout(analyze.LOCAL_S):
+            response = await found
+        assert (response.code, b"the gateway stops" in response.body) == (503, True)
+
+    asyncio.run(go())
+
+
+def advise_on(site, values, choices=()):
+    async def go():
+        await site.analysis.start(site.section)
+        return await site.analysis.advise_on(
+            SeriesQuestion(
+                name="sites/lag/a/*",
+                unit="s",
+                every_s=3600,
+                values=values,
+                choices=list(choices),
+                within_s=60,
+            )
+        )
+
+    return asyncio.run(go())
+
+
+def test_policies_get_the_choice_of_an_analyst_far_away():
+    def answer(payload):
+        said = {"value": 3, "low": 2, "high": 4, "confidence": 0.8, "choice": "wait"}
+        return json.dumps({"id": json.loads(payload)["id"], **said}).encode()
+
+    site = Site([1.0] * 30, answer, uplink="cloud", topic="a")
+    advice = advise_on(site, [1.0], ["later", "wait"])
+    assert (advice.value, advice.choice, advice.by) == (3, "wait", "cloud")
+    site.forecast()
+    assert [question.get("choices") for _, _, question in site.asked] == [["later", "wait"], None]
+
+
+def test_this_machine_foresees_the_hour_in_which_a_site_reads():
+    hours = [float(hour % 24 == 14) for hour in range(24 * 10 + 14)]
+    advice = advise_on(Site([]), hours)
+    assert advice.value == pytest.approx(1, abs=0.1)
+    assert advice.confidence > 0.5
+    assert not advice.choice

@@ -1,0 +1,79 @@
+"""What values will be, beside what they were then."""
+
+import math
+import random
+
+import numpy
+import pytest
+
+from gateway.features.forecasts.forecast import autoregressive, filled, forecast, smoothed
+
+DAY = 96
+
+
+def series(kind, count=500, seed=3):
+    dice, value = random.Random(seed), 0.0
+    for step in range(count):
+        noise = dice.gauss(0, 1)
+        if kind == "ramp":
+            yield 0.5 * step + noise
+        elif kind == "day":
+            yield 50 + 20 * math.sin(step / DAY * 2 * math.pi) + noise
+        elif kind == "returns":
+            value = 0.9 * value + noise
+            yield value
+        else:
+            value += noise
+            yield value
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("kind", ["day", "walks", "ramp", "returns"])
+def test_the_truth_is_between_low_and_high_about_as_often_as_it_says(kind):
+    said, inside = [], 0
+    for seed in range(40):
+        values = list(series(kind, seed=seed))
+        found = forecast(values[:-12], 12, day=DAY)
+        said.append(found.confidence)
+        inside += found.low <= values[-1] <= found.high
+    assert inside / 40 >= sum(said) / 40 - 0.2
+    assert inside / 40 > 0.6
+
+
+@pytest.mark.long
+def test_it_is_better_than_to_say_that_nothing_changes():
+    for kind in ("ramp", "day"):
+        values = list(series(kind))
+        truth = [values[end + 11] for end in range(300, 480, 9)]
+        ours = [forecast(values[:end], 12, day=DAY).value for end in range(300, 480, 9)]
+        same = [values[end - 1] for end in range(300, 480, 9)]
+        assert off(ours, truth) < 0.5 * off(same, truth), kind
+
+
+def off(guesses, truth):
+    return sum(abs(one - other) for one, other in zip(guesses, truth, strict=True))
+
+
+def test_the_autoregressive_weights_solve_the_equations_of_yule_and_walker():
+    """Beside numpy's solution of the whole matrix."""
+    values = list(series("returns", 300))
+    apart = numpy.array(values) - numpy.mean(values)
+    related = [float(apart[lag:] @ apart[: len(apart) - lag]) / len(apart) for lag in range(7)]
+    best = None
+    for order in range(1, 7):
+        matrix = [[related[abs(row - column)] for column in range(order)] for row in range(order)]
+        weights = numpy.linalg.solve(matrix, related[1 : order + 1])
+        error = related[0] - weights @ related[1 : order + 1]
+        criterion = len(values) * math.log(error) + 2 * order
+        if best is None or criterion < best[0]:
+            best = criterion, weights
+    expected = float(numpy.mean(values) + best[1] @ apart[::-1][: len(best[1])])
+    assert autoregressive(values, 1, differences=0) == pytest.approx(expected)
+
+
+def test_gaps_hold_the_value_before_and_too_little_gives_nothing():
+    assert filled([None, math.nan, 1.0, None, 3.0]) == [1.0, 1.0, 3.0]
+    assert forecast([None] * 100 + [1.0] * 20, 1) is None
+    assert forecast([1.0] * 40, 20) is None
+    assert forecast([5.0] * 100, 12).value == 5.0
+    assert smoothed([5.0, 5.0], 3) == 5.0

@@ -1,0 +1,187 @@
+"""Gateways share by the store of a cluster: members, and gateways outside with a copy of it."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from typing import Any
+
+import pytest
+
+from gateway.cluster.api import (
+    Applied,
+    ChangesView,
+    ChangeView,
+    ClusterRequest,
+    Interest,
+    KeysView,
+    KeyView,
+    LargeValues,
+)
+from gateway.config.load import check
+from gateway.core.errors import GatewayError
+from gateway.core.replica import News, State
+from gateway.features.shadows import cluster
+from gateway.features.shadows.cluster import ClusterExchange
+from gateway.features.shadows.other_side import OtherSide, SavedSide
+from gateway.pipeline.plan.kinds import kinds
+
+
+class Store:
+    """As `ClusterSource`, of a cluster that always answers."""
+
+    def __init__(self) -> None:
+        self.changes: list[ChangeView] = []
+        self.changed = asyncio.Event()
+        self.files: dict[str, bytes] = {}
+        self.lost: set[str] = set()
+
+    def view(self) -> Any:
+        raise NotImplementedError
+
+    def large_values(self) -> LargeValues:
+        return self
+
+    async def keep(self, data: bytes, content_type: str) -> str:
+        assert content_type == "application/json"
+        self.files[f"file {len(self.files)}"] = data
+        return f"file {len(self.files) - 1}"
+
+    async def content(self, value: str) -> bytes | None:
+        if value in self.lost:
+            raise GatewayError("no member has it")
+        return self.files.get(value)
+
+    def execute(
+        self,
+        request: ClusterRequest,
+        *,
+        done: Callable[[KeyView | KeysView | Applied], None],
+        refused: object,
+    ) -> None:
+        if request.action == "put":
+            self.changes.append(
+                ChangeView(revision=len(self.changes) + 1, key=request.key, value=request.value)
+            )
+            self.changed.set()
+            done(Applied(done="", revision=len(self.changes)))
+        else:
+            held = {one.key: KeyView(key=one.key, value=one.value) for one in self.changes}
+            done(KeysView(revision=len(self.changes), keys=tuple(held.values()), is_all=True))
+
+    def follow(self, interest: Interest, *, done: Callable[[ChangesView], None], refused: object) -> None:
+        async def wait() -> None:
+            after = interest.after or 0
+            while len(self.changes) <= after:
+                self.changed.clear()
+                await self.changed.wait()
+            done(ChangesView(revision=len(self.changes), changes=tuple(self.changes[after:])))
+
+        asyncio.get_running_loop().create_task(wait())
+
+
+class Gateway:
+    """Answers whatever it hears, as the service does."""
+
+    def __init__(self, name: str, store: Store) -> None:
+        self.side = OtherSide(SavedSide(State(site=f"{name}/1")), new_site=str)
+        self.tasks: set[asyncio.Task[None]] = set()
+        self.exchange = ClusterExchange(
+            cluster=lambda: store,
+            gateway=name,
+            launch=lambda _name, work: self.tasks.add(asyncio.get_running_loop().create_task(work)),
+            heard=self.heard,
+        )
+        self.exchange.use(["recipes"])
+
+    def heard(self, topic: str, news: News) -> None:
+        self.side.hear(news)
+        self.exchange.send(topic, self.side)
+
+
+def test_each_change_is_told_once_and_then_there_is_silence() -> None:
+    async def go() -> None:
+        store = Store()
+        gateways = [Gateway("gw-1", store), Gateway("gw-2", store)]
+
+        async def pass_time() -> None:
+            for _ in range(20):
+                for one in gateways:
+                    one.exchange.each_second()
+                for _ in range(10):
+                    await asyncio.sleep(0)
+
+        await pass_time()
+        for number, one in enumerate(gateways, 1):
+            before = len(store.changes)
+            one.side.replica.write({"documents/steel": number}, 1_000 * number)
+            one.exchange.send("recipes", one.side)
+            await pass_time()
+            told = store.changes[before:]
+            assert [change.key for change in told] == [
+                f"recipes/gw-{number}",
+                f"recipes/gw-{3 - number}",
+            ]
+            for each in gateways:
+                assert each.side.replica.changes("documents/steel")[-1].value == number
+        for one in gateways:
+            for task in one.tasks:
+                task.cancel()
+
+    asyncio.run(go())
+
+
+def test_what_is_too_long_for_a_value_is_a_file(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(cluster, "AGAIN_S", 0.0)
+
+    async def go() -> None:
+        store = Store()
+        first, second = [Gateway("gw-1", store), Gateway("gw-2", store)]
+
+        async def pass_time() -> None:
+            for _ in range(20):
+                for one in (first, second):
+                    one.exchange.each_second()
+                for _ in range(10):
+                    await asyncio.sleep(0)
+
+        values = {f"documents/{number}": "x" * 48_000 for number in range(30)}
+        first.side.replica.write(values, 1_000)
+        first.exchange.send("recipes", first.side)
+        store.lost.add("file 0")
+        await pass_time()
+        assert second.exchange.trouble == "recipes/gw-1: no member has it"
+        store.lost.clear()
+        await pass_time()
+        assert len(second.side.replica) == 30
+        assert second.exchange.trouble == ""
+        first.side.replica.write({"documents/0": 1}, 2_000)  # all of it again, and not each second
+        first.exchange.send("recipes", first.side)
+        await pass_time()
+        assert second.side.replica.changes("documents/0")[-1].value != 1
+        monkeypatch.setattr(cluster, "FILE_EVERY_S", 0.0)
+        await pass_time()
+        assert second.side.replica.changes("documents/0")[-1].value == 1
+        for one in (first, second):
+            for task in one.tasks:
+                task.cancel()
+
+    asyncio.run(go())
+
+
+def test_a_gateway_outside_shares_with_a_cluster_too(tmp_path: Any) -> None:
+    text = "version: 1\ngateway: {name: gw1}\nsync: [{documents: recipes, uplink: cluster, topic: recipes}]\n"
+    (tmp_path / "gateway.yaml").write_text(text)
+    [error] = check(tmp_path, kinds()).errors
+    assert "no uplink 'cluster'" in error
+    (tmp_path / "gateway.yaml").write_text(text + 'cache: {cluster: plant, members: {1: "10.0.0.1:7400"}}\n')
+    assert check(tmp_path, kinds()).errors == ()
+    text = (
+        text.replace("documents: recipes", "configuration: true")
+        + 'cache: {cluster: p, members: {1: "a:1"}}\n'
+    )
+    (tmp_path / "gateway.yaml").write_text(text)
+    [error] = check(tmp_path, kinds()).errors
+    assert "found 'recipes' without {gateway}, expected a topic for each gateway" in error
+    (tmp_path / "gateway.yaml").write_text(text.replace("topic: recipes", "topic: 'recipes/{gateway}'"))
+    assert check(tmp_path, kinds()).errors == ()

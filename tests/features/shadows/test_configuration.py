@@ -1,0 +1,153 @@
+"""The configuration that a cloud sees, wants otherwise, and that a person takes over."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from pathlib import Path
+
+import pytest
+from click.testing import CliRunner
+
+from gateway.cli.main import cli
+from gateway.core.both_changed import BothChanged
+from gateway.core.replica import State
+from gateway.disk.filesystem import RealFileSystem
+from gateway.features.shadows.configuration import SharedConfiguration
+from gateway.features.shadows.messages import DesiredChange
+from gateway.features.shadows.other_side import OtherSide, SavedSide
+from gateway.pipeline.plan.kinds import kinds
+from gateway.pipeline.plan.trial import try_out
+from tests.virtual_time import run
+
+SITE = "version: 1\ngateway: {name: gw}\ninclude: more/*.yaml\n"
+MORE = "scan: {fast: 1s}\n"
+
+
+class Rig:
+    """A configuration with a state directory inside, as on a workbench."""
+
+    def __init__(self, home: Path, rule: BothChanged = "newest") -> None:
+        self.home = home
+        (home / "more").mkdir(parents=True)
+        (home / "gateway.yaml").write_text(SITE)
+        (home / "more" / "scan.yaml").write_text(MORE)
+        self.side = OtherSide(SavedSide(State(site="gw/1")), new_site=str)
+        self.now_ms = 1_000
+        self.shared = SharedConfiguration(
+            home,
+            home / "state" / "shared" / "configuration",
+            self.side,
+            rule,
+            check=self._check,
+            kinds=kinds(),
+            filesystem=RealFileSystem(),
+            run_in_thread=self._run,
+            now_ms=self._now_ms,
+        )
+
+    def _now_ms(self) -> int:
+        self.now_ms += 1
+        return self.now_ms
+
+    async def _check(self, files: Mapping[str, str]) -> Sequence[str]:
+        instead = {self.home / name: text.encode() for name, text in files.items()}
+        return try_out(self.home, instead, state=self.home / "state").below(self.home).errors
+
+    async def _run(self, work: Callable[[], None]) -> None:
+        work()
+
+    async def want(self, at_ms: int | None = None, **files: str) -> dict[str, str]:
+        """What is said of them."""
+        values = {f"desired/{name}": text for name, text in files.items()}
+        self.shared.hear(DesiredChange(values=values, at_ms=at_ms))
+        await self.shared.look()
+        return self.told("delta")
+
+    def told(self, part: str) -> dict[str, str]:
+        replica = self.side.replica
+        last = {path: replica.changes(path)[-1] for path in replica if path.startswith(f"{part}/")}
+        return {path.removeprefix(f"{part}/"): one.value for path, one in last.items() if not one.is_removed}
+
+
+def test_what_is_wanted_is_checked_and_a_person_takes_it_over(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def main() -> None:
+        rig = Rig(tmp_path)
+        await rig.shared.look()
+        assert rig.told("reported") == {"gateway.yaml": SITE, "more/scan.yaml": MORE}
+        delta = await rig.want(**{"more/scan.yaml": "scan: {fast: 1 second}\n"})
+        assert delta["more/scan.yaml"].startswith(
+            "more/scan.yaml:1:14: found '1 second', expected a duration"
+        )
+        delta = await rig.want(**{"../elsewhere.yaml": "x"})
+        assert "its name is not" in delta["../elsewhere.yaml"]
+        rig.shared.discard()
+        delta = await rig.want(**{"more/scan.yaml": "scan: {fast: 2s}\n"})
+        assert delta == {"more/scan.yaml": "no errors: `gateway shadow confirm configuration` takes it over"}
+        assert (tmp_path / "more" / "scan.yaml").read_text() == MORE
+
+        monkeypatch.chdir(tmp_path)
+        done = CliRunner().invoke(cli, ["shadow", "confirm", "configuration"])
+        assert done.exit_code == 0, done.output
+        assert (tmp_path / "more" / "scan.yaml").read_text() == "scan: {fast: 2s}\n"
+        rig.now_ms += 10_000
+        await rig.shared.look()
+        assert rig.told("delta") == {}
+        assert rig.told("reported")["more/scan.yaml"] == "scan: {fast: 2s}\n"
+        assert "nothing is wanted" in str(
+            CliRunner().invoke(cli, ["shadow", "confirm", "configuration"]).exception
+        )
+
+    run(main())
+
+
+@pytest.mark.parametrize(
+    ("rule", "counts"), [("newest", "here"), ("gateway", "here"), ("cloud", "there"), ("ask", "neither")]
+)
+def test_a_file_that_both_sides_changed(tmp_path: Path, rule: BothChanged, counts: str) -> None:
+    async def main() -> None:
+        rig = Rig(tmp_path, rule)
+        await rig.shared.look()
+        before_ms = rig.now_ms
+        (tmp_path / "more" / "scan.yaml").write_text("scan: {fast: 3s}\n")
+        rig.now_ms += 10_000
+        await rig.shared.look()
+        delta = await rig.want(before_ms, **{"more/scan.yaml": "scan: {fast: 2s}\n"})
+        staged = tmp_path / "state" / "shared" / "configuration" / "more" / "scan.yaml"
+        assert staged.exists() is (counts == "there")
+        assert bool(delta) is (counts != "here")
+        if counts == "neither":
+            assert "configuration/more/scan.yaml=cloud" in delta["more/scan.yaml"]
+            versions = staged.parents[2] / "configuration.undecided" / "more"
+            assert sorted(path.name for path in versions.iterdir()) == [
+                "scan.cloud.yaml",
+                "scan.gw.yaml",
+            ]
+            assert "expected" in rig.shared.choose("more/scan.yaml", "me")
+            assert rig.shared.choose("more/scan.yaml", "cloud") == ""
+            await rig.shared.look()
+            assert staged.read_text() == "scan: {fast: 2s}\n"
+            assert rig.told("delta")["more/scan.yaml"].startswith("no errors")
+        assert (tmp_path / "more" / "scan.yaml").read_text() == "scan: {fast: 3s}\n"
+
+    run(main())
+
+
+def test_secrets_stay_on_the_gateway_and_survive_a_change_by_the_cloud(tmp_path: Path) -> None:
+    async def main() -> None:
+        rig = Rig(tmp_path)
+        text = SITE + "notify: {to: {chat: {webhook: 'https://chat.example/s3cret'}}}\n"
+        (tmp_path / "gateway.yaml").write_text(text)
+        await rig.shared.look()
+        reported = rig.told("reported")["gateway.yaml"]
+        assert "s3cret" not in str(rig.side.saved())
+        for same in (reported, text):
+            assert await rig.want(**{"gateway.yaml": same}) == {}
+        moved = await rig.want(**{"gateway.yaml": reported.replace("webhook", "ca")})
+        assert "where its secret would be visible" in moved["gateway.yaml"]
+        delta = await rig.want(**{"gateway.yaml": reported + "# new\n"})
+        assert delta["gateway.yaml"].startswith("no errors")
+        assert (rig.shared.directory / "gateway.yaml").read_text() == text + "# new\n"
+
+    run(main())

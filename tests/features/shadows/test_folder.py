@@ -1,0 +1,287 @@
+"""Documents in a folder, shared with the other end: changed by people, by a cloud, by both, and torn."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from examples.shadow import Shadow
+from gateway.core.both_changed import BothChanged
+from gateway.core.replica import News, State
+from gateway.disk.filesystem import RealFileSystem
+from gateway.features.shadows.folder import SharedFolder
+from gateway.features.shadows.messages import decode, encode_news
+from gateway.features.shadows.other_side import OtherSide, SavedSide
+from tests.virtual_time import run
+
+
+class Rig:
+    """A folder and a cloud."""
+
+    def __init__(self, path: Path, rule: BothChanged = "newest", before: Rig | None = None) -> None:
+        self.path = path
+        self.now_ms = 1_000 if before is None else before.now_ms
+        self.cloud = Shadow("cloud", self._now_ms, rule) if before is None else before.cloud
+        saved = SavedSide(State(site="gw/1")) if before is None else before.folder.side.saved()
+        self.folder = SharedFolder(
+            path,
+            OtherSide(saved, new_site=lambda: "gw/2"),
+            rule,
+            known={} if before is None else before.folder.known,
+            filesystem=RealFileSystem(),
+            run_in_thread=self._run,
+            now_ms=self._now_ms,
+        )
+
+    def _now_ms(self) -> int:
+        self.now_ms += 1
+        return self.now_ms
+
+    async def _run(self, work: Callable[[], None]) -> None:
+        work()
+
+    def put(self, name: str, value: Any) -> None:
+        self.path.mkdir(exist_ok=True)
+        (self.path / f"{name}.json").write_text(value if isinstance(value, str) else json.dumps(value))
+
+    def files(self) -> dict[str, Any]:
+        return {path.stem: json.loads(path.read_text()) for path in self.path.iterdir()}
+
+    async def talk(self) -> None:
+        """Until both are silent."""
+        for _ in range(10):
+            await self.folder.look()
+            while (news := self.folder.side.next_news()) is not None:
+                self.folder.side.sent(news)
+                self.cloud.hear(encode_news(news))
+            message = self.cloud.next_message()
+            if message is not None:
+                said = decode(message.encode())
+                assert isinstance(said, News)
+                self.folder.hear(said)
+
+
+def test_both_ends_have_the_same_documents(tmp_path: Path) -> None:
+    async def main() -> None:
+        rig = Rig(tmp_path / "recipes")
+        rig.put("steel", {"speed": 3})
+        rig.cloud.want({"brass": {"speed": 5}}, "documents")
+        await rig.talk()
+        assert rig.files() == rig.cloud.documents == {"steel": {"speed": 3}, "brass": {"speed": 5}}
+        rig.cloud.want({"steel": None}, "documents")
+        (rig.path / "brass.json").write_text('\ufeff{"speed": 6}')  # as some editors save it
+        await rig.talk()
+        assert rig.cloud.documents == {"brass": {"speed": 6}}
+        assert [path.name for path in rig.path.iterdir()] == ["brass.json"]
+
+    run(main())
+
+
+def test_changes_of_both_ends_are_joined(tmp_path: Path) -> None:
+    async def main() -> None:
+        rig = Rig(tmp_path / "recipes", "fields")
+        rig.put("steel", {"speed": 3, "heat": 1})
+        await rig.talk()
+        rig.put("steel", {"speed": 4, "heat": 1})
+        rig.cloud.want({"steel/heat": 2}, "documents")
+        await rig.talk()
+        assert rig.files() == rig.cloud.documents == {"steel": {"speed": 4, "heat": 2}}
+
+    run(main())
+
+
+@pytest.mark.parametrize(
+    ("rule", "before", "here", "there", "expected"),
+    [
+        ("newest", {"a": 1, "b": 1}, {"a": 2, "b": 1}, {"a": 1, "b": 2}, {"a": 1, "b": 2}),
+        ("gateway", 1, 2, 3, 2),
+        ("cloud", 1, 2, 3, 3),
+        ("fields", {"a": 1, "b": [1]}, {"a": 2, "b": [1]}, {"b": [2]}, {"a": 2, "b": [2]}),
+        ("sum", {"good": 10, "by": "x"}, {"good": 12, "by": "y"}, {"good": 5}, {"good": 17, "by": "y"}),
+        ("set", {"who": ["a", "b"]}, {"who": ["b", "c"]}, {"who": {"d": True}}, {"who": ["b", "c", "d"]}),
+    ],
+)
+def test_both_ends_change_a_document_at_the_same_time(
+    tmp_path: Path, rule: BothChanged, before: Any, here: Any, there: Any, expected: Any
+) -> None:
+    async def main() -> None:
+        rig = Rig(tmp_path / "recipes", rule)
+        rig.put("steel", before)
+        await rig.talk()
+        assert rig.cloud.documents == {"steel": before}
+        rig.put("steel", here)
+        await rig.folder.look()
+        if rule == "sum":
+            rig.cloud.add({f"steel/{name}": more for name, more in there.items()})
+        elif rule == "fields":
+            rig.cloud.want({f"steel/{name}": value for name, value in there.items()}, "documents")
+        elif rule == "set":
+            rig.cloud.want({'steel/who/~2"d"': "d"}, "documents")
+        else:
+            rig.cloud.want({"steel": there}, "documents")
+        await rig.talk()
+        assert rig.files() == rig.cloud.documents == {"steel": expected}
+
+    run(main())
+
+
+def test_two_versions_are_kept_until_somebody_chooses(tmp_path: Path) -> None:
+    async def main() -> None:
+        rig = Rig(tmp_path / "recipes", "ask")
+        rig.put("steel", {"speed": 1})
+        await rig.talk()
+        rig.put("steel", {"speed": 2})
+        await rig.folder.look()
+        rig.cloud.want({"steel": {"speed": 3}}, "documents")
+        await rig.talk()
+        rig.put("steel", {"speed": 4})  # whoever goes on here does not decide
+        await rig.talk()
+        assert rig.files() == {"steel": {"speed": 4}}
+        versions = tmp_path / "recipes.undecided"
+        assert {path.name: json.loads(path.read_text()) for path in versions.iterdir()} == {
+            "steel.gw.json": {"speed": 4}, "steel.cloud.json": {"speed": 3},
+        }  # fmt: skip
+        assert rig.folder.choices("steel") == ("cloud", "gw")
+        assert "`gateway shadow confirm recipes/steel=cloud`" in rig.cloud.delta["steel"]
+        assert rig.cloud.versions("steel") == {"gw/1": {"speed": 4}, "cloud": {"speed": 3}}
+        assert "expected recipes/steel=cloud or recipes/steel=gw" in rig.folder.choose("steel", "")
+        assert rig.folder.choose("steel", "cloud") == ""
+        await rig.talk()
+        assert rig.files() == rig.cloud.documents == {"steel": {"speed": 3}}
+        assert (rig.cloud.delta, versions.exists()) == ({}, False)
+        assert rig.folder.choose("steel", "cloud") == "there are no two versions to choose between"
+
+    run(main())
+
+
+@pytest.mark.parametrize("rule", ["fields", "sum", "set"])
+def test_documents_stay_whole_where_another_rule_applies(tmp_path: Path, rule: BothChanged) -> None:
+    async def main() -> None:
+        value = {"good": 3, "who": ["a"], "more": {"x": None}}
+        rig = Rig(tmp_path / "recipes", rule)
+        rig.put("steel", value)
+        await rig.talk()
+        again = Rig(tmp_path / "recipes", "newest", before=rig)
+        again.cloud.both_changed = "newest"
+        await again.talk()
+        assert again.files() == again.cloud.documents == {"steel": value}
+
+    run(main())
+
+
+def test_nothing_is_left_of_a_document_that_one_end_removed(tmp_path: Path) -> None:
+    async def main() -> None:
+        rig = Rig(tmp_path / "recipes", "fields")
+        rig.put("steel", {"speed": 1, "heat": 1})
+        await rig.talk()
+        (rig.path / "steel.json").unlink()
+        await rig.folder.look()
+        rig.cloud.want({"steel/speed": 2}, "documents")
+        await rig.talk()
+        assert rig.files() == rig.cloud.documents == {}
+
+    run(main())
+
+
+def test_file_keeps_the_order_of_its_fields(tmp_path: Path) -> None:
+    async def main() -> None:
+        rig = Rig(tmp_path / "recipes", "fields")
+        rig.put("steel", {"speed": 1, "heat": 1})
+        await rig.talk()
+        rig.cloud.want({"steel/speed": 2, "steel/air": 0}, "documents")
+        await rig.talk()
+        assert list(rig.files()["steel"].items()) == [("speed", 2), ("heat", 1), ("air", 0)]
+
+    run(main())
+
+
+def test_file_that_somebody_is_editing_is_not_replaced(tmp_path: Path) -> None:
+    async def main() -> None:
+        rig = Rig(tmp_path / "recipes")
+        rig.put("steel", {"speed": 3})
+        await rig.talk()
+        rig.put("steel", '{"speed": 4')
+        rig.cloud.want({"steel": {"speed": 9}}, "documents")
+        await rig.talk()
+        assert (rig.path / "steel.json").read_text() == '{"speed": 4'
+        assert "not JSON" in rig.cloud.delta["steel"]
+        rig.put("steel", {"speed": 4})
+        await rig.talk()
+        assert rig.files() == rig.cloud.documents == {"steel": {"speed": 4}}
+        assert rig.cloud.delta == {}
+
+    run(main())
+
+
+def test_somebody_who_changes_a_file_right_after_the_gateway_is_heard(tmp_path: Path) -> None:
+    class Quick(RealFileSystem):
+        """An editor that waits for the file."""
+
+        is_waiting = True
+
+        def sync_directory(self, directory: Path) -> None:
+            super().sync_directory(directory)
+            if self.is_waiting and (directory / "steel.json").exists():
+                self.is_waiting = False
+                (directory / "steel.json").write_text('{"speed": 4}')
+
+    async def main() -> None:
+        rig = Rig(tmp_path / "recipes")
+        rig.folder._filesystem = Quick()  # type: ignore[misc]  # as if it were made with it
+        rig.cloud.want({"steel": {"speed": 3}}, "documents")
+        await rig.talk()
+        assert rig.files() == rig.cloud.documents == {"steel": {"speed": 4}}
+
+    run(main())
+
+
+def test_file_that_cannot_be_shared_says_why(tmp_path: Path) -> None:
+    async def main() -> None:
+        rig = Rig(tmp_path / "recipes")
+        rig.put("two words", 1)
+        rig.put("long", "x" * 50_000)
+        rig.put(".half", 1)
+        (rig.path / "loud.JSON").write_text("1")
+        await rig.talk()
+        assert rig.cloud.documents == {}
+        assert {name: why.split()[0] for name, why in rig.cloud.delta.items()} == {
+            "two words": "its", "long": "found", "loud": "found",
+        }  # fmt: skip
+
+    run(main())
+
+
+def test_what_changed_while_the_gateway_was_stopped_is_a_change(tmp_path: Path) -> None:
+    async def main() -> None:
+        rig = Rig(tmp_path / "recipes")
+        rig.put("steel", {"speed": 3})
+        rig.put("old", 1)
+        await rig.talk()
+        rig.put("steel", {"speed": 4})
+        (rig.path / "old.json").unlink()
+        rig.cloud.want({"brass": 1}, "documents")
+        again = Rig(tmp_path / "recipes", before=rig)
+        again.cloud.greet()
+        await again.talk()
+        assert again.files() == again.cloud.documents == {"steel": {"speed": 4}, "brass": 1}
+
+    run(main())
+
+
+def test_a_program_may_write_a_document_whole(tmp_path: Path) -> None:
+    async def main() -> None:
+        rig = Rig(tmp_path / "recipes", "fields")
+        rig.put("steel", {"speed": 9, "heat": 1})
+        await rig.talk()
+        rig.cloud.want({"steel": {"speed": 9}}, "documents")
+        await rig.talk()
+        assert rig.files() == rig.cloud.documents == {"steel": {"speed": 9}}
+        rig.put("steel", {"speed": 9, "air": 2})
+        await rig.talk()
+        assert rig.files() == rig.cloud.documents == {"steel": {"speed": 9, "air": 2}}
+
+    run(main())

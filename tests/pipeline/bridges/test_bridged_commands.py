@@ -1,0 +1,80 @@
+"""Commands on what a server shows calculated reach the tag behind it, in its own unit, with selections."""
+
+from __future__ import annotations
+
+from gateway.core.command import CommandResult, Outcome
+from gateway.core.point import Value
+from gateway.core.role import Role
+from gateway.pipeline.bridges.bridged_commands import BridgedCommandService
+from gateway.pipeline.bridges.route import InverseMapping
+from gateway.pipeline.translate.command import Refusal
+from tests.virtual_time import run
+
+
+class Commands:
+    def __init__(self) -> None:
+        self.seen: list[tuple[object, ...]] = []
+        self.refused: list[tuple[str, str, str]] = []
+
+    def offline_reason(self, device: str) -> str:
+        return f"{device} is away"
+
+    async def command(
+        self,
+        device: str,
+        tag: str,
+        value: Value,
+        *,
+        issuer: str,
+        selection: str = "",
+        role: Role | None = None,
+    ) -> CommandResult:
+        self.seen.append(("command", device, tag, value, issuer, selection, role))
+        return CommandResult(id="c", outcome=Outcome.SENT)
+
+    async def select(self, device: str, tag: str, value: Value, *, issuer: str) -> CommandResult:
+        self.seen.append(("select", device, tag, value, issuer))
+        return CommandResult(id="s", outcome=Outcome.ACCEPTED)
+
+    async def cancel(self, selection: str) -> None:
+        self.seen.append(("cancel", selection))
+
+    async def refuse(self, refusal: Refusal, *, issuer: str) -> None:
+        self.refused.append((refusal.target, refusal.reason, issuer))
+
+
+def halved(value: Value) -> Value:
+    if not isinstance(value, int):
+        raise ArithmeticError("no number")
+    return value // 2
+
+
+def test_select_operate_and_cancel_go_to_the_tag() -> None:
+    async def script() -> None:
+        commands = Commands()
+        bridged = BridgedCommandService(commands)
+        bridged.set({("bridge:a", "x = value * 2"): InverseMapping("a", "x", halved)})
+        assert (await bridged.select("bridge:a", "x = value * 2", 10, issuer="hmi")).id == "s"
+        result = await bridged.command("bridge:a", "x = value * 2", 10, issuer="hmi", selection="s")
+        assert result.outcome is Outcome.SENT
+        await bridged.cancel("s")
+        await bridged.select("a", "x", 10, issuer="hmi")
+        await bridged.command("a", "x", 10, issuer="hmi")
+        assert commands.seen == [
+            ("select", "a", "x", 5, "hmi"),
+            ("command", "a", "x", 5, "hmi", "s", None),
+            ("cancel", "s"),
+            ("select", "a", "x", 10, "hmi"),
+            ("command", "a", "x", 10, "hmi", "", None),
+        ]
+        assert bridged.offline_reason("bridge:a") == "a is away"
+        for refused in (
+            await bridged.command("bridge:a", "x = value * 2", "ten", issuer="hmi"),
+            await bridged.select("bridge:a", "x = value * 2", "ten", issuer="hmi"),
+        ):
+            assert refused.outcome is Outcome.REJECTED
+            assert refused.reason == "a/x: found 'ten', for which its expression has no value (no number)"
+        assert len(commands.seen) == 5
+        assert commands.refused == [("a/x", refused.reason, "hmi")] * 2, "each is in the audit file"
+
+    run(script())

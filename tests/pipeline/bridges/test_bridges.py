@@ -1,0 +1,527 @@
+"""Bridges: the newest value, once; each target device by itself; nothing repeated blindly."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable, Coroutine
+from typing import Any
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from gateway.core import quality as q
+from gateway.core.batch import Batch, Cause, Kind
+from gateway.core.command import CommandResult, Outcome, RefusalCause
+from gateway.core.point import Layout, Point, Value, ValueType
+from gateway.pipeline.bridges.bridges import Bridges
+from gateway.pipeline.bridges.echo import SUSPECT_AFTER
+from gateway.pipeline.bridges.lane import TRIES_MAX
+from gateway.pipeline.bridges.route import Bridge, Route
+from gateway.pipeline.flow.image import Reading
+from tests.aio.memory import LoopClock
+from tests.declared_limits import reaches
+from tests.virtual_time import run
+
+S = 1_000_000_000
+
+
+class Commands:
+    """A gatekeeper before devices that take their time, or are away."""
+
+    def __init__(self) -> None:
+        self.written: list[tuple[str, Value]] = []
+        self.away: set[str] = set()
+        self.takes_s: dict[str, float] = {}
+        self.answers: list[CommandResult] = []
+        self.asked = 0
+
+    def offline_reason(self, device: str) -> str:
+        self.asked += 1
+        return "no answer" if device in self.away else ""
+
+    async def command_automatically(
+        self, device: str, tag: str, value: Value, *, issuer: str
+    ) -> CommandResult:
+        assert issuer.startswith("bridge:")
+        await asyncio.sleep(self.takes_s.get(device, 0.01))
+        self.written.append((f"{device}/{tag}", value))
+        return self.answers.pop(0) if self.answers else CommandResult(id="", outcome=Outcome.SENT)
+
+
+RESULTS = {
+    "sent": CommandResult(id="", outcome=Outcome.SENT),
+    "unknown": CommandResult(id="", outcome=Outcome.UNKNOWN),
+    "rejected": CommandResult(id="", outcome=Outcome.REJECTED),
+    "busy": CommandResult(id="", outcome=Outcome.REJECTED, is_passing=True),
+    "expired": CommandResult(id="", outcome=Outcome.EXPIRED),
+}
+
+
+class Rig:
+    """Bridges from the points of one layout."""
+
+    def __init__(self, *routes: Route) -> None:
+        self.commands = Commands()
+        self.tasks: list[asyncio.Task[None]] = []
+        self.readings: dict[str, Reading] = {}
+        self.clock = LoopClock()
+        self.bridges = Bridges(commands=self.commands, read=self.read, clock=self.clock, launch=self.launch)
+        self.bridges.open()
+        self.layout = Layout(device="a", scan="s", points=[SOURCE, OTHER])
+        self.use(*routes)
+
+    def use(self, *routes: Route) -> None:
+        columns: dict[int, list[Route]] = {}
+        for route in routes:
+            columns.setdefault(self.layout.index[route.source.tag], []).append(route)
+        self.bridges.set([Bridge("b", {self.layout: columns})])
+
+    def launch(self, name: str, work: Coroutine[Any, Any, None]) -> None:
+        self.tasks.append(asyncio.get_running_loop().create_task(work, name=name))
+
+    def report(self, value: Value, quality: int = 0, *, tag: str = "x", **given: Any) -> None:
+        column = self.layout.index[tag]
+        batch = Batch(
+            layout=self.layout, values=(value,), columns=(column,), quality=quality, received_ns=0, **given
+        )
+        self.bridges.offer(batch, "b")
+
+    def read(self, device: str, tag: str) -> Reading | None:
+        return self.readings.get(f"{device}/{tag}")
+
+    def scan(self, name: str, value: Value, quality: int = 0) -> None:
+        """The target is read."""
+        device, _, tag = name.partition("/")
+        self.readings[name] = Reading(
+            point=Point(device=device, tag=tag, type=ValueType.INT), value=value, quality=quality,
+            received_ns=1, monotonic_ns=self.clock.monotonic_ns(), source_time_ns=None, scan="s", change=1,
+        )  # fmt: skip
+
+    def state(self) -> list[str]:
+        return [active.state for active in self.bridges.active_routes.values()]
+
+
+SOURCE = Point(device="a", tag="x", type=ValueType.INT)
+OTHER = Point(device="a", tag="y", type=ValueType.INT)
+
+
+def to(name: str, kind: ValueType = ValueType.INT, source: Point = SOURCE, **given: Any) -> Route:
+    device, _, tag = name.partition("/")
+    return Route(source=source, target=Point(device=device, tag=tag, type=kind, writable=True), **given)
+
+
+def played(script: Callable[[Rig], Awaitable[None]], *routes: Route) -> Rig:
+    async def main() -> Rig:
+        rig = Rig(*routes)
+        await script(rig)
+        for task in rig.tasks:
+            task.cancel()
+        return rig
+
+    return run(main())
+
+
+def test_while_a_target_is_slow_only_the_newest_waits() -> None:
+    async def script(rig: Rig) -> None:
+        rig.commands.takes_s["b"] = 1.0
+        for value in range(10):
+            rig.report(value)
+            await asyncio.sleep(0.05)
+        await asyncio.sleep(5)
+        assert rig.commands.written == [("b/t", 0), ("b/t", 9)]
+        (level,) = rig.bridges.levels()
+        assert (level.depth, level.limit, level.lost) == (0, 1, 8)
+
+    played(script, to("b/t"))
+
+
+def test_a_target_that_is_away_holds_up_nobody_and_gets_what_is_then() -> None:
+    async def script(rig: Rig) -> None:
+        rig.commands.away.add("b")
+        for value in (1, 2, 3):
+            rig.report(value)
+            await asyncio.sleep(1)
+        assert rig.commands.written == [("c/t", 1), ("c/t", 2), ("c/t", 3)]
+        assert rig.state() == ["waiting", "sent"]
+        rig.commands.away.clear()
+        await asyncio.sleep(2)
+        assert rig.commands.written[3:] == [("b/t", 3)]
+        assert rig.state() == ["sent", "sent"]
+
+    played(script, to("b/t"), to("c/t"))
+
+
+def test_what_is_no_longer_so_is_not_written_when_the_target_comes_back() -> None:
+    async def script(rig: Rig) -> None:
+        rig.commands.away.add("b")
+        rig.report(1)
+        rig.report(None, q.BAD | q.COMM_LOST)
+        rig.commands.away.clear()
+        await asyncio.sleep(5)
+        assert rig.commands.written == []
+        assert rig.state() == ["held"]
+
+    played(script, to("b/t"))
+
+
+def test_nothing_is_written_before_there_is_somebody_to_write_it() -> None:
+    """At a start, what people substituted is reported before any task may run."""
+
+    async def script(rig: Rig) -> None:
+        early = Bridges(commands=rig.commands, read=rig.read, clock=rig.clock, launch=rig.launch)
+        early.set([Bridge("b", {rig.layout: {0: [to("b/t"), to("c/t")]}})])
+        early.offer(Batch(layout=rig.layout, values=(5,), columns=(0,), received_ns=0), "b")
+        await asyncio.sleep(1)
+        assert not rig.tasks
+        early.open()
+        await asyncio.sleep(1)
+        assert sorted(rig.commands.written) == [("b/t", 5), ("c/t", 5)]
+
+    played(script)
+
+
+@pytest.mark.parametrize(("takes_s", "passed_s"), [(0.2, 0.2), (5.0, 0.5)])
+def test_what_is_under_way_at_the_end_has_a_moment(takes_s: float, passed_s: float) -> None:
+    async def script(rig: Rig) -> None:
+        rig.commands.takes_s["b"] = takes_s
+        rig.report(1)
+        await asyncio.sleep(0)
+        rig.report(2)
+        began_s = asyncio.get_running_loop().time()
+        await rig.bridges.close(within_s=0.5)
+        assert asyncio.get_running_loop().time() - began_s == pytest.approx(passed_s)
+        await asyncio.sleep(10)
+        assert rig.commands.written == [("b/t", 1)]
+
+    played(script, to("b/t"))
+
+
+@pytest.mark.parametrize("end", ["bad", "reload"])
+def test_what_was_busy_is_not_written_later_when_it_is_no_longer_so(end: str) -> None:
+    async def script(rig: Rig) -> None:
+        rig.commands.takes_s["b"] = 1.0
+        rig.commands.answers = [RESULTS["busy"]]
+        rig.report(1)
+        await asyncio.sleep(0.5)
+        if end == "bad":
+            rig.report(None, q.BAD)
+        else:
+            rig.use(to("c/t"))
+        await asyncio.sleep(20)
+        assert rig.commands.written == [("b/t", 1)], "asked once, and refused"
+        assert rig.state() == (["held"] if end == "bad" else ["idle"])
+
+    played(script, to("b/t"))
+
+
+def test_a_source_that_goes_bad_during_its_command_is_held() -> None:
+    async def script(rig: Rig) -> None:
+        rig.commands.takes_s["b"] = 1.0
+        rig.report(1)
+        await asyncio.sleep(0.5)
+        rig.report(None, q.BAD)
+        await asyncio.sleep(20)
+        assert rig.state() == ["held"]
+
+    played(script, to("b/t"))
+
+
+def test_a_value_may_wait_only_so_long() -> None:
+    async def script(rig: Rig) -> None:
+        rig.commands.away.add("b")
+        rig.report(1)
+        await asyncio.sleep(10)
+        rig.commands.away.clear()
+        await asyncio.sleep(5)
+        assert rig.commands.written == []
+        assert rig.state() == ["expired"]
+
+    played(script, to("b/t", within_ns=5 * S))
+
+
+@pytest.mark.parametrize(
+    ("route", "value", "quality", "written"),
+    [
+        (to("b/t"), 5, 0, 5),
+        (to("b/t"), 5, q.UNCERTAIN | q.STALE, None),
+        (to("b/t", takes_uncertain=True), 5, q.UNCERTAIN | q.STALE, 5),
+        (to("b/t", takes_uncertain=True), None, q.BAD, None),
+        (to("b/t", substitute=-1), None, q.BAD, -1),
+        (to("b/t", substitute=-1), 5, q.UNCERTAIN, -1),
+        (to("b/t", ValueType.FLOAT), 5, 0, 5.0),
+        (to("b/t", shows_quality=True), 5, 0, 0),
+        (to("b/t", shows_quality=True), 5, q.UNCERTAIN | q.STALE, 1),
+        (to("b/t", shows_quality=True), None, q.BAD | q.COMM_LOST, 2),
+        (to("b/t", ValueType.BOOL, shows_quality=True), 5, 0, True),
+        (to("b/t", ValueType.BOOL, shows_quality=True), 5, q.UNCERTAIN, False),
+    ],
+)
+def test_what_a_quality_makes_of_a_value(route: Route, value: Value, quality: int, written: Value) -> None:
+    found = route.wanted(value, quality)
+    assert found == written
+    assert type(found) is type(written)
+
+
+def test_the_quality_is_written_when_it_changes_and_again_with_a_heartbeat() -> None:
+    async def script(rig: Rig) -> None:
+        for value, quality in ((1, 0), (2, 0), (2, q.UNCERTAIN), (3, q.UNCERTAIN), (3, q.UNCERTAIN)):
+            rig.report(value, quality)
+            await asyncio.sleep(1)
+        assert rig.commands.written == [("b/ok", 0), ("b/ok", 1), ("b/ok", 1)], "the last one is a heartbeat"
+
+    played(script, to("b/ok", shows_quality=True))
+
+
+def test_only_what_was_never_sent_is_asked_for_again(caplog: pytest.LogCaptureFixture) -> None:
+    async def script(rig: Rig) -> None:
+        rig.commands.answers = [
+            CommandResult(id="", outcome=Outcome.REJECTED, reason="busy", is_passing=True),
+            CommandResult(id="", outcome=Outcome.EXPIRED, reason="its time ran out"),
+            CommandResult(id="", outcome=Outcome.UNKNOWN, reason="no answer"),
+            CommandResult(id="", outcome=Outcome.REJECTED, reason="exception 4"),
+        ]
+        rig.report(1)
+        await asyncio.sleep(20)
+        assert rig.commands.written == [("b/t", 1)] * 3
+        assert rig.state() == ["unknown"]
+        rig.report(2)
+        await asyncio.sleep(20)
+        assert rig.commands.written == [("b/t", 1)] * 3 + [("b/t", 2)]
+        assert rig.state() == ["rejected"]
+        rig.report(3)
+        await asyncio.sleep(1)
+        assert rig.state() == ["sent"]
+
+    with caplog.at_level(logging.INFO, "gateway.bridge"):
+        played(script, to("b/t"))
+    assert [record.message for record in caplog.records] == [
+        "a bridge does not reach its target",
+        "a bridge reaches its target again",
+    ]
+
+
+def test_what_a_newer_command_overtook_is_neither_a_fault_nor_written_again(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    async def script(rig: Rig) -> None:
+        overtaken = CommandResult(id="", outcome=Outcome.REJECTED, cause=RefusalCause.OVERTAKEN)
+        rig.commands.answers = [overtaken]
+        rig.report(1)
+        await asyncio.sleep(20)
+        assert rig.commands.written == [("b/t", 1)]
+        (active,) = rig.bridges.active_routes.values()
+        assert (active.state, active.trouble, active.replaced) == ("idle", "", 1)
+        assert not caplog.records
+
+    played(script, to("b/t"))
+
+
+def test_without_an_answer_the_target_itself_says_whether_to_write_again() -> None:
+    async def script(rig: Rig) -> None:
+        rig.scan("b/t", 0)
+        rig.commands.answers = [RESULTS["unknown"]]
+        rig.report(1)
+        await asyncio.sleep(5)
+        assert rig.commands.written == [("b/t", 1)], "a reading from before says nothing"
+        assert rig.state() == ["unknown"]
+        rig.scan("b/t", 0)
+        await asyncio.sleep(2)
+        assert rig.commands.written == [("b/t", 1)] * 2, "it was not carried out"
+        assert rig.state() == ["sent"]
+        rig.commands.answers = [RESULTS["unknown"]]
+        rig.report(2)
+        await asyncio.sleep(1)
+        rig.scan("b/t", 2)
+        await asyncio.sleep(20)
+        assert rig.commands.written[2:] == [("b/t", 2)], "it was"
+        assert rig.state() == ["verified"]
+        assert all(task.done() for task in rig.tasks)
+
+    played(script, to("b/t"))
+
+
+def test_a_target_that_went_away_over_a_command_is_looked_at_when_it_is_back() -> None:
+    async def script(rig: Rig) -> None:
+        rig.scan("b/t", 0)
+        rig.commands.answers = [RESULTS["unknown"]]
+        rig.report(1)
+        await asyncio.sleep(0.5)
+        rig.commands.away.add("b")
+        rig.scan("b/t", None, q.BAD | q.COMM_LOST)
+        await asyncio.sleep(3600)
+        assert len(rig.commands.written) == 1
+        rig.commands.away.clear()
+        await asyncio.sleep(2)
+        rig.scan("b/t", 0)
+        await asyncio.sleep(2)
+        assert rig.commands.written == [("b/t", 1)] * 2
+
+    played(script, to("b/t"))
+
+
+@reaches("gateway.pipeline.bridges.lane.TRIES_MAX")
+def test_what_never_answers_is_given_up() -> None:
+    async def script(rig: Rig) -> None:
+        rig.commands.answers = [RESULTS["unknown"]] * 100
+        rig.scan("b/t", 0)
+        rig.report(1)
+        for _ in range(300):
+            await asyncio.sleep(1)
+            rig.scan("b/t", 0)
+        assert rig.commands.written == [("b/t", 1)] * TRIES_MAX
+        assert rig.state() == ["unknown"]
+        rig.report(2)
+        await asyncio.sleep(0.5)
+        assert rig.commands.written[-1] == ("b/t", 2)
+
+    played(script, to("b/t"))
+
+
+def test_a_busy_tag_holds_up_no_other_of_its_device() -> None:
+    async def script(rig: Rig) -> None:
+        rig.commands.answers = [
+            CommandResult(id="", outcome=Outcome.REJECTED, reason="busy", is_passing=True)
+        ]
+        rig.report(1)
+        rig.report(2, tag="y")
+        await asyncio.sleep(0.5)
+        assert rig.commands.written == [("b/t", 1), ("b/u", 2)]
+        assert [one.trouble for one in rig.bridges.active_routes.values()] == ["busy", ""]
+        await asyncio.sleep(1)
+        assert rig.commands.written[2:] == [("b/t", 1)]
+        assert [one.trouble for one in rig.bridges.active_routes.values()] == ["", ""]
+
+    played(script, to("b/t"), to("b/u", source=OTHER))
+
+
+def test_an_event_is_written_each_time_an_answer_to_a_question_only_when_it_is_news() -> None:
+    async def script(rig: Rig) -> None:
+        for cause in (Cause.EVENT, Cause.EVENT, Cause.INTERROGATION, Cause.INTEGRITY):
+            rig.report(1, kind=Kind.EVENT, cause=cause)
+            await asyncio.sleep(1)
+        assert rig.commands.written == [("b/t", 1)] * 2
+        rig.report(2, kind=Kind.EVENT, cause=Cause.INTERROGATION)
+        await asyncio.sleep(1)
+        assert rig.commands.written[2:] == [("b/t", 2)]
+
+    played(script, to("b/t"))
+
+
+def test_a_reload_keeps_what_waits_for_a_bridge_that_stays() -> None:
+    async def script(rig: Rig) -> None:
+        rig.commands.away = {"b", "c"}
+        rig.report(1)
+        rig.use(to("b/t"), to("d/t"))
+        rig.commands.away.clear()
+        await asyncio.sleep(2)
+        assert rig.commands.written == [("b/t", 1)]
+        rig.report(2)
+        await asyncio.sleep(1)
+        assert rig.commands.written[1:] == [("b/t", 2), ("d/t", 2)]
+
+    played(script, to("b/t"), to("c/t"))
+
+
+def test_a_value_that_comes_back_to_where_it_started_stops_its_bridge(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    async def script(rig: Rig) -> None:
+        """A controller that counts up what is written to it."""
+        count = 0
+        rig.report(0)
+        for _ in range(3000):
+            await asyncio.sleep(0.1)
+            if len(rig.commands.written) > count:
+                count = len(rig.commands.written)
+                value = rig.commands.written[-1][1]
+                assert isinstance(value, int)
+                rig.report(value + 1)
+        assert rig.state() == ["loop"]
+        assert SUSPECT_AFTER < len(rig.commands.written) < SUSPECT_AFTER + 10
+        rig.use(to("b/t"))
+        rig.report(7)
+        await asyncio.sleep(1)
+        assert rig.commands.written[-1] == ("b/t", 7), "a reload gives it another chance"
+
+    played(script, to("b/t"))
+    assert "comes back to its source" in caplog.text
+
+
+@pytest.mark.parametrize(
+    "route", [to("b/t", has_feedback=True), to("b/t", shows_quality=True), to("b/t", ValueType.BOOL)]
+)
+def test_a_control_loop_is_never_held_up(route: Route) -> None:
+    """Where the source may react, and for states: a pump that a level switches."""
+
+    async def script(rig: Rig) -> None:
+        for turn in range(1000):
+            rig.report(turn % 2, q.UNCERTAIN * (turn % 2) if route.shows_quality else q.GOOD)
+            await asyncio.sleep(0.1)
+            assert len(rig.commands.written) == turn + 1
+
+    played(script, route)
+
+
+def test_nobody_asks_for_a_device_while_nothing_waits_for_it() -> None:
+    async def script(rig: Rig) -> None:
+        rig.report(1)
+        await asyncio.sleep(1)
+        asked = rig.commands.asked
+        await asyncio.sleep(3600)
+        assert rig.commands.asked == asked
+        assert all(task.done() for task in rig.tasks)
+
+    played(script, to("b/t"))
+
+
+STEPS = st.one_of(
+    st.tuples(st.just("report"), st.integers(0, 3)),
+    st.tuples(st.just("answer"), st.sampled_from(sorted(RESULTS))),
+    st.tuples(st.just("away"), st.booleans()),
+    st.tuples(st.just("wait"), st.integers(1, 3000)),
+)
+
+
+@given(steps=st.lists(STEPS, max_size=60), takes_ms=st.integers(0, 500))
+def test_whatever_happens_the_target_is_told_the_newest_value_and_nothing_twice(
+    steps: list[tuple[str, Any]], takes_ms: int
+) -> None:
+    """A command is repeated only where nothing was sent; the last value reported is the last one written."""
+
+    async def script(rig: Rig) -> None:
+        rig.commands.takes_s["b"] = takes_ms / 1000
+        reported: list[int] = []
+        for kind, value in steps:
+            if kind == "report":
+                reported.append(value)
+                rig.report(value)
+            elif kind == "answer":
+                rig.commands.answers.append(RESULTS[value])
+            elif kind == "away":
+                rig.commands.away = {"b"} if value else set()
+            else:
+                await asyncio.sleep(value / 1000)
+        rig.commands.away.clear()
+        await asyncio.sleep(100)
+        written = [value for _target, value in rig.commands.written]
+        assert written[-1:] == reported[-1:]
+        (active,) = rig.bridges.active_routes.values()
+        final = sum(active.outcomes.values())
+        assert final <= len(reported), "no more commands than reports, but for those that were never sent"
+        assert active.state not in {"waiting", "held"}
+        assert all(task.done() for task in rig.tasks)
+
+    played(script, to("b/t"))
+
+
+def test_nothing_is_set_to_what_was() -> None:
+    async def script(rig: Rig) -> None:
+        rig.report(1)
+        await asyncio.sleep(1)
+        rig.report(7, kind=Kind.EVENT, cause=Cause.HISTORY)
+        await asyncio.sleep(1)
+        assert rig.commands.written == [("b/t", 1)]
+
+    played(script, to("b/t"))

@@ -1,0 +1,268 @@
+"""Select before operate: kept for one issuer and one value, for a limited time, and never left behind."""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+from collections.abc import Awaitable, Callable
+from typing import Any
+
+import msgspec
+import pytest
+
+from gateway.core.command import Command, CommandResult, Outcome
+from gateway.core.point import Value
+from gateway.pipeline.commands.selections import CANCEL_S, SELECTION_NS, SELECTIONS_MAX
+from gateway.pipeline.flow.expressions import ScaledTarget
+from gateway.pipeline.translate.command import ParsedCommand
+from tests.declared_limits import reaches
+from tests.pipeline.commands.test_gatekeeper import DIRECTORY, SECOND, Clock, Route, Site
+from tests.virtual_time import run
+
+
+class Selecting(Route):
+    """A device that selects before it operates."""
+
+    def __init__(self) -> None:
+        super().__init__(Outcome.SENT)
+        self.answer = Outcome.ACCEPTED
+        self.selected: list[tuple[str, Value]] = []
+        self.cancelled: list[str] = []
+        self.is_deaf = False
+
+    async def select(self, command: Command) -> CommandResult:
+        self.selected.append((command.id, command.value))
+        if self.fault is not None:
+            raise self.fault
+        return CommandResult(id="its own", outcome=self.answer, reason="as it is")
+
+    async def cancel(self, selection: str) -> None:
+        self.cancelled.append(selection)
+        if self.is_deaf:
+            await asyncio.Event().wait()
+
+
+class LoopClock(Clock):
+    """Goes with the loop."""
+
+    def monotonic_ns(self) -> int:
+        return round(asyncio.get_running_loop().time() * SECOND)
+
+
+class Plant(Site):
+    """A gatekeeper before a device that selects."""
+
+    route: Selecting
+
+    def __init__(self) -> None:
+        super().__init__(clock=LoopClock())
+        self.route = Selecting()
+
+    async def select(self, tag: str = "sp", value: Value = 5.0, *, issuer: str = "hmi") -> CommandResult:
+        return await self.gatekeeper.select(said(tag, value), self.route, issuer=issuer)
+
+    async def operate(
+        self, selection: str, tag: str = "sp", value: Value = 5.0, *, issuer: str = "hmi", **given: Any
+    ) -> CommandResult:
+        command = self.command(
+            tag, value, id=f"op-{len(self.route.seen)}-{value!r}", issuer=issuer, selection=selection,
+            **{"deadline_monotonic_ns": self.clock.monotonic_ns() + SECOND} | given,
+        )  # fmt: skip
+        return await self.execute(command)
+
+    def lines(self, series: str = "commands") -> list[dict[str, Any]]:
+        """What the audit file says, without what every line has."""
+        data = self.disk.entries[DIRECTORY / f"{series}-000001.jsonl"].content
+        return [msgspec.json.decode(line) for line in data.splitlines()]
+
+
+def said(tag: str, value: Value) -> ParsedCommand:
+    return ParsedCommand(
+        device="p1", tag=tag, value=value, id=None, issued_ns=None, ttl_ns=None, reply_topic=None
+    )
+
+
+def played(script: Callable[[Plant], Awaitable[None]]) -> Plant:
+    async def main() -> Plant:
+        plant = Plant()
+        await script(plant)
+        return plant
+
+    return run(main())
+
+
+def test_select_then_operate_once_and_every_step_is_in_the_audit_file() -> None:
+    async def script(plant: Plant) -> None:
+        selected = await plant.select()
+        assert selected.outcome is Outcome.ACCEPTED
+        assert plant.route.selected == [(selected.id, 5.0)]
+        assert (await plant.operate(selected.id)).outcome is Outcome.SENT
+        assert [one.selection for one in plant.route.seen] == [selected.id]
+        again = await plant.operate(selected.id)
+        assert again.outcome is Outcome.REJECTED
+        assert again.reason == f"no selection {selected.id} of p1/sp: it was used, cancelled or ran out"
+        steps = [(one.get("step", ""), one["id"], one["outcome"]) for one in plant.lines()]
+        assert steps == [
+            ("select", selected.id, "accepted"),
+            ("", "op-0-5.0", "accepted"),
+            ("", "op-0-5.0", "sent"),
+        ]
+        assert plant.lines()[1]["selection"] == selected.id
+
+    played(script)
+
+
+def test_a_selected_point_is_its_issuers_for_the_value_it_was_selected_for() -> None:
+    async def script(plant: Plant) -> None:
+        selected = await plant.select()
+        assert (await plant.select(issuer="other")).reason == "p1/sp is selected by hmi"
+        assert (await plant.select()).reason == "p1/sp is selected by hmi"
+        assert (await plant.operate("", issuer="other")).reason == "p1/sp is selected by hmi"
+        assert (await plant.operate(selected.id, issuer="other")).reason == "p1/sp is selected by hmi"
+        assert (await plant.operate(selected.id, value=6.0)).reason == "p1/sp was selected for 5.0, found 6.0"
+        assert not plant.route.seen
+        assert (await plant.operate("", "level", 1)).outcome is Outcome.SENT  # another point is free
+        assert (await plant.operate(selected.id)).outcome is Outcome.SENT
+
+    played(script)
+
+
+def test_a_selection_is_judged_like_a_command_and_its_refusal_is_written_down() -> None:
+    async def script(plant: Plant) -> None:
+        assert (
+            await plant.select("pv", 1)
+        ).reason == "p1/pv is read-only: it has no write: in the configuration"
+        assert "above 2000" in (await plant.select(value=2500.0)).reason
+        plant.offline = "no answer"
+        assert (await plant.select()).reason == "p1 is offline: no answer"
+        assert not plant.route.selected
+
+    plant = played(script)
+    assert [line["step"] for line in plant.lines("refused")] == ["select"] * 3
+
+
+def test_a_selection_that_is_not_used_runs_out_and_is_cancelled_at_the_device() -> None:
+    async def script(plant: Plant) -> None:
+        selected = await plant.select()
+        began_ns = plant.clock.monotonic_ns()
+        await plant.gatekeeper.watch_selection(selected.id)
+        assert plant.clock.monotonic_ns() - began_ns == SELECTION_NS
+        assert plant.route.cancelled == [selected.id]
+        assert plant.lines()[-1]["reason"] == "not operated within 30 s"
+        assert plant.lines()[-1]["step"] == "cancel"
+        assert (await plant.operate(selected.id)).outcome is Outcome.REJECTED
+        assert (await plant.select(issuer="other")).outcome is Outcome.ACCEPTED
+
+    played(script)
+
+
+def test_the_watch_ends_with_the_operate_and_cancels_nothing() -> None:
+    async def script(plant: Plant) -> None:
+        selected = await plant.select()
+        watch = asyncio.ensure_future(plant.gatekeeper.watch_selection(selected.id))
+        await asyncio.sleep(1)
+        await plant.operate(selected.id)
+        began_ns = plant.clock.monotonic_ns()
+        await watch
+        assert plant.clock.monotonic_ns() == began_ns
+        assert not plant.route.cancelled
+
+    played(script)
+
+
+def test_a_cancelled_selection_is_gone_at_the_device_too_and_cancelling_again_is_no_fault() -> None:
+    async def script(plant: Plant) -> None:
+        selected = await plant.select()
+        plant.route.is_deaf = True
+        began_ns = plant.clock.monotonic_ns()
+        await plant.gatekeeper.cancel(selected.id)
+        assert plant.clock.monotonic_ns() - began_ns == CANCEL_S * SECOND  # a dead device holds nobody up
+        await plant.gatekeeper.cancel(selected.id)
+        assert plant.route.cancelled == [selected.id]
+        assert (await plant.operate(selected.id)).outcome is Outcome.REJECTED
+
+    played(script)
+
+
+@pytest.mark.parametrize(
+    ("answer", "cancelled"), [(Outcome.REJECTED, 0), (Outcome.EXPIRED, 0), (Outcome.UNKNOWN, 1)]
+)
+def test_what_the_device_does_not_confirm_is_not_selected(answer: Outcome, cancelled: int) -> None:
+    async def script(plant: Plant) -> None:
+        plant.route.answer = answer
+        result = await plant.select()
+        assert (result.outcome, result.reason) == (answer, "as it is")
+        assert len(plant.route.cancelled) == cancelled  # it may have selected
+        assert plant.lines()[-1]["outcome"] == answer.value
+        assert (await plant.operate("")).outcome is Outcome.SENT
+
+    played(script)
+
+
+def test_a_route_that_fails_selects_nothing() -> None:
+    async def script(plant: Plant) -> None:
+        plant.route.fault = RuntimeError("boom")
+        result = await plant.select()
+        assert (result.outcome, result.reason) == (Outcome.UNKNOWN, "its route failed: RuntimeError: boom")
+        plant.route.fault = None
+        assert (await plant.select()).outcome is Outcome.ACCEPTED
+
+    played(script)
+
+
+def test_a_device_that_cannot_select_is_checked_and_kept() -> None:
+    async def script(plant: Plant) -> None:
+        plain = Route(Outcome.SENT)
+        selected = await plant.gatekeeper.select(said("sp", 5.0), plain, issuer="hmi")
+        assert selected.outcome is Outcome.ACCEPTED
+        assert (await plant.operate("", issuer="other")).reason == "p1/sp is selected by hmi"
+        assert (await plant.operate(selected.id)).outcome is Outcome.SENT
+
+    played(script)
+
+
+def test_an_operate_that_is_never_sent_leaves_no_selection_behind() -> None:
+    async def script(plant: Plant) -> None:
+        selected = await plant.select()
+        plant.disk.sync_error = errno.EIO
+        result = await plant.operate(selected.id)
+        assert "cannot be audited" in result.reason
+        assert plant.route.cancelled == [selected.id]
+        assert not plant.route.seen
+
+    played(script)
+
+
+def test_after_a_restart_a_selection_is_no_command_that_was_interrupted() -> None:
+    async def script(plant: Plant) -> None:
+        await plant.select()
+        opened = plant.audit.open(0)
+        assert opened.taken == []
+
+    played(script)
+
+
+@reaches("gateway.pipeline.commands.selections.SELECTIONS_MAX")
+def test_so_many_points_may_be_selected(monkeypatch: pytest.MonkeyPatch) -> None:
+    assert SELECTIONS_MAX == 64
+    monkeypatch.setattr("gateway.pipeline.commands.selections.SELECTIONS_MAX", 1)
+
+    async def script(plant: Plant) -> None:
+        assert (await plant.select()).outcome is Outcome.ACCEPTED
+        refused = await plant.select("level", 1)
+        assert refused.reason == "64 points are selected already"
+        level = plant.gatekeeper.levels()[-1]
+        assert (level.depth, level.lost) == (1, 1)
+
+    played(script)
+
+
+def test_a_selection_is_turned_around_for_a_tag_with_an_expression() -> None:
+    async def script(plant: Plant) -> None:
+        scaled = ScaledTarget(plant.route, {"p1/sp": lambda _value: 50.0}, {})
+        selected = await plant.gatekeeper.select(said("sp", 5.0), scaled, issuer="hmi")
+        assert plant.route.selected == [(selected.id, 50.0)]
+        await plant.gatekeeper.cancel(selected.id)
+        assert plant.route.cancelled == [selected.id]
+
+    played(script)

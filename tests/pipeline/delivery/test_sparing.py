@@ -1,0 +1,67 @@
+"""While a line is slow each rule does as it says, and alarms go on."""
+
+from __future__ import annotations
+
+from types import SimpleNamespace
+
+from gateway.config.publish import Publish
+from gateway.core.point import Priority
+from gateway.pipeline.delivery.sparing import Sparing, spare
+from tests.pipeline.flow.hub_rig import Rig, S, layout, stream
+
+
+class Outbox:
+    is_paused = is_compressing = False
+    share = 0.0
+
+    def pause(self, *, is_paused):
+        self.is_paused = is_paused
+
+    def set_replay(self, replay):
+        self.share = replay.share
+
+
+def delivery(of, lane, **keys):
+    model = Publish.model_validate({"uplink": "u", "topic": "t", **keys})
+    kept = SimpleNamespace(rule=SimpleNamespace(model=model), buffer=model.buffer)
+    return SimpleNamespace(kept=kept, lane=lane, stream=of, outbox=Outbox())
+
+
+def reported(rig, minutes=3):
+    """Records of each stream, of a value that changes each second."""
+    before = len(rig.paper.records)
+    for second in range(60 * minutes):
+        rig.put(where, second)
+        rig.run_until(rig.clock.now_ns + S)
+    names = [(name, lane) for lane, name, _ in rig.paper.records[before:]]
+    return {name: names.count(name) for name in names}
+
+
+where = layout(count=1)
+
+
+def test_each_rule_does_as_it_says_and_alarms_go_on():
+    normal, alarm = stream("min", where), stream("min", where, lane=Priority.ALARM)
+    other = stream("wait", where)
+    rig = Rig(normal, alarm, other, layouts=(where,))
+    deliveries = [
+        delivery(normal, Priority.NORMAL, on_slow_line={"min": "1m"}),
+        delivery(alarm, Priority.ALARM, on_slow_line={"min": "1m"}),
+        delivery(other, Priority.NORMAL, on_slow_line="wait", traffic="bulk"),
+        delivery(stream("small", where), Priority.NORMAL, on_slow_line={"compress": True}),
+    ]
+    assert reported(rig)["min", Priority.NORMAL] == 180
+    spare(deliveries, Sparing.AS_RULES_SAY, (), rig.hub)
+    counts = reported(rig)
+    assert counts["min", Priority.NORMAL] in {3, 4}
+    assert counts["min", Priority.ALARM] == counts["wait", Priority.NORMAL] == 180
+    assert [one.outbox.is_paused for one in deliveries] == [False, False, True, False]
+    assert [one.outbox.is_compressing for one in deliveries] == [False, False, False, True]
+    assert deliveries[0].outbox.share < 0.3
+    spare(deliveries, Sparing.NOTHING, (), rig.hub)
+    assert reported(rig)["min", Priority.NORMAL] >= 180
+    assert not any(one.outbox.is_paused for one in deliveries)
+    spare(deliveries, Sparing.NOTHING, ("bulk",), rig.hub)
+    assert [one.outbox.is_paused for one in deliveries] == [False, False, True, False]
+    spare(deliveries, Sparing.ALL_BUT_ALARMS, (), rig.hub)
+    assert [one.outbox.is_paused for one in deliveries] == [True, False, True, True]

@@ -1,0 +1,138 @@
+"""A hub without a gateway around it: a clock that is told the time, a journal on paper, its alarm."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import Any
+
+from gateway.core import quality as q
+from gateway.core.batch import Batch, Kind
+from gateway.core.point import Layout, Point, Priority, Value, ValueType
+from gateway.core.ports import Receipt as CommitReceipt
+from gateway.pipeline.flow.hub import Hub, Stream
+from gateway.pipeline.flow.image import Image
+from gateway.pipeline.flow.report import ReportPolicy
+
+MS = 1_000_000
+S = 1_000_000_000
+
+
+class Told:
+    """A clock that is told the time."""
+
+    def __init__(self) -> None:
+        self.now_ns = 100 * S
+
+    def monotonic_ns(self) -> int:
+        return self.now_ns
+
+    def wall_ns(self) -> int:
+        return self.now_ns
+
+    def is_synchronised(self) -> bool:
+        return True
+
+
+class Receipt:
+    def __init__(self) -> None:
+        self.callbacks: list[Callable[[], None]] = []
+        self.committed = False
+
+    def is_committed(self) -> bool:
+        return self.committed
+
+    def on_commit(self, callback: Callable[[], None]) -> None:
+        if self.committed:
+            callback()
+        else:
+            self.callbacks.append(callback)
+
+    def commit(self) -> None:
+        self.committed = True
+        for callback in self.callbacks:
+            callback()
+
+
+class Paper:
+    """Journal: what was appended, with the receipts."""
+
+    def __init__(self) -> None:
+        self.records: list[tuple[Priority, str, Batch]] = []
+        self.receipts: list[Receipt] = []
+        self.blocked = False
+
+    def append(self, batches: Sequence[tuple[Batch, str]], *, lane: Priority) -> Receipt:
+        assert not self.blocked, "put in while it pushed back"
+        self.records += [(lane, stream, batch) for batch, stream in batches]
+        self.receipts.append(Receipt())
+        return self.receipts[-1]
+
+    def commit_soon(self) -> None:
+        raise AssertionError("nobody waits for the disk here")
+
+    def is_blocked(self) -> bool:
+        return self.blocked
+
+
+class Box:
+    """Outbox: what was offered."""
+
+    def __init__(self) -> None:
+        self.offered: list[tuple[int, int]] = []
+        self.lag = 0
+        self.is_replaying = False
+
+    def offer(self, batch: Batch, stream: str) -> None:
+        self.offered.append((batch.epoch, batch.seq))
+
+
+def layout(device: str = "d", count: int = 2) -> Layout:
+    points = [Point(device=device, tag=f"t{n}", type=ValueType.INT) for n in range(count)]
+    return Layout(device=device, scan="s", points=points)
+
+
+class Rig:
+    """A hub with its alarm; `run_until` is the loop."""
+
+    def __init__(self, *streams: Stream, layouts: tuple[Layout, ...]) -> None:
+        self.clock = Told()
+        self.paper = Paper()
+        self.alarm: int | None = None
+        self.looks = 0
+        self.box = Box()
+        self.hub = Hub(
+            clock=self.clock, journal=self.paper, epoch=7, image=Image(()), set_alarm=self._set_alarm
+        )
+        self.connect(*streams, layouts=layouts)
+
+    def _set_alarm(self, deadline_ns: int | None) -> None:
+        self.alarm = deadline_ns
+
+    def connect(self, *streams: Stream, layouts: tuple[Layout, ...]) -> None:
+        box: Any = self.box  # an outbox by its shape
+        self.hub.connect([(stream, [box]) for stream in streams], Image(layouts))
+
+    def put(
+        self, where: Layout, *values: Value, kind: Kind = Kind.SCAN, quality: int | tuple[int, ...] = q.GOOD
+    ) -> CommitReceipt:
+        now_ns = self.clock.now_ns
+        batch = Batch(
+            layout=where, values=values, received_ns=now_ns, monotonic_ns=now_ns, kind=kind, quality=quality
+        )
+        return self.hub.put(batch)
+
+    def run_until(self, target_ns: int) -> None:
+        while self.alarm is not None and self.alarm <= target_ns:
+            self.clock.now_ns = max(self.clock.now_ns, self.alarm)
+            self.looks += 1
+            self.hub.on_deadline(self.clock.now_ns)
+        self.clock.now_ns = target_ns
+
+
+def stream(name: str, where: Layout, *, lane: Priority = Priority.NORMAL, **policy: int) -> Stream:
+    return Stream(
+        name=name,
+        policy=ReportPolicy(**policy),  # type: ignore[arg-type]  # durations only
+        lane=lane,
+        columns={where: tuple(range(len(where)))},
+    )

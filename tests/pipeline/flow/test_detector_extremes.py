@@ -1,0 +1,76 @@
+"""Wrong readings do not blind a detector, and extreme values that recur are learned."""
+
+from __future__ import annotations
+
+import math
+import random
+
+import pytest
+
+from gateway.core.quality import BAD, INVALID, PARTIAL, UNCERTAIN
+from gateway.pipeline.flow.detectors import DetectorAtWork, Setting
+from tests.pipeline.flow.test_detectors import DAY_S, scores
+
+STEP_S = 600
+PER_DAY = DAY_S // STEP_S
+
+
+def noise(days: int, columns: int = 1) -> list[list[float]]:
+    dice = random.Random(2)
+    return [[dice.gauss(50, 1) for _ in range(columns)] for _ in range(days * PER_DAY)]
+
+
+@pytest.mark.parametrize("function", ["outlier", "season", "unusual"])
+@pytest.mark.parametrize(
+    ("wrong", "at"),
+    [
+        (65535.0, 0),
+        (1e300, 1),
+        (-3.4e38, 20),
+        (65535.0, 2 * PER_DAY),
+        (65535.0, 6 * PER_DAY),
+        (1e300, 10 * PER_DAY),
+    ],
+)
+def test_a_fault_is_found_after_an_extreme_reading(function: str, wrong: float, at: int) -> None:
+    rows = noise(12, 2 if function == "unusual" else 1)
+    rows[at][0] = wrong
+    fault = 11 * PER_DAY + at % PER_DAY  # at the same time of day, for `season`
+    for row in rows[fault : fault + 3]:
+        row[0] = 90.0
+    shown = list(scores(function, rows[: fault + 3], every_s=STEP_S))
+    assert shown[fault - 1] < 1 < shown[-1]
+    if at == 10 * PER_DAY:
+        assert shown[at] > 1
+
+
+@pytest.mark.parametrize(("function", "period", "width"), [("outlier", 12, 1), ("season", 288, 12)])
+def test_recurring_peaks_become_normal(function: str, period: int, width: int) -> None:
+    rows = [[5000.0 if (number - 150) % period < width else 50.0] for number in range(11 * 288)]
+    assert max(list(scores(function, rows, every_s=300))[-288:]) < 1
+
+
+@pytest.mark.parametrize("function", ["outlier", "season"])
+def test_a_lasting_extreme_level_becomes_normal(function: str) -> None:
+    rows = noise(17)
+    for row in rows[10 * PER_DAY :]:
+        row[0] += 1e6
+    shown = list(scores(function, rows, every_s=STEP_S))
+    assert shown[10 * PER_DAY] > 1 > shown[-1]
+
+
+@pytest.mark.parametrize("function", ["outlier", "season", "unusual", "despike"])
+@pytest.mark.parametrize("wrong", [math.inf, -math.inf, math.nan])
+def test_a_value_that_is_not_finite_is_invalid_and_not_learned(function: str, wrong: float) -> None:
+    detector = DetectorAtWork(Setting(function, DAY_S, 0.0))
+    before = detector.kept()
+    assert detector.judge((wrong,), 0, 0) == (None, BAD | INVALID)
+    assert detector.kept() == before
+
+
+@pytest.mark.parametrize("at", range(8))
+def test_despike_never_shows_an_early_spike_as_good(at: int) -> None:
+    detector = DetectorAtWork(Setting("despike", DAY_S, 0.0))
+    shown = [detector.judge((999.0 if place == at else 5.0,), 0, place) for place in range(8)]
+    assert [quality for _, quality in shown] == [UNCERTAIN | PARTIAL] * 6 + [0] * 2
+    assert {value for value, _ in shown[2:]} == {5.0}

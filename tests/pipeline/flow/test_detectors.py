@@ -1,0 +1,222 @@
+"""What is unusual is found, and normal days are left alone: in public labelled data, and in a plant."""
+
+import gzip
+import math
+import random
+from pathlib import Path
+from statistics import fmean
+
+import pytest
+
+from gateway.core.quality import BAD, NOT_YET_READ, PARTIAL, UNCERTAIN
+from gateway.pipeline.flow.detectors import DetectorAtWork, Setting
+from tests.pipeline.flow import anomaly_benchmark
+
+DATA = Path(__file__).parents[4] / "shared" / "data"
+HELD_OUT = DATA.parent / "corpora" / "data"  # only for reports: never choose a setting on it
+DAY_S, SECOND_NS = 86_400, 1_000_000_000
+needs_data = pytest.mark.skipif(not DATA.exists(), reason=f"the labelled data of {DATA} is not here")
+
+
+def scores(function, rows, *, every_s, learn_s=7 * DAY_S, deadband=0.0):
+    """What it says of each row; None while it is not sure."""
+    at_work = DetectorAtWork(Setting(function, learn_s, deadband))
+    for number, row in enumerate(rows):
+        now_ns = int(number * every_s * SECOND_NS)
+        value, quality = at_work.judge(row, now_ns, now_ns)
+        yield None if quality else value
+
+
+def begins(said):
+    """Where alarms with `high: 1` begin."""
+    before = 0.0
+    for place, value in enumerate(said):
+        if (value or 0) > 1 >= before:
+            yield place
+        before = value or 0
+
+
+def numenta_score(series):
+    alarms = {}
+    for name, one in series.items():
+        at_work = DetectorAtWork(Setting("outlier", 7 * DAY_S, 0.0))
+        times = [int(second * SECOND_NS) for second in one.seconds]
+        said = [at_work.judge((value,), ns, ns)[0] for value, ns in zip(one.values, times, strict=True)]
+        alarms[name] = list(begins(said))
+    return anomaly_benchmark.score(series, alarms)
+
+
+@needs_data
+@pytest.mark.parametrize("folder", ["real[!T]*", pytest.param("*", marks=pytest.mark.long)])
+def test_the_numenta_benchmark_gives_outliers_more_than_fifty(folder):
+    series = anomaly_benchmark.read(DATA / "nab", folder)
+    assert anomaly_benchmark.score(series, {name: [] for name in series}) == 0
+    points = numenta_score(series)
+    print(f"{points:.1f} points")
+    assert points > 50
+
+
+@pytest.mark.long
+@pytest.mark.skipif(not HELD_OUT.exists(), reason=f"the labelled data of {HELD_OUT} is not here")
+def test_the_numenta_benchmark_on_series_that_were_not_used_for_tuning():
+    points = numenta_score(anomaly_benchmark.read(HELD_OUT / "nab", "*"))
+    print(f"{points:.1f} points")
+    assert points > 46
+
+
+def process(name, data=DATA):
+    """Rows of 52 measurements, each 3 minutes."""
+    with gzip.open(data / "tennessee-eastman" / f"{name}.dat.gz", "rt") as file:
+        rows = [[float(number) for number in line.split()] for line in file]
+    return rows if len(rows[0]) == 52 else list(zip(*rows, strict=True))
+
+
+@pytest.mark.long
+@needs_data
+@pytest.mark.parametrize(
+    ("data", "faults"),
+    [(DATA, (1, 2, 4, 5, 6, 7, 8, 10)), (HELD_OUT, (11, 12, 13, 14, 16, 17, 18, 19, 20, 21))],
+    ids=["tuning", "held-out"],
+)
+def test_faults_of_a_chemical_process_are_shown_with_few_false_alarms(data, faults):
+    if not data.exists():
+        pytest.skip(f"the labelled data of {data} is not here")
+    normal = process("d00")
+    learned = DetectorAtWork(Setting("unusual", (len(normal) - 2) * 180, 0.0))
+    for number, row in enumerate(normal):
+        learned.judge(row, 0, number * 180 * SECOND_NS)
+
+    def shown(rows):
+        at_work = DetectorAtWork(learned.setting)
+        at_work.restore(learned.kept())
+        return [at_work.judge(row, 0, number * 180 * SECOND_NS)[0] > 1 for number, row in enumerate(rows)]
+
+    runs = [shown(process(f"d{fault:02d}_te", data)) for fault in faults]  # each fault begins at sample 160
+    found = fmean(is_on for run in runs for is_on in run[160:])
+    false_before = fmean(is_on for run in runs for is_on in run[:160])
+    false_normal = fmean(shown(process("d00_te")))
+    print(f"found {found:.1%}, false {false_before:.1%} before the faults and {false_normal:.1%} without one")
+    assert found >= 0.9
+    assert false_normal <= 0.02
+    assert false_before < 0.013  # docs/detectors.md states 1.2 %
+
+
+def test_a_brief_marginal_score_is_not_shown_but_a_lasting_one_is():
+    dice = random.Random(6)
+    at_work = DetectorAtWork(Setting("unusual", 500 * 180, 0.0))
+    times = iter(range(0, 10**18, 180 * SECOND_NS))
+    for _ in range(600):
+        at_work.judge((dice.gauss(0, 1), dice.gauss(0, 1)), 0, next(times))
+    shown = [at_work.judge((5.5, 0.0), 0, next(times))[0] for _ in range(20)]
+    assert 1 < at_work._detector.latest < 1.5
+    assert max(shown[:3]) < 1 < shown[-1]
+
+
+def plant(seed, days=35, every_s=300):
+    """(outside temperature, flow, current, vibration, level): shifts, weekends, weather, and spring comes."""
+    dice = random.Random(seed)
+    load, weather = 0.35, 0.0
+    for number in range(int(days * DAY_S / every_s)):
+        day = number * every_s / DAY_S
+        hour = day % 1 * 24
+        weather += dice.gauss(0, 0.1) - 0.005 * weather
+        works = 6 <= hour < 22 and int(day) % 7 < 5
+        load += 0.1 * ((1.0 if works else 0.35) - load) + dice.gauss(0, 0.02)
+        outside = 15 + 4 * math.sin((hour - 9) / 12 * math.pi) + weather + day * 0.05
+        flow = 100 * load * (1 + dice.gauss(0, 0.02))
+        current, vibration = 8 + 0.4 * flow + dice.gauss(0, 0.5), 1 + 0.01 * flow + dice.gauss(0, 0.05)
+        yield [outside, flow, current, vibration, 60 + 10 * math.sin(day * 12) + dice.gauss(0, 0.5)]
+
+
+def alarms_of(rows, every_s=300):
+    """By all detectors."""
+    looked_at = [("outlier", (column,)) for column in range(5)] + [
+        ("season", (column,)) for column in range(5)
+    ]
+    looked_at.append(("unusual", (1, 2, 3)))
+    return {
+        (function, columns): list(begins(scores(function, picked(rows, columns), every_s=every_s)))
+        for function, columns in looked_at
+    }
+
+
+def picked(rows, columns):
+    return [[row[column] for column in columns] for row in rows]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("seed", [1, 2])
+def test_four_normal_weeks_bring_no_more_than_one_false_alarm_each(seed):
+    alarms = alarms_of(list(plant(seed)))
+    assert sum(map(len, alarms.values())) <= 4, alarms
+
+
+def test_each_planted_fault_is_found_by_who_can_see_it():
+    per_day = DAY_S // 300
+    begin = 21 * per_day + per_day // 2  # noon of a working day
+
+    def found(function, columns, change):
+        rows = [list(row) for row in plant(3, days=24)]
+        for row in rows[begin:]:
+            change(row)
+        alarms = list(begins(scores(function, picked(rows, columns), every_s=300)))
+        return [place for place in alarms if place < begin], [place for place in alarms if place >= begin]
+
+    def leaks(row):
+        row[4] -= 45
+
+    def runs_at_night(row):
+        row[1] = 100.0
+
+    def bearing_wears(row):
+        row[3] += 0.6  # still within what it is at full load
+
+    for function, columns, change, within in [
+        ("outlier", (4,), leaks, 12),
+        ("season", (1,), runs_at_night, per_day),
+        ("unusual", (1, 2, 3), bearing_wears, 12),
+    ]:
+        before, behind = found(function, columns, change)
+        assert not before
+        assert behind, function
+        assert behind[0] < begin + within, function
+
+
+def test_what_was_unusual_gives_one_alarm_though_it_comes_and_goes():
+    dice = random.Random(4)
+    rows = [[dice.gauss(20, 1)] for _ in range(10 * 288)]
+    for place in range(9 * 288, 9 * 288 + 48, 8):  # for 20 minutes in each 40
+        for one in range(4):
+            rows[place + one] = [40.0]
+    assert len(list(begins(scores("outlier", rows, every_s=300)))) == 1
+
+
+def test_it_says_how_sure_it_is():
+    at_work = DetectorAtWork(Setting("outlier", DAY_S, 0.0))
+    said = {hour: at_work.judge((5.0,), 0, hour * 3600 * SECOND_NS) for hour in range(120)}
+    assert said[1] == (None, BAD | NOT_YET_READ)
+    qualities = [quality for _, quality in said.values()]
+    assert qualities == sorted(qualities, reverse=True)
+    assert {UNCERTAIN | PARTIAL, 0} < set(qualities)
+
+
+def test_single_wrong_values_are_taken_out_and_steps_are_not():
+    given = [5.0, 5.1, 5.0, 4.9, 5.0, 5.1, 5.0, 99.0, 5.1, 5.0, 5.0, 4.9, 8.0, 8.1, 8.0, 8.0, 7.9]
+    said = list(scores("despike", [[value] for value in given], every_s=1))
+    assert said[7] == 5.0
+    assert said[:7] == [None] * 6 + [given[6]]
+    assert said[8:12] == given[8:12]
+    assert said[-1] == 7.9  # a step comes three values late
+    assert max(said[12:15]) < 6
+    small = list(scores("despike", [[5.0]] * 7 + [[5.1]], every_s=1, deadband=0.2))
+    assert small[-1] == 5.1  # less than anybody looks at
+
+
+def test_a_machine_that_was_changed_for_good_is_learned_anew():
+    dice = random.Random(5)
+    rows = [[value := dice.gauss(10, 1), 2 * value + dice.gauss(0, 0.1)] for _ in range(1000)]
+    rows += [[value := dice.gauss(10, 1), 3 * value + dice.gauss(0, 0.1)] for _ in range(7000)]
+    said = list(scores("unusual", rows, every_s=60, learn_s=900 * 60))
+    assert said[990] < 1 < said[1010]
+    assert said[4000] > 1
+    assert said[-1] < 1

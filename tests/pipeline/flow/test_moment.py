@@ -1,0 +1,49 @@
+"""What a layout says as a whole is what each of its points says."""
+
+from __future__ import annotations
+
+from hypothesis import given
+from hypothesis import strategies as st
+
+from gateway.core import quality as q
+from gateway.core.batch import Batch
+from gateway.core.point import Layout, Point, ValueType
+from gateway.pipeline.flow.image import Image
+from gateway.pipeline.flow.point_in_time import PointInTimeView
+
+COUNT = 3
+LAYOUT = Layout(
+    device="d", scan="", points=[Point(device="d", tag=f"t{n}", type=ValueType.INT) for n in range(COUNT)]
+)
+STALE_NS = 10  # of what was read at 20 and looked at at 30
+
+qualities = st.sampled_from((q.GOOD, q.BAD | q.COMM_LOST, q.UNCERTAIN | q.SUBSTITUTED))
+
+
+@st.composite
+def batches(draw: st.DrawFn) -> Batch:
+    columns = draw(
+        st.none() | st.sets(st.integers(0, COUNT - 1), min_size=1).map(lambda one: (*sorted(one),))
+    )
+    count = COUNT if columns is None else len(columns)
+    return Batch(
+        layout=LAYOUT, columns=columns, values=tuple(range(count)), received_ns=1,
+        monotonic_ns=draw(st.sampled_from((19, 20))), native=draw(st.none() | st.integers(0, 3)),
+        quality=draw(qualities | st.lists(qualities, min_size=count, max_size=count).map(tuple)),
+    )  # fmt: skip
+
+
+@given(
+    st.lists(batches(), max_size=3).map(lambda some: sorted(some, key=lambda one: one.monotonic_ns)),
+    st.sampled_from((0, STALE_NS)),
+)
+def test_a_layout_as_a_whole_says_what_each_point_says(read: list[Batch], stale_ns: int) -> None:
+    image = Image([LAYOUT])
+    for batch in read:
+        image.update(batch)
+    moment = PointInTimeView(image.snapshot, [LAYOUT], now_ns=30, stale_ns={LAYOUT: stale_ns})
+    whole = moment.whole(LAYOUT)
+    native = whole.native if isinstance(whole.native, tuple) else (whole.native,) * COUNT
+    assert [*zip(whole.values, whole.quality_column(), native, strict=True)] == [
+        moment.of(LAYOUT, column) for column in range(COUNT)
+    ]

@@ -1,0 +1,297 @@
+"""Cursors: when they are saved, what they hold back, and what gives way at their bounds."""
+
+from __future__ import annotations
+
+import pytest
+
+from gateway.pipeline.journal.cursor import OverflowPolicy
+from gateway.pipeline.journal.settings import JournalSettings
+from gateway.runtime.store import CURSOR_SAVE_MS
+from tests.declared_limits import reaches
+from tests.disk.faulty import FaultyFileSystem
+from tests.pipeline.journal.support import (
+    SECOND_NS,
+    SMALL,
+    Bench,
+    N,
+    ToldClock,
+    again,
+    everything,
+    numbers,
+    up_to,
+)
+
+
+def test_segments_that_every_cursor_passed_are_deleted_and_no_others() -> None:
+    bench = Bench(FaultyFileSystem())
+    fast, slow = bench.cursor("fast"), bench.cursor("slow")
+    bench.put(200)
+    before = bench.journal.stats().lanes[0].segments
+    fast.acknowledge((1, 0), (1, 200))
+    bench.journal.maintain()
+    assert bench.journal.stats().lanes[0].segments == before
+    slow.acknowledge((1, 0), (1, 100))
+    bench.journal.maintain()
+    bench.journal.commit()
+    assert numbers(bench.backlog(slow)) == up_to(1, 200, 101)
+    assert before // 3 < bench.journal.stats().lanes[0].segments < before - before // 3
+    slow.acknowledge((1, 100), (1, 200))
+    bench.journal.maintain()
+    bench.journal.commit()
+    assert bench.journal.stats().lanes[0].segments == 1
+    assert isinstance(bench.disk, FaultyFileSystem)
+    assert len([path for path in bench.disk.entries if path.suffix == ".log"]) == 1
+    bench.journal.close()
+    two = again(bench)
+    assert two.cursor("fast").low >= (1, 200)
+    assert two.backlog(two.cursor("slow")) == []
+
+
+def test_an_idle_cursor_holds_nothing_back() -> None:
+    bench = Bench(FaultyFileSystem())
+    busy, idle = bench.cursor("busy", streams="a"), bench.cursor("idle", streams="z")
+    for seq in bench.put(300):
+        busy.acknowledge((1, seq - 1), (1, seq))
+    bench.journal.maintain()
+    bench.journal.commit()
+    assert bench.journal.stats().lanes[0].segments == 1
+    assert idle.low == (1, 300)
+    bench.put(1, stream="z")
+    assert numbers(bench.backlog(idle)) == [(1, 301)]
+
+
+def test_a_new_cursor_starts_at_the_end_and_survives_a_crash_at_once() -> None:
+    one = Bench(FaultyFileSystem())
+    one.put(5)
+    one.cursor("late")
+    one.put(5)
+    assert isinstance(one.disk, FaultyFileSystem)
+    two = Bench(one.disk.after_crash(1))  # no maintain, no close
+    assert numbers(two.backlog(two.cursor("late"))) == up_to(1, 10, 6)
+
+
+@pytest.mark.parametrize(("is_precise", "left"), [(True, 3), (False, 4)])
+def test_a_cursor_is_saved_with_what_is_written_anyway(is_precise: bool, left: int) -> None:
+    one = Bench(FaultyFileSystem())
+    cursor = one.cursor(is_precise=is_precise)
+    for _ in range(12):  # a tenth of a second each, so no `maintain` between
+        one.clock.now_ns += SECOND_NS // 10
+        one.put()
+        cursor.acknowledge((1, one.seq - 1), (1, one.seq))
+    one.put()
+    assert isinstance(one.disk, FaultyFileSystem)
+    two = Bench(one.disk.after_crash(1), clock=one.clock)
+    assert numbers(two.backlog(two.cursor())) == up_to(1, 13, 14 - left)
+
+
+@pytest.mark.parametrize("phase_ms", [10, 500, 990])
+def test_scans_of_each_second_need_no_commit_for_cursors_until_they_end(phase_ms: int) -> None:
+    one = Bench(FaultyFileSystem(), settings=JournalSettings(cursor_save_ms=CURSOR_SAVE_MS))
+    cursor = one.cursor()
+
+    def second(*, scans: bool) -> None:
+        if scans:
+            one.put()
+            cursor.acknowledge((1, one.seq - 1), (1, one.seq))
+        one.clock.now_ns += phase_ms * 1_000_000
+        one.journal.maintain()
+        one.journal.commit()
+        one.clock.now_ns += (1000 - phase_ms) * 1_000_000
+
+    second(scans=True)
+    before = one.journal.stats().lanes[0].commits
+    for _ in range(20):
+        second(scans=True)
+    assert one.journal.stats().lanes[0].commits == before + 20
+    second(scans=False)
+    second(scans=False)
+    two = Bench(one.disk.after_crash(1), clock=one.clock)
+    assert two.backlog(two.cursor()) == []
+
+
+def test_a_cursor_nobody_asks_for_is_kept_until_it_is_forgotten() -> None:
+    one = Bench(FaultyFileSystem())
+    one.cursor("old", full=OverflowPolicy.BLOCK, max_bytes=2000)
+    one.put(10)
+    one.journal.close()
+    two = again(one)
+    assert two.journal.orphans() == ((N, "old"),)
+    two.put(100)
+    assert not two.journal.is_blocked()  # it no longer may stop anybody
+    two.journal.maintain()
+    stats = two.journal.stats().lanes[0].cursors[0]
+    assert stats.dropped_records > 50
+    assert stats.lag_bytes <= 2000 + 8 * SMALL.mark_bytes  # what a segment begins with
+    two.journal.forget("old", lane=N)
+    two.journal.close()
+    assert again(two).journal.orphans() == ()
+
+
+@reaches("gateway.config.publish.Buffer.max_bytes")
+def test_drop_oldest_gives_up_the_oldest_counts_them_and_stays_within_its_bytes() -> None:
+    bench = Bench(FaultyFileSystem())
+    cursor = bench.cursor(max_bytes=5000)
+    for _ in range(300):
+        bench.put(1)
+        assert bench.journal.stats().lanes[0].cursors[0].lag_bytes <= 5000 + 3 * SMALL.mark_bytes
+    kept = numbers(bench.backlog(cursor))
+    stats = bench.journal.stats().lanes[0].cursors[0]
+    assert kept == up_to(1, 300, cursor.low[1] + 1)
+    assert stats.dropped_records == 300 - len(kept)
+    assert stats.dropped_upto == cursor.low
+    assert 10 < len(kept) <= 60
+    assert not bench.journal.is_blocked()
+    bench.journal.close()
+    two = again(bench)
+    still = numbers(two.backlog(two.cursor(max_bytes=5000)))
+    assert still == kept[-len(still) :]
+    assert len(still) >= len(kept) - 5  # the new epoch's own records took some room
+    two.put(300)  # the counts of the run before come from its segments
+    dropped = two.journal.stats().lanes[0].cursors[0].dropped_records
+    exact = 600 - len(two.backlog(two.cursor(max_bytes=5000)))
+    assert exact <= dropped <= exact + 40  # by at most the segment that the low mark stood in at start
+
+
+def test_what_was_acknowledged_is_not_counted_as_dropped() -> None:
+    bench = Bench(FaultyFileSystem())
+    cursor, other = bench.cursor(max_bytes=6000), bench.cursor("other", streams="b", max_bytes=1 << 20)
+    acknowledged, after = 0, (1, 0)
+    for turn in range(400):
+        bench.put(1, stream="b")
+        (seq,) = bench.put(1)
+        if turn < 57 or 200 < turn < 203:  # in between marks, and once more behind a drop
+            records = bench.backlog(cursor)[:1]
+            acknowledged += len(records)
+            cursor.acknowledge(max(after, records[0].after), records[0].position)
+            after = records[0].position
+    left = len(bench.backlog(cursor))
+    assert cursor.dropped == 400 - acknowledged - left
+    assert seq == 800
+    assert other.dropped == 0
+
+
+def test_block_pushes_back_until_a_tenth_below_and_drops_nothing() -> None:
+    bench = Bench(FaultyFileSystem())
+    cursor = bench.cursor(max_bytes=20_000, full=OverflowPolicy.BLOCK)
+    count = 0
+    while not bench.journal.is_blocked():
+        count += len(bench.put(1))
+    assert 200 < count < 400
+    assert numbers(bench.backlog(cursor)) == up_to(1, count)
+    cursor.acknowledge((1, 0), (1, 1))
+    assert bench.journal.is_blocked()
+    cursor.acknowledge((1, 1), (1, count // 2))
+    assert not bench.journal.is_blocked()
+    assert cursor.dropped == 0
+
+
+def test_age_counts_running_time_and_no_step_of_the_wall_clock_deletes_anything() -> None:
+    clock = ToldClock()
+    bench = Bench(FaultyFileSystem(), clock=clock, settings=JournalSettings(mark_ms=1000))
+    cursor = bench.cursor(keep_ns=100 * SECOND_NS)
+    bench.put(10)
+    for wall in (0, 4_000_000_000 * SECOND_NS):  # 1970, far future
+        clock.now_wall_ns = wall
+        bench.journal.maintain()
+        assert len(bench.backlog(cursor)) == 10
+    clock.now_ns += 60 * SECOND_NS
+    bench.journal.maintain()
+    bench.put(10)
+    clock.now_ns += 60 * SECOND_NS
+    bench.journal.maintain()
+    assert len(bench.backlog(cursor)) == 20  # the first mark was taken after 60 s: never too early
+    clock.now_ns += 41 * SECOND_NS
+    bench.journal.maintain()
+    assert numbers(bench.backlog(cursor)) == up_to(1, 20, 11)
+    assert bench.journal.stats().lanes[0].cursors[0].dropped_records == 10
+
+
+@pytest.mark.parametrize(("boot", "everything_kept"), [("boot-1", False), ("boot-2", True)])
+def test_a_pause_within_a_boot_ages_but_one_over_a_boot_does_not(boot: str, everything_kept: bool) -> None:
+    bench = Bench(FaultyFileSystem())
+    bench.cursor(keep_ns=100 * SECOND_NS)
+    bench.put(100)
+    bench.journal.close()
+    clock = ToldClock(bench.clock.now_ns + 200 * SECOND_NS)  # of another boot, that says nothing
+    two = Bench(bench.disk, clock=clock, boot_id=boot)
+    cursor = two.cursor(keep_ns=100 * SECOND_NS)
+    backlog = numbers(two.backlog(cursor))
+    assert backlog == up_to(1, 100)[-len(backlog) :]
+    assert (len(backlog) == 100) is everything_kept
+    assert len(backlog) > 0  # a last segment without footer is taken for young
+    clock.now_ns += 101 * SECOND_NS
+    two.journal.maintain()
+    assert two.backlog(cursor) == []
+
+
+def test_a_power_cut_that_is_longer_than_keep_loses_no_backlog() -> None:
+    """MicrosoftDocs/azure-docs#72820: values are kept for two hours, and the power is off for four."""
+    hour_ns = 3600 * SECOND_NS
+    bench = Bench(FaultyFileSystem())
+    bench.cursor(keep_ns=2 * hour_ns)
+    bench.put(100)
+    bench.clock.now_ns += 60 * SECOND_NS
+    bench.journal.maintain()
+    clock = ToldClock(wall_ns=bench.clock.now_wall_ns + 4 * hour_ns)
+    after = Bench(bench.disk.after_crash(0), clock=clock, boot_id="boot-2")
+    cursor = after.cursor(keep_ns=2 * hour_ns)
+    clock.now_ns += 60 * SECOND_NS
+    after.journal.maintain()
+    assert numbers(after.backlog(cursor)) == up_to(1, 100)
+
+
+def test_a_reader_does_not_deliver_what_was_dropped_meanwhile() -> None:
+    bench = Bench(FaultyFileSystem())
+    cursor = bench.cursor(max_bytes=6500)
+    bench.put(60)
+    reader = bench.journal.reader(cursor, cursor.low)
+    first = numbers(reader.read(1000))
+    assert first[0] == (1, 1)
+    bench.put(50)
+    bench.journal.maintain()
+    bench.journal.commit()
+    rest = numbers(everything(reader))
+    assert rest == up_to(1, 110, cursor.low[1] + 1)
+    assert len(first) < cursor.dropped
+
+
+def test_an_old_segment_is_sealed_though_it_is_small() -> None:
+    bench = Bench(FaultyFileSystem())
+    cursor = bench.cursor()
+    bench.put(1)
+    cursor.acknowledge((1, 0), (1, 1))
+    bench.clock.now_ns += 3601 * SECOND_NS
+    bench.journal.maintain()
+    bench.journal.commit()
+    bench.journal.maintain()
+    assert bench.journal.stats().lanes[0].segments_deleted == 1
+
+
+def test_live_overtakes_and_the_rest_is_read_back_without_it() -> None:
+    bench = Bench(FaultyFileSystem())
+    cursor = bench.cursor()
+    bench.put(40)
+    for seq in range(11, 31):
+        cursor.acknowledge((1, seq - 1), (1, seq))
+    assert cursor.low == (1, 0)
+    expected = up_to(1, 10) + up_to(1, 40, 31)
+    assert numbers(bench.backlog(cursor)) == expected
+    bench.journal.close()
+    two = again(bench)
+    cursor = two.cursor()
+    records = two.backlog(cursor)
+    assert numbers(records) == expected
+    for item in records:
+        cursor.acknowledge(item.after, item.position)
+    assert cursor.low == (1, 40)
+
+
+def test_ranges_that_overflow_become_duplicates_never_loss() -> None:
+    bench = Bench(FaultyFileSystem(), settings=JournalSettings(cursor_ranges_max=4))
+    cursor = bench.cursor()
+    bench.put(40)
+    for seq in range(2, 41, 2):
+        cursor.acknowledge((1, seq - 1), (1, seq))
+    missing = [position for position in up_to(1, 40) if position not in numbers(bench.backlog(cursor))]
+    assert missing == [(1, 2), (1, 4), (1, 6), (1, 8)]
+    assert cursor.forgotten == 16

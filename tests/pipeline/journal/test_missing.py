@@ -1,0 +1,226 @@
+"""A file of the journal that is gone, cut short or an older copy is missed at the next start."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Callable
+from pathlib import Path
+
+import pytest
+
+from gateway.core.point import Priority
+from gateway.pipeline.journal.historian import Question, RunningEpoch
+from gateway.pipeline.journal.inspection import look
+from gateway.pipeline.journal.inventory import Missing
+from gateway.pipeline.journal.samples import Gap, GapReason, Sample
+from tests.disk.faulty import FaultyFileSystem, Inode
+from tests.pipeline.journal.support import HERE, SECOND_NS, Bench, N, numbers
+
+Files = list[Path]
+STREAMS = "ab"
+
+
+def fill(disk: FaultyFileSystem, *, count: int = 60, is_closed: bool = True) -> Bench:
+    """Records of two streams by turns, in several segments; `a` has a cursor, and nobody takes anything."""
+    bench = Bench(disk)
+    bench.cursor("c", streams="a")
+    for number in range(count):
+        bench.put(stream=STREAMS[number % 2])
+        bench.clock.now_ns += SECOND_NS // 10
+    bench.journal.maintain()
+    bench.journal.commit()
+    bench.journal.commit()
+    if is_closed:
+        bench.journal.close()
+    return bench
+
+
+def segments(disk: FaultyFileSystem) -> Files:
+    return sorted(path for path in disk.entries if path.suffix == ".log")
+
+
+def reopened(disk: FaultyFileSystem) -> tuple[Bench, list[Missing]]:
+    bench = Bench(disk)
+    return bench, [one for lane in bench.recovery.lanes for one in lane.missing]
+
+
+def remove(*places: int) -> Callable[[FaultyFileSystem], None]:
+    def harm(disk: FaultyFileSystem) -> None:
+        for path in [segments(disk)[place] for place in places]:
+            del disk.entries[path]
+
+    return harm
+
+
+def remove_all(disk: FaultyFileSystem) -> None:
+    remove(*range(len(segments(disk))))(disk)
+
+
+def cut(place: int) -> Callable[[FaultyFileSystem], None]:
+    def harm(disk: FaultyFileSystem) -> None:
+        inode = disk.entries[segments(disk)[place]]
+        inode.content = inode.content[: len(inode.content) // 2]
+
+    return harm
+
+
+@pytest.mark.parametrize("is_closed", [True, False])
+@pytest.mark.parametrize(
+    "harm",
+    [remove(0), remove(1), remove(-1), remove(0, -1), remove(1, 2), remove_all, cut(0), cut(1), cut(-1)],
+)
+def test_what_is_gone_is_said_and_counted(harm: Callable[[FaultyFileSystem], None], is_closed: bool) -> None:
+    disk = FaultyFileSystem()
+    before = fill(disk, is_closed=is_closed)
+    assert len(segments(disk)) >= 4
+    harm(disk)
+    bench, missing = reopened(disk)
+    left = numbers(bench.backlog(cursor := bench.cursor("c", streams="a")))
+    gone = {(1, seq) for seq in range(1, before.seq + 1, 2)} - set(left)
+    assert gone
+    assert sum((one.records or {}).get("a", 0) for one in missing) == len(gone)
+    whole = [one for one in missing if one.reason == "the file is gone"]
+    assert all(one.values == {stream: 2 * count for stream, count in one.records.items()} for one in whole)
+    assert all(any(one.after < position <= one.upto for one in missing) for position in gone)
+    assert cursor.dropped == len(gone)
+    assert bench.journal.missing_records >= len(gone)
+    told = [line for line in bench.recovery.messages if "missing" in line]
+    assert len(told) == len(missing)
+    assert all(one.name in line for one, line in zip(missing, told, strict=True))
+    bench.put(40)
+    bench.journal.close()
+    again, missing = reopened(disk)
+    assert not missing  # it is told once
+    cursor = again.cursor("c", streams="a")
+    assert cursor.dropped == len(gone)
+    assert len(again.backlog(cursor)) == len(left) + 40
+
+
+def test_an_older_copy_of_all_files_of_a_lane_is_noticed() -> None:
+    disk = FaultyFileSystem()
+    fill(disk, count=10)
+    copy = {path: bytes(disk.entries[path].content) for path in segments(disk)}
+    bench = Bench(disk)
+    bench.cursor("c", streams="a")
+    bench.put(50)
+    bench.journal.close()
+    remove_all(disk)
+    for path, content in copy.items():
+        disk.entries[path] = Inode(content)
+    after, missing = reopened(disk)
+    assert sum(one.count_of("a") for one in missing) == 50
+    cursor = after.cursor("c", streams="a")
+    assert len(after.backlog(cursor)) == 5
+    assert cursor.dropped == 50
+
+
+def test_what_everybody_has_is_missed_in_the_history_only() -> None:
+    disk = FaultyFileSystem()
+    bench = Bench(disk)
+    bench.journal._lanes[N].keeps_history = True
+    cursor = bench.cursor("c", streams="a")
+    bench.put(60)
+    cursor.acknowledge((1, 0), (1, 60))
+    bench.journal.close()
+    remove(1)(disk)
+    after, missing = reopened(disk)
+    assert [one.reason for one in missing] == ["the file is gone"]
+    assert after.cursor("c", streams="a").dropped == 0
+
+
+@pytest.mark.parametrize("seed", range(6))
+def test_what_was_deleted_on_purpose_is_not_missed(seed: int) -> None:
+    disk, chance = FaultyFileSystem(seed), random.Random(seed)
+    last = (0, 0)
+    for _ in range(5):
+        bench, missing = reopened(disk)
+        assert not missing
+        cursor = bench.cursor("c", streams="a")
+        for _ in range(chance.randrange(80)):
+            bench.put()
+            if chance.random() < 0.5:
+                upto = bench.journal.end(N)
+                cursor.acknowledge(last, upto)
+                last = upto
+            bench.journal.maintain()
+        if chance.random() < 0.5:
+            bench.journal.close()
+
+
+def test_a_run_of_an_older_version_in_between_raises_no_alarm() -> None:
+    disk = FaultyFileSystem()
+    fill(disk)
+    kept = {path: inode for path, inode in disk.entries.items() if path.name.startswith("normal.")}
+    older = Bench(disk)
+    cursor = older.cursor("c", streams="a")
+    cursor.acknowledge((1, 0), (1, 60))
+    older.journal.maintain()
+    older.journal.close()
+    contents = {path: bytes(inode.content) for path, inode in kept.items()}
+    fresh = FaultyFileSystem()
+    fill(fresh)
+    for path in contents:  # as the older version leaves them: what the run before said
+        disk.entries[path] = fresh.entries[path]
+    _, missing = reopened(disk)
+    assert not missing
+
+
+def test_without_an_inventory_a_gap_between_two_files_is_noticed_once() -> None:
+    disk = FaultyFileSystem()
+    fill(disk)
+    for path in [path for path in disk.entries if path.name.startswith("normal.")]:
+        del disk.entries[path]
+    remove(1)(disk)
+    bench, missing = reopened(disk)
+    assert len(missing) == 1
+    assert missing[0].records is None
+    assert bench.cursor("c", streams="a").dropped == 1
+    bench.journal.close()
+    assert not reopened(disk)[1]
+
+
+def test_a_disk_without_room_deletes_and_raises_no_alarm_later() -> None:
+    disk = FaultyFileSystem()
+    bench = fill(disk, is_closed=False)
+    for path in [path for path in disk.entries if path.suffix == ".first"]:
+        del disk.entries[path]
+    disk.room = 0
+    cursor = bench.cursor("c", streams="a")
+    cursor.acknowledge((1, 0), (1, 60))
+    bench.journal.maintain()
+    bench.journal.commit()
+    assert (disk.room or 0) > 0
+    _, missing = reopened(disk)
+    assert not missing
+
+
+def test_an_inspection_says_what_is_missing() -> None:
+    disk = FaultyFileSystem()
+    fill(disk)
+    remove(1)(disk)
+    view = next(view for view in look(HERE, disk) if view.priority is Priority.NORMAL)
+    assert [one.reason for one in view.missing] == ["the file is gone"]
+
+
+def test_history_does_not_draw_across_a_missing_file() -> None:
+    disk = FaultyFileSystem()
+    before = Bench(disk)
+    before.journal._lanes[N].keeps_history = True
+    for _ in range(60):
+        before.put()
+        before.clock.now_wall_ns += SECOND_NS
+    before.journal.close()
+    remove(1)(disk)
+    bench = Bench(disk)
+    question = Question(wanted=lambda device, tag: tag == "t0", from_ns=0, to_ns=1 << 62)
+    pages = bench.journal.historian().ask(question, RunningEpoch(before.clock.now_wall_ns, 2))
+    try:
+        while True:
+            next(pages)
+    except StopIteration as stop:
+        rows = stop.value.rows
+    gaps = [row for row in rows if isinstance(row, Gap) and row.why is GapReason.DAMAGED]
+    assert len(gaps) == 1
+    seen = [row.time_ns for row in rows if isinstance(row, Sample)]
+    assert not [time_ns for time_ns in seen if gaps[0].from_ns < time_ns < gaps[0].to_ns]
+    assert gaps[0].to_ns - gaps[0].from_ns == (60 - len(seen) + 1) * SECOND_NS

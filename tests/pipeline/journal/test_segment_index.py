@@ -1,0 +1,164 @@
+"""A reader in the middle of a segment starts there, whoever wrote the segment and whatever is damaged."""
+
+from __future__ import annotations
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from gateway.core.batch import Batch
+from gateway.core.quality import CLOCK_NOT_SYNCHRONISED, SPAN_START
+from gateway.pipeline.journal import segment_index
+from gateway.pipeline.journal.boots import Boots
+from gateway.pipeline.journal.segment_index import ANY_TIME, SegmentIndexBuilder, times_and_doubt, value_times
+from gateway.pipeline.journal.settings import JournalSettings
+from tests.disk.faulty import FaultyFileSystem
+from tests.pipeline.journal.support import LAYOUT, SECOND_NS, Bench, N, everything, numbers
+
+BIG = JournalSettings(segment_bytes=200_000)
+
+
+@pytest.fixture(autouse=True)
+def _small_chunks(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(segment_index, "CHUNK_BYTES", 4096)
+
+
+def written(*, runs: int = 2, records: int = 3000) -> tuple[Bench, FaultyFileSystem]:
+    """Some segments, of two runs; the last one is being written."""
+    disk = FaultyFileSystem()
+    bench = Bench(disk, settings=BIG)
+    for _ in range(runs - 1):
+        bench.put(records)
+        bench.journal.close()
+        bench = Bench(disk, settings=BIG, clock=bench.clock)
+        bench.cursor()
+    bench.put(records)
+    return bench, disk
+
+
+@pytest.mark.parametrize("where", [(1, 500), (1, 2999), (2, 0), (2, 1), (2, 1500), (2, 2999)])
+def test_a_reader_from_anywhere_reads_the_same_as_from_the_start(where: tuple[int, int]) -> None:
+    bench, disk = written()
+    bench.journal._lanes[N].keeps_history = True
+    every = numbers(everything(bench.journal.reader(N, (0, 0))))
+    disk.bytes_read = 0
+    reader = bench.journal.reader(N, where)
+    first = reader.read(4096)
+    assert numbers(first)[0] == next(position for position in every if position > where)
+    assert disk.bytes_read < 6 * 4096  # a chunk, its definitions, and not the segment from its start
+    assert numbers(first + everything(reader)) == [position for position in every if position > where]
+    assert {record.stream for record in first} == {"a"}
+
+
+def test_a_segment_that_does_not_say_is_read_from_its_start(monkeypatch: pytest.MonkeyPatch) -> None:
+    bench, _ = written()
+    monkeypatch.setattr(bench.journal._lanes[N].places, "of", lambda _segment: None)
+    assert numbers(everything(bench.journal.reader(N, (2, 1500)))) == [(2, seq) for seq in range(1501, 3001)]
+
+
+def test_damage_at_the_place_where_it_would_start_costs_only_that_record() -> None:
+    bench, disk = written(runs=1)
+    lane = bench.journal._lanes[N]
+    segment = lane.log.segments()[0]
+    found = lane.places.of(segment)
+    assert found is not None
+    chunk = found.chunks[5]
+    disk.entries[segment.path].content[chunk.offset + 50] ^= 1
+    got = numbers(everything(bench.journal.reader(N, chunk.after)))
+    lost = (1, chunk.after[1] + 1)
+    assert got == [(1, seq) for seq in range(chunk.after[1] + 2, 3001)]
+    [damage] = bench.journal.stats().quarantined
+    assert damage.after < lost
+    assert damage.before == (1, lost[1] + 1)
+
+
+def test_every_value_lies_in_the_times_of_its_chunk() -> None:
+    bench, _ = written()
+    lane = bench.journal._lanes[N]
+    for segment in lane.log.segments():
+        found = lane.places.of(segment)
+        assert found is not None
+        assert len(found.chunks) >= segment.size // 8192
+        for chunk in found.chunks:
+            assert chunk.low_ns <= bench.clock.wall_ns() <= chunk.high_ns
+    runs = [run.epoch for segment in lane.log.segments() for run in lane.places.of(segment).runs]  # type: ignore[union-attr]  # seen above
+    assert sorted(set(runs)) == [1, 2]
+
+
+def test_times_of_a_batch_are_those_of_its_values() -> None:
+    batch = Batch(layout=LAYOUT, values=(1, 2), received_ns=9 * SECOND_NS)
+    assert value_times(batch.source_time_ns, 0, 9) == (9, 9)
+    assert value_times(5, 0, 9) == (5, 5)
+    assert value_times((5, None), 0, 9) == (5, 9)
+    assert value_times((), 0, 9) == (9, 9)
+    assert value_times(5, 1 << 7, 9) == ANY_TIME  # what is dated later
+
+
+QUALITIES = st.sampled_from(
+    [0, CLOCK_NOT_SYNCHRONISED, SPAN_START, CLOCK_NOT_SYNCHRONISED | SPAN_START, 1 << 7]
+)
+TIMES = st.none() | st.integers(1, 10**6)
+
+
+@given(
+    batches=st.lists(
+        st.tuples(st.integers(6000, 9000), st.sampled_from([0, 50, 60]), TIMES, QUALITIES),
+        min_size=1,
+        max_size=5,
+    ),
+    is_alike=st.booleans(),
+)
+def test_batches_that_come_together_are_placed_as_if_each_came_alone(
+    batches: list[tuple[int, int, int | None, int]], is_alike: bool
+) -> None:
+    if is_alike:  # as scans are
+        batches = [(*times, None, batches[0][3]) for *times, _, _ in batches]
+    alone, together = SegmentIndexBuilder(), SegmentIndexBuilder()
+    made = [
+        Batch(
+            layout=LAYOUT, values=(1,), received_ns=received_ns, monotonic_ns=monotonic_ns, epoch=3, seq=seq,
+            source_time_ns=source, time_quality=quality,
+        )
+        for seq, (received_ns, monotonic_ns, source, quality) in enumerate(batches, 1)
+    ]  # fmt: skip
+    for one in made:
+        span, doubt = times_and_doubt(
+            one.source_time_ns, one.time_quality, one.received_ns, one.monotonic_ns, 3
+        )
+        alone.add_batch(100, (3, 0), span, 3, one.received_ns, doubt)
+    together.add_batches(100, (3, 0), made[:1])
+    if made[1:]:
+        together.add_batches(100, (3, 0), made[1:])
+    assert together.build() == alone.build()
+
+
+@given(
+    rows=st.lists(st.tuples(TIMES, QUALITIES), min_size=1, max_size=4),
+    is_each=st.booleans(),
+    monotonic_ns=st.sampled_from([0, 50]),
+    is_anchored=st.booleans(),
+)
+def test_wherever_a_doubtful_value_is_dated_its_chunk_says_so(
+    rows: list[tuple[int | None, int]], is_each: bool, monotonic_ns: int, is_anchored: bool
+) -> None:
+    """One batch as `Boots.date` leaves it."""
+    sources, qualities = tuple([time for time, _ in rows]), tuple([one for _, one in rows])
+    source, quality = (sources, qualities) if is_each else (sources[0], qualities[0])
+    batch = Batch(
+        layout=LAYOUT, values=(1,) * len(rows), received_ns=7000, monotonic_ns=monotonic_ns, epoch=3,
+        source_time_ns=source, time_quality=quality,
+    )  # fmt: skip
+    span, doubt = times_and_doubt(source, quality, 7000, monotonic_ns, 3)
+    builder = SegmentIndexBuilder()
+    builder.add_batch(0, (3, 0), span, 3, 7000, doubt)
+    boots = Boots()
+    boots.begin("b", 3)
+    if is_anchored:
+        boots.anchor("b", monotonic_ns=100, wall_ns=10**9)
+    [chunk] = builder.build().dated(boots.started_ns).chunks
+    boots.date(batch)
+    received_ns = batch.received_ns if batch.dated_ns is None else batch.dated_ns
+    times = batch.source_time_ns if isinstance(batch.source_time_ns, tuple) else (batch.source_time_ns,)
+    for time in times:
+        assert chunk.low_ns <= (received_ns if time is None else time) <= chunk.high_ns
+    assert chunk.high_ns - chunk.low_ns < 2 * 10**9

@@ -1,0 +1,124 @@
+"""Aggregates of the history that depend on the calendar, the type of a tag, or values outside a span."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any
+from zoneinfo import ZoneInfo
+
+import pytest
+
+from gateway.core.batch import Batch, Cause, Kind
+from gateway.core.quality import BAD, COMM_LOST
+from gateway.core.time_functions import FUNCTIONS, FunctionCall, Times
+from gateway.core.time_spans import Every
+from gateway.pipeline.flow.report import ReportOn
+from gateway.pipeline.journal.historian import HistoryError
+from gateway.pipeline.journal.span_grid import Calendar
+from tests.pipeline.journal.historian_model import FAN, A, Past
+from tests.pipeline.journal.support import SECOND_NS as S
+from tests.pipeline.plan.test_virtual import SITE, compiled
+
+
+def spans(past: Past, start_ns: int, every_s: int, **more: Any) -> list[Any]:
+    return past.ask(from_ns=start_ns, to_ns=past.clock.wall_ns(), every_ns=every_s * S, **more)
+
+
+def test_pages_of_local_days() -> None:
+    past, calendar = Past(), Calendar(Every("day"), ZoneInfo("Europe/Berlin"))
+    start_ns = past.clock.wall_ns()
+    past.put(FAN, (7.0,))
+    past.wait(366 * 86_400 * S)
+    days = spans(past, start_ns, 86_400, calendar=calendar, limit=50)
+    assert days == spans(past, start_ns, 86_400, calendar=calendar)
+    assert {(day.end_ns - day.start_ns) // (3600 * S) for day in days[1:-1]} == {23, 24, 25}
+    assert {(day.mean, day.first, day.last, day.good) for day in days} == {(7, 7, 7, 1)}
+
+
+def test_a_counter_continues_from_before_a_restart_and_the_query() -> None:
+    past = Past()
+    past.put(FAN, (10.0,))
+    past.wait(S)
+    past.restart(100 * S)
+    start_ns = past.clock.wall_ns() - S
+    past.put(FAN, (110.0,))
+    past.wait(5 * S)
+    [span] = spans(past, start_ns, 10, functions=(FunctionCall("delta"),))
+    assert FUNCTIONS["delta"].result(span.states[0], 0) == 100
+
+
+def test_a_window_gets_the_level_of_a_counter_from_before_a_crash() -> None:
+    past, delta = Past(), FUNCTIONS["delta"]
+    past.put(FAN, (10.0,))
+    past.wait(S)
+    past.restart(100 * S)
+    own_ns = past.clock.wall_ns() - 5 * S, past.clock.wall_ns()
+    [span] = spans(
+        past, own_ns[0], 5, functions=(FunctionCall("delta"),), own_ns={"fan": own_ns}, continues=True
+    )
+    assert delta.result(delta.join(span.states[0], delta.of((17.0,), Times((1.0,)), ())), 0) == 7
+
+
+def test_time_that_the_clock_skipped_is_not_good_on_any_page(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("gateway.pipeline.journal.segment_index.CHUNK_BYTES", 1)
+    monkeypatch.setattr("gateway.disk.segment._PACKED_STEP_BYTES", 1)
+    past = Past()
+    start_ns = past.clock.wall_ns()
+    past.put(FAN, (1.0,))
+    past.wait(2 * S)
+    past.clock.now_wall_ns += 8 * S
+    past.put(FAN, (2.0,))
+    assert [span.good for span in spans(past, start_ns, 1, limit=2)] == [1] * 2 + [0] * 8
+
+
+def test_stored_events_behind_the_current_value_fill_the_gap() -> None:
+    past = Past()
+    start_ns = past.clock.wall_ns()
+    past.put(FAN, (0.0,))
+    past.wait(10 * S)
+    past.put(FAN, (None,), quality=BAD | COMM_LOST)
+    past.wait(30 * S)
+    past.put(FAN, (0.0,))
+    past.bench.seq += 1
+    stored = Batch(
+        layout=FAN,
+        values=(100.0, 0.0),
+        columns=(0, 0),
+        source_time_ns=(start_ns + 10 * S, start_ns + 25 * S),
+        received_ns=past.clock.wall_ns(),
+        kind=Kind.EVENT,
+        cause=Cause.HISTORY,
+        epoch=past.bench.journal.epoch,
+        seq=past.bench.seq,
+    )
+    past.bench.journal.append(stored, lane=A, stream="a")
+    past.bench.journal.commit()
+    past.wait(20 * S)
+    [span] = spans(past, start_ns, 60)
+    assert (span.mean, span.good, span.count) == (25, 1, 4)
+
+
+@pytest.mark.parametrize("name", ["share", "hours", "starts"])
+def test_a_function_of_switches_is_rejected_for_a_number(name: str) -> None:
+    past = Past()
+    start_ns = past.clock.wall_ns()
+    past.put(FAN, (25.0,))
+    past.wait(S)
+    with pytest.raises(HistoryError, match=f"found {name} of fan/t0, which is float, expected what is true"):
+        spans(past, start_ns, 1, functions=(FunctionCall(name),))
+
+
+@pytest.mark.parametrize(("history", "expected"), [("{}", ["pump-1/u"]), ("{report: {min: 1m}}", [])])
+def test_each_reading_that_a_window_counts_is_recorded(
+    tmp_path: Path, history: str, expected: list[str]
+) -> None:
+    site = SITE.replace("devices:\n", f"journal: {{history: {history}}}\ndevices:\n")
+    tags = "a: {expr: count(pump-1/u), every: 1m}", "b: {expr: mean(pump-1/i), every: 1m}"
+    each_scan = [
+        layout.points[column].name
+        for stream in compiled(tmp_path, *tags, site=site).history
+        if stream.policy.on is ReportOn.SCAN
+        for layout, columns in stream.columns.items()
+        for column in columns
+    ]
+    assert each_scan == expected

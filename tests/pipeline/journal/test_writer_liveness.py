@@ -1,0 +1,48 @@
+"""A writer that waits for its commit interval is alive; one that waits for the disk is not."""
+
+from __future__ import annotations
+
+import threading
+from pathlib import Path
+
+from gateway.core.point import Priority
+from gateway.disk.filesystem import RealFileSystem
+from gateway.pipeline.journal.journal import Journal
+from gateway.pipeline.journal.settings import JournalSettings
+from tests.patience import patience
+from tests.pipeline.journal.support import ToldClock
+from tests.system.waiting import until
+
+
+def test_only_a_writer_that_is_stuck_in_file_work_is_silent(tmp_path: Path) -> None:
+    journal = Journal(
+        tmp_path,
+        filesystem=RealFileSystem(),
+        lanes=(Priority.NORMAL,),
+        settings=JournalSettings(commit_interval_ms=3_600_000),
+        config_version="v1",
+        notify=lambda _call: None,
+        clock=ToldClock(),
+        boot_id="boot",
+    )
+    journal.open()
+    is_stuck, is_repaired = threading.Event(), threading.Event()
+
+    def hang() -> None:
+        is_stuck.set()
+        is_repaired.wait()
+
+    try:
+        for _ in range(3):
+            journal.ask()
+            until(lambda: not journal.silent(), "an answer within the commit interval")
+        journal.run_soon(Priority.NORMAL, hang)
+        journal._lanes[Priority.NORMAL].log.writer.flush()
+        assert is_stuck.wait(patience(10))
+        journal.ask()
+        assert journal.silent() == ["normal"]
+        is_repaired.set()
+        until(lambda: not journal.silent(), "an answer after the disk has recovered")
+    finally:
+        is_repaired.set()
+        journal.close()

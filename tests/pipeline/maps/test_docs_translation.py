@@ -1,0 +1,139 @@
+"""What docs/explain.md, docs/documents.md and docs/maps.md show is what comes out."""
+
+from __future__ import annotations
+
+import json
+import re
+import shlex
+import shutil
+from pathlib import Path
+
+import pytest
+from click.testing import CliRunner
+
+from gateway.cli.main import cli
+from gateway.config.documents import load_document_map
+from gateway.core.document import Document
+from gateway.core.patients import Patient
+from gateway.core.quality import BAD, COMM_LOST
+from gateway.pipeline.maps.document_cases import PatientsOfCase
+from gateway.pipeline.plan.documents import document_translator
+from gateway.pipeline.plan.rules import RuleCompiler
+from gateway.pipeline.plan.subscriptions import stream_name
+from tests.pipeline.flow.hub_rig import S
+from tests.pipeline.plan.test_virtual import Plant
+
+ROOT = Path(__file__).parents[3]
+EXPLAIN = (ROOT / "docs" / "explain.md").read_text()
+SHOWN = re.findall(r"^```console\n\$ gateway (.*?)\n(.*?)^```$", EXPLAIN, re.DOTALL | re.MULTILINE)
+PUMPS = """\
+version: 1
+gateway: {name: gw1}
+links: {plc: {driver: modbus, host: 10.0.0.11}}
+uplinks: {cloud: {kind: mqtt, url: "mqtt://127.0.0.1"}}
+devices:
+  pump-1: {link: plc, unit: 1, tags: {speed: {at: "hr:0", type: uint16}}}
+  pump-2: {link: plc, unit: 2, tags: {speed: {at: "hr:0", type: uint16}}}
+"""
+
+
+def blocks(page: str, kind: str) -> list[str]:
+    return re.findall(
+        rf"^```{kind}\n(.*?)^```$", (ROOT / "docs" / page).read_text(), re.DOTALL | re.MULTILINE
+    )
+
+
+def plain(output: str) -> str:
+    """Without the time of the run, and spaces at the ends of lines."""
+    return re.sub(r"\d{13}", "TIME", "\n".join(line.rstrip() for line in output.splitlines()))
+
+
+STATIONS = """\
+version: 1
+gateway: {name: gw1}
+links: {dnp3: {driver: dnp3, host: 10.0.0.20}, iec104: {driver: iec104, host: 10.0.0.21}}
+devices:
+  dnp3:   {link: dnp3, remote: 10, tags: {voltage: {at: "ai:12"}}}
+  iec104: {link: iec104, common_address: 1, tags: {voltage: {at: 1301, type: float}}}
+"""
+
+
+@pytest.mark.parametrize(("name", "device"), [("DNP3", "dnp3"), ("IEC 60870-5-104", "iec104")])
+def test_bytes_of_a_station_have_the_value_that_is_shown(name: str, device: str, tmp_path: Path) -> None:
+    (row,) = [line for line in EXPLAIN.splitlines() if line.startswith(f"| {name} |")]
+    octets, number = re.findall(r"`([0-9A-F ]+)`.* (\d+) \|$", row)[0]
+    (tmp_path / "gateway.yaml").write_text(STATIONS)
+    said = CliRunner().invoke(cli, ["explain", f"{device}/voltage", str(tmp_path), "--raw", octets])
+    assert said.output.startswith(f"{device}/voltage  {number}.0  good"), said.output
+
+
+@pytest.mark.parametrize(("command", "output"), SHOWN, ids=[command for command, _ in SHOWN])
+def test_an_explanation_is_as_it_is_shown(command: str, output: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(ROOT)
+    done = CliRunner().invoke(cli, shlex.split(command), env={"COLUMNS": "80"})
+    assert plain(done.output) == plain(output)
+
+
+def test_there_are_three() -> None:
+    assert len(SHOWN) == 3
+
+
+def test_the_cases_of_a_site_hold_for_the_demo(tmp_path: Path) -> None:
+    (cases,) = blocks("maps.md", "yaml cases")
+    shutil.copytree(ROOT / "configs" / "demo", tmp_path / "demo")
+    (tmp_path / "demo" / "cases" / "plant.yaml").write_text(cases)
+    done = CliRunner().invoke(cli, ["test-maps", str(tmp_path / "demo")])
+    assert (done.exit_code, "4 cases, none wrong" in done.output) == (0, True), done.output
+
+
+def test_several_devices_are_in_one_message(tmp_path: Path) -> None:
+    (own,) = blocks("tags.md", "yaml hall")
+    (shown,) = re.findall(r"^hall \{.*\}$", (ROOT / "docs" / "tags.md").read_text(), re.MULTILINE)
+    plant = Plant(tmp_path, site=PUMPS + own.removeprefix("devices:\n"))
+    plant.read("pump-1", 1480)
+    plant.read("pump-2", None, quality=BAD | COMM_LOST)
+    plant.run_until(plant.clock.now_ns + S)
+    (batch,) = [batch for _, _, batch in plant.paper.records if batch.layout.device == "hall"]
+    site = plant.compiled.site
+    (route,) = RuleCompiler(site).routes(stream_name(site.publish[0]), batch.layout)
+    assert [f"{topic.decode()} {payload.decode()}" for topic, payload in route.messages(batch)] == [shown]
+
+
+@pytest.mark.parametrize("kind", ["map", "body"])
+def test_the_map_for_documents_holds(kind: str, tmp_path: Path) -> None:
+    (one,) = blocks("documents.md", f"yaml {kind}")
+    (tmp_path / "own.yaml").write_text(one)
+    done = CliRunner().invoke(cli, ["test-maps", str(tmp_path / "own.yaml")])
+    assert (done.exit_code, done.output) == (0, "own: 1 case, none wrong\n"), done.output
+
+
+def test_values_of_devices_become_resources_as_the_page_about_patients_says(tmp_path: Path) -> None:
+    (shown,) = [one for one in blocks("patients.md", "yaml") if "value-to-fhir" in one]
+    plant = Plant(tmp_path, site=PUMPS.replace("uplinks: {cloud", "#") + shown)
+    plant.read("pump-1", 1480)
+    site = plant.compiled.site
+    assert site.documents is not None
+    one = document_translator(
+        site.documents.maps["value-to-fhir"], gateway="gw1", site="", patients=PatientsOfCase()
+    )
+    (batch,) = [batch for _, _, batch in plant.paper.records if batch.layout.device == "pump-1"]
+    (route,) = RuleCompiler(site).routes(stream_name(site.publish[0]), batch.layout)
+    ((_, payload),) = route.messages(batch)
+    (written,) = one.forward(Document.of("json", payload))
+    device, value = json.loads(written.document.data or b"")["entry"]
+    assert device["resource"]["deviceName"][0]["name"] == "pump-1"
+    assert (value["resource"]["code"], value["resource"]["valueQuantity"]) == (
+        {"text": "speed"},
+        {"value": 1480},
+    )
+
+    patients = PatientsOfCase()
+    patients.patient = Patient(number="4711")
+    result_map = load_document_map(ROOT / "translation_maps/documents/devices/value-to-oru-r01.yaml")
+    results = document_translator(result_map, gateway="gw1", site="", patients=patients)
+    (result,) = results.forward(Document.of("json", payload))
+    assert b"\rPID|||4711\r" in (result.document.data or b"")
+    plant.read("pump-1", None, quality=BAD | COMM_LOST)
+    (batch,) = [batch for _, _, batch in plant.paper.records if batch.layout.device == "pump-1"][1:]
+    ((_, payload),) = route.messages(batch)
+    assert results.forward(Document.of("json", payload)) == []

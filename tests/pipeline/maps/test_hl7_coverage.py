@@ -1,0 +1,136 @@
+"""Each value of real HL7 v2 messages is carried over by the maps, listed as ignored, or refused."""
+
+from __future__ import annotations
+
+import math
+from collections import Counter
+from collections.abc import Callable, Iterator
+from functools import cache
+from pathlib import Path
+
+import pytest
+
+from drivers.hl7.wire.batches import split
+from gateway.config.documents import load_document_map
+from gateway.core.document_values import PopulatedValue
+from gateway.pipeline.maps.coverage import MapCoverage, Outcome
+
+ROOT = Path(__file__).parents[3]
+MAPS = ROOT / "translation_maps" / "documents" / "hl7"
+CORPORA = [ROOT.parent / "shared" / folder / "hl7" for folder in ("medical", "corpora/medical")]
+TO_FHIR = ["adt-to-fhir", "oru-to-fhir", "orm-to-fhir"]
+NAMES = [*TO_FHIR, "adt-to-json", "oru-r01-to-observation"]
+SAMPLE_BYTES_MAX = 1500  # each value costs one translation of its message
+SAMPLE_EVERY = 29  # a prime, so that the sample does not always hit the same field of similar segments
+SHARDS = 16  # of the whole check, to keep each test short
+
+needs_corpora = pytest.mark.skipif(
+    not all(one.is_dir() for one in CORPORA), reason="no HL7 messages beside the checkout"
+)
+
+
+@cache
+def coverage(name: str) -> MapCoverage:
+    return MapCoverage(load_document_map(MAPS / f"{name}.yaml"))
+
+
+@cache
+def messages() -> dict[bytes, str]:
+    """Return each distinct message with the name of its file."""
+    files = sorted(
+        one for folder in CORPORA for one in folder.rglob("*") if one.suffix.lower() in {".hl7", ".txt"}
+    )
+    return {message: file.name for file in files for message in split(file.read_bytes())}
+
+
+def unlisted(name: str, bytes_max: float = math.inf) -> Iterator[tuple[bytes, list[PopulatedValue]]]:
+    """Yield each message that the map translates, with the values that it has to carry over."""
+    one = coverage(name)
+    refused = []
+    for message, file in messages().items():
+        try:
+            if len(message) > bytes_max or not one.translator.takes(message):
+                continue
+            one.check(message, [])
+        except ValueError:
+            refused.append(file)
+            continue
+        values = one.values(message)
+        yield message, [value for value in values if one.reason(value, values) is None]
+    assert len(refused) <= 5, f"refusing is no way to pass: {refused}"
+
+
+def check(name: str, is_chosen: Callable[[int], bool], bytes_max: float = math.inf) -> None:
+    counts: Counter[Outcome] = Counter()
+    dropped = []
+    start = 0
+    for message, values in unlisted(name, bytes_max):
+        chosen = [value for number, value in enumerate(values, start) if is_chosen(number)]
+        start += len(values)
+        for value, outcome, _ in coverage(name).check(message, chosen) if chosen else ():
+            counts[outcome] += 1
+            if outcome is Outcome.DROPPED:
+                dropped.append(f"{messages()[message]} {value.place}")
+    assert not dropped, "\n".join(dropped)
+    assert counts[Outcome.CARRIED]
+
+
+def test_all_maps_that_read_hl7_are_checked() -> None:
+    files = MAPS.parent.glob("*/*.yaml")
+    assert {one.stem for one in files if load_document_map(one).read.type == "hl7v2"} == set(NAMES)
+
+
+@needs_corpora
+@pytest.mark.parametrize("name", NAMES)
+def test_no_value_of_a_sample_is_dropped(name: str) -> None:
+    check(name, lambda number: number % SAMPLE_EVERY == 0, SAMPLE_BYTES_MAX)
+
+
+@needs_corpora
+@pytest.mark.long
+@pytest.mark.timeout(600)
+@pytest.mark.parametrize("shard", range(SHARDS))
+@pytest.mark.parametrize("name", NAMES)
+def test_no_value_is_dropped(name: str, shard: int) -> None:
+    check(name, lambda number: number % SHARDS == shard)
+
+
+RESULTS = r"""
+OBX|1|NM|a^Name||4.10|mmol/L|3.5-5.1|H~A|||F|||20260131075912+0100
+OBX|2|SN|b||>^10^:^20|g|||||C|||202601310759
+OBX|3|NM|c||10^5|CFU/mL|||||F
+OBX|4|TX|d||first~second||||||P
+OBX|5|CWE|e||A^Salmonella~B^Shigella||||||F
+OBX|6|NM|f||<0.01|10^9/L|||||F
+"""
+
+
+@pytest.mark.parametrize("name", ["oru-to-fhir", "oru-r01-to-observation"])
+def test_results_are_carried_and_not_merely_listed(name: str) -> None:
+    """Values, comparators, units, ranges, flags, status and time of day."""
+    head = "MSH|^~\\&|LAB||GW||20260131080000||ORU^R01|1|P|2.5.1\nPID|||1\nOBR|1||7|x"
+    findings = coverage(name).check((head + RESULTS).replace("\n", "\r").encode())
+    clinical = [
+        one for one in findings if one.value.steps[0].name == "OBX" and int(one.value.steps[1].name) > 2
+    ]
+    assert len(clinical) > 35
+    assert [one.value.place for one in clinical if one.outcome is not Outcome.CARRIED] == []
+
+
+@pytest.mark.parametrize(("name", "event"), [("oru-to-fhir", "ORU^R01"), ("orm-to-fhir", "ORM^O01")])
+def test_notes_and_details_of_an_order_are_carried(name: str, event: str) -> None:
+    segments = [
+        f"MSH|^~\\&|LAB||GW||20260131080000||{event}|1|P|2.5.1",
+        "PID|||1",
+        "ORC|NW|7||keep1",
+        "OBR|1|7||x||||||||keep2|keep3~keep4|||||||||||||keep5^keep6",
+        "TQ1|1|||||||||keep7",
+        "OBX|1|CWE|a|keep8|b|keep9|keep10~keep11|H^keep12|||F||||||keep13~keep14",
+        "OBX|2|NM|b||1|keep15^keep16",
+        "SPM|1|||BLD|||||keep17||||||||||||keep18",
+    ]
+    message = "".join(f"{segment}\rNTE|1||keep a~keep b\r" for segment in segments)
+    data = message.encode()
+    findings = coverage(name).check(data, [one for one in coverage(name).values(data) if "keep" in one.text])
+    assert len(findings) == 18 + 2 * len(segments)
+    assert [one.value.place for one in findings if one.outcome is not Outcome.CARRIED] == []

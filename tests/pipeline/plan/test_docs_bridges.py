@@ -1,0 +1,164 @@
+"""docs/bridges.md: its tables of qualities are what the code does, and its words those of the program.
+
+Run as a program it writes the tables.
+"""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+from typing import Any
+
+from drivers.dnp3.quality import QUALITIES as DNP3_QUALITIES
+from drivers.dnp3.quality import Flags, flags_of
+from drivers.iec104.quality import QUALITIES, descriptor
+from drivers.iec104.wire.elements import Quality as Flag
+from drivers.modbus.address import parse
+from drivers.modbus.register_map import RegisterMap, Served
+from drivers.modbus.server_link import ModbusExposed
+from drivers.modbus.wire.pdu import ExceptionCode, Table
+from gateway.config.load import load
+from gateway.core import quality as q
+from gateway.core.batch import Batch
+from gateway.core.point import Layout, Point, ValueType
+from gateway.pipeline.bridges.route import Route
+from gateway.pipeline.flow.image import Image
+from gateway.pipeline.plan.compiled import compile_site
+from gateway.pipeline.plan.kinds import kinds
+from tests.pipeline.plan.test_bridges_compiled import fault
+
+DOCUMENT = Path(__file__).parents[3] / "docs" / "bridges.md"
+SHOWN = (
+    q.GOOD,
+    q.UNCERTAIN | q.STALE,
+    q.UNCERTAIN | q.OUT_OF_RANGE,
+    q.UNCERTAIN | q.OVERFLOW,
+    q.UNCERTAIN | q.SUBSTITUTED,
+    q.UNCERTAIN | q.BLOCKED,
+    q.BAD | q.INVALID,
+    q.BAD | q.COMM_LOST,
+    q.BAD | q.NO_SUCH_ADDRESS,
+)
+FLAGS = (
+    (Flag.IV, "IEC 60870-5-104: IV (invalid)"),
+    (Flag.NT, "IEC 60870-5-104: NT (not topical)"),
+    (Flag.SB, "IEC 60870-5-104: SB (substituted)"),
+    (Flag.BL, "IEC 60870-5-104: BL (blocked)"),
+    (Flag.OV, "IEC 60870-5-104: OV (overflow)"),
+)
+DNP3_FLAGS = (
+    (Flags.ANALOG, 0, "DNP3: not ONLINE"),
+    (Flags.ANALOG, 2, "DNP3: RESTART, not ONLINE"),
+    (Flags.ANALOG, 4, "DNP3: COMM_LOST, not ONLINE"),
+    (Flags.ANALOG, 5, "DNP3: COMM_LOST"),
+    (Flags.ANALOG, 9, "DNP3: REMOTE_FORCED, LOCAL_FORCED"),
+    (Flags.BINARY, 0x21, "DNP3: CHATTER_FILTER"),
+    (Flags.ANALOG, 0x21, "DNP3: OVER_RANGE"),
+    (Flags.ANALOG, 0x41, "DNP3: REFERENCE_ERROR"),
+)
+ANALOG_FLAGS = (
+    (0x01, "ONLINE"), (0x02, "RESTART"), (0x04, "COMM_LOST"), (0x08, "REMOTE_FORCED"),
+    (0x10, "LOCAL_FORCED"), (0x20, "OVER_RANGE"), (0x40, "REFERENCE_ERROR"),
+)  # fmt: skip
+AROUND = """
+version: 1
+gateway: {name: g}
+links:
+  plc: {driver: modbus, host: 10.0.0.1}
+  room: {driver: iec104, role: server, listen: 127.0.0.1}
+devices:
+  pump-1: {link: plc, unit: 1, tags: {speed: {at: "hr:0", type: uint16}}}
+  show-1: {link: plc, unit: 2, tags: {speed: {at: "hr:0", type: float32, write: {}}}}
+"""
+POINT = Point(device="d", tag="t", type=ValueType.INT)
+TARGET = Point(device="e", tag="t", type=ValueType.INT, writable=True)
+
+
+def on_modbus(quality: int) -> str:
+    """What a client reads where the value is 7."""
+    layout = Layout(device="d", scan="s", points=[POINT])
+    image = Image([layout])
+    value = None if quality & q.BAD else 7
+    image.update(Batch(layout=layout, values=(value,), quality=quality, received_ns=1, monotonic_ns=1))
+    model = ModbusExposed.model_validate({"at": "hr:0", "type": "uint16"})
+    served = Served(
+        point=POINT, layout=layout, column=0, table=parse("hr:0").table, field=model.field(), sentinel=None,
+        holds=False, quality_at=None, is_writable=False,
+    )  # fmt: skip
+    look: Any = image.snapshot
+    read = RegisterMap(Table.HOLDING_REGISTERS, [served]).read(0, 1, look, 1)
+    if isinstance(read, ExceptionCode):
+        return f"exception {int(read)}"
+    assert read == b"\0\7"
+    return "the value"
+
+
+def on_iec104(quality: int) -> str:
+    """The flags of a measured value."""
+    flags = descriptor(quality)
+    return ", ".join(str(flag.name) for flag, _ in FLAGS if flags & flag) or "no flag"
+
+
+def on_dnp3(quality: int) -> str:
+    """The flags of an analog input."""
+    flags = flags_of(quality, Flags.ANALOG)
+    return ", ".join(name for bit, name in ANALOG_FLAGS if flags & bit) or "not ONLINE"
+
+
+def to_a_device(quality: int) -> str:
+    written = Route(source=POINT, target=TARGET).wanted(None if quality & q.BAD else 7, quality)
+    return "yes" if written == 7 else "no"
+
+
+def with_tables(text: str) -> str:
+    """The document with its tables as the code has it."""
+    title = (
+        "of the value",
+        "on a Modbus server",
+        "on an IEC 60870-5-104 server",
+        "on a DNP3 outstation",
+        "written to a device",
+    )
+    rows = [
+        (q.describe(one), on_modbus(one), on_iec104(one), on_dnp3(one), to_a_device(one)) for one in SHOWN
+    ]
+    origins = [(words, q.describe(QUALITIES[int(flag)])) for flag, words in FLAGS]
+    origins += [(words, q.describe(DNP3_QUALITIES[kind][octet])) for kind, octet, words in DNP3_FLAGS]
+    text = text.replace(found(text, "qualities"), table(title, *rows))
+    return text.replace(found(text, "origins"), table(("a device says", "the value is"), *origins))
+
+
+def found(text: str, name: str) -> str:
+    """The table behind a mark."""
+    match = re.search(rf"<!-- {name} -->\n((?:\|.*\n)+)", text)
+    assert match is not None
+    return match[1]
+
+
+def table(title: tuple[str, ...], *rows: tuple[str, ...]) -> str:
+    lines = (title, ("---",) * len(title), *rows)
+    return (
+        "".join(f"| {' | '.join(line)} |\n" for line in lines)
+        .replace("| --- ", "|---")
+        .replace("--- |", "---|")
+    )
+
+
+def test_the_tables_are_what_the_code_does() -> None:
+    text = DOCUMENT.read_text()
+    assert text == with_tables(text), "run `python -m tests.pipeline.plan.test_docs_bridges`"
+
+
+def test_the_example_is_sound(tmp_path: Path) -> None:
+    [block] = re.findall(r"```yaml\n(.*?)```", DOCUMENT.read_text(), re.DOTALL)
+    (tmp_path / "gateway.yaml").write_text(AROUND + block)
+    made = compile_site(load(tmp_path, kinds()))
+    assert (len(made.bridges.bridges), len(made.site.expose)) == (1, 1)
+
+
+def test_the_circle_shown_is_one(tmp_path: Path) -> None:
+    assert fault(tmp_path, "{from: a-1/x, to: b-1/x}", "{from: b-1/x, to: a-1/x}") in DOCUMENT.read_text()
+
+
+if __name__ == "__main__":
+    DOCUMENT.write_text(with_tables(DOCUMENT.read_text()))

@@ -1,0 +1,62 @@
+"""A configuration that is not on disk yet: its faults, and what a reload would restart."""
+
+from __future__ import annotations
+
+import asyncio
+from pathlib import Path
+
+import pytest
+
+from gateway.pipeline.plan.trial import Effect, TrialResult
+from gateway.pipeline.plan.trial_apart import try_out_apart
+
+SITE = """\
+version: 1
+gateway: {name: gw1}
+links:
+  a: {driver: modbus, host: 10.0.0.1}
+  b: {driver: modbus, host: 10.0.0.2}
+uplinks: {broker: {kind: mqtt, url: "mqtt://b"}}
+include: devices/*.yaml
+"""
+OVEN = 'devices: {oven: {link: a, unit: 1, tags: {t: {at: "hr:0", type: uint16}}}}\n'
+
+
+@pytest.fixture
+def home(tmp_path: Path) -> Path:
+    (tmp_path / "devices").mkdir()
+    (tmp_path / "gateway.yaml").write_text(SITE)
+    (tmp_path / "devices" / "oven.yaml").write_text(OVEN)
+    return tmp_path
+
+
+def tried(home: Path, **files: str | None) -> TrialResult:
+    instead = {
+        home / name.replace("__", "/").replace("_yaml", ".yaml"): None if text is None else text.encode()
+        for name, text in files.items()
+    }
+    return asyncio.run(try_out_apart(home, instead, state=home / "state")).below(home)
+
+
+def test_it_says_what_a_reload_would_interrupt(home: Path) -> None:
+    same = tried(home, gateway_yaml=SITE + "# a comment\n").effect
+    assert same == Effect()
+    other = SITE.replace("10.0.0.1", "10.0.0.9").replace("mqtt://b", "mqtt://c").replace("  b:", "  c:")
+    assert tried(home, gateway_yaml=other).effect == Effect(
+        restarts=("link a", "uplink broker"), begins=("link c",), ends=("link b",)
+    )
+
+
+def test_files_that_are_new_or_gone_count(home: Path) -> None:
+    new = OVEN.replace("oven", "press").replace("link: a", "link: b")
+    found = tried(home, devices__press_yaml=new, devices__oven_yaml=None).effect
+    assert found == Effect(restarts=("link a", "link b"), tags_new=1, tags_gone=1)
+    assert not (home / "devices" / "press.yaml").exists()
+
+
+@pytest.mark.long
+def test_faults_name_files_as_people_know_them(home: Path) -> None:
+    (fault,) = tried(home, devices__oven_yaml=OVEN.replace("unit: 1", "unit: x")).errors
+    assert fault.startswith("devices/oven.yaml:1:33: found 'x', expected")
+    (fault,) = tried(home, gateway_yaml=None).errors
+    assert "gateway.yaml" in fault

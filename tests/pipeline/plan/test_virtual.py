@@ -1,0 +1,521 @@
+"""Tags calculated from others: what a configuration says of them, and what comes out of readings."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from pathlib import Path
+from typing import Any
+
+import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from drivers.modbus.tag import ModbusTag
+from gateway.config.load import ConfigErrors, load
+from gateway.config.virtual import VirtualTag
+from gateway.core.batch import Batch, Cause, Kind
+from gateway.core.point import Layout, Priority, Value, ValueType
+from gateway.core.quality import (
+    BAD,
+    CLOCK_NOT_SYNCHRONISED,
+    COMM_LOST,
+    DISAGREE,
+    INVALID,
+    NOT_YET_READ,
+    OUT_OF_RANGE,
+    PARTIAL,
+    STALE,
+    SUBSTITUTED,
+    UNCERTAIN,
+    worst,
+)
+from gateway.pipeline.flow.counters import Count
+from gateway.pipeline.flow.hub import Stream
+from gateway.pipeline.flow.overrides import substituted
+from gateway.pipeline.flow.report import ReportPolicy
+from gateway.pipeline.plan.compiled import Compiled, compile_site
+from gateway.pipeline.plan.costs import link_costs
+from gateway.pipeline.plan.kinds import kinds
+from gateway.pipeline.plan.virtual import compile_virtual
+from gateway.pipeline.plan.wear import wear
+from tests.pipeline.flow.hub_rig import Rig, S
+
+LOST = BAD | COMM_LOST
+UPLINK = """\
+uplinks: {cloud: {kind: mqtt, url: "mqtt://127.0.0.1"}}
+publish: [{uplink: cloud, topic: "x/{device}"}]
+"""
+SITE = """\
+version: 1
+gateway: {name: gw1}
+scan: {fast: 200ms, slow: 10s, always: continuous}
+links:
+  plc: {driver: modbus, host: 10.0.0.11}
+devices:
+  pump-1:
+    link: plc
+    unit: 1
+    defaults: {type: uint16, scan: fast}
+    tags:
+      u: {at: "hr:0"}
+      i: {at: "hr:1"}
+      on: {at: "co:1", type: bool}
+  pump-2:
+    link: plc
+    unit: 2
+    tags:
+      u: {at: "hr:0", type: uint16}
+      max: {at: "hr:1", type: uint16}
+  hall:
+    tags:
+"""
+
+
+class Plant(Rig):
+    """A hub with everything of a configuration: batches go in by device, records come out."""
+
+    def __init__(self, directory: Path, *tags: str, site: str = SITE, counts: Iterable[Count] = ()) -> None:
+        self.directory = directory
+        self.compiled = compiled(directory, *tags, site=site)
+        super().__init__(self._stream(), layouts=tuple(self.compiled.layouts))
+        self.hub.derive(self.compiled.virtual, counts)
+
+    def reload(self, *tags: str, site: str = SITE) -> None:
+        """As the gateway does: links that stay keep their layouts."""
+        (self.directory / "gateway.yaml").write_text(site + "".join(f"      {tag}\n" for tag in tags))
+        before = self.compiled
+        after = compile_site(load(self.directory, kinds()), layouts_known=before.virtual.layouts)
+        after.links = before.links
+        read = [layout for parts in before.links.values() for layout in parts.layouts]
+        after.virtual, _ = compile_virtual(after.site, read, known=before.virtual.layouts)
+        self.compiled = after
+        self.connect(self._stream(), layouts=tuple(after.layouts))
+        self.hub.derive(after.virtual)
+
+    def _stream(self) -> Stream:
+        columns = {layout: tuple(range(len(layout))) for layout in self.compiled.layouts}
+        return Stream(name="all", policy=ReportPolicy(), lane=Priority.NORMAL, columns=columns)
+
+    def layout(self, device: str) -> Layout:
+        [found] = [layout for layout in self.compiled.layouts if layout.device == device]
+        return found
+
+    def read(self, device: str, *values: Value, **more: Any) -> None:
+        """Columns are in the order of the configuration."""
+        layout, now_ns = self.layout(device), self.clock.now_ns
+        places = [layout.index[tag] for tag in self.compiled.site.devices[device].as_read().tags]
+        if "columns" in more:
+            more["columns"] = tuple(places[column] for column in more["columns"])
+        else:
+            order = sorted(range(len(places)), key=places.__getitem__)
+            values = tuple(values[place] for place in order)
+            more = {
+                key: tuple(one[place] for place in order) if isinstance(one, tuple) else one
+                for key, one in more.items()
+            }
+        columns: dict[str, Any] = {
+            "layout": layout,
+            "values": values,
+            "received_ns": now_ns,
+            "monotonic_ns": now_ns,
+        }
+        self.hub.put(Batch(**(columns | more)))
+
+    def shown(self, name: str) -> tuple[Value, int]:
+        found = self.hub.image.find(*name.split("/"))
+        assert found is not None
+        return found.value, found.quality
+
+    def records(self, device: str) -> list[Batch]:
+        return [batch for _, _, batch in self.paper.records if batch.layout.device == device]
+
+
+def compiled(directory: Path, *tags: str, site: str = SITE) -> Compiled:
+    (directory / "gateway.yaml").write_text(site + "".join(f"      {tag}\n" for tag in tags))
+    return compile_site(load(directory, kinds()))
+
+
+def test_one_batch_makes_each_tag_be_calculated_once_in_the_order_of_need(tmp_path: Path) -> None:
+    plant = Plant(tmp_path, "double: {expr: power * 2}", "power: {expr: pump-1/u * pump-1/i, unit: W}")
+    plant.read("pump-1", 230, 2, True)
+    assert plant.shown("hall/power") == (460.0, 0)
+    assert plant.shown("hall/double") == (920.0, 0)
+    [record] = plant.records("hall")
+    assert record.values == (920.0, 460.0)
+    assert record.seq == 2  # right behind what it is made of
+    plant.read("pump-1", 230, 2, False)
+    assert len(plant.records("hall")) == 1  # nothing new to say
+
+
+def test_tags_stand_beside_those_of_a_device_and_take_nothing_of_its_driver(tmp_path: Path) -> None:
+    site = SITE.replace('      on: {at: "co:1", type: bool}', "      power: {expr: u * i, unit: W}").replace(
+        "  hall:\n    tags:\n", ""
+    )
+    made = compiled(tmp_path, site=site)
+    layouts = {layout.points[0].tag: layout for layout in made.layouts if layout.device == "pump-1"}
+    assert [point.tag for point in layouts["u"].points] == ["u", "i"]
+    [power] = layouts["power"].points
+    assert (power.name, power.type, power.unit) == ("pump-1/power", ValueType.FLOAT, "W")
+    assert layouts["power"].scan == "fast"
+    assert layouts["power"].attributes["link"] == "plc"
+
+
+def test_the_worst_of_the_inputs_is_the_quality_with_all_reasons(tmp_path: Path) -> None:
+    plant = Plant(tmp_path, "sum: {expr: pump-1/u + pump-2/u}")
+    plant.read("pump-1", 1, 1, True)
+    assert plant.shown("hall/sum") == (None, BAD | NOT_YET_READ)
+    assert plant.records("hall") == []  # what was not read since start is no news
+    plant.read("pump-2", 2, 0, quality=UNCERTAIN | STALE)
+    assert plant.shown("hall/sum") == (3.0, UNCERTAIN | STALE)
+    plant.read("pump-1", None, None, None, quality=LOST)
+    assert plant.shown("hall/sum") == (None, LOST | STALE)
+    plant.read("pump-2", 2, 0)
+    plant.read("pump-1", 5, 1, True, quality=(0, LOST, 0))
+    assert plant.shown("hall/sum") == (7.0, 0)
+    assert [batch.values for batch in plant.records("hall")] == [(3.0,), (None,), (None,), (7.0,)]
+
+
+def test_sensors_of_one_thing_survive_one_that_fails(tmp_path: Path) -> None:
+    plant = Plant(
+        tmp_path,
+        'middle: {expr: "median(pump-1/u, pump-1/i, pump-2/u)", tolerance: 5}',
+        'longer: {expr: "median(pump-1/u, pump-1/i, pump-2/u) * 1"}',
+        'most: {expr: "vote(pump-1/on, low, high)"}',
+        "low: {expr: pump-1/u < 10, result: bool}",
+        "high: {expr: pump-2/u > 10, result: bool}",
+    )
+    plant.read("pump-2", 12, 0)
+    assert plant.shown("hall/middle") == (None, BAD | NOT_YET_READ)
+    plant.read("pump-1", 10, 13, True)
+    assert plant.shown("hall/middle") == (12.0, 0)
+    assert plant.shown("hall/most") == (True, 0)
+    plant.read("pump-1", 1, 13, False)
+    assert plant.shown("hall/middle") == (12.0, UNCERTAIN | DISAGREE)
+    plant.read("pump-2", None, None, quality=LOST)
+    assert plant.shown("hall/middle") == (7.0, UNCERTAIN | DISAGREE | COMM_LOST)
+    assert plant.shown("hall/longer") == (None, LOST)
+    assert plant.shown("hall/most") == (None, LOST | DISAGREE)  # one yes, one no, and one that nobody knows
+    plant.read("pump-1", 1, 3, True)
+    assert plant.shown("hall/middle") == (2.0, UNCERTAIN | COMM_LOST)
+    assert plant.shown("hall/most") == (True, UNCERTAIN | COMM_LOST)
+    plant.read("pump-1", None, 3, True, quality=(LOST, 0, 0))
+    assert plant.shown("hall/middle") == (None, LOST)
+
+
+def test_what_is_unusual_is_learned_and_known_after_a_reload_and_a_restart(tmp_path: Path) -> None:
+    tags = [
+        'strange: {expr: "outlier(pump-1/u / 10)", learn: 1h}',
+        'all: {expr: "unusual(pump-1/u, pump-1/i)"}',
+    ]
+    plant = Plant(tmp_path, *tags)
+
+    def read_for(minutes: int, value: int) -> tuple[Value, int]:
+        for minute in range(minutes):
+            plant.clock.now_ns += 60 * S
+            plant.read("pump-1", value + minute % 3, 2, True)
+        return plant.shown("hall/strange")
+
+    assert read_for(3, 100) == (None, BAD | NOT_YET_READ)
+    assert read_for(10, 100)[1] == UNCERTAIN | PARTIAL
+    value, quality = read_for(100, 100)
+    assert (quality, value < 1) == (0, True)
+    plant.read("pump-1", None, 2, True, quality=(LOST, 0, 0))
+    assert plant.shown("hall/strange") == (None, LOST)
+    plant.reload(*tags, "more: {expr: pump-1/u}")
+    value, quality = read_for(1, 100)
+    assert (quality, value < 1) == (0, True)
+    plant = Plant(tmp_path, *tags, counts=plant.hub.counts())
+    value, quality = read_for(3, 150)
+    assert (quality, value > 1) == (0, True)
+    plant.reload(tags[0].replace("1h", "2h"), tags[1])
+    assert read_for(1, 100) == (None, BAD | NOT_YET_READ)
+
+
+def test_a_detector_takes_over_a_new_deadband(tmp_path: Path) -> None:
+    tag = "smooth: {expr: despike(pump-1/u), deadband: %d}"
+    plant = Plant(tmp_path, tag % 100)
+    for value in (50, 51, 50, 51, 50, 51, 50, 80):
+        plant.read("pump-1", value, 2, True)
+    assert plant.shown("hall/smooth") == (80.0, 0)
+    plant.reload(tag % 1)
+    plant.read("pump-1", 90, 2, True)
+    assert plant.shown("hall/smooth") == (51.0, 0)
+
+
+def test_a_pattern_means_every_tag_it_matches_but_the_one_that_is_calculated(tmp_path: Path) -> None:
+    plant = Plant(
+        tmp_path,
+        "u: {expr: sum(*/u)}",
+        "mean: {expr: mean(pump-*/u)}",
+        "max: {expr: max(pump-2/m*)}",
+        "running: {expr: count(*/on), result: int}",
+    )
+    plant.read("pump-1", 1, 1, True)
+    plant.read("pump-2", 4, 9)
+    values = [plant.shown(f"hall/{tag}")[0] for tag in ("u", "mean", "max", "running")]
+    assert values == [5.0, 2.5, 9.0, 1]
+
+
+def test_what_only_a_bridge_has_is_no_tag_of_a_pattern(tmp_path: Path) -> None:
+    site = SITE.replace("devices:\n", "bridge: [{from: pump-1/u, to: pump-2/u, expr: value * 2}]\ndevices:\n")
+    site = site.replace('u: {at: "hr:0", type: uint16}', 'u: {at: "hr:0", type: uint16, write: {}}')
+    points = compiled(tmp_path, "u: {expr: sum(*/*u*)}", site=site).virtual.points
+    [hall] = [one for one in points if one.shown.point.device == "hall"]
+    assert len(points) == 2
+    assert [one.tag for one in hall.inputs] == ["pump-1/u", "pump-2/u"]
+
+
+READINGS = st.lists(
+    st.tuples(
+        st.lists(st.integers(0, 3), min_size=10, max_size=10),
+        st.sampled_from([0, 0, LOST, UNCERTAIN | STALE]),
+        st.integers(0, 9),
+    ),
+    max_size=6,
+)
+
+
+@settings(max_examples=60, deadline=None)
+@given(READINGS)
+def test_many_at_once_are_what_each_is_alone(
+    tmp_path_factory: pytest.TempPathFactory, readings: list[tuple[list[int], int, int]]
+) -> None:
+    registers = "".join(f'      r{i}: {{at: "hr:{i}", type: uint16}}\n' for i in range(10))
+    site = f"{SITE[: SITE.index('  pump-1:')]}  m:\n    link: plc\n    unit: 1\n    tags:\n{registers}"
+    tags = [f"p{i}: {{expr: m/r{i} / m/r{(i + 1) % 10}, range: [0, 2]}}" for i in range(10)]
+    plant = Plant(tmp_path_factory.mktemp("site"), *tags, site=f"{site}  hall:\n    tags:\n")
+    for values, quality, place in readings:
+        qualities = [quality if column == place else 0 for column in range(10)]
+        given = [None if one & BAD else value for value, one in zip(values, qualities, strict=True)]
+        plant.read("m", *given, quality=tuple(qualities))
+        for i in range(10):
+            a, b, worse = given[i], given[(i + 1) % 10], worst(qualities[i], qualities[(i + 1) % 10])
+            expected: tuple[Value, int] = (None, worse)
+            if a is not None and b is not None:
+                expected = (None, worst(worse, BAD | INVALID)) if not b else (a / b, worse)
+                if b and a / b > 2:
+                    expected = (a / b, worst(worse, UNCERTAIN | OUT_OF_RANGE))
+            assert plant.shown(f"hall/p{i}") == expected
+
+
+def test_what_has_no_result_is_bad_and_leaves_its_range_with_doubt(tmp_path: Path) -> None:
+    plant = Plant(tmp_path, "r: {expr: pump-1/u / pump-1/i, range: [0, 100]}")
+    plant.read("pump-1", 230, 0, True)
+    assert plant.shown("hall/r") == (None, BAD | INVALID)
+    plant.read("pump-1", 230, 1, True)
+    assert plant.shown("hall/r")[0] == 230.0
+    assert plant.shown("hall/r")[1] & UNCERTAIN
+
+
+def test_the_time_is_the_newest_of_the_devices_where_each_gave_one(tmp_path: Path) -> None:
+    plant = Plant(tmp_path, "sum: {expr: pump-1/u + pump-2/u}")
+    doubt = UNCERTAIN | CLOCK_NOT_SYNCHRONISED
+    plant.read("pump-1", 1, 1, True, source_time_ns=(7 * S, 99 * S, None), time_quality=doubt)
+    plant.read("pump-2", 2, 0, source_time_ns=5 * S)
+    [first] = plant.records("hall")
+    assert (first.source_time_ns, first.time_quality) == ((7 * S,), (doubt,))
+    plant.clock.now_ns += S
+    plant.read("pump-2", 3, 0)
+    second = plant.records("hall")[-1]
+    assert (second.values, second.source_time_ns) == ((4.0,), None)
+    assert second.received_ns == plant.clock.now_ns
+
+
+@pytest.mark.parametrize(("before_ns", "is_the_devices"), [(5_000_000, False), (60 * S, True), (-1, True)])
+def test_an_event_in_transit_is_not_dated_before_the_result_that_it_replaces(
+    tmp_path, before_ns, is_the_devices
+):
+    """Else a mean would take it for a late one, and hold the result before it until the next change."""
+    plant = Plant(tmp_path, "sum: {expr: pump-1/u + pump-2/u}")
+    plant.clock.now_ns += 100 * S
+    now_ns = plant.clock.wall_ns()
+    plant.read("pump-2", 2, 0)
+    plant.read("pump-1", 1, 1, True, source_time_ns=now_ns - 70 * S)
+    assert plant.records("hall")[-1].source_time_ns is None
+    plant.clock.now_ns += 1_000_000
+    plant.read("pump-2", 3, 0, source_time_ns=now_ns - before_ns)
+    last = plant.records("hall")[-1]
+    assert (last.values, last.source_time_ns) == ((4.0,), (now_ns - before_ns,) if is_the_devices else None)
+
+
+def test_a_counter_adds_up_and_remembers_over_a_reload(tmp_path: Path) -> None:
+    tags = (
+        "energy: {expr: prev + pump-1/u * dt, start: 100}",
+        "rate: {expr: (pump-1/u - prev(pump-1/u)) / dt}",
+    )
+    plant = Plant(tmp_path, *tags)
+    plant.read("pump-1", 10, 1, True)
+    assert plant.shown("hall/energy") == (100.0, 0)
+    assert plant.shown("hall/rate") == (None, BAD | NOT_YET_READ)
+    plant.clock.now_ns += 2 * S
+    plant.read("pump-1", 20, 1, True)
+    assert plant.shown("hall/energy") == (140.0, 0)
+    assert plant.shown("hall/rate") == (5.0, 0)
+    plant.reload(*tags, "more: {expr: pump-1/u + 1}")
+    assert plant.shown("hall/energy") == (140.0, 0)
+    plant.clock.now_ns += S
+    plant.read("pump-1", 20, 1, True)
+    assert plant.shown("hall/energy") == (160.0, 0)
+    assert plant.shown("hall/rate") == (0.0, 0)
+    assert plant.shown("hall/more") == (21.0, 0)
+    plant.reload(tags[0].replace("100", "7"), tags[1])
+    plant.read("pump-1", 20, 1, True)
+    assert plant.shown("hall/energy") == (7.0, 0)  # another tag now
+
+
+def test_an_event_stays_an_event_and_none_is_left_out(tmp_path: Path) -> None:
+    plant = Plant(tmp_path, "alarm: {expr: pump-1/on and pump-1/u > 5, result: bool}")
+    plant.read("pump-1", 9, 0, False)
+    plant.read("pump-1", True, False, True, 3, columns=(2, 2, 2, 1), kind=Kind.EVENT, cause=Cause.EVENT)
+    of_hall = plant.records("hall")
+    assert [(one.kind, one.cause, one.values) for one in of_hall] == [
+        (Kind.SCAN, Cause.CYCLIC, (False,)),
+        (Kind.EVENT, Cause.EVENT, (True,)),
+        (Kind.EVENT, Cause.EVENT, (False,)),
+        (Kind.EVENT, Cause.EVENT, (True,)),
+    ]
+    plant.read("pump-1", 9, 3, False)
+    assert plant.records("hall")[-1].values == (False,)
+
+
+def test_a_scan_class_says_when_and_what_hangs_on_it_follows(tmp_path: Path) -> None:
+    plant = Plant(tmp_path, "mean: {expr: pump-1/u, scan: slow}", "twice: {expr: mean * 2}")
+    plant.read("pump-1", 3, 0, True)
+    assert plant.records("hall") == []
+    plant.run_until(plant.clock.now_ns + 10 * S)
+    assert plant.shown("hall/mean") == (3.0, 0)
+    assert plant.shown("hall/twice") == (6.0, 0)
+    plant.read("pump-1", 4, 0, True)
+    plant.run_until(plant.clock.now_ns + 9 * S)
+    assert plant.shown("hall/twice") == (6.0, 0)
+    plant.run_until(plant.clock.now_ns + S)
+    assert plant.shown("hall/twice") == (8.0, 0)
+
+
+def test_values_that_nobody_reads_any_more_make_stale_results(tmp_path: Path) -> None:
+    plant = Plant(tmp_path, "sum: {expr: pump-1/u + 1}")
+    plant.read("pump-1", 3, 0, True)
+    plant.run_until(plant.clock.now_ns + 10 * S)
+    assert plant.shown("hall/sum") == (4.0, 0)
+    plant.run_until(plant.clock.now_ns + 2 * S)
+    assert plant.shown("hall/sum") == (4.0, UNCERTAIN | STALE)
+    assert plant.records("hall")[-1].quality == UNCERTAIN | STALE
+    plant.read("pump-1", 3, 0, True)
+    assert plant.shown("hall/sum") == (4.0, 0)
+
+
+def test_the_plan_of_the_disk_knows_how_often_they_are_calculated(tmp_path: Path) -> None:
+    site = SITE.replace("devices:\n", UPLINK + "devices:\n")
+    made = compiled(tmp_path, "u: {expr: pump-1/u}", "slow: {expr: pump-1/u, scan: slow}", site=site)
+    alone = compiled(tmp_path, "slow: {expr: pump-1/u, scan: slow}", site=site)
+    more, less = (wear(one, link_costs(one), share=1.0).disk_bytes_per_day for one in (made, alone))
+    assert more > less > 0
+
+
+def test_nothing_is_put_while_storage_pushes_back(tmp_path: Path) -> None:
+    plant = Plant(tmp_path, "u: {expr: pump-1/u, scan: fast}")
+    plant.read("pump-1", 3, 0, True)
+    plant.paper.blocked = True
+    plant.run_until(plant.clock.now_ns + 5 * S)
+    assert plant.records("hall") == []
+    assert plant.looks < 10
+    plant.paper.blocked = False
+    plant.run_until(plant.clock.now_ns + 2 * S)
+    assert plant.shown("hall/u") == (3.0, 0)
+
+
+@pytest.mark.parametrize(
+    ("tags", "found"),
+    [
+        (("a: {expr: b}", "b: {expr: c}", "c: {expr: a + pump-1/u}"),
+         "a cycle: hall/a needs hall/b needs hall/c needs hall/a"),
+        (("a: {expr: a + 1}",), "a cycle: hall/a needs hall/a"),
+        (("a: {expr: pump-1/x + 1}",), "'pump-1/x' at character 1, expected device/tag, or a tag of hall"),
+        (("a: {expr: stuck(pump-1/u)}",),
+         "the name 'stuck' at character 1, expected every: 15m or over: 1h beside expr"),
+        (("a: {expr: max(pump-1/u)}",), "of one tag over time: every: 15m or over: 1h beside expr"),
+        (("a: {expr: pump-1/u/2}",), "the name 'pump-1/u/2' at character 1"),
+        (("a: {expr: 2 * pump-1/u-1}",), "the name 'pump-1/u-1' at character 5"),
+        (("a: {expr: value / 2}",), "value is what a device gives, of a tag with an address"),
+        (("a: {expr: pump-1/on + 1}",), "true or false ('pump-1/on') at character 1, expected a number"),
+        (("a: {expr: pump-1/u > 1}",), "gives true or false, expected a number, or another result:"),
+        (("a: {expr: sum(pomp-*/u)}",), "'pomp-*/u', which matches 0 at character 5"),
+        (("a: {expr: pump-1/u, write: {}}",), "write of a tag that is calculated from others"),
+        (("a: {expr: pump-1/u, start: 1}",), "start without prev in the expression"),
+        (("a: {expr: prev + pump-1/u}",), "prev without start"),
+        (("a: {expr: prev + pump-1/u, start: x}",), "found 'x', expected a number"),
+        (("a: {expr: pump-1/u, tolerance: 1}",), "tolerance of another expression"),
+        (("a: {expr: pump-1/u, learn: 7d}",), "learn of another expression"),
+        (("a: {expr: outlier(pump-1/u) + 1}",), "outlier within an expression at character 1"),
+        (("a: {expr: unusual(pump-1/u)}",), "unusual with 1 argument at character 1, expected 2 to 64"),
+        (("a: {expr: outlier(pump-1/on)}",), "true or false ('pump-1/on') at character 9, expected a number"),
+        (("a: {expr: now}",), "an expression without a tag, expected a tag in it, or scan:"),
+        (("a: {expr: now, scan: always}",), "always, which is continuous"),
+        (("a: {expr: now, scan: fats}",), "no scan class 'fats'"),
+        (("a: {expr: pump-1/u, at: 1}",), "neither link nor host in device hall"),
+        (("a: {expr: pump-1/u, untit: kW}",), "unknown key 'untit'"),
+        (("a: {expr: pump-1/u + 10**10**10}",), "which has no result"),
+    ],
+)  # fmt: skip
+def test_faults_are_found_at_load_with_their_place(tmp_path: Path, tags: tuple[str, ...], found: str) -> None:
+    with pytest.raises(ConfigErrors) as caught:
+        compiled(tmp_path, *tags)
+    [fault] = caught.value.errors
+    assert found in fault
+    assert ":23:" in fault or "in device hall" in fault
+
+
+def test_what_people_substitute_is_at_once_in_the_tags_made_of_it(tmp_path: Path) -> None:
+    tags = [
+        "sum: {expr: pump-1/u + pump-2/u}",
+        "double: {expr: sum * 2}",
+        "more: {expr: double + pump-1/u}",
+        "count: {expr: prev + pump-1/u, start: 5}",
+    ]
+    plant = Plant(tmp_path, *tags, "later: {expr: sum, scan: slow}")
+    plant.read("pump-1", 1, 2, True, source_time_ns=9)
+    plant.read("pump-2", 10, 20, source_time_ns=9)
+    before = len(plant.paper.records)
+
+    people = {"hall/sum": substituted(100), "hall/count": substituted(50)}
+    plant.hub.override(people)
+    assert plant.shown("hall/sum") == (100, UNCERTAIN | SUBSTITUTED)
+    assert plant.shown("hall/double") == (200, UNCERTAIN | SUBSTITUTED)
+    assert plant.shown("hall/more") == (201, UNCERTAIN | SUBSTITUTED)
+    assert plant.shown("hall/later")[1] & NOT_YET_READ, "its time has not come"
+    events = [batch for _, _, batch in plant.paper.records[before:]]
+    assert [batch.values for batch in events] == [(100,), (50,), (200, 201)], "each once, and nothing else"
+    assert all(batch.kind is Kind.EVENT and batch.source_time_ns is None for batch in events)
+
+    plant.reload(*tags, "new: {expr: sum * 3}")
+    assert [plant.shown(f"hall/{tag}")[0] for tag in ("sum", "double", "new", "count")] == [100, 200, 300, 50]
+    said = {value for _, _, batch in plant.paper.records[before:] for value in batch.values}
+    assert said <= {None, 100, 50, 200, 201, 300}, "what the devices' values would make is never shown"
+
+    plant.hub.override({})
+    assert [plant.shown(f"hall/{tag}") for tag in ("sum", "double", "more")] == [(11, 0), (22, 0), (23, 0)]
+    assert plant.shown("hall/count") == (6, 0)
+
+
+def test_a_tag_that_cannot_be_calculated_with_is_told_by_its_type(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(ModbusTag, "value_type", lambda _: ValueType.STRUCTURE)
+    for expr in ("pump-1/u + 1", "1 if pump-1/u else 0"):
+        with pytest.raises(ConfigErrors, match=r"found the name 'pump-1/u' .* a text, not structure"):
+            compiled(tmp_path, f'x: {{expr: "{expr}"}}')
+
+
+@pytest.mark.parametrize(
+    ("expr", "type_"),
+    [
+        ("vote(a, b, c)", "bool"),
+        (" any((a + 1) > 2, b) ", "bool"),
+        ("all(*/on)", "bool"),
+        ("any(a) + any(b)", "float"),
+        ("any(a) * 3", "float"),
+        ("median(a, b)", "float"),
+    ],
+)
+def test_what_is_only_true_or_false_needs_no_result(expr: str, type_: str) -> None:
+    assert VirtualTag(expr=expr).value_type().value == type_

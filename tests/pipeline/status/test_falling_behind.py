@@ -1,0 +1,40 @@
+"""A component that progresses more slowly than its work arrives is degraded."""
+
+from __future__ import annotations
+
+from gateway.core.components import ComponentState as State
+from tests.pipeline.status.test_model import Plant, S, uplink
+
+
+def work(plant: Plant, seconds: int, *, pending: int, age_s: int) -> dict[str, str]:
+    """Complete some work every 10 s, while the backlog and its age change by these steps."""
+    for _ in range(seconds // 10):
+        facts = plant.facts["cloud"]
+        plant.now_ns += 10 * S
+        plant.change(
+            "cloud",
+            progress=facts.progress + 1,
+            pending=facts.pending + pending,
+            pending_age_ns=facts.pending_age_ns + age_s * S,
+        )
+    return plant.after(0)
+
+
+def test_a_growing_backlog_is_degraded_from_two_minutes_until_it_shrinks() -> None:
+    plant = Plant(uplink(progress=0, unit="batches"))
+    assert work(plant, 110, pending=20, age_s=10) == {}
+    assert work(plant, 10, pending=20, age_s=10) == {"uplink/cloud": "degraded"}
+    assert "falls behind" in plant.last.warnings[0]
+    assert work(plant, 120, pending=-1, age_s=10) == {}
+
+
+def test_a_burst_that_is_worked_off_is_healthy() -> None:
+    plant = Plant(uplink(progress=0, pending=10_000))
+    assert work(plant, 600, pending=-10, age_s=10) == {}
+
+
+def test_growth_during_an_outage_does_not_count_afterwards() -> None:
+    plant = Plant(uplink(progress=0, state=State.DOWN))
+    work(plant, 600, pending=20, age_s=10)
+    plant.change("cloud", state=State.OK)
+    assert work(plant, 10, pending=-10, age_s=-5) == {}

@@ -1,0 +1,86 @@
+"""A clock that is set, and certificates that run out, are said in time."""
+
+from __future__ import annotations
+
+import datetime
+from collections.abc import Callable
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+from cryptography.hazmat.primitives.serialization import Encoding
+from cryptography.x509 import load_pem_x509_certificate
+
+from gateway.config.load import load
+from gateway.pipeline.plan.kinds import kinds
+from gateway.pipeline.status.health import ClockAndCertificates
+from tests.certificates import Authority
+
+S = 1_000_000_000
+
+
+class Clock:
+    def __init__(self) -> None:
+        self.now_ns = 0
+        self.began_ns = int(datetime.datetime.now(tz=datetime.UTC).timestamp()) * S
+
+    def monotonic_ns(self) -> int:
+        return self.now_ns
+
+    def wall_ns(self) -> int:
+        return self.began_ns + self.now_ns
+
+
+class Watched:
+    """The clock and the certificates of a configuration, looked at each second."""
+
+    def __init__(self, site: Any = None) -> None:
+        self.clock = Clock()
+        found = site or SimpleNamespace(
+            links={}, uplinks={}, cluster=None, cache=None, storage=None, sites=None
+        )
+        read: Callable[[Callable[[], None]], None] = lambda work: work()  # noqa: E731 - at once
+        self.part = ClockAndCertificates(lambda: found, clock=self.clock, read_files=read)  # type: ignore[arg-type]  # a stand-in
+
+    def after(self, seconds: int) -> tuple[str, ...]:
+        """What is said after so long."""
+        for _ in range(seconds):
+            self.clock.now_ns += S
+            self.part.each_second()
+        health = self.part.health()
+        assert not health.reasons, "values are safe on disk"
+        return health.warnings
+
+
+def test_a_clock_that_is_set_is_said_for_an_hour(caplog: pytest.LogCaptureFixture) -> None:
+    site = Watched()
+    site.after(5)
+    site.clock.began_ns -= 7200 * S
+    assert site.after(60) == ("the clock was set back by 2.0 h 59 s ago",)
+    assert [record.message for record in caplog.records] == ["the clock was set back by 2.0 h"]
+    assert site.after(3600) == ()
+
+
+def test_a_certificate_is_named_before_it_runs_out(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+    authority = Authority(tmp_path, "plant")
+    names = {"soon": 5, "late": 400, "gone": -1}
+    uplinks = []
+    for name, days in names.items():
+        cert, key = authority.issue(name, days=days)
+        key.chmod(0o600)
+        url = f"mqtts://127.0.0.1:{9000 + days}"
+        uplinks.append(f"  {name}: {{kind: mqtt, url: '{url}', cert: {cert}, key_file: {key}}}")
+    cert, key = authority.issue("der", days=20)
+    key.chmod(0o600)
+    cert.write_bytes(load_pem_x509_certificate(cert.read_bytes()).public_bytes(Encoding.DER))
+    link = f"  press: {{driver: opcua, url: 127.0.0.1, cert: {cert}, key_file: {key}}}"
+    text = f"version: 1\ngateway: {{name: gw}}\nlinks:\n{link}\nuplinks:\n" + "\n".join(uplinks) + "\n"
+    (tmp_path / "gateway.yaml").write_text(text)
+    site = Watched(load(tmp_path, kinds()))
+    gone, soon, der = site.after(1)
+    assert gone.startswith(f"uplink gone: the certificate {tmp_path}/gone.pem ran out on ")
+    assert soon.startswith(f"uplink soon: the certificate {tmp_path}/soon.pem runs out in 4 days")
+    assert der.startswith(f"link press: the certificate {tmp_path}/der.pem runs out in 19 days")
+    site.after(10)
+    assert len(caplog.records) == 3, "once each"

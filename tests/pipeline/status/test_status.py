@@ -1,0 +1,147 @@
+"""What the status says of values: never fresh what is not."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterator
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from gateway.core.batch import Batch
+from gateway.core.bounded import Bound, Level
+from gateway.core.metrics import Family, Sample
+from gateway.core.point import Layout, Point, ValueType
+from gateway.core.quality import BAD, COMM_LOST
+from gateway.core.service import Part, ServiceHealth
+from gateway.pipeline.flow.image import Image
+from gateway.pipeline.status.status import Status
+
+S = 1_000_000_000
+
+
+class Clock:
+    def __init__(self) -> None:
+        self.now_ns = 100 * S
+        self.boot_wall_ns = 1_700_000_000 * S
+
+    def monotonic_ns(self) -> int:
+        return self.now_ns
+
+    def wall_ns(self) -> int:
+        return self.boot_wall_ns + self.now_ns
+
+    def is_synchronised(self) -> bool:
+        return True
+
+
+class Plant:
+    """One point read each second, one each hour."""
+
+    def __init__(self) -> None:
+        self.clock = Clock()
+        self.layouts = [
+            Layout(device="d", scan=scan, points=[Point(device="d", tag=scan, type=ValueType.INT)])
+            for scan in ("fast", "slow")
+        ]
+        self.image = Image(self.layouts)
+        scans = {"fast": SimpleNamespace(every_ns=S), "slow": SimpleNamespace(every_ns=3600 * S)}
+        hub: Any = SimpleNamespace(image=self.image, position=(1, 0))
+        site: Any = SimpleNamespace(scans=scans, name="g", site="s", version="1")
+        self.status = Status(hub=hub, parts=dict, clock=self.clock, site=site)
+
+    def read(self, value: int | None, quality: int = 0) -> None:
+        for layout in self.layouts:
+            now_ns = self.clock.now_ns
+            batch = Batch(
+                layout=layout, values=(value,), quality=quality, received_ns=now_ns, monotonic_ns=now_ns
+            )
+            self.image.update(batch)
+
+    def shown(self, since: int = 0) -> dict[str, tuple[object, str]]:
+        return {one.name: (one.value, one.quality) for one in self.status.points(since)().points}
+
+
+@pytest.fixture
+def plant() -> Iterator[Plant]:
+    root = logging.getLogger()
+    before = root.handlers[:]
+    yield Plant()
+    root.handlers[:] = before
+
+
+def test_a_value_not_read_for_long_is_stale_by_the_measure_of_its_own_scan(plant: Plant) -> None:
+    assert plant.shown() == {"d/fast": (None, "bad/not-yet-read"), "d/slow": (None, "bad/not-yet-read")}
+    plant.read(7)
+    plant.clock.now_ns += 13 * S
+    assert plant.shown() == {"d/fast": (7, "good"), "d/slow": (7, "good")}
+    counter = plant.status.points(0)().counter
+    plant.clock.now_ns += S
+    assert plant.shown(counter) == {"d/fast": (7, "uncertain/stale")}  # it changed, though nothing was read
+    counts = plant.status._board.counts(plant.image.views())
+    assert (counts.good, counts.uncertain, counts.bad) == (1, 1, 0)
+    plant.read(7)
+    assert plant.shown(counter)["d/fast"] == (7, "good")
+
+
+def test_bad_stays_bad_however_old(plant: Plant) -> None:
+    plant.read(None, BAD | COMM_LOST)
+    plant.clock.now_ns += 100_000 * S
+    assert set(plant.shown().values()) == {(None, "bad/comm-lost")}
+
+
+def test_a_clock_that_is_set_a_day_ahead_adds_nothing_to_the_uptime(plant: Plant) -> None:
+    """influxdata/telegraf#7018: a Raspberry Pi learned the time after 30 s, and was up for a day and 30 s."""
+    plant.clock.now_ns += 30 * S
+    plant.clock.boot_wall_ns += 86_400 * S
+    plant.status._parts = lambda: {"journal": Wires()}  # type: ignore[assignment]  # every status has one
+    assert plant.status.status().uptime_s == 30
+
+
+class Box(Part):
+    """A part with something to say everywhere."""
+
+    bound = Bound(noun="box", unit="things", what="`a` box", beyond="they fall", labels=("uplink",))
+
+    def health(self) -> ServiceHealth:
+        return ServiceHealth(reasons=("is full",), warnings=("is old",))
+
+    def status(self) -> object:
+        return {"is_open": True}
+
+    def summary(self) -> str:
+        return "1 box"
+
+    def levels(self) -> list[Level]:
+        return [self.bound.at(5, 7, 1).of("u"), self.bound.at(0, 9, 2).of("v")]
+
+    def metrics(self) -> list[Family]:
+        return [Family(name="gateway_lid_opens_total", help="", kind="counter", samples=(Sample(3),))]
+
+
+class Wires(Part):
+    """Of which the status has a field."""
+
+    def health(self) -> ServiceHealth:
+        return ServiceHealth(warnings=("a wire is cut",), names_itself=True)
+
+    def summary(self) -> str:
+        return "links 0 of 0 up"
+
+    def status(self) -> object:
+        return ()
+
+
+def test_the_status_is_what_its_parts_say(plant: Plant) -> None:
+    parts = {"box": Box(), "links": Wires()}
+    plant.status._parts = lambda: parts  # type: ignore[assignment]  # as a gateway with these
+    health = plant.status.health()
+    assert (health.ok, health.reasons) == (False, ("box: is full",))
+    assert health.warnings == ("a wire is cut", "box: is old")
+    assert plant.status.line() == "links 0 of 0 up, 1 box; box: is full; a wire is cut; box: is old"
+    found = {family.name: family.samples for family in plant.status.families()}
+    assert found["gateway_lid_opens_total"] == (Sample(3),)
+    assert found["gateway_box_things"] == (Sample(5, (("uplink", "u"),)), Sample(0, (("uplink", "v"),)))
+    assert [sample.value for sample in found["gateway_box_limit_things"]] == [7, 9]
+    assert [sample.value for sample in found["gateway_box_dropped_things_total"]] == [1, 2]

@@ -1,0 +1,153 @@
+"""The whole of a map: chosen by attribute, renamed, forward and back."""
+
+from __future__ import annotations
+
+import json
+from typing import Any
+
+import pytest
+
+from gateway.core.batch import Batch
+from gateway.core.point import Layout, Point, ValueType
+from gateway.pipeline.translate.command import CommandSpec, ParsedCommand, Refusal
+from gateway.pipeline.translate.faults import RuleError
+from gateway.pipeline.translate.payload import Format
+from gateway.pipeline.translate.rule import RuleSpec
+from gateway.pipeline.translate.translator import TranslationMap, Translator, compile_map
+
+VALUE = (("v", "value"),)
+
+
+def point(tag: str, **attributes: str) -> Point:
+    return Point(device="p7", tag=tag, type=ValueType.INT, attributes=tuple(attributes.items()))
+
+
+FAST = Layout(
+    device="p7",
+    scan="fast",
+    points=[point("speed", group="drive"), point("mode"), point("trip", group="alarms", area="hall2")],
+    attributes={"area": "hall1", "link": "plc"},
+)
+SLOW = Layout(device="p7", scan="slow", points=[point("hours")], attributes={"area": "hall1", "link": "plc"})
+
+
+def translator(
+    *, commands: CommandSpec | None = None, layouts: Any = (FAST, SLOW), **rule: Any
+) -> Translator:
+    publish = RuleSpec(**({"fields": VALUE} | rule)) if rule else None
+    wanted = TranslationMap(gateway="gw1", site="north", publish=publish, commands=commands)
+    return compile_map(wanted, layouts)
+
+
+def said(made: Translator, *values: int) -> list[tuple[str, Any]]:
+    messages = made.forward(Batch(layout=FAST, values=values, received_ns=0))
+    return [(topic.decode(), json.loads(payload)["v"]) for topic, payload in messages]
+
+
+@pytest.mark.parametrize(
+    ("where", "tags"),
+    [
+        ({"group": ("alarms",)}, {"trip"}),
+        ({"group": ("*",)}, {"speed", "trip"}),
+        ({"group": ("!alarms",)}, {"speed", "mode"}),  # also what has no group
+        ({"group": ("*", "!al*")}, {"speed"}),
+        ({"area": ("hall1",)}, {"speed", "mode"}),  # the device's, where the tag does not say another
+        ({"area": ("hall*",), "group": ("alarms", "drive")}, {"speed", "trip"}),
+        ({"scan": ("slow",)}, set()),
+        ({"link": ("plc",)}, {"speed", "mode", "trip"}),
+    ],
+)
+def test_points_are_chosen_by_what_is_said_of_them(where: dict[str, tuple[str, ...]], tags: set[str]) -> None:
+    made = said(translator(topic="{device}/{tag}", where=tuple(where.items())), 1, 2, 3)
+    assert {topic.partition("/")[2] for topic, _ in made} == tags
+
+
+def test_an_attribute_of_tags_in_a_topic_of_many_makes_a_message_for_each() -> None:
+    made = translator(topic="{area}/{device}")
+    assert said(made, 1, 2, 3) == [("hall1/p7", {"speed": 1, "mode": 2}), ("hall2/p7", {"trip": 3})]
+    assert said(translator(topic="{area}/{tag}"), 1, 2, 3) == [
+        ("hall1/speed", 1), ("hall1/mode", 2), ("hall2/trip", 3),
+    ]  # fmt: skip
+
+
+def test_an_attribute_that_some_tag_lacks_is_told() -> None:
+    with pytest.raises(RuleError, match=r"\{group\}, which p7/mode does not have"):
+        translator(topic="{group}/{device}")
+
+
+RENAMED = (
+    ("tag", (("speed", "n1"), ("mode", "speed"))),
+    ("device", (("p7", "Pumpe 7"),)),
+    ("area", (("hall1", "H1"),)),
+    ("site", (("north", "N"),)),
+)
+
+
+def test_a_receiver_has_names_of_its_own_in_topics_and_payloads() -> None:
+    made = translator(topic="{site}/{area}/{device}", rename=RENAMED, match=("*/speed", "*/mode"))
+    assert said(made, 1, 2, 3) == [("N/H1/Pumpe 7", {"n1": 1, "speed": 2})]
+    influx = translator(topic="{device}", rename=RENAMED, format=Format.INFLUX, match=("*/speed",))
+    (message,) = influx.forward(Batch(layout=FAST, values=(1, 2, 3), received_ns=5))
+    assert message == (b"Pumpe 7", rb"Pumpe\ 7 n1=1i 0")
+
+
+def test_commands_come_under_the_same_names() -> None:
+    commands = CommandSpec(topic="{area}/{device}/{tag}/set", reply="{device}/{tag}/ack", rename=RENAMED)
+    made = translator(commands=commands)
+    assert made.filters == ("+/+/+/set",)
+    found = made.backward(b"H1/Pumpe 7/speed/set", b"4")
+    assert isinstance(found, ParsedCommand)
+    assert (found.device, found.tag, found.value, found.reply_topic) == (
+        "p7",
+        "mode",
+        4,
+        b"Pumpe 7/speed/ack",
+    )
+    refused = made.backward(b"H1/Pumpe 7/mode/set", b"4")
+    assert isinstance(refused, Refusal)
+    assert refused.reason == "Pumpe 7 has no tag 'mode' that takes commands"
+
+
+@pytest.mark.parametrize(
+    ("tags", "fault"),
+    [
+        ((("speed", "mode"),), "the name 'mode' for p7/speed and for p7/mode"),
+        ((("hours", "mode"),), "the name 'mode' for p7/mode and for p7/hours"),  # in another scan
+    ],
+)
+def test_two_tags_cannot_get_one_name(tags: tuple[tuple[str, str], ...], fault: str) -> None:
+    with pytest.raises(RuleError) as caught:
+        translator(topic="{device}", rename=(("tag", tags),))
+    assert {problem.found for problem in caught.value.problems} == {fault}
+    assert caught.value.problems[0].path == ("rename", "tag", tags[0][0])
+    translator(topic="{device}", rename=(("tag", tags),), match=("*/*", "!*/mode"))  # not published: no clash
+
+
+def test_two_points_cannot_have_one_topic() -> None:
+    other = Layout(device="p8", scan="", points=[Point(device="p8", tag="mode", type=ValueType.INT)])
+    with pytest.raises(RuleError, match="'all/mode' for p7/mode and for p8/mode"):
+        translator(topic="all/{tag}", layouts=(FAST, other))
+    with pytest.raises(RuleError, match="'all' for p7 and for p8"):
+        translator(topic="all", layouts=(FAST, other))
+
+
+def test_devices_share_a_topic_where_the_message_says_which_it_is() -> None:
+    other = Layout(device="p8", scan="", points=[Point(device="p8", tag="mode", type=ValueType.INT)])
+    named = (("v", "value"), ("d", "device"))
+    made = translator(topic="all", layouts=(FAST, other), fields=named)
+    assert made.forward(Batch(layout=other, values=(1,), received_ns=0)) == [
+        (b"all", b'{"v":{"mode":1},"d":"p8"}')
+    ]
+    translator(topic="all/{tag}", layouts=(FAST, other), fields=named)
+    translator(topic="all", layouts=(FAST, other), format=Format.INFLUX)  # each has a measurement
+    translator(topic="all", layouts=(FAST, other), format=Format.SENML)  # and a base name
+    with pytest.raises(RuleError, match="'all' for p7 and for p8"):
+        translator(topic="all", layouts=(FAST, other), format=Format.INFLUX, measurement="plant")
+
+
+def test_a_map_of_one_way_goes_one_way() -> None:
+    assert translator().forward(Batch(layout=FAST, values=(1, 2, 3), received_ns=0)) == []
+    assert translator(topic="{device}").backward(b"\xff", b"") == Refusal(
+        reason="nothing here takes commands", target="�"
+    )
+    assert translator().filters == ()

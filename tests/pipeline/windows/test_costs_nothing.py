@@ -1,0 +1,96 @@
+"""A site without tags over time does not even load them."""
+
+from __future__ import annotations
+
+import gc
+import subprocess
+import sys
+import tracemalloc
+from pathlib import Path
+
+import pytest
+
+from gateway.config.load import load
+from gateway.pipeline.flow.image import Image
+from gateway.pipeline.plan.compiled import compile_site
+from gateway.pipeline.plan.kinds import kinds
+from gateway.pipeline.windows.engine import TimeWindows
+
+PROGRAM = """
+import sys
+import gateway.runtime.runtime
+from pathlib import Path
+from gateway.config.load import load
+from gateway.pipeline.plan.compiled import compile_site
+from gateway.pipeline.plan.kinds import kinds
+compile_site(load(Path(sys.argv[1]), kinds()))
+print(sorted(name for name in sys.modules if name.startswith("gateway.") and "windows" in name))
+"""
+SITE = """
+version: 1
+gateway: {name: gw}
+links: {plc: {driver: modbus, host: 127.0.0.1}}
+devices: {pump: {link: plc, unit: 1, tags: {a: {at: "hr:0", type: uint16}, b: {expr: a * 2%s}}}}
+"""
+
+
+def loaded(directory: Path, more: str) -> str:
+    (directory / "gateway.yaml").write_text(SITE % more)
+    command = [sys.executable, "-c", PROGRAM, str(directory)]
+    return subprocess.run(command, capture_output=True, text=True, check=True).stdout.strip()
+
+
+def test_it_loads_nothing(tmp_path: Path) -> None:
+    assert loaded(tmp_path, "") == "[]"
+    assert "gateway.pipeline.windows.plan" in loaded(tmp_path, "}, c: {expr: max(a), every: 1h")
+
+
+def test_devices_of_a_template_share_what_their_tags_say(tmp_path: Path) -> None:
+    tags = 'a: {at: "hr:0", type: uint16}, high: {expr: max(a), every: 1h}, low: {expr: min(a), every: 1h}'
+    (tmp_path / "gateway.yaml").write_text(
+        f"version: 1\ngateway: {{name: gw}}\nlinks: {{plc: {{driver: modbus, host: 127.0.0.1}}}}\n"
+        f"templates: {{pump: {{tags: {{{tags}}}}}}}\n"
+        "devices: {p1: {link: plc, unit: 1, use: pump}, p2: {link: plc, unit: 2, use: pump}}\n"
+    )
+    plan = compile_site(load(tmp_path, kinds())).windows
+    assert plan is not None
+    first, second = plan.groups
+    assert [one.device for one in (*first.sources, *second.sources)] == ["p1", "p2"]
+    assert all(one is other for one, other in zip(first.tags, second.tags, strict=True))
+    assert first.layout.index is second.layout.index
+
+
+@pytest.mark.long
+def test_further_devices_take_few_bytes_for_each_of_their_tags_over_time(tmp_path: Path) -> None:
+    """A point alone would take 128 bytes, and what the configuration says of a tag as much again."""
+    registers, functions = range(40), ("mean", "min", "max", "count", "total")
+    read = [f'      r{number}: {{at: "hr:{number}", type: uint16}}' for number in registers]
+    over_time = [
+        f"      {function}-{number}: {{expr: {function}(r{number}), every: 1h}}"
+        for number in registers
+        for function in functions
+    ]
+
+    def taken(devices: int, tags: list[str]) -> int:
+        units = [f"  d{unit}: {{link: plc, unit: {unit}, use: unit}}" for unit in range(1, devices + 1)]
+        lines = ["version: 1", "gateway: {name: gw}", "links: {plc: {driver: modbus, host: 127.0.0.1}}"]
+        lines += ["templates:", "  unit:", "    tags:", *tags, "devices:", *units]
+        (tmp_path / "gateway.yaml").write_text("\n".join(lines))
+        tracemalloc.start()
+        try:
+            site = load(tmp_path, kinds())
+            compiled = compile_site(site)
+            compiled.site = site.without_text()
+            del site
+            image = Image(compiled.layouts)
+            plan = compiled.windows
+            windows = None if plan is None else TimeWindows(plan, wall_ns=0, monotonic_ns=0)
+            gc.collect()
+            assert len(image) == devices * len(tags), windows
+            return tracemalloc.get_traced_memory()[0]
+        finally:
+            tracemalloc.stop()
+
+    taken(1, read + over_time)  # what is loaded with the first one
+    more = [taken(12, tags) - taken(2, tags) for tags in (read, read + over_time)]
+    assert (more[1] - more[0]) / (10 * len(over_time)) < 60, more

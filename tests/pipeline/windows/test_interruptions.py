@@ -1,0 +1,174 @@
+"""Spans that a restart or an outage interrupts."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any
+
+import msgspec
+import pytest
+
+from gateway.core.batch import Batch, Cause, Kind
+from gateway.core.quality import BAD, COMM_LOST, PARTIAL, UNCERTAIN
+from gateway.core.time_functions import FUNCTIONS, Times
+from gateway.pipeline.windows.missing import Known
+from tests.pipeline.windows.windows_rig import SECOND, START, Site
+
+PARTLY = UNCERTAIN | PARTIAL
+LATE = pytest.mark.parametrize("late", ["", ", late: 1h"])
+
+
+def run(site: Site, seconds: int, value: int) -> None:
+    for _ in range(seconds):
+        site.read(value, 0, True)
+        site.wait(1)
+
+
+@LATE
+@pytest.mark.parametrize("off_s", [12, 3600])
+def test_a_span_that_ends_during_a_restart_is_reported(tmp_path: Path, late: str, off_s: int) -> None:
+    site = Site(tmp_path, f"used: {{expr: delta(pump-1/u), every: 1m{late}}}")
+    run(site, 20, 1000)
+    run(site, 30, 1040)
+    site.restart(off_s)
+    run(site, 60, 1047)
+    assert site.told["hall/used"][0] == (40, PARTLY, START)
+    assert site.told["hall/used"][1][:2] == (7, PARTLY), "nothing that the counter counted is lost"
+
+
+def test_an_outer_span_gets_the_inner_one_that_ended_with_it(tmp_path: Path) -> None:
+    site = Site(tmp_path, "minute: {expr: max(pump-1/u), every: 1m}", "peak: {expr: max(minute), every: 2m}")
+    run(site, 70, 5)
+    run(site, 40, 90)
+    site.restart(30)
+    run(site, 110, 5)
+    assert [told[0] for told in site.told["hall/peak"]] == [90, 5]
+
+
+def crashed(site: Site, *, unsaved_s: int, value: int, off_s: int) -> None:
+    """Save, run on for a while, lose power, and start again with a history."""
+    saved = tuple(site.windows.counts(lambda: site.now_ns - site.apart_ns))
+    run(site, unsaved_s, value)
+    plan = site.windows.plan
+    recorded = {source: range(len(source)) for source in plan.groups[0].sources}
+    site.compiled = msgspec.structs.replace(
+        site.compiled, windows=msgspec.structs.replace(plan, recorded=recorded)
+    )
+    stopped_ns = site.now_ns
+    site.now_ns += off_s * SECOND
+    site.windows = site.made(counts=saved, stopped_ns=stopped_ns)
+    site.wait(0)
+
+
+@LATE
+def test_an_old_saved_state_does_not_replace_a_published_result(tmp_path: Path, late: str) -> None:
+    site = Site(tmp_path, f"peak: {{expr: max(pump-1/u), every: 1m{late}}}")
+    run(site, 40, 5)
+    crashed(site, unsaved_s=25, value=90, off_s=5)
+    assert site.told["hall/peak"] == [(90, 0, START)]
+
+
+@LATE
+def test_a_superseded_result_is_not_published_again(tmp_path: Path, late: str) -> None:
+    site = Site(tmp_path, f"peak: {{expr: max(pump-1/u), every: 1m{late}}}")
+    run(site, 100, 5)
+    crashed(site, unsaved_s=25, value=90, off_s=5)
+    assert site.told["hall/peak"] == [(5, 0, START), (90, 0, START + 60 * SECOND)]
+
+
+@LATE
+def test_a_span_that_ends_during_a_restart_asks_for_a_save(tmp_path: Path, late: str) -> None:
+    site = Site(tmp_path, f"peak: {{expr: max(pump-1/u), every: day{late}}}")
+    run(site, 5, 90)
+    assert site.windows.take_finished_ns() == 0
+    site.restart(86_400)
+    site.wait(0)
+    assert site.windows.take_finished_ns() == 86_400 * SECOND
+    assert site.windows.take_finished_ns() == 0
+    crashed(site, unsaved_s=15, value=5, off_s=5)
+    first, again = site.told["hall/peak"]
+    assert first == again
+    assert again[:2] == (90, PARTLY)
+
+
+@LATE
+def test_the_history_completes_the_span_of_a_crash(tmp_path: Path, late: str) -> None:
+    site = Site(tmp_path, f"peak: {{expr: max(pump-1/u), every: 1m{late}}}")
+    run(site, 20, 5)
+    crashed(site, unsaved_s=25, value=90, off_s=30)
+    [missing] = site.windows.missing(100)
+    assert (missing.from_ns, missing.to_ns) == (START + 20 * SECOND, START + 60 * SECOND)
+    missing.put({0: Known([FUNCTIONS["max"].of((90,), Times((25.0,)), ())], [25 * SECOND])})
+    site.wait(1)
+    assert site.told["hall/peak"] == [(5, PARTLY, START), (90, PARTLY, START)]
+
+
+def outage(directory: Path, keys: str, *, stored_first: bool, as_scan: bool = False) -> dict[str, Any]:
+    """A station is away from second 10 to 40. It stored 100 from second 10 on, and 0 from second 25 on."""
+    names = ("mean", "max", "count", "delta", "last")
+    tags = [f"{name}: {{expr: {name}(rtu/u), {keys}}}" for name in names]
+    site = Site(directory, *tags, f"starts: {{expr: starts(rtu/u > 50), {keys}}}")
+    [inner] = [layout for layout in site.compiled.layouts if layout.is_inner]
+    [station] = [layout for layout in site.compiled.layouts if layout.device == "rtu"]
+
+    def current(value: int | None, second: int) -> None:
+        quality, time_ns = BAD | COMM_LOST if value is None else 0, START + second * SECOND
+        if as_scan:
+            values = tuple([value if point.tag == "u" else None for point in station.points])
+            site.put(
+                Batch(layout=station, values=values, quality=quality, received_ns=site.now_ns,
+                      monotonic_ns=site.now_ns - site.apart_ns, kind=Kind.SCAN, cause=Cause.INTERROGATION)
+            )  # fmt: skip
+        else:
+            site.happen(("u", value, time_ns), quality=quality)
+        site.happen(("starts", value and value > 50, time_ns), quality=quality, device=inner.device)
+
+    current(0, 0)
+    site.wait(10)
+    current(None, 10)
+    site.wait(30)
+    if stored_first:
+        current(100, 10)
+        current(0, 25)
+    current(0, 40)
+    if not stored_first:
+        site.wait(3)
+        tuple(site.windows.counts(lambda: site.now_ns - site.apart_ns))  # folds what has come so far
+        site.happen(("u", 100, START + 10 * SECOND), cause=Cause.HISTORY)
+        site.happen(("u", 0, START + 25 * SECOND), cause=Cause.HISTORY)
+    site.wait((START + 60 * SECOND - site.now_ns) / SECOND)
+    return {name: site.told[f"hall/{name}"][0][0] for name in (*names, "starts")}
+
+
+@LATE
+@pytest.mark.parametrize(("stored_first", "as_scan"), [(True, False), (False, False), (False, True)])
+def test_stored_events_fill_the_gap_in_either_order(
+    tmp_path: Path, late: str, *, stored_first: bool, as_scan: bool
+) -> None:
+    told = outage(tmp_path, f"every: 1m{late}", stored_first=stored_first, as_scan=as_scan)
+    assert told == {"mean": 25, "max": 100, "count": 4, "delta": 100, "last": 0, "starts": 1}
+
+
+def test_stored_events_correct_a_finished_span(tmp_path: Path) -> None:
+    site = Site(tmp_path, "mean: {expr: mean(rtu/u), every: 1m, late: 1h}")
+    site.happen(("u", 0, START))
+    site.wait(40)
+    site.happen(("u", None, site.now_ns), quality=BAD | COMM_LOST)  # noticed 10 s after the change
+    site.wait(20)
+    site.wait(30)
+    site.happen(("u", 100, site.now_ns))
+    site.happen(("u", 100, START + 30 * SECOND), cause=Cause.HISTORY)
+    site.wait(5)
+    site.wait(25)
+    assert site.told["hall/mean"] == [(0, PARTLY, START), (50, 0, START), (100, 0, START + 60 * SECOND)]
+
+
+@LATE
+def test_first_and_last_of_a_value_that_does_not_change(tmp_path: Path, late: str) -> None:
+    site = Site(
+        tmp_path, *(f"{name}: {{expr: {name}(rtu/u), every: 1m{late}}}" for name in ("first", "last"))
+    )
+    site.happen(("u", 7, START))
+    site.wait(60)
+    site.wait(60)
+    assert site.told["hall/first"][1][:2] == site.told["hall/last"][1][:2] == (7, 0)

@@ -1,0 +1,163 @@
+"""What tags over time know after a restart, after a reload, and with the help of the history."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from gateway.config.load import load
+from gateway.core.quality import BAD, COMM_LOST, PARTIAL, UNCERTAIN
+from gateway.pipeline.plan.compiled import compile_site
+from gateway.pipeline.plan.kinds import kinds
+from gateway.pipeline.windows.missing import Known
+from tests.pipeline.plan.test_virtual import compiled
+from tests.pipeline.windows.windows_rig import SECOND, START, ZONED, Site
+
+PARTLY = UNCERTAIN | PARTIAL
+
+
+def run(site: Site, seconds: int, value: float = 10) -> None:
+    for _ in range(seconds):
+        site.read(value, 0, True)
+        site.wait(1)
+
+
+def test_values_right_after_the_start_are_counted(tmp_path: Path) -> None:
+    """influxdata/telegraf#4394: values that came before the aggregator ran were left out."""
+    site = Site(tmp_path, "count: {expr: count(pump-1/u), every: 1m}")
+    run(site, 61)
+    assert site.told["hall/count"][0] == (60.0, 0, START)
+
+
+def test_a_restart_in_the_middle_loses_nothing_that_was_read(tmp_path: Path) -> None:
+    """Azure/iotedge#6949: a restart after 30 s of a minute lost the 30 values counted so far."""
+    site = Site(tmp_path, "count: {expr: count(pump-1/u), every: 1m}")
+    run(site, 30)
+    site.restart(5)
+    run(site, 26)
+    assert site.told["hall/count"] == [(55.0, PARTLY, START)]
+
+
+def test_a_device_that_is_away_after_a_restart_takes_nothing_from_a_total(tmp_path: Path) -> None:
+    """home-assistant/core#94653: an integral began at zero if its source was unavailable after a restart."""
+    site = Site(
+        tmp_path, "energy: {expr: total(pump-1/u), every: 1h}", "rise: {expr: delta(pump-1/i), every: 1h}"
+    )
+    for second in range(1800):
+        site.read(10, second, True)
+        site.wait(1)
+    site.restart(5)
+    for _ in range(100):
+        site.read(None, None, None, quality=BAD | COMM_LOST)
+        site.wait(1)
+    for second in range(1695):
+        site.read(10, 1800 + second, True)
+        site.wait(1)
+    assert site.told["hall/energy"] == [(pytest.approx(10 * 3495 / 3600, abs=0.01), PARTLY, START)]
+    assert site.told["hall/rise"] == [(pytest.approx(3494, abs=1), PARTLY, START)]
+
+
+def test_what_the_last_finished_span_said_is_there_after_a_restart(tmp_path: Path) -> None:
+    """Else a month's value would be missing for a month."""
+    site = Site(
+        tmp_path, "peak: {expr: max(pump-1/u), every: 1h}", "late: {expr: max(pump-1/u), every: 1h, late: 1h}"
+    )
+    run(site, 3601, 70)
+    assert site.told["hall/peak"] == [(70.0, 0, START)]
+    site.restart(5)
+    site.wait(1)
+    assert site.told["hall/peak"][1:] == [(70.0, 0, START)]
+    assert site.told["hall/late"][1:] == [(70.0, 0, START)]
+
+
+def test_a_span_over_spans_counts_none_twice_after_a_restart(tmp_path: Path) -> None:
+    site = Site(
+        tmp_path, "minute: {expr: max(pump-1/u), every: 1m}", "minutes: {expr: count(minute), every: 15m}"
+    )
+    run(site, 190)
+    site.restart()
+    run(site, 710)
+    assert site.told["hall/minutes"] == [(15.0, PARTLY, START)]
+
+
+@pytest.mark.parametrize("late", ["", ", late: 1h"])
+def test_the_history_fills_what_a_new_tag_has_not_seen(tmp_path: Path, late: str) -> None:
+    site = Site(
+        tmp_path, f"power: {{expr: total(pump-1/u), every: 15m{late}}}", start_ns=START + 300 * SECOND
+    )
+    run(site, 100, 36)
+    site.windows.plan.recorded  # noqa: B018 - the site has no history: the test is the history
+    [missing] = [one for group in site.windows._groups for one in group.missing()]
+    assert (missing.from_ns, missing.to_ns) == (START, START + 300 * SECOND)
+    missing.put({0: Known([(36.0 * 300, 300.0)], [300 * SECOND])})
+    run(site, 500, 36)
+    assert site.told["hall/power"] == [(pytest.approx(36 / 4), 0, START)]
+
+
+def test_the_history_fills_the_time_just_past(tmp_path: Path) -> None:
+    site = Site(tmp_path, "mean: {expr: mean(pump-1/u), over: 10m}", start_ns=START + 5 * SECOND)
+    run(site, 30, 10)
+    assert site.told["hall/mean"][-1][:2] == (10.0, PARTLY)
+    [missing] = [one for group in site.windows._groups for one in group.missing()]
+    assert missing.steps == 60
+    states = [(70.0 * 10, 10.0)] * 59 + [(70.0 * 5, 5.0)]
+    missing.put({0: Known(states, [10 * SECOND] * 59 + [5 * SECOND])})
+    run(site, 10, 10)
+    value, quality, _ = site.told["hall/mean"][-1]
+    assert quality == 0
+    assert value == pytest.approx((10 * 35 + 70 * 565) / 600, rel=0.02)
+
+
+def test_a_reload_shows_each_tag_as_the_new_configuration_has_it(tmp_path: Path) -> None:
+    """Layouts go on being used, and get their new texts one by one."""
+    tags = (
+        "b: {expr: max(a), every: 1h}",
+        "a: {expr: max(pump-1/u), every: 15m}",
+        "c: {expr: max(pump-1/u), over: 1h}",
+        "d: {expr: pump-1/u * 2}",
+    )
+    before = compiled(tmp_path, *tags, site=ZONED)
+    (tmp_path / "gateway.yaml").write_text(
+        ZONED + "".join(f"      {tag}\n".replace("}", ", description: new}") for tag in tags)
+    )
+    after = compile_site(load(tmp_path, kinds()), layouts_known=before.own_layouts)
+    for layout, shown in zip(after.layouts, after.shown, strict=True):
+        layout.show_as(shown)
+    [hall] = [one for one in after.layouts if "a" in one.index]
+    assert hall.points[0].description == "new"
+
+
+@pytest.mark.parametrize("more", ["", ", late: 1h"])
+@pytest.mark.parametrize("busy_s", [61, 125])
+def test_a_first_value_before_the_end_of_a_span_is_noticed_leaves_its_own_span_partial(
+    tmp_path: Path, busy_s: int, more: str
+) -> None:
+    """A slow start: nobody looked at the clock."""
+    site = Site(tmp_path, f"mean: {{expr: mean(pump-1/u), every: 1m{more}}}")
+    site.now_ns += busy_s * SECOND
+    run(site, 120)
+    own_ns = START + busy_s // 60 * 60 * SECOND
+    assert site.told["hall/mean"][-2:] == [(10.0, PARTLY, own_ns), (10.0, 0, own_ns + 60 * SECOND)]
+
+
+def test_so_it_does_with_the_time_just_past(tmp_path: Path) -> None:
+    site = Site(tmp_path, "total: {expr: total(pump-1/u), over: 6m}")
+    site.now_ns += 7 * SECOND
+    run(site, 380)
+    whole = [value for value, quality, _ in site.told["hall/total"] if not quality]
+    assert whole
+    assert whole == pytest.approx([1.0] * len(whole))
+
+
+@pytest.mark.parametrize("more", ["", ", late: 1h"])
+@pytest.mark.parametrize("silent_s", [4, 9])
+def test_a_span_that_ends_between_a_restart_and_the_first_value_is_partial(
+    tmp_path: Path, silent_s: int, more: str
+) -> None:
+    site = Site(tmp_path, f"count: {{expr: count(pump-1/u), every: 1m{more}}}")
+    run(site, 50)
+    site.restart(5)
+    site.wait(silent_s)
+    run(site, 10)
+    assert site.told["hall/count"] == [(50.0 + (silent_s < 5), PARTLY, START)]

@@ -1,0 +1,126 @@
+"""Windows, the history and OPC UA aggregates give the same results for the same samples."""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from drivers.opcua.history.history_reading import HistoryReading
+from drivers.opcua.wire.status_codes import SEVERITY_MASK
+from drivers.opcua.wire.values import NodeId
+from gateway.core.quality import BAD, COMM_LOST, OUT_OF_RANGE, UNCERTAIN, describe, level
+from gateway.core.time_functions import FunctionCall
+from gateway.pipeline.journal.historian import Page, Question
+from gateway.pipeline.status.history import HistoryService
+from gateway.pipeline.views.history import SpanRow, answer_of
+from tests.drivers.opcua.history.test_opcua_history import Client, Space
+from tests.patience import patience
+from tests.pipeline.journal.historian_model import PUMP, Past
+from tests.pipeline.windows.windows_rig import SECOND, Site
+
+EVERY_S, SPANS = 20, 12
+CALLS = {
+    **{name: FunctionCall(name) for name in ("mean", "min", "max", "std", "count", "first", "last", "delta")},
+    **{name: FunctionCall(name) for name in ("total", "slope")},
+    "percentile": FunctionCall("percentile", 80),
+}
+OPC_UA = {
+    "mean": (11285, 1),
+    "min": (11286, 1),
+    "max": (11287, 1),
+    "count": (2352, 1),
+    "total": (11304, 3600),
+}
+"""The aggregate that equals a function, and the factor between them."""
+
+
+def readings(seed: int) -> list[tuple[int, Any, int]]:
+    """Return (seconds until the next, value, quality) of a counter with every kind of trouble."""
+    dice, counter, result = random.Random(seed), 60_000, list[tuple[int, Any, int]]()
+    while sum(seconds for seconds, _, _ in result) <= EVERY_S * SPANS:
+        counter = (counter + dice.choice([0, 0, 1, 7, 400])) % 65_536
+        seconds, trouble = dice.choice([1, 1, 2, 5, 10, 45]), dice.random()
+        if trouble < 0.08:
+            result.append((seconds, None, BAD | COMM_LOST))
+        elif trouble < 0.11:
+            result.append((seconds, counter, UNCERTAIN | OUT_OF_RANGE))
+        else:
+            counter = 3 if trouble < 0.13 else counter
+            wrong = [(0,), (0, 1, 2), (2**32 - 1,)][seed // 4] if trouble > 0.93 else (counter,)
+            result.extend((seconds, value, 0) for value in wrong)
+    return result
+
+
+async def opc_ua_results(past: Past, aggregates: dict[str, tuple[int, int]] = OPC_UA) -> dict[str, list[Any]]:
+    service = HistoryService(past.bench.journal, clock=past.clock)
+    reading = HistoryReading(Space(), launch=lambda _, work: client.tasks.append(asyncio.ensure_future(work)))
+    reading.recall_from(service)
+    client = Client(reading, past)
+    try:
+        async with asyncio.timeout(patience(20)):
+            return {
+                name: (
+                    await client.processed(NodeId(0, node), 0, EVERY_S * SPANS, EVERY_S)
+                ).history_data.data_values
+                for name, (node, _) in aggregates.items()
+            }
+    finally:
+        service.close()
+
+
+def test_opc_ua_delta_is_the_last_raw_value_minus_the_first() -> None:
+    """Part 13 §5.4.3.27 knows no counters: the result is negative and Good across a reset."""
+    past = Past()
+    for value in (5_000, 5_010, 0, 4):
+        past.put(PUMP, (value, 0.0))
+        past.wait(EVERY_S // 4 * SECOND)
+    result = asyncio.run(opc_ua_results(past, {"Delta": (2359, 1)}))["Delta"][0]
+    assert (result.value.value, result.status & SEVERITY_MASK) == (-4_996, 0)
+
+
+@pytest.mark.parametrize("seed", range(12))
+def test_all_three_agree(tmp_path: Path, seed: int) -> None:
+    tags = [
+        f'{name}{suffix}: {{expr: "{name}(rtu/u{", 80" * bool(call.argument)})", every: {EVERY_S}s{late}}}'
+        for name, call in CALLS.items()
+        for suffix, late in (("", ""), ("-late", ", late: 1m"))
+    ]
+    site, past = Site(tmp_path, *tags), Past()
+    start_ns = past.clock.wall_ns()
+    for seconds, value, quality in readings(seed):
+        site.happen(("u", value, site.now_ns), quality=quality)
+        past.put(PUMP, (value, 0.0), quality=quality)
+        past.wait(seconds * SECOND)
+        for _ in range(seconds):
+            site.wait(1)
+    query: dict[str, Any] = {
+        "wanted": lambda _device, tag: tag == "t0",
+        "from_ns": start_ns,
+        "to_ns": start_ns + EVERY_S * SPANS * SECOND,
+        "every_ns": EVERY_S * SECOND,
+        "functions": tuple(CALLS.values()),
+    }
+    buckets = past.ask(**query, limit=(1, 5, 1000)[seed % 3])  # each page starts from what came before it
+    rows = answer_of(Question(**query), Page(rows=buckets, after="")).rows
+    opc_ua = asyncio.run(opc_ua_results(past))
+    assert len(rows) == SPANS
+    for index, row in enumerate(rows):
+        assert isinstance(row, SpanRow)
+        assert isinstance(row.more, dict)
+        for name, call in CALLS.items():
+            value, quality, _ = site.told[f"hall/{name}"][index]
+            expected = None if value is None else pytest.approx(value, rel=1e-5, abs=1e-3)
+            assert site.told[f"hall/{name}-late"][index][:2] == (expected, quality), (index, name)
+            assert row.more[str(call)] == expected, (index, name)
+            if name == "delta":
+                assert row.quality == describe(BAD if quality & BAD else quality), index
+            if name in {"mean", "min", "max", "first", "last"}:
+                assert getattr(row, name) == expected, (index, name)
+            if name in OPC_UA and value is not None:
+                result = opc_ua[name][index]
+                assert result.value.value / OPC_UA[name][1] == expected, (index, name)
+                assert bool(result.status & SEVERITY_MASK) == bool(level(quality)), (index, name)

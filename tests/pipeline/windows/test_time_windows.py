@@ -1,0 +1,297 @@
+"""Tags over time, beside a plain calculation and beside the aggregates of the history."""
+
+from __future__ import annotations
+
+import math
+import random
+import statistics
+from datetime import datetime
+from pathlib import Path
+from zoneinfo import ZoneInfo
+
+import pytest
+
+from gateway.config.load import ConfigErrors
+from gateway.core.batch import Batch, Kind
+from gateway.core.quality import BAD, COMM_LOST, PARTIAL, UNCERTAIN
+from gateway.core.time_spans import Every
+from gateway.pipeline.journal.buckets import Spans, Track
+from gateway.pipeline.journal.samples import Sample
+from tests.pipeline.plan.test_virtual import compiled
+from tests.pipeline.windows.windows_rig import SECOND, START, Site
+
+
+def test_each_quarter_of_an_hour_is_told_at_its_end_and_dated_at_its_beginning(tmp_path: Path) -> None:
+    site = Site(
+        tmp_path, "power: {expr: mean(pump-1/u), every: 15m}", "peak: {expr: max(pump-1/u), every: 15m}"
+    )
+    site.wait(1)
+    site.read(10, 0, True)
+    for number in range(2, 1801):
+        site.wait(1)
+        site.read(10 if number < 900 else 40, 0, True)
+    quarter = 900 * SECOND
+    assert [one[0] for one in site.told["hall/power"]] == [10.0, 40.0]
+    assert [one[2] for one in site.told["hall/power"]] == [START, START + quarter]
+    assert [one[1] for one in site.told["hall/peak"]] == [UNCERTAIN | PARTIAL, 0], (
+        "nobody knows what was before"
+    )
+    assert site.kinds == {Kind.EVENT}
+
+
+@pytest.mark.parametrize("seed", range(10))
+def test_the_numbers_are_those_of_the_history(tmp_path: Path, seed: int) -> None:
+    names = ("mean", "min", "max", "count", "first", "last")
+    site = Site(tmp_path, *(f"{name}: {{expr: {name}(pump-1/u), every: 5m}}" for name in names))
+    dice, every_ns = random.Random(seed), 300 * SECOND
+    point = next(layout for layout in site.compiled.layouts if layout.device == "pump-1").points[0]
+    track = Track(Spans(START, START + 12 * every_ns, every_ns), point)
+    for number in range(700):
+        is_bad = dice.random() < 0.02
+        value, quality = (None, BAD | COMM_LOST) if is_bad else (dice.randrange(100), 0)
+        site.read(value, 0, True, quality={"u": quality})
+        track.take(
+            Sample(
+                key=(1, number, 0), point=point, time_ns=site.now_ns, is_device_time=False,
+                received_ns=site.now_ns, monotonic_ns=site.now_ns - site.apart_ns, value=value,
+                quality=quality, time_quality=0,
+            )
+        )  # fmt: skip
+        site.wait(dice.choice([0.5, 1, 4, 9]))
+    count = len(site.told["hall/mean"])
+    assert count > 5
+    for index in range(count):
+        bucket = track.bucket(index)
+        wanted = (bucket.mean, bucket.minimum, bucket.maximum, bucket.count, bucket.first, bucket.last)
+        assert [site.told[f"hall/{name}"][index][0] for name in names] == pytest.approx(wanted)
+
+
+def test_the_hour_just_past_slides(tmp_path: Path) -> None:
+    site = Site(tmp_path, "high: {expr: max(pump-1/u), over: 1h}", "spread: {expr: std(pump-1/u), over: 1h}")
+    values = []
+    for number in range(3 * 360):
+        values.append(number * 7 % 101)
+        site.read(values[-1], 0, True)
+        site.wait(10)
+        if number > 400 and number % 6 == 5:
+            past = values[-360:]
+            assert site.told["hall/high"][-1][0] == max(past)
+            assert site.told["hall/spread"][-1][0] == pytest.approx(statistics.pstdev(past))
+    assert site.told["hall/high"][0][1] == UNCERTAIN | PARTIAL
+    assert site.told["hall/high"][-1][1] == 0
+    assert site.kinds == {Kind.SCAN}
+
+
+def test_hours_starts_and_counters_that_begin_anew(tmp_path: Path) -> None:
+    site = Site(
+        tmp_path,
+        "run: {expr: hours(pump-1/on), every: 1h}",
+        "starts: {expr: starts(pump-1/on), every: 1h}",
+        "busy: {expr: share(pump-1/u > 50), every: 1h}",
+        "energy: {expr: delta(pump-1/i), every: 1h}",
+    )
+    assert {layout.device for layout in site.compiled.layouts} == {
+        "pump-1",
+        "pump-2",
+        "rtu",
+        "hall",
+        "bridge:hall",
+    }
+    counter = 65_000
+    for minute in range(120):
+        counter = (counter + 10) % 65_500 if counter < 65_500 else 0
+        site.read(0, counter, minute % 20 < 5)
+        [moment] = [layout for layout in site.compiled.layouts if layout.device == "bridge:hall"]
+        monotonic_ns = site.now_ns - site.apart_ns
+        site.put(
+            Batch(
+                layout=moment, values=(minute % 4 == 0,), received_ns=site.now_ns, monotonic_ns=monotonic_ns
+            )
+        )
+        for _ in range(6):
+            site.wait(10)
+            site.read(0, counter, minute % 20 < 5)
+    assert site.told["hall/run"][1][0] == pytest.approx(0.25)
+    assert site.told["hall/starts"][1][0] == 3
+    assert site.told["hall/busy"][1][0] == pytest.approx(0.25)
+    assert site.told["hall/energy"][1][0] == 600
+
+
+def test_nan_is_counted_and_never_summed(tmp_path: Path) -> None:
+    """vespa-engine/vespa#37850: one NaN made sum, average and deviation of its whole group NaN."""
+    names = ("mean", "min", "max", "std", "count", "last", "delta", "total")
+    site = Site(
+        tmp_path,
+        "level: {expr: pump-1/u * 1}",
+        *(f"{name}: {{expr: {name}(level), every: 1m}}" for name in names),
+    )
+    [layout] = [one for one in site.compiled.layouts if "level" in one.index]
+    for number in range(121):
+        monotonic_ns = site.now_ns - site.apart_ns
+        value = math.nan if number in {0, 7, 8, 59} else float(number % 60)
+        site.put(Batch(layout=layout, values=(value,), received_ns=site.now_ns, monotonic_ns=monotonic_ns))
+        site.wait(1)
+    known = [number for number in range(60) if number not in {0, 7, 8, 59}]
+    told = {name: site.told[f"hall/{name}"][0][:2] for name in names}
+    partly = UNCERTAIN | PARTIAL
+    assert told["count"] == (60.0, partly)
+    assert told["mean"] == (pytest.approx(statistics.fmean(known)), partly)
+    assert told["std"] == (pytest.approx(statistics.pstdev(known)), partly)
+    assert told["total"] == (pytest.approx(sum(known) / 3600), partly)
+    assert [told[name] for name in ("min", "max", "last", "delta")] == [
+        (1.0, partly),
+        (58.0, partly),
+        (58.0, partly),
+        (57.0, partly),
+    ]
+    assert {site.told[f"hall/{name}"][1][1] for name in names} == {0}
+
+
+def test_a_month_has_the_highest_quarter_and_each_once(tmp_path: Path) -> None:
+    site = Site(
+        tmp_path,
+        "quarter: {expr: mean(pump-1/u), every: 15m}",
+        "demand: {expr: max(quarter), every: day}",
+        "quarters: {expr: count(quarter), every: day}",
+    )
+    for hour in range(36):
+        for _ in range(360):
+            site.read(hour, 0, True)
+            site.wait(10)
+    first, second = START, int(datetime(2026, 3, 29, tzinfo=ZoneInfo("Europe/Berlin")).timestamp()) * SECOND
+    assert [one[0] for one in site.told["hall/demand"]] == [11.0, 34.0], "the night has 23 hours"
+    assert [one[0] for one in site.told["hall/quarters"]] == [48.0, 92.0]
+    assert site.told["hall/demand"][1][1:] == (0, second)
+    assert first < second
+
+
+def test_spans_within_spans_within_spans_are_told_from_the_inside(tmp_path: Path) -> None:
+    site = Site(
+        tmp_path,
+        "hours: {expr: count(hour), every: day}",  # written before what it is made of
+        "hour: {expr: max(quarter), every: 1h}",
+        "quarter: {expr: mean(pump-1/u), every: 15m}",
+    )
+    for _ in range(13 * 360):
+        site.read(5, 0, True)
+        site.wait(10)
+    assert [one[0] for one in site.told["hall/hours"]] == [12.0]
+
+
+def test_a_span_is_whole_though_its_end_is_noticed_late(tmp_path: Path) -> None:
+    site = Site(tmp_path, "mean: {expr: mean(pump-1/u), every: 5m}")
+    site.now_ns += SECOND // 3  # so each span ends before the scan after which that is noticed
+    for second in range(1200):
+        site.now_ns += SECOND
+        site.read(1 if second % 300 < 299 else 100, 0, True)  # the last one is of the next span
+        if second % 64 < 32:
+            tuple(site.windows.counts(lambda: site.now_ns - site.apart_ns))  # as when it is saved
+        site.wait(0)
+    assert [one[:2] for one in site.told["hall/mean"][1:]] == [(pytest.approx(1 + 99 / 300), 0)] * 3
+
+
+def test_a_restart_goes_on_and_says_that_a_part_is_missing(tmp_path: Path) -> None:
+    site = Site(tmp_path, "high: {expr: max(pump-1/u), every: 1h}")
+    site.wait(3600)
+    site.read(90, 0, True)
+    site.wait(600)
+    kept = tuple(site.windows.counts(lambda: site.now_ns - site.apart_ns))
+    site.windows = site.made(counts=kept)
+    for _ in range(300):
+        site.wait(10)
+        site.read(10, 0, True)
+    assert site.told["hall/high"][-1][:2] == (90.0, UNCERTAIN | PARTIAL)
+
+
+def test_a_reload_changes_nothing_for_what_stays(tmp_path: Path) -> None:
+    site = Site(tmp_path, "high: {expr: max(pump-1/u), every: 1h}", "past: {expr: mean(pump-1/u), over: 10m}")
+    site.read(10, 0, True)
+    for number in range(1, 720):
+        site.wait(10)
+        site.read(10, 0, True)
+        if number == 500:
+            after = site.made()
+            after.adopt(site.windows, site.now_ns - site.apart_ns)
+            site.windows = after
+    site.wait(10)
+    assert site.told["hall/high"][-1][:2] == (10.0, 0)
+    assert {one[1] for one in site.told["hall/past"][80:]} == {0}
+
+
+def test_a_clock_that_is_set_ends_the_span(tmp_path: Path) -> None:
+    site = Site(tmp_path, "high: {expr: max(pump-1/u), every: 1h}")
+    site.read(10, 0, True)
+    for _ in range(400):
+        site.wait(10)
+        site.read(10, 0, True)
+    site.now_ns += 1800 * SECOND
+    site.apart_ns += 1800 * SECOND
+    site.wait(0)
+    assert site.told["hall/high"][-1] == (10.0, UNCERTAIN | PARTIAL, START + 3600 * SECOND)
+
+
+def test_a_device_that_is_silent_makes_no_values_up(tmp_path: Path) -> None:
+    site = Site(
+        tmp_path,
+        "mean: {expr: mean(pump-1/u), every: 15m}",
+        "now: {expr: max(pump-1/u), every: day, so_far: true}",
+    )
+    site.read(10, 0, True)
+    site.wait(899)
+    site.wait(1)
+    assert site.told["hall/mean"][-1][:2] == (10.0, UNCERTAIN | PARTIAL)
+    site.wait(900)
+    assert site.told["hall/mean"][-1][0] is None
+    assert site.told["hall/now"][-1] == (10.0, UNCERTAIN | PARTIAL, None), "of this moment"
+
+
+def test_days_and_months_are_those_of_the_zone() -> None:
+    berlin = ZoneInfo("Europe/Berlin")
+
+    def hours(every: Every, *moment: int) -> float:
+        begin_ns, end_ns = every.bounds_ns(int(datetime(*moment, tzinfo=berlin).timestamp()) * SECOND, berlin)
+        return (end_ns - begin_ns) / 3600 / SECOND
+
+    assert hours(Every("day"), 2026, 3, 28, 5) == 24
+    assert hours(Every("day"), 2026, 3, 29, 5) == 23
+    assert hours(Every("day"), 2026, 10, 25, 0) == 25
+    assert hours(Every("month"), 2026, 2, 28, 23) == 28 * 24
+    assert hours(Every("month"), 2026, 3, 1) == 31 * 24 - 1
+    assert hours(Every("step", 6 * 3600), 2026, 10, 25, 23) == 6, "from 18:00 on the wall"
+
+
+@pytest.mark.parametrize(
+    ("tag", "found"),
+    [
+        ("a: {expr: sum(pump-1/u), every: 1h}", "total or delta in place of sum"),
+        ("a: {expr: mean(pump-1/u) + 1, every: 1h}", "expected one function over time"),
+        ("a: {expr: mean(pump-1/u), every: 7m}", "found '7m', expected a part of a day such as 15m"),
+        ("a: {expr: mean(pump-1/on), every: 1h}", "mean of pump-1/on, which is bool"),
+        ("a: {expr: \"mean('on' if pump-1/on else 'off')\", every: 1h}", "gives a text, expected a number"),
+        ("a: {expr: hours(pump-1/u), every: 1h}", "expected what is true or false"),
+        ("a: {expr: max(a), every: 1h}", "a cycle: hall/a is made of itself"),
+        ("a: {expr: max(pump-1/u), every: 1h, over: 1h}", "every and over, expected one of them"),
+        ("a: {expr: max(pump-1/u), every: 1h, scan: fast}", "scan of a tag over time"),
+        ("a: {expr: pump-1/u, so_far: true}", "so_far without every"),
+        ("a: {expr: pump-1/u, late: 1h}", "late without every"),
+        ("a: {expr: max(pump-1/u), over: 1h, late: 1h}", "late with over, expected every, or no late"),
+        ("a: {expr: max(pump-1/u), every: 1h, late: 1h, so_far: true}", "late with so_far"),
+        ("a: {expr: max(pump-1/u), every: 1m, late: 31d}", "late over 44640 spans, expected at most 1000"),
+        ("a: {expr: max(pump-1/u), while: pump-1/u}", "found pump-1/u, which is int, expected what is true"),
+        ("a: {expr: max(pump-1/u), while: pump-1/x}", "the name 'pump-1/x'"),
+        ("a: {expr: percentile(pump-1/u), every: 1h}", "expected percentile(level, 95), with a number"),
+        (
+            'a: {expr: "percentile(pump-1/u, 950)", every: 1h}',
+            "expected percentile(level, 95), with a number",
+        ),
+        ("a: {expr: until(pump-1/u), over: 1h}", "with the number that is to be reached"),
+        ("a: {expr: max(pump-1/u), every: 1h, result: int}", "result of a tag over time"),
+        ("a: {expr: max(pump-1/x), every: 1h}", "the name 'pump-1/x'"),
+    ],
+)
+def test_faults_are_found_at_load_with_their_place(tmp_path: Path, tag: str, found: str) -> None:
+    with pytest.raises(ConfigErrors) as caught:
+        compiled(tmp_path, tag)
+    [fault] = caught.value.errors
+    assert found in fault
+    assert ":23:" in fault

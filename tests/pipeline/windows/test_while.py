@@ -1,0 +1,64 @@
+"""Spans as long as something is true: each run of a machine."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from gateway.core.quality import BAD, COMM_LOST, PARTIAL, UNCERTAIN
+from tests.pipeline.windows.windows_rig import SECOND, START, Site
+
+PARTLY = UNCERTAIN | PARTIAL
+
+
+def test_each_run_is_told_at_its_end_and_dated_at_its_beginning(tmp_path: Path) -> None:
+    site = Site(
+        tmp_path,
+        "load: {expr: mean(pump-1/u), while: pump-1/on}",
+        "long: {expr: hours(pump-1/on), while: pump-1/on}",
+    )
+    for second in range(400):
+        is_on = 100 <= second < 200 or 250 <= second < 300
+        site.read(second if is_on else 9999, 0, is_on)
+        site.wait(1)
+    assert site.told["hall/load"] == [
+        (149.5, 0, START + 100 * SECOND),
+        (274.5, 0, START + 250 * SECOND),
+    ]
+    assert [one[0] for one in site.told["hall/long"]] == pytest.approx([100 / 3600, 50 / 3600])
+
+
+def test_the_condition_may_be_calculated_and_a_run_is_shown_while_it_lasts(tmp_path: Path) -> None:
+    site = Site(tmp_path, "made: {expr: delta(pump-1/i), while: pump-1/u > 50, so_far: true}")
+    [moments] = [layout for layout in site.compiled.layouts if layout.device == "bridge:hall"]
+    assert [point.tag for point in moments.points] == ["while pump-1/u > 50"]
+
+
+def test_who_starts_in_the_middle_of_a_run_says_so(tmp_path: Path) -> None:
+    site = Site(tmp_path, "peak: {expr: max(pump-1/u), while: pump-1/on}")
+    for second in range(20):
+        site.read(second, 0, second < 10)
+        site.wait(1)
+    assert site.told["hall/peak"] == [(9.0, PARTLY, START)]
+
+
+def test_a_device_that_is_lost_meanwhile_makes_a_run_partial(tmp_path: Path) -> None:
+    site = Site(tmp_path, "peak: {expr: max(pump-1/u), while: pump-1/on}")
+    for second in range(50):
+        if 20 <= second < 25:
+            site.read(None, None, None, quality=BAD | COMM_LOST)
+        else:
+            site.read(second, 0, 10 <= second < 40)
+        site.wait(1)
+    assert site.told["hall/peak"] == [(39.0, PARTLY, START + 10 * SECOND)]
+
+
+def test_a_run_goes_on_over_a_restart(tmp_path: Path) -> None:
+    site = Site(tmp_path, "peak: {expr: max(pump-1/u), while: pump-1/on}")
+    for second in range(50):
+        site.read(99 if second == 12 else 5, 0, 10 <= second < 40)
+        site.wait(1)
+        if second == 20:
+            site.restart(2)
+    assert site.told["hall/peak"] == [(99.0, PARTLY, START + 10 * SECOND)]

@@ -1,0 +1,106 @@
+"""Scans that wait to be folded, in one piece of memory."""
+
+from __future__ import annotations
+
+import math
+import random
+from pathlib import Path
+
+import pytest
+
+from gateway.core.point import Layout, Point, ValueType
+from gateway.core.quality import BAD
+from gateway.pipeline.windows.whole_scans import NEVER_NS, WholeScans
+from tests.pipeline.windows import windows_rig
+from tests.pipeline.windows.windows_rig import Site
+
+
+def scans(*types: ValueType) -> WholeScans:
+    """Of a device with tags of these types."""
+    points = [Point(device="pump", tag=f"t{place}", type=one) for place, one in enumerate(types)]
+    return WholeScans(Layout(device="pump", scan="", points=points))
+
+
+@pytest.mark.parametrize("largest", [65535, 65536, -1, 1 << 40, -(1 << 63)])
+def test_whole_numbers_come_out_as_they_went_in(largest: int) -> None:
+    whole = scans(ValueType.INT, ValueType.INT)
+    for at_ns, values in ((5, (1, 2)), (6, (largest, 3)), (7, (4, 65535))):
+        assert whole.add(at_ns, values)
+    assert whole.column(0, 3) == [1, largest, 4]
+    assert whole.before(7) == 2
+    whole.drop(1)
+    assert (whole.first_ns, whole.scan(0)) == (6, [largest, 3])
+    assert whole.take_all() == [(6, [largest, 3]), (7, [4, 65535])]
+    assert (len(whole), whole.first_ns) == (0, NEVER_NS)
+
+
+@pytest.mark.parametrize(
+    ("types", "values"),
+    [
+        ((ValueType.INT, ValueType.INT), (1, None)),
+        ((ValueType.INT, ValueType.INT), (1, 1 << 70)),
+        ((ValueType.INT, ValueType.INT), (1, 0.5)),
+        ((ValueType.FLOAT, ValueType.FLOAT), (0.5, "low")),
+        ((ValueType.FLOAT, ValueType.FLOAT), (0.5, 1 << 2000)),
+        ((ValueType.INT, ValueType.FLOAT), (1, 0.5)),
+    ],
+)
+def test_other_values_are_refused_and_leave_no_trace(types: tuple[ValueType, ...], values: object) -> None:
+    whole = scans(*types)
+    assert not whole.add(5, values)  # type: ignore[arg-type]  # as drivers may give them
+    assert len(whole) == 0
+    if types[0] is types[1]:
+        assert whole.add(6, (1, 2))
+        assert whole.scan(0) == [1, 2]
+
+
+def test_only_columns_that_are_asked_for_are_searched_for_what_is_not_a_number() -> None:
+    whole = scans(ValueType.FLOAT, ValueType.FLOAT)
+    assert whole.add(5, (0.5, math.nan))
+    assert not whole.has_nan([0])
+    assert whole.has_nan([0, 1])
+
+
+FUNCTIONS = ("count", "mean", "min", "max", "std", "first", "last", "delta", "total", "slope")
+
+
+@pytest.mark.parametrize("is_real", [False, True])
+def test_tags_over_time_say_the_same_where_scans_are_kept_one_by_one(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, is_real: bool
+) -> None:
+    if is_real:
+        text = windows_rig.ZONED.replace(windows_rig.RTU, windows_rig.RTU.replace("uint16", "float32"))
+        monkeypatch.setattr(windows_rig, "ZONED", text.replace('      on: {at: "co:1", type: bool}\n', ""))
+    tags = [f"{name}: {{expr: {name}(rtu/u), every: 10m}}" for name in FUNCTIONS]
+    told, added = [], []
+    add = WholeScans.add
+    for way in ("together", "alone"):
+        (tmp_path / way).mkdir()
+        site, dice = Site(tmp_path / way, *tags), random.Random(5)
+
+        def seen(whole: WholeScans, at_ns: int, values: object, way: str = way) -> bool:
+            added.append(way == "together" and add(whole, at_ns, values))  # type: ignore[arg-type]  # as given
+            return added[-1]
+
+        monkeypatch.setattr(WholeScans, "add", seen)
+        for second in range(1300):
+            value = dice.randrange(70_000 if second > 600 else 60_000) / (8 if is_real else 1)
+            unusual = dice.random()
+            is_odd = 650 < second < 1000
+            if is_odd and unusual < 0.01:
+                site.happen(("u", value if is_real else int(value), site.now_ns - 300_000_000))
+            elif is_odd and is_real and unusual < 0.02:
+                site.read(math.nan, 0, True, device="rtu")
+            else:
+                site.read(value if is_real else int(value), 0, True, device="rtu",
+                          quality=BAD if is_odd and unusual > 0.99 else 0)  # fmt: skip
+            site.wait(1 + dice.random() / 100)
+        told.append({name: values for name, values in site.told.items() if name.startswith("hall/")})
+    assert sum(added) > 1000
+    together, alone = told
+    assert together.keys() == alone.keys()
+    for name, values in together.items():
+        assert len(values) == len(alone[name]) > 1
+        for (value, *rest), (other, *others) in zip(values, alone[name], strict=True):
+            assert value == pytest.approx(other, rel=1e-8)  # trends know times to 0.2 µs
+            assert rest == others

@@ -1,0 +1,244 @@
+"""Tags over time in the way of all values, and filled from a real journal."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from datetime import UTC
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from gateway.core.batch import Batch, Cause
+from gateway.core.batch import Kind as BatchKind
+from gateway.core.point import Layout, Point, Value, ValueType
+from gateway.core.quality import PARTIAL, UNCERTAIN
+from gateway.core.time_spans import Every
+from gateway.pipeline.flow.counters import Count
+from gateway.pipeline.journal.historian import Page, Question
+from gateway.pipeline.windows.engine import TimeWindows
+from gateway.pipeline.windows.filling import WindowFilling
+from gateway.pipeline.windows.plan import WindowGroup, WindowPlan, WindowTag
+from tests.pipeline.flow.hub_rig import S
+from tests.pipeline.journal.historian_model import FAN, PUMP, Past, drive
+from tests.pipeline.plan.test_virtual import Plant
+
+PARTLY = UNCERTAIN | PARTIAL
+
+
+class WindowPlant(Plant):
+    """With what the gateway does at a start."""
+
+    def watch(self, counts: tuple[Count, ...] = ()) -> None:
+        assert self.compiled.windows is not None
+        now_ns = self.clock.now_ns
+        self.windows = TimeWindows(self.compiled.windows, wall_ns=now_ns, monotonic_ns=now_ns, counts=counts)
+        self.hub.watch(self.windows)
+
+    def run(self, seconds: int, *values: Value) -> None:
+        for _ in range(seconds):
+            self.read("pump-1", *values)
+            self.run_until(self.clock.now_ns + S)
+
+    def told(self, tag: str) -> list[tuple[Any, int, int | None]]:
+        rows = [row for batch in self.records("hall") for row in batch.rows()]
+        return [(value, quality, time) for point, value, quality, time in rows if point.tag == tag]
+
+
+def test_spans_are_kept_and_published_as_events_and_shown_again_after_a_restart(tmp_path: Path) -> None:
+    plant = WindowPlant(
+        tmp_path,
+        "peak: {expr: max(pump-1/u), every: 1m}",
+        "peaks: {expr: max(peak), every: 5m}",
+        "run: {expr: max(pump-1/u), while: pump-1/on}",
+        "late: {expr: max(pump-1/u), every: 1m, late: 5m}",
+    )
+    plant.watch()
+    plant.run(20, 7, 0, False)
+    plant.run(50, 5, 0, True)
+    plant.run(10, 1, 0, False)
+    assert plant.told("peak") == [(7.0, PARTLY, 60 * S), (5.0, 0, 120 * S)]
+    assert plant.told("late") == plant.told("peak")
+    assert plant.told("run") == [(5.0, 0, 120 * S)]
+    kept = tuple(plant.windows.counts(plant.clock.monotonic_ns))
+    plant.watch(kept)
+    plant.run(1, 1, 0, False)
+    for tag, value in (("peak", 5.0), ("late", 5.0), ("run", 5.0)):
+        assert plant.told(tag)[-1] == (value, 0, 120 * S)
+        assert plant.shown(f"hall/{tag}") == (value, 0)
+
+
+class PastHistory:
+    """`ask` as the gateway has it, of a journal in memory."""
+
+    def __init__(self, past: Past, devices_max: int = 100) -> None:
+        self.past, self.devices_max = past, devices_max
+        self.questions: list[Question] = []
+
+    def ask(
+        self, question: Question, *, done: Callable[[Page], None], failed: Callable[[int, str], None]
+    ) -> Callable[[], None] | None:
+        self.questions.append(question)
+        if len(question.own_ns) > self.devices_max:
+            failed(503, "not answered within 30 s")
+            return lambda: None
+        done(drive(self.past.historian().ask(question, self.past.now)))
+        return lambda: None
+
+
+def windows_of(
+    function: str,
+    argument: float,
+    now_ns: int,
+    monotonic_ns: int,
+    sources: tuple[Layout, ...] = (PUMP,),
+    counts: tuple[Count, ...] = (),
+) -> TimeWindows:
+    """A tag over each hour of the first one of each source."""
+    point = Point(device="hall", tag="it", type=ValueType.FLOAT)
+    tag = WindowTag(
+        function=function,
+        argument=argument,
+        source=0,
+        column=0,
+        inside="",
+        text="",
+    )
+    groups = [
+        WindowGroup(
+            layout=Layout(device="hall", scan="", points=[point], is_of_spans=True),
+            sources=(source,),
+            tags=(tag,),
+            every=Every(unit="step", step_s=3600),
+            said="",
+        )
+        for source in sources
+    ]
+    plan = WindowPlan(groups=tuple(groups), recorded=dict.fromkeys(sources, (0, 1)), zone=UTC)
+    return TimeWindows(plan, wall_ns=now_ns, monotonic_ns=monotonic_ns, counts=counts)
+
+
+@pytest.mark.parametrize(
+    ("function", "argument", "wanted"),
+    [
+        ("mean", 0, 15),
+        ("max", 0, 20),
+        ("delta", 0, 10),
+        ("percentile", 50, 10),
+        ("total", 0, 15),
+        ("std", 0, 5),
+    ],
+)
+def test_a_new_tag_knows_what_the_history_knows(function: str, argument: float, wanted: float) -> None:
+    """The first half of the hour is in the journal only; the tag is there from the second half on."""
+    past = Past()
+    clock = past.clock
+    start_ns = (clock.wall_ns() // (3600 * S) + 1) * 3600 * S
+    past.wait(start_ns - clock.wall_ns())
+    past.put(PUMP, (10.0, 0.0))
+    past.wait(1800 * S)
+    windows = windows_of(function, argument, clock.wall_ns(), clock.monotonic_ns())
+
+    def read(value: float) -> None:
+        past.put(PUMP, (value, 0.0))
+        batch = Batch(
+            layout=PUMP,
+            values=(value, 0.0),
+            received_ns=clock.wall_ns(),
+            monotonic_ns=clock.monotonic_ns(),
+        )
+        assert list(windows.after(batch)) == []
+
+    read(20.0)
+    history = PastHistory(past)
+    filling = WindowFilling(lambda: windows, history)
+    filling.each_second()
+    filling.each_second()
+    assert len(history.questions) == 1, "each is asked once"
+    past.wait(1800 * S)
+    [told] = windows.due(clock.wall_ns(), clock.monotonic_ns())
+    assert told.source_time_ns == start_ns
+    assert told.values == (pytest.approx(wanted),)
+    assert told.quality == 0
+
+
+def test_after_a_power_cut_the_journal_fills_what_was_not_saved() -> None:
+    """The span was saved after ten minutes. Of the twenty after them only the journal knows."""
+    past = Past()
+    clock = past.clock
+    past.wait(3600 * S - clock.wall_ns() % (3600 * S))
+
+    def read(windows: TimeWindows, value: float) -> None:
+        past.put(PUMP, (value, 0.0))
+        now_ns, monotonic_ns = clock.wall_ns(), clock.monotonic_ns()
+        batch = Batch(layout=PUMP, values=(value, 0.0), received_ns=now_ns, monotonic_ns=monotonic_ns)
+        assert list(windows.after(batch)) == []
+
+    before = windows_of("mean", 0, clock.wall_ns(), clock.monotonic_ns())
+    read(before, 10.0)
+    past.wait(600 * S)
+    saved = tuple(before.counts(clock.monotonic_ns))
+    read(before, 40.0)
+    past.wait(1200 * S)
+    after = windows_of("mean", 0, clock.wall_ns(), clock.monotonic_ns(), counts=saved)
+    read(after, 20.0)
+    filling = WindowFilling(lambda: after, PastHistory(past))
+    filling.each_second()
+    filling.each_second()
+    past.wait(1800 * S)
+    [told] = after.due(clock.wall_ns(), clock.monotonic_ns())
+    assert (told.values, told.quality) == ((pytest.approx((600 * 10 + 1200 * 40 + 1800 * 20) / 3600),), 0)
+
+
+@pytest.mark.parametrize(("devices_max", "questions"), [(100, 1), (1, 3)])
+def test_one_pass_over_the_journal_is_for_many_devices(devices_max: int, questions: int) -> None:
+    """Each has its first value at another time, and knows what was before that.
+
+    Where an answer takes too long they are asked about one by one.
+    """
+    past = Past()
+    clock = past.clock
+    start_ns = (clock.wall_ns() // (3600 * S) + 1) * 3600 * S
+    past.wait(start_ns - clock.wall_ns())
+    past.put(PUMP, (10.0, 0.0))
+    past.put(FAN, (50.0,))
+    past.wait(1800 * S)
+    windows = windows_of("mean", 0, clock.wall_ns(), clock.monotonic_ns(), (PUMP, FAN))
+    for layout, values in ((PUMP, (20.0, 0.0)), (FAN, (70.0,))):
+        past.put(layout, values)
+        now_ns, monotonic_ns = clock.wall_ns(), clock.monotonic_ns()
+        batch = Batch(layout=layout, values=values, received_ns=now_ns, monotonic_ns=monotonic_ns)
+        assert list(windows.after(batch)) == []
+        past.wait(900 * S)
+    history = PastHistory(past, devices_max)
+    filling = WindowFilling(lambda: windows, history)
+    for _ in range(5):
+        filling.each_second()
+    assert len(history.questions) == questions
+    told = [(one.values, one.quality) for one in windows.due(clock.wall_ns(), clock.monotonic_ns())]
+    assert told == [((15.0,), 0), ((55.0,), 0)]
+
+
+def test_an_older_span_that_is_told_again_does_not_replace_what_is_shown(tmp_path: Path) -> None:
+    plant = WindowPlant(tmp_path, "peak: {expr: max(pump-1/u), every: 1m, late: 5m}")
+    plant.watch()
+    plant.run(20, 7, 0, True)
+    plant.run(65, 5, 0, True)
+    plant.run(60, 4, 0, True)
+    assert plant.shown("hall/peak") == (5.0, 0)
+    now_ns, layout = plant.clock.now_ns, plant.layout("pump-1")
+    plant.hub.put(
+        Batch(
+            layout=layout,
+            values=(99,),
+            columns=(layout.index["u"],),
+            kind=BatchKind.EVENT,
+            cause=Cause.HISTORY,
+            source_time_ns=110 * S,
+            received_ns=now_ns,
+            monotonic_ns=now_ns,
+        )
+    )
+    plant.run(12, 4, 0, True)
+    assert plant.told("peak")[-1] == (99.0, PARTLY, 60 * S)
+    assert plant.shown("hall/peak") == (5.0, 0)

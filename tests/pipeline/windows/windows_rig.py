@@ -1,0 +1,111 @@
+"""A site with tags over time whose clocks the test moves."""
+
+from __future__ import annotations
+
+from datetime import datetime
+from pathlib import Path
+from typing import Any
+from zoneinfo import ZoneInfo
+
+from gateway.core.batch import Batch, Cause, Kind
+from gateway.pipeline.windows.engine import TimeWindows
+from tests.pipeline.plan.test_virtual import SITE, compiled
+
+SECOND = 1_000_000_000
+BERLIN = ZoneInfo("Europe/Berlin")
+START = int(datetime(2026, 3, 28, 12, tzinfo=BERLIN).timestamp()) * SECOND
+RTU = """\
+  rtu:  # it tells events
+    link: plc
+    unit: 9
+    defaults: {type: uint16, scan: always}
+    tags:
+      u: {at: "hr:0"}
+      on: {at: "co:1", type: bool}
+"""
+ZONED = SITE.replace("{name: gw1}", "{name: gw1, time_zone: Europe/Berlin}").replace(
+    "devices:\n", f"devices:\n{RTU}"
+)
+
+
+def at(*moment: int, fold: int = 0) -> int:
+    """A time in Berlin."""
+    return int(datetime(*moment, tzinfo=BERLIN, fold=fold).timestamp()) * SECOND  # type: ignore[arg-type]  # numbers
+
+
+class Site:
+    """What is told is kept by tag: (value, quality, time)."""
+
+    def __init__(self, directory: Path, *tags: str, start_ns: int = START) -> None:
+        self.compiled = compiled(directory, *tags, site=ZONED)
+        assert self.compiled.windows is not None
+        self.now_ns, self.apart_ns = start_ns, start_ns - 5_000 * SECOND
+        self.windows = self.made()
+        self.told: dict[str, list[tuple[Any, int, int | None]]] = {}
+        self.kinds: set[Kind] = set()
+        self.is_sure = True
+
+    def made(self, **more: Any) -> TimeWindows:
+        return TimeWindows(
+            self.compiled.windows, wall_ns=self.now_ns, monotonic_ns=self.now_ns - self.apart_ns, **more
+        )
+
+    def read(self, *values: Any, quality: Any = 0, device: str = "pump-1") -> None:
+        """A scan of u, i and on."""
+        [layout] = [one for one in self.compiled.layouts if one.device == device]
+        by_tag = dict(zip(("u", "i", "on"), values, strict=True))
+        values = tuple([by_tag[tag] for tag in layout.index])
+        if isinstance(quality, dict):
+            quality = tuple([quality.get(tag, 0) for tag in layout.index])
+        self.put(
+            Batch(
+                layout=layout,
+                values=values,
+                quality=quality,
+                received_ns=self.now_ns,
+                monotonic_ns=self.now_ns - self.apart_ns,
+            )
+        )
+
+    def happen(
+        self,
+        *events: tuple[str, Any, int],
+        quality: int = 0,
+        cause: Cause = Cause.EVENT,
+        device: str = "rtu",
+    ) -> None:
+        """Events (tag, value, time), delivered now."""
+        [layout] = [one for one in self.compiled.layouts if one.device == device]
+        self.put(
+            Batch(
+                layout=layout,
+                values=tuple([value for _, value, _ in events]),
+                quality=quality,
+                columns=tuple([layout.index[tag] for tag, _, _ in events]),
+                source_time_ns=tuple([time_ns for _, _, time_ns in events]),
+                received_ns=self.now_ns,
+                monotonic_ns=self.now_ns - self.apart_ns,
+                kind=Kind.EVENT,
+                cause=cause,
+            )
+        )
+
+    def put(self, batch: Batch) -> None:
+        for point, value, quality, time in batch.rows():
+            self.told.setdefault(point.name, []).append((value, quality, time))
+        for made in self.windows.after(batch):
+            self.kinds.add(made.kind)
+            self.put(made)
+
+    def wait(self, seconds: float) -> None:
+        """Time passes."""
+        self.now_ns += int(seconds * SECOND)
+        for batch in self.windows.due(self.now_ns, self.now_ns - self.apart_ns, is_sure=self.is_sure):
+            self.kinds.add(batch.kind)
+            self.put(batch)
+
+    def restart(self, off_s: float = 0.0) -> None:
+        """Stop in order, and start again."""
+        kept = tuple(self.windows.counts(lambda: self.now_ns - self.apart_ns))
+        self.now_ns += int(off_s * SECOND)
+        self.windows = self.made(counts=kept)
