@@ -48,7 +48,7 @@ class Commands(MutableMapping[str, click.Command]):
 def _command_of(kind: str, part: str) -> click.Command:
     """A driver's command. Raises KeyError where it has none."""
     from drivers.kinds import SHIPPED_DRIVERS
-    from gateway.pipeline.plan.packages import PluginFault
+    from gateway.config.packages import PluginFault
     from gateway.pipeline.plan.plugins import driver_names, part_of
 
     if kind not in {*SHIPPED_DRIVERS, *driver_names()}:

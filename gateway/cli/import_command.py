@@ -55,8 +55,8 @@ class Importer(NamedTuple):
 
 def importers() -> dict[str, Importer]:
     """Name → format; of two with one name the gateway's own, else the first."""
+    from gateway.config.packages import PluginFault
     from gateway.core.plugin import ImportFormat
-    from gateway.pipeline.plan.packages import PluginFault
     from gateway.pipeline.plan.plugins import drivers_with, part_of
 
     found: dict[str, Importer] = {}

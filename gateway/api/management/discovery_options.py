@@ -44,7 +44,7 @@ class Discovery(msgspec.Struct, frozen=True, kw_only=True):
 
 def discovery() -> Discovery:
     """What the drivers of this installation bring. One that cannot be loaded brings nothing."""
-    from gateway.pipeline.plan.packages import PluginFault
+    from gateway.config.packages import PluginFault
     from gateway.pipeline.plan.plugins import drivers_with, part_of
 
     scans: list[Tool] = []

@@ -9,6 +9,7 @@ import msgspec
 
 from gateway.cluster.storage.plan import storage_files
 from gateway.config.load import ConfigErrors
+from gateway.config.packages import PluginFault
 from gateway.config.site import LinkSpec, Site
 from gateway.config.sources import Sources
 from gateway.config.whole_file import digest_of_file
@@ -28,7 +29,6 @@ from gateway.pipeline.plan.bridges import compile_bridges
 from gateway.pipeline.plan.expressions import Expressions, compile_expressions
 from gateway.pipeline.plan.history_rule import history_streams
 from gateway.pipeline.plan.notes import note_layouts
-from gateway.pipeline.plan.packages import PluginFault
 from gateway.pipeline.plan.plugins import client_of, server_of
 from gateway.pipeline.plan.presentation import as_now, is_same_to_driver
 from gateway.pipeline.plan.rules import check_rules

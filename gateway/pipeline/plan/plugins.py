@@ -12,10 +12,10 @@ from typing import TYPE_CHECKING, Final, TypeVar
 import drivers
 from drivers.kinds import SHIPPED_DRIVERS
 from gateway.config.kinds import DocumentModels
+from gateway.config.packages import PluginFault, loaded, loaded_plugin, package_name
 from gateway.core.document_transport import MakeDestination, MakeSource
 from gateway.core.driver import CompiledLink, CompileLink, CompileServer
 from gateway.core.plugin import CONTRACT, DriverPlugin
-from gateway.pipeline.plan.packages import PluginFault, loaded, loaded_plugin, package_name
 
 if TYPE_CHECKING:  # models are slow to import, and commands need none
     from gateway.config.site import DeviceSpec, LinkSpec, ScanClass

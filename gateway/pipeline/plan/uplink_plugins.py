@@ -10,10 +10,10 @@ from pathlib import Path
 from typing import Final, TypeVar
 
 from gateway.config.models import Uplink as UplinkModel
+from gateway.config.packages import PluginFault, loaded, loaded_plugin, package_name
 from gateway.config.site import Site, UplinkSpec
 from gateway.core.errors import Problem
 from gateway.pipeline.flow.uplink import CONTRACT, CompiledUplink, Uplink, UplinkPlugin, UplinkPorts
-from gateway.pipeline.plan.packages import PluginFault, loaded, loaded_plugin, package_name
 
 T = TypeVar("T")
 

@@ -1,0 +1,125 @@
+"""Finds the features: those in `gateway.shipped_features`, and those of installed packages."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping
+from functools import cache, partial
+from importlib import import_module
+from importlib.metadata import entry_points
+from importlib.util import find_spec
+from typing import Any, Final
+
+import msgspec
+
+from gateway.config.packages import PluginFault, loaded, loaded_plugin, package_name
+from gateway.core.feature import CONTRACT, Feature
+from gateway.shipped_features import SHIPPED_FEATURES
+
+ENTRY_POINTS: Final = "edge_gateway.features"
+
+
+class InstalledFeature(msgspec.Struct, frozen=True):
+    """A usable feature, and the package that its parts are in."""
+
+    name: str
+    package: str
+    declared: Feature
+
+    def load(self, reference: str) -> Any:
+        """Import the part `"module:NAME"`. A `ModuleNotFoundError` names a library that is not installed."""
+        module, _, name = reference.partition(":")
+        return getattr(import_module(f"{self.package}.{module}"), name)
+
+
+class Features(msgspec.Struct, frozen=True):
+    """The result of the search."""
+
+    usable: tuple[InstalledFeature, ...]  # each after those that it requires
+    unusable: Mapping[str, str]  # the reason, by the feature's name
+    unusable_sections: Mapping[str, str]  # the reason, by the section's key
+
+
+@cache
+def features() -> Features:
+    """Return the features of this installation. Imports only their `feature` modules."""
+    candidates: dict[str, InstalledFeature] = {}
+    unusable: dict[str, str] = {}
+    keys = {_name_of(package): sections for package, sections in SHIPPED_FEATURES.items()}
+    for name, package, load in _sources():
+        try:
+            feature = load()
+        except PluginFault as error:
+            unusable[name] = str(error)
+            continue
+        taken = {key: owner for owner, sections in keys.items() if owner != name for key in sections}
+        if clash := next((key for key in feature.sections if key in taken), None):
+            unusable[name] = f"feature {name} has the section '{clash}', which belongs to {taken[clash]}"
+            continue
+        keys.setdefault(name, tuple(feature.sections))
+        candidates[name] = InstalledFeature(name, package, feature)
+    usable = _in_order(candidates)
+    for name, candidate in candidates.items():
+        if name not in usable:
+            unusable[name] = f"feature {name} needs {_first_missing(candidate, candidates, usable, unusable)}"
+    sections = {key: reason for name, reason in unusable.items() for key in keys.get(name, ())}
+    return Features(tuple(usable.values()), unusable, sections)
+
+
+def _name_of(package: str) -> str:
+    return package.rpartition(".")[2]
+
+
+def _sources() -> Iterator[tuple[str, str, Callable[[], Feature]]]:
+    """Yield the name, package and loader of each feature."""
+    names = set(map(_name_of, SHIPPED_FEATURES))
+    for package in SHIPPED_FEATURES:
+        yield _name_of(package), package, partial(_load_shipped, package)
+    for entry in sorted(entry_points(group=ENTRY_POINTS), key=lambda entry: entry.name):
+        where = f"feature {entry.name} of {package_name(entry)}"
+        if entry.name in names:
+            yield where, "", partial(_refuse_duplicate, where)
+            continue
+        names.add(entry.name)
+        package = entry.module.rpartition(".")[0]
+        yield entry.name, package, partial(loaded_plugin, where, entry.load, Feature, CONTRACT)
+
+
+def _load_shipped(package: str) -> Feature:
+    where, module = f"feature {_name_of(package)}", f"{package}.feature"
+    if loaded(where, lambda: find_spec(package) and find_spec(module)) is None:
+        raise PluginFault(f"{where} is not installed: {package.replace('.', '/')} is missing")
+    return loaded_plugin(where, lambda: import_module(module).FEATURE, Feature, CONTRACT)
+
+
+def _refuse_duplicate(where: str) -> Feature:
+    raise PluginFault(f"{where} has the name of another feature")
+
+
+def _in_order(candidates: Mapping[str, InstalledFeature]) -> dict[str, InstalledFeature]:
+    """Return the features whose requirements are met, each after its requirements."""
+    ordered: dict[str, InstalledFeature] = {}
+    while ready := [
+        feature
+        for name, feature in candidates.items()
+        if name not in ordered and all(required in ordered for required in feature.declared.requires)
+    ]:
+        ordered[ready[0].name] = ready[0]
+    return ordered
+
+
+def _first_missing(
+    feature: InstalledFeature,
+    candidates: Mapping[str, InstalledFeature],
+    usable: Mapping[str, InstalledFeature],
+    reasons: Mapping[str, str],
+) -> str:
+    """Describe the requirement, direct or not, that makes a feature unusable."""
+    seen = {feature.name}
+    while True:
+        name = next(required for required in feature.declared.requires if required not in usable)
+        if name not in candidates:
+            return f"{name}, but {reasons.get(name, f'feature {name} is not installed')}"
+        if name in seen:
+            return f"{name}, which requires itself"
+        seen.add(name)
+        feature = candidates[name]

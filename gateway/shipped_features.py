@@ -1,0 +1,18 @@
+"""The list of features that come with the gateway. It imports none of them."""
+
+from __future__ import annotations
+
+from typing import Final
+
+SHIPPED_FEATURES: Final = {
+    "gateway.features.alarms": ("alarms", "notify"),
+    "gateway.features.forecasts": ("analyze",),
+    "gateway.cluster": ("cluster", "cache", "storage", "sites"),
+    "gateway.features.shadows": ("sync",),
+    "gateway.features.documents": ("documents",),
+    "gateway.features.explain": (),
+    "gateway.features.backup": (),
+    "gateway.features.demo": (),
+    "gateway.fleet": ("fleet",),
+}
+"""Each package with its configuration sections, so that a missing package can be named in a warning."""
