@@ -14,13 +14,13 @@ from gateway.aio.threads import Worker
 from gateway.api.commands import CommandRoute, CommandSource
 from gateway.api.hosts import is_loopback
 from gateway.api.http_connection import CONNECTIONS_MAX, HttpConnection
-from gateway.api.operators import OperatorSource
 from gateway.api.routes import Others, Routes, nobody
 from gateway.core.admission import ConnectionTable
 from gateway.core.bounded import Bound, Level
 from gateway.core.components import ListenerLoad
 from gateway.features.explain.api import ExplainSource
 from gateway.pipeline.views.history import HistorySource
+from gateway.pipeline.views.interventions import OperatorSource
 from gateway.pipeline.views.source import StatusSource
 
 _log = logging.getLogger("gateway.api")

@@ -5,51 +5,41 @@
 
 from __future__ import annotations
 
-from typing import Final, Literal
+from typing import Final
 
 import msgspec
 
+from gateway.api.answers import Pending, Response, refusal
 from gateway.api.query import parameters, printable_of, signed_by
+from gateway.pipeline.delivery.refused_stores import RefusedStores
+from gateway.pipeline.views.refused import RefusedDone, RefusedList, RefusedRequest, RefusedTopicView  # noqa: F401
 
 PATH: Final = "/v1/uplinks/refused"
 _KEYS: Final = ("do", "uplink", "topic", "to", "via", "why", "by")
 
 
-class RefusedTopicView(msgspec.Struct, frozen=True, kw_only=True):
-    """The stored messages of one topic. Payloads are never shown."""
-
-    uplink: str
-    topic: str
-    messages: int
-    size_bytes: int
-    since: str  # the first refusal
-    reason: str  # of the last refusal
-    is_resending: bool  # the receiver accepts the topic again
-
-
-class RefusedList(msgspec.Struct, frozen=True, kw_only=True):
-    """The response to `GET`."""
-
-    topics: tuple[RefusedTopicView, ...]
-
-
-class RefusedRequest(msgspec.Struct, frozen=True, kw_only=True):
-    """An operator's request."""
-
-    action: Literal["resend", "discard"]
-    uplink: str
-    topics: tuple[str, ...]  # none: all
-    to: str = ""  # another topic to resend to
-    via: str = ""  # another uplink to resend through
-    by: str
-    why: str = ""
-
-
-class RefusedDone(msgspec.Struct, frozen=True, kw_only=True):
-    """The response to `PUT`."""
-
-    topics: int
-    messages: int
+def answer_refused(
+    stores: RefusedStores, method: bytes, path: str, query: str, who: str
+) -> Response | Pending:
+    """Answer a request below `PATH`."""
+    if path != PATH:
+        return refusal(404, f"found {path}, expected {PATH}")
+    if method in {b"GET", b"HEAD"}:
+        return Response(200, msgspec.json.encode(stores.requests().topics()))
+    if method != b"PUT":
+        return refusal(405, "found another method, expected GET or PUT", ("Allow", "GET, PUT"))
+    if not who:
+        return refusal(403, "changes are accepted only over the socket `control` in the state directory")
+    pending = Pending()
+    try:
+        stores.requests().execute(
+            parse_request(query, who=who),
+            done=lambda result: pending.answer(Response(200, msgspec.json.encode(result))),
+            refused=lambda code, why: pending.answer(refusal(code, why)),
+        )
+    except ValueError as error:
+        return refusal(400, str(error))
+    return pending
 
 
 def parse_request(query: str, *, who: str) -> RefusedRequest:

@@ -18,7 +18,6 @@ from rich.live import Live
 
 from gateway.api.answers import Refusal
 from gateway.api.lines import PATH as LINES_PATH
-from gateway.api.lines import LineList
 from gateway.core.errors import GatewayError, LinkError
 from gateway.features.alarms.api import PATH as ALARMS_PATH
 from gateway.features.alarms.api import AlarmList
@@ -26,6 +25,7 @@ from gateway.features.explain.api import PATH as EXPLAIN_PATH
 from gateway.features.explain.api import Explanation, Question
 from gateway.features.forecasts.api import PATH as ANALYZE_PATH
 from gateway.features.forecasts.api import Advice
+from gateway.pipeline.views.lines import LineList
 from gateway.pipeline.views.source import Frames, Health, Points, Status
 from gateway.terminal.console import Console
 from gateway.terminal.http_client import NotAGateway, open_connection

@@ -13,11 +13,11 @@ import msgspec
 from gateway.api.management.questions import HistoryRowsQuery, about
 from gateway.api.management.request import Answer, Refused, Request, Route
 from gateway.api.management.status_routes import StatusRoutes
-from gateway.api.operators import InterventionList
 from gateway.cluster.api import Applied
 from gateway.features.alarms.api import AlarmList, AlarmsDone
 from gateway.features.explain.api import Explanation
 from gateway.pipeline.views.history import HistoryAnswer
+from gateway.pipeline.views.interventions import InterventionList
 from gateway.pipeline.views.source import ClusterView, Status
 
 

@@ -10,7 +10,6 @@ from typing import Final
 
 import msgspec
 
-from gateway.api.operators import EVERY_TAG, InterventionList, InterventionView, OverrideRequest
 from gateway.core.bounded import Bound, Level
 from gateway.core.clock import Clock
 from gateway.core.errors import StorageError
@@ -30,6 +29,12 @@ from gateway.pipeline.flow.audit import Audit, InterventionLine
 from gateway.pipeline.flow.hub import Hub
 from gateway.pipeline.translate.command_value import Refused, value_from_text
 from gateway.pipeline.translate.payload import rfc3339
+from gateway.pipeline.views.interventions import (
+    EVERY_TAG,
+    InterventionList,
+    InterventionView,
+    OverrideRequest,
+)
 
 _log = logging.getLogger("gateway.operators")
 HELD: Final = Bound(

@@ -8,11 +8,11 @@ from typing import Final
 
 import msgspec
 
-from gateway.api.lines import LineInterval, LineView
 from gateway.core.clock import Clock
 from gateway.pipeline.delivery.line_state import LineJudge, LineState
 from gateway.pipeline.flow.outbox import Outbox
 from gateway.pipeline.flow.uplink import UplinkReport
+from gateway.pipeline.views.lines import LineInterval, LineView
 from gateway.pipeline.views.source import BudgetStatus, rfc3339
 
 NEED_S: Final = 30.0  # over which what there is to send is smoothed

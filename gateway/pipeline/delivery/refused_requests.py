@@ -3,27 +3,19 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Final
 
 import msgspec
 
-from gateway.api.answers import Pending, Response, refusal
-from gateway.api.refused import (
-    PATH,
-    RefusedDone,
-    RefusedList,
-    RefusedRequest,
-    RefusedTopicView,
-    parse_request,
-)
 from gateway.core.clock import Clock
 from gateway.core.errors import StorageError
 from gateway.core.tasks import Launch, RunInThread
 from gateway.disk.filesystem import FileSystem
 from gateway.pipeline.delivery.refused import ORPHAN_ADVICE, RefusedMessages
 from gateway.pipeline.flow.audit import FILE_BYTES_MAX, FILES_MAX, Series
+from gateway.pipeline.views.refused import RefusedDone, RefusedList, RefusedRequest, RefusedTopicView
 from gateway.pipeline.views.source import rfc3339
 
 # A Sparkplug uplink stores records, not messages. Only this prefix shows the kind of a removed uplink.
@@ -53,24 +45,18 @@ class RefusedRequests:
         self._run_in_thread: Final = run_in_thread
         self._lock: Final = asyncio.Lock()
 
-    def answer(self, method: bytes, path: str, query: str, who: str) -> Response | Pending:
-        """As `Handler`."""
-        if path != PATH:
-            return refusal(404, f"found {path}, expected {PATH}")
-        if method in {b"GET", b"HEAD"}:
-            return Response(200, msgspec.json.encode(self._list()))
-        if method != b"PUT":
-            return refusal(405, "found another method, expected GET or PUT", ("Allow", "GET, PUT"))
-        if not who:
-            return refusal(403, "changes are accepted only over the socket `control` in the state directory")
-        try:
-            request = parse_request(query, who=who)
-        except ValueError as error:
-            return refusal(400, str(error))
+    def execute(
+        self,
+        request: RefusedRequest,
+        *,
+        done: Callable[[RefusedDone], None],
+        refused: Callable[[int, str], None],
+    ) -> None:
+        """Start a request, or raise `ValueError`. Later calls `done`, or `refused` with status and reason."""
         store = self._stores.get(request.uplink)
         if store is None:
-            return refusal(
-                400, f"uplink: found {request.uplink!r}, expected {', '.join(self._stores) or 'none'}"
+            raise ValueError(
+                f"uplink: found {request.uplink!r}, expected {', '.join(self._stores) or 'none'}"
             )
         targets = [
             name
@@ -79,19 +65,16 @@ class RefusedRequests:
         ]
         if request.via and request.via not in targets:
             expected = ", ".join(targets) or "another uplink to a broker"
-            return refusal(400, f"via: found {request.via!r}, expected {expected}")
+            raise ValueError(f"via: found {request.via!r}, expected {expected}")
         if store.is_orphaned and request.action != "discard" and not request.via:
-            return refusal(400, f"uplink {request.uplink} is not configured: {ORPHAN_ADVICE}")
+            raise ValueError(f"uplink {request.uplink} is not configured: {ORPHAN_ADVICE}")
         for topic in request.topics:
             if topic.encode() not in store.topics:
-                return refusal(
-                    400, f"topic: found {topic!r}, expected one that `gateway uplinks refused` lists"
-                )
-        pending = Pending()
-        self._launch(f"{request.action} refused messages", self._respond(request, store, pending))
-        return pending
+                raise ValueError(f"topic: found {topic!r}, expected one that `gateway uplinks refused` lists")
+        self._launch(f"{request.action} refused messages", self._respond(request, store, done, refused))
 
-    def _list(self) -> RefusedList:
+    def topics(self) -> RefusedList:
+        """Return the topics that have stored messages."""
         views = [
             RefusedTopicView(
                 uplink=uplink,
@@ -108,24 +91,30 @@ class RefusedRequests:
         ]
         return RefusedList(topics=tuple(views))
 
-    async def _respond(self, request: RefusedRequest, store: RefusedMessages, pending: Pending) -> None:
+    async def _respond(
+        self,
+        request: RefusedRequest,
+        store: RefusedMessages,
+        done: Callable[[RefusedDone], None],
+        refused: Callable[[int, str], None],
+    ) -> None:
         target = self._stores.get(request.via)
         try:
             async with self._lock:
                 if request.via and (mismatch := await self._check_format(request, store)):
-                    pending.answer(refusal(400, mismatch))
+                    refused(400, mismatch)
                     return
                 await self._audit(request, "asked")
                 try:
-                    done = await _execute(request, store, target)
+                    result = await _execute(request, store, target)
                 except StorageError as error:
                     await self._audit(request, "failed", reason=str(error))
                     raise
-                await self._audit(request, "done", messages=done.messages)
+                await self._audit(request, "done", messages=result.messages)
         except StorageError as error:
-            pending.answer(refusal(503, str(error)))
+            refused(503, str(error))
         else:
-            pending.answer(Response(200, msgspec.json.encode(done)))
+            done(result)
 
     async def _check_format(self, request: RefusedRequest, store: RefusedMessages) -> str:
         """Return why the uplink `via` cannot send the messages, or an empty string."""

@@ -100,6 +100,12 @@ class RefusedStores:
 
     def answer(self, method: bytes, path: str, query: str, who: str) -> Response | Pending:
         """As `Handler`, for `/v1/uplinks/refused`."""
+        from gateway.api.refused import answer_refused
+
+        return answer_refused(self, method, path, query, who)
+
+    def requests(self) -> RefusedRequests:
+        """Return the handler of operators' requests."""
         if self._requests is None:
             from gateway.pipeline.delivery.refused_requests import RefusedRequests  # rarely needed
 
@@ -112,7 +118,7 @@ class RefusedStores:
                 launch=self._launch,
                 run_in_thread=self._run_in_thread,
             )
-        return self._requests.answer(method, path, query, who)
+        return self._requests
 
     def _list_files(self) -> list[str]:
         try:

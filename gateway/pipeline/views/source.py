@@ -15,12 +15,12 @@ from typing import Any, Literal, Protocol, TypeAlias
 
 import msgspec
 
-from gateway.api.operators import InterventionView
 from gateway.core.metrics import Family
 from gateway.core.point import Point, Value
 from gateway.core.quality import Quality, describe, is_bad
 from gateway.pipeline.bridges.status import BridgeStatus
 from gateway.pipeline.translate.payload import label_of
+from gateway.pipeline.views.interventions import InterventionView
 
 LinkState: TypeAlias = Literal["up", "connecting", "down", "stopped"]
 PlainValue: TypeAlias = bool | int | float | str | list[Any] | dict[str, Any] | None
