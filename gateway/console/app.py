@@ -27,13 +27,14 @@ from gateway.api.server_tls import NoCertificate, ServerTls
 from gateway.api.web_connection import connected_ns
 from gateway.console.answers import problem, response_of
 from gateway.console.certificate_pages import CertificatePages
+from gateway.console.frame import Frame
 from gateway.console.history_csv import history_csv
 from gateway.console.live import LiveTabs
 from gateway.console.login_pages import LoginPages, to_login
 from gateway.console.middleware import around
 from gateway.console.own_routes import OWN_ROUTES
-from gateway.console.page import Frame, Page, PageRequest
-from gateway.console.page_list import PAGES
+from gateway.console.page import Page, PageRequest
+from gateway.console.page_list import all_parts
 from gateway.console.proxies import Proxies
 from gateway.console.request_bodies import RequestBodies
 from gateway.console.static_files import StaticFiles
@@ -64,9 +65,9 @@ class ConsoleApp:
         self.visitors: Final = Visitors(self.gateway, cookie=cookie)
         self._proxies: Final = Proxies()
         self._bodies: Final = RequestBodies()
-        static = StaticFiles()
-        self._frame: Final = Frame(static, self.image)
-        self._frame.set_menu(PAGES)
+        self._parts: Final = all_parts()
+        static = StaticFiles(package / "static" for package in self._parts.packages)
+        self._frame: Final = Frame(self._parts, static, self.image)
         self._frame.name_of_gateway = lambda: (
             "" if self.gateway.welcome is None else self.gateway.welcome.gateway
         )
@@ -77,7 +78,7 @@ class ConsoleApp:
             WebSocketRoute("/api/v1/live", self._live),
             *CertificatePages(tls, self.gateway, self.visitors).routes(),
             Route("/api/v1/{path:path}", self._api, methods=["GET", "POST", "PUT", "PATCH", "DELETE"]),
-            *(Route(page.path, self._page(page)) for page in PAGES),
+            *(Route(page.path, self._page(page)) for page in self._parts.pages),
             Route("/{path:path}", self._nothing),
         )
         refusals = dict.fromkeys(
@@ -95,6 +96,7 @@ class ConsoleApp:
         self._proxies.use(settings)
         self._frame.notice, self._frame.openid_label = settings.notice, settings.openid_label
         self._frame.has_documents = settings.has_documents
+        self._frame.sections = settings.sections
         self._frame.restart_pending = settings.restart_pending
 
     # The gateway
@@ -125,7 +127,13 @@ class ConsoleApp:
             if not visitor.may(page.role):
                 raise Refused(403, f"this page is for the role {page.role} and above")
             await self.attention.look()
-            asked = PageRequest(request=request, visitor=visitor, gateway=self.gateway, image=self.image)
+            asked = PageRequest(
+                request=request,
+                visitor=visitor,
+                gateway=self.gateway,
+                image=self.image,
+                panels=self._parts.panels,
+            )
             return self._frame.fill(
                 request,
                 page.template,

@@ -15,7 +15,8 @@ from gateway.api.management.gateway_link import GatewayGone, GatewayLink
 from gateway.api.management.request import Refused
 from gateway.api.management.wire import Reply
 from gateway.console.answers import response_of
-from gateway.console.page import Frame, later_of
+from gateway.console.frame import Frame
+from gateway.console.page import later_of
 from gateway.console.visitors import Visitors, is_own_page, peer_of
 
 RETURN: Final = "openid-return"  # as in `gateway.api.management.openid`

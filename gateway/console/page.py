@@ -1,37 +1,39 @@
-"""What all pages share: the frame around them, addresses that hold below any prefix, and who looks."""
+"""Pages and panels, as the console and the features declare them."""
 
 from __future__ import annotations
 
 import asyncio
-import datetime
-import gzip
-import secrets
+import logging
 import time
-from collections.abc import Awaitable, Callable, Iterable
-from pathlib import Path
-from typing import Any, Final, TypeAlias
-from zoneinfo import ZoneInfo
+from collections.abc import Awaitable, Callable
+from typing import Any, Final, Literal, TypeAlias
 
-import jinja2
 import msgspec
-from markupsafe import Markup
-from msgspec.structs import replace
 from starlette.requests import Request
-from starlette.responses import Response
 
 from gateway.api.management.gateway_link import GatewayGone, GatewayLink
 from gateway.api.management.request import Refused
-from gateway.api.management.tag_image import TagImage, shown
+from gateway.api.management.tag_image import TagImage
 from gateway.api.management.wire import Reply
-from gateway.console.answers import COMPRESSED_ABOVE
-from gateway.console.policy import content_policy
-from gateway.console.static_files import StaticFiles
 from gateway.console.visitors import Visitor, peer_of
-from gateway.core.figures import exact
 
-TEMPLATES: Final = Path(__file__).parent / "templates"
+_log = logging.getLogger("gateway.console")
+
 GLANCE_S: Final = 1.5  # how old an answer may be that several pages share
-THEMES: Final = frozenset({"light", "dark"})  # else as the device has it
+FAILED_PANEL: Final = "failed_panel.html"
+_FAILED: Final = "The feature {} failed."
+_PAGE_ERRORS: Final = frozenset({401, 429, 503})  # these concern the whole page, not one panel
+
+Slot: TypeAlias = Literal["overview", "overview-figures", "tag-notices", "tag-details"]
+"""The places on the console's pages to which features can add."""
+
+
+class FilledPanel(msgspec.Struct, frozen=True):
+    """The template of a panel with its values. `{{ render(panel) }}` shows it."""
+
+    feature: str
+    template: str
+    values: dict[str, Any]
 
 
 class PageRequest(msgspec.Struct, frozen=True, kw_only=True):
@@ -41,6 +43,25 @@ class PageRequest(msgspec.Struct, frozen=True, kw_only=True):
     visitor: Visitor
     gateway: GatewayLink
     image: TagImage
+    panels: tuple[tuple[str, Panel], ...] = ()  # each with the name of its feature
+
+    async def fill(self, slot: Slot) -> list[FilledPanel]:
+        """Return the panels that features add to this slot."""
+        panels = [self._fill(feature, panel) for feature, panel in self.panels if panel.slot == slot]
+        return await asyncio.gather(*panels)
+
+    async def _fill(self, feature: str, panel: Panel) -> FilledPanel:
+        try:
+            return FilledPanel(feature, panel.template, await panel.show(self))
+        except Exception as error:
+            if isinstance(error, GatewayGone) or (
+                isinstance(error, Refused) and error.problem.status in _PAGE_ERRORS
+            ):
+                raise
+            _log.exception("cannot fill a panel", extra={"feature": feature})
+            return FilledPanel(
+                feature, FAILED_PANEL, {"feature": feature, "headline": _FAILED.format(feature)}
+            )
 
     async def ask(self, method: str, path: str, *, query: str = "", body: bytes = b"") -> Reply:
         """The gateway's answer to this visitor."""
@@ -76,115 +97,42 @@ class PageRequest(msgspec.Struct, frozen=True, kw_only=True):
 
 
 Show: TypeAlias = Callable[[PageRequest], Awaitable[dict[str, Any]]]
-"""Works out what the template of a page needs."""
+"""Returns the values for a template."""
+
+
+class SystemEntry(msgspec.Struct, frozen=True):
+    """The line of a page on the page System."""
+
+    title: str
+    text: str
+    is_shown: Callable[[PageRequest], Awaitable[bool]] | None = None  # None: always
 
 
 class Page(msgspec.Struct, frozen=True, kw_only=True):
-    """One page. It is in the menu where it has a title there."""
+    """One page. `template` and `scripts` are in the folders `templates` and `static` of its package."""
 
     path: str
     template: str
     show: Show
     role: str = "viewer"
-    menu: str = ""
-    scripts: tuple[str, ...] = ()  # besides what all pages have
-    makes_styles: bool = False  # its scripts do
-    is_of_documents: bool = False  # in the menu only where the configuration has some
+    menu: str = ""  # its title in the menu; empty: not in the menu
+    section: str = ""  # in the menu only if the configuration has this section
+    system: SystemEntry | None = None
+    order: int = 45  # its position in the menu or on the page System
+    scripts: tuple[str, ...] = ()  # besides those of all pages
+    makes_styles: bool = False  # its scripts create style elements
 
 
-class Frame:
-    """Fills templates."""
+class Panel(msgspec.Struct, frozen=True, kw_only=True):
+    """A feature's part of one of the console's pages.
 
-    def __init__(self, static: StaticFiles, image: TagImage) -> None:
-        self._static: Final = static
-        self._image: Final = image
-        self._menu: tuple[Page, ...] = ()
-        self.notice = ""  # before people log in
-        self.openid_label = ""  # with whom else they can
-        self.has_documents = False
-        self.restart_pending: tuple[str, ...] = ()  # changed sections that apply at the next start
-        self.name_of_gateway: Callable[[], str] = str  # before anybody looks at tags
-        self._templates: Final = jinja2.Environment(
-            loader=jinja2.FileSystemLoader(TEMPLATES),
-            autoescape=True,
-            undefined=jinja2.StrictUndefined,
-            trim_blocks=True,
-            lstrip_blocks=True,
-        )
-        self._templates.filters["time"] = self._time
-        self._templates.filters["shown"] = lambda value, tag: shown(replace(tag, decimals=None), value)
-        self._templates.filters["exact"] = exact
+    In the slot `overview`, the value `headline` is a sentence about a problem, and `advice` one that replaces
+    "Everything works."
+    """
 
-    def set_menu(self, pages: tuple[Page, ...]) -> None:
-        """In this order."""
-        self._menu = tuple(page for page in pages if page.menu)
-
-    def fill(
-        self,
-        request: Request,
-        template: str,
-        context: dict[str, Any],
-        *,
-        visitor: Visitor | None = None,
-        code: int = 200,
-        scripts: tuple[str, ...] = (),
-        makes_styles: bool = False,
-        headers: Iterable[tuple[str, str]] = (),
-    ) -> Response:
-        """The page. `base` leads to the console's first page from wherever this one is."""
-        catalogue = self._image.catalogue
-        depth = request.url.path.removeprefix(request.scope.get("root_path", "")).count("/") - 1
-        base = "../" * depth or "./"
-        nonce = secrets.token_urlsafe(16) if makes_styles else ""
-        text = self._templates.get_template(template).render(
-            nonce=nonce,
-            base=base,
-            static=f"{base}static/{self._static.version}/",
-            path=request.url.path,
-            notice=self.notice,
-            openid_label=self.openid_label,
-            has_documents=self.has_documents,
-            restart_pending=self.restart_pending,
-            visitor=visitor,
-            menu=[
-                page
-                for page in self._menu
-                if visitor is not None
-                and visitor.may(page.role)
-                and (self.has_documents or not page.is_of_documents)
-            ],
-            catalogue=catalogue,
-            theme=theme if (theme := request.cookies.get("theme")) in THEMES else "",
-            gateway=self.name_of_gateway() if catalogue is None else catalogue.gateway,
-            scripts=scripts,
-            **context,
-        )
-        body = text.encode()
-        fields = {"Cache-Control": "no-store", "Vary": "Accept-Encoding", **dict(headers)}
-        if len(body) > COMPRESSED_ABOVE and "gzip" in request.headers.get("accept-encoding", ""):
-            body = gzip.compress(body, 6)
-            fields["Content-Encoding"] = "gzip"
-        if nonce:
-            fields["Content-Security-Policy"] = content_policy(style_nonce=nonce)
-        return Response(body, code, fields, "text/html; charset=utf-8")
-
-    def refusal(self, request: Request, refused: Refused) -> Response:
-        """The page that says why there is no other."""
-        code = refused.problem.status
-        context = {"code": code, "reason": refused.problem.detail}
-        return self.fill(request, "refused.html", context, code=code, headers=refused.headers)
-
-    def _time(self, moment: int | str | None) -> Markup:
-        """In the plant's zone, with its offset. Scripts write it anew for who chose another zone."""
-        if not moment:
-            return Markup("never")
-        zone = "UTC" if self._image.catalogue is None else self._image.catalogue.time_zone
-        if isinstance(moment, str):  # RFC 3339
-            at = datetime.datetime.fromisoformat(moment).astimezone(ZoneInfo(zone))
-        else:
-            at = datetime.datetime.fromtimestamp(moment / 1000, ZoneInfo(zone))
-        text = at.isoformat(sep=" ", timespec="seconds")
-        return Markup('<time data-ms="{}">{}</time>').format(int(at.timestamp() * 1000), text)
+    slot: Slot
+    template: str
+    show: Show
 
 
 def later_of(reply: Reply) -> tuple[tuple[str, str], ...]:

@@ -1,11 +1,11 @@
-"""All pages of the console, in the order of the menu. A new one is a module in `pages` and a line here."""
+"""The console's own pages. A new one is a module in `pages`, a template and an entry here."""
 
 from __future__ import annotations
 
-from typing import Final
+from functools import cache
+from typing import Any, Final
 
-from gateway.cluster.pages import show_applications
-from gateway.console.page import Page
+from gateway.console.page import Page, PageRequest, SystemEntry
 from gateway.console.pages.configuration import show_configuration
 from gateway.console.pages.link import show_link
 from gateway.console.pages.overview import show_overview
@@ -13,9 +13,7 @@ from gateway.console.pages.people import show_users, show_you
 from gateway.console.pages.system import (
     show_about,
     show_audit,
-    show_backup,
     show_certificate,
-    show_cluster,
     show_jobs,
     show_logs,
     show_system,
@@ -24,37 +22,31 @@ from gateway.console.pages.tag import show_tag
 from gateway.console.pages.tags import show_tags
 from gateway.console.pages.translation import show_translation
 from gateway.console.pages.trends import show_trends
-from gateway.features.alarms.pages import show_alarm_history, show_alarms
-from gateway.features.documents.pages import show_document, show_documents
-from gateway.fleet.pages import show_fleet, show_fleet_audit, show_updates
-from gateway.fleet.token_pages import show_fleet_tokens
+from gateway.console.parts import Parts, collect
 
-PAGES: Final = (
-    Page(path="/", template="overview.html", show=show_overview, menu="Overview"),
-    Page(path="/alarms", template="alarms.html", show=show_alarms, menu="Alarms", scripts=("alarms.js",)),
-    Page(
-        path="/alarms/history",
-        template="alarm_history.html",
-        show=show_alarm_history,
-        scripts=("alarms.js",),
-    ),
+
+@cache
+def all_parts() -> Parts:
+    """Return these pages together with those of the features."""
+    return collect(_PAGES)
+
+
+async def _show_system(request: PageRequest) -> dict[str, Any]:
+    return await show_system(request, all_parts())
+
+
+_PAGES: Final = (
+    Page(path="/", template="overview.html", show=show_overview, menu="Overview", order=0),
     Page(path="/links/{link}", template="link.html", show=show_link, scripts=("link.js",)),
     Page(path="/tags/{device}/{tag}", template="tag.html", show=show_tag, scripts=("tag.js",)),
-    Page(path="/tags", template="tags.html", show=show_tags, menu="Tags", scripts=("tags.js",)),
-    Page(path="/trends", template="trends.html", show=show_trends, menu="Trends", scripts=("trends.js",)),
+    Page(path="/tags", template="tags.html", show=show_tags, menu="Tags", order=20, scripts=("tags.js",)),
     Page(
-        path="/documents",
-        template="documents.html",
-        show=show_documents,
-        menu="Documents",
-        scripts=("documents.js",),
-        is_of_documents=True,
-    ),
-    Page(
-        path="/documents/{epoch}/{number}",
-        template="document.html",
-        show=show_document,
-        scripts=("document.js",),
+        path="/trends",
+        template="trends.html",
+        show=show_trends,
+        menu="Trends",
+        order=30,
+        scripts=("trends.js",),
     ),
     Page(
         path="/configuration",
@@ -62,6 +54,7 @@ PAGES: Final = (
         show=show_configuration,
         role="engineer",
         menu="Configuration",
+        order=50,
         scripts=("configuration.js",),
         makes_styles=True,
     ),
@@ -71,28 +64,40 @@ PAGES: Final = (
         show=show_translation,
         role="engineer",
         menu="Translation",
+        order=55,
         scripts=("translation.js",),
     ),
-    Page(path="/system", template="system.html", show=show_system, menu="System", scripts=("system.js",)),
-    Page(path="/system/cluster", template="cluster.html", show=show_cluster, scripts=("system.js",)),
-    Page(path="/system/fleet", template="fleet.html", show=show_fleet, scripts=("forms.js",)),
     Page(
-        path="/system/fleet-tokens",
-        template="fleet_tokens.html",
-        show=show_fleet_tokens,
-        role="administrator",
-        scripts=("forms.js",),
+        path="/system",
+        template="system.html",
+        show=_show_system,
+        menu="System",
+        order=60,
+        scripts=("system.js",),
     ),
-    Page(path="/system/fleet-audit", template="fleet_audit.html", show=show_fleet_audit, role="engineer"),
-    Page(path="/system/updates", template="updates.html", show=show_updates, scripts=("forms.js",)),
-    Page(path="/system/logs", template="logs.html", show=show_logs, role="engineer", scripts=("system.js",)),
-    Page(path="/system/audit", template="audit.html", show=show_audit, role="engineer"),
-    Page(path="/system/jobs", template="jobs.html", show=show_jobs, role="engineer", scripts=("system.js",)),
     Page(
-        path="/system/backup",
-        template="backup.html",
-        show=show_backup,
-        role="administrator",
+        path="/system/logs",
+        template="logs.html",
+        show=show_logs,
+        role="engineer",
+        system=SystemEntry("Logs", "what the gateway says of its work"),
+        order=70,
+    ),
+    Page(
+        path="/system/audit",
+        template="audit.html",
+        show=show_audit,
+        role="engineer",
+        system=SystemEntry("Audit", "who set a tag, acknowledged an alarm, changed a user"),
+        order=71,
+    ),
+    Page(
+        path="/system/jobs",
+        template="jobs.html",
+        show=show_jobs,
+        role="engineer",
+        system=SystemEntry("Jobs", "scans, imports and backups: under way, and what they found"),
+        order=72,
         scripts=("system.js",),
     ),
     Page(
@@ -100,22 +105,24 @@ PAGES: Final = (
         template="certificate.html",
         show=show_certificate,
         role="administrator",
+        system=SystemEntry("Certificate", "what browsers get, and the site's own"),
+        order=80,
         scripts=("certificate.js",),
     ),
     Page(
-        path="/system/applications",
-        template="applications.html",
-        show=show_applications,
-        role="administrator",
-        scripts=("forms.js",),
+        path="/system/about",
+        template="about.html",
+        show=show_about,
+        system=SystemEntry("About", "versions and licences"),
+        order=90,
     ),
-    Page(path="/system/about", template="about.html", show=show_about),
     Page(
         path="/users",
         template="users.html",
         show=show_users,
         role="administrator",
         menu="Users",
+        order=90,
         scripts=("forms.js",),
     ),
     Page(path="/you", template="you.html", show=show_you, scripts=("forms.js",)),

@@ -5,6 +5,7 @@ from __future__ import annotations
 import gzip
 import hashlib
 import mimetypes
+from collections.abc import Iterable
 from pathlib import Path
 from typing import Final
 
@@ -12,7 +13,6 @@ import msgspec
 from starlette.requests import Request
 from starlette.responses import Response
 
-DIRECTORY: Final = Path(__file__).parent / "static"
 _FOR_EVER: Final = "public, max-age=31536000, immutable"
 
 
@@ -23,19 +23,23 @@ class _File(msgspec.Struct, frozen=True):
 
 
 class StaticFiles:
-    """Everything in `static/`, from memory."""
+    """Serves the files of several folders from memory."""
 
-    def __init__(self, directory: Path = DIRECTORY) -> None:
-        paths = sorted(path for path in directory.rglob("*") if path.is_file())
+    def __init__(self, directories: Iterable[Path]) -> None:
+        paths = {
+            path.relative_to(top).as_posix(): path
+            for top in directories
+            for path in top.rglob("*")
+            if path.is_file()
+        }
         self._files: Final[dict[str, _File]] = {}
         digest = hashlib.sha256()
-        for path in paths:
+        for name, path in sorted(paths.items()):
             data = path.read_bytes()
             digest.update(data)
             kind = mimetypes.guess_type(path.name)[0] or "application/octet-stream"
             if kind.startswith("text/") or kind.endswith(("javascript", "json", "xml")):
                 kind += "; charset=utf-8"
-            name = path.relative_to(directory).as_posix()
             self._files[name] = _File(data, gzip.compress(data, 9, mtime=0), kind)
         self.version: Final = digest.hexdigest()[:12]  # part of each address
 

@@ -26,5 +26,5 @@ class Feature(msgspec.Struct, frozen=True, kw_only=True):
     services: tuple[str, ...] = ()
     routes: tuple[str, ...] = ()
     commands: Mapping[str, str] = {}
-    pages: tuple[str, ...] = ()
+    pages: tuple[str, ...] = ()  # each a tuple of `gateway.console.page.Page` and `Panel`
     files: str = ""

@@ -9,4 +9,5 @@ from gateway.core.feature import Feature
 FEATURE: Final = Feature(
     contract=1,
     requires=("cluster", "alarms"),
+    pages=("pages:PAGES",),
 )

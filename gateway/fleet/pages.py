@@ -8,8 +8,9 @@ from urllib.parse import urlencode
 import msgspec
 
 from gateway.api.management.request import Refused
-from gateway.console.page import PageRequest
+from gateway.console.page import Page, PageRequest, SystemEntry
 from gateway.core.figures import duration, size
+from gateway.fleet.token_pages import show_fleet_tokens
 
 GATEWAYS_SHOWN: Final = 100
 AUDIT_LINES_SHOWN: Final = 500
@@ -72,3 +73,43 @@ async def _read(asked: PageRequest, path: str, query: str = "") -> tuple[Any, st
         if refused.problem.status not in {404, 409, 503}:
             raise
         return None, refused.problem.detail
+
+
+async def _is_in_fleet(request: PageRequest) -> bool:
+    return "fleet" in (await request.glance("/status")).get("services", {})
+
+
+async def _is_fleet_server(request: PageRequest) -> bool:
+    return await _is_in_fleet(request) and (await request.ask("GET", "/fleet", query="limit=0")).code != 404
+
+
+PAGES: Final = (
+    Page(
+        path="/system/fleet",
+        template="fleet.html",
+        show=show_fleet,
+        system=SystemEntry(
+            "Fleet", "which gateway runs what, and how far each roll-out is", _is_fleet_server
+        ),
+        order=20,
+        scripts=("forms.js",),
+    ),
+    Page(
+        path="/system/fleet-tokens",
+        template="fleet_tokens.html",
+        show=show_fleet_tokens,
+        role="administrator",
+        scripts=("forms.js",),
+    ),
+    Page(path="/system/fleet-audit", template="fleet_audit.html", show=show_fleet_audit, role="engineer"),
+    Page(
+        path="/system/updates",
+        template="updates.html",
+        show=show_updates,
+        system=SystemEntry(
+            "Updates", "what this gateway runs, what it waits for, and updates on a stick", _is_in_fleet
+        ),
+        order=21,
+        scripts=("forms.js",),
+    ),
+)

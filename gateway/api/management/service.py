@@ -420,7 +420,8 @@ def _settings(site: Site) -> Settings:
         proxy_addresses=() if proxy is None else tuple(proxy.addresses),
         proxy_user_header="" if proxy is None else proxy.user_header,
         openid_label="" if section.openid is None else section.openid.label,
-        has_documents=site.documents is not None,
+        has_documents="documents" in site.sections,  # users can be given the right to read them
+        sections=tuple(sorted(site.sections)),
     )
 
 

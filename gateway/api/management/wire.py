@@ -140,6 +140,7 @@ class Settings(msgspec.Struct, frozen=True, array_like=True, tag=7):
     openid_label: str = ""  # with whom people log in; empty: with nobody else
     has_documents: bool = False
     restart_pending: tuple[str, ...] = ()  # changed sections that apply at the next start
+    sections: tuple[str, ...] = ()  # the top-level keys of the configuration
 
 
 class ConsoleState(msgspec.Struct, frozen=True, array_like=True, tag=8):

@@ -7,21 +7,21 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
-from gateway.console.page import PageRequest
-from gateway.core.alarms import SILENCED
-from gateway.features.alarms.pages import notification_warnings
+from gateway.console.page import FilledPanel, PageRequest
 
 _ORDER: Final = {"down": 0, "connecting": 1, "stopped": 2, "up": 3}
 _FINDINGS: Final = ("down", "degraded")
 FULL: Final = 0.9  # share of memory or disk from which on it is shown in colour
-URGENT_SHOWN: Final = 5  # the rest is on the page Alarms
 _ALARM: Final = re.compile(r"alarm=(?P<name>.+?) priority=(?P<priority>\w+) text=(?P<text>.+?)( value=\S+)?")
 
 
 async def show_overview(asked: PageRequest) -> dict[str, Any]:
     """What its template needs."""
-    status, machine, warnings = await asyncio.gather(
-        asked.glance("/status"), asked.glance("/machine"), notification_warnings(asked)
+    status, machine, panels, figures = await asyncio.gather(
+        asked.glance("/status"),
+        asked.glance("/machine"),
+        asked.fill("overview"),
+        asked.fill("overview-figures"),
     )
     ends = [
         *({**one, "way": "device"} for one in status["links"]),
@@ -34,23 +34,19 @@ async def show_overview(asked: PageRequest) -> dict[str, Any]:
         end["silent"] = [one["name"] for one in end.get("devices", ()) if one["state"] == "demoted"]
         end["level"] = _level(end)
     ends.sort(key=lambda one: (_ORDER[one["state"]], one["level"] == "good"))
-    alarms = status.get("services", {}).get("alarms") or {}
-    urgent = await _urgent_alarms(asked) if alarms.get("urgent") else []
     findings = [one for one in status["components"] if one["state"] in _FINDINGS]
     findings.sort(key=lambda one: one["state"] != "down")
-    wrong = [*_alarm_sentences(alarms), *_wrong(status, ends, findings)]
+    wrong = [*_sentences(panels, "headline"), *_wrong(status, ends, findings)]
     return {
-        "headline": " ".join(wrong) or _quiet_headline(status, has_warnings=bool(warnings)),
+        "headline": " ".join(wrong) or _quiet_headline(status, advice=" ".join(_sentences(panels, "advice"))),
         "is_wrong": bool(wrong),
         "has_inputs": _has_inputs(status),
         "findings": findings,
-        "urgent": urgent[:URGENT_SHOWN],
-        "more_urgent": len(urgent[URGENT_SHOWN:]),
-        "notification_warnings": warnings,
+        "panels": panels,
+        "figures": figures,
         "status": status,
         "machine": machine,
         "ends": ends,
-        "alarms": alarms,
         "backlog": sum(one["backlog"] for one in status["uplinks"]),
         "backlog_age_s": max((one["backlog_age_s"] or 0 for one in status["uplinks"]), default=0),
         "disk_used": 1 - machine["disk_free_bytes"] / machine["disk_bytes"],
@@ -66,20 +62,8 @@ def _level(end: Mapping[str, Any]) -> str:
     return "uncertain" if end["silent"] or end.get("warning") or end["health"] in _FINDINGS else "good"
 
 
-async def _urgent_alarms(asked: PageRequest) -> list[dict[str, Any]]:
-    """Return the urgent alarms that are active or unacknowledged, the unacknowledged ones first."""
-    listed = (await asked.glance("/alarms"))["alarms"]
-    urgent = [one for one in listed if one["priority"] == "urgent" and one["state"] not in SILENCED]
-    return sorted(urgent, key=lambda one: one["acknowledged"])
-
-
-def _alarm_sentences(counts: Mapping[str, Any]) -> Iterator[str]:
-    if urgent := counts.get("urgent"):
-        yield f"{urgent} urgent {'alarm needs' if urgent == 1 else 'alarms need'} attention."
-    if active := counts.get("active"):
-        yield f"{active} {'alarm is' if active == 1 else 'alarms are'} active."
-    elif not urgent and (waiting := counts.get("unacknowledged")):
-        yield f"{waiting} {'alarm is' if waiting == 1 else 'alarms are'} not acknowledged."
+def _sentences(panels: list[FilledPanel], key: str) -> list[str]:
+    return [panel.values[key] for panel in panels if panel.values.get(key)]
 
 
 def _wrong(
@@ -104,15 +88,15 @@ def _component_of(end: Mapping[str, Any]) -> tuple[str, str]:
     return "link" if end["way"] == "device" else end["way"], end["name"]
 
 
-def _quiet_headline(status: Mapping[str, Any], *, has_warnings: bool) -> str:
-    """Return the headline of a gateway without findings and alarms."""
+def _quiet_headline(status: Mapping[str, Any], *, advice: str) -> str:
+    """Return the headline of a gateway without problems."""
     if starting := [
         f"{one['kind']} {one['name']}" for one in status["components"] if one["state"] == "starting"
     ]:
         return f"Starting: {_names(starting)}."
     if not _has_inputs(status):
         return "No device is configured."
-    return "Notifications need attention." if has_warnings else "Everything works."
+    return advice or "Everything works."
 
 
 def _has_inputs(status: Mapping[str, Any]) -> bool:

@@ -6,22 +6,21 @@ from typing import Any, Final
 from urllib.parse import urlencode
 
 from gateway.console.page import PageRequest
+from gateway.console.parts import Parts
 
 LEVELS: Final = ("debug", "info", "warning", "error")
 
 
-async def show_system(asked: PageRequest) -> dict[str, Any]:
-    """Where everything is that is no daily business."""
-    status = await asked.read("/status")
-    is_in_fleet = "fleet" in status.get("services", {})
-    keeps_fleet = is_in_fleet and (await asked.ask("GET", "/fleet", query="limit=0")).code != 404
-    return {"status": status, "keeps_fleet": keeps_fleet}
-
-
-async def show_cluster(asked: PageRequest) -> dict[str, Any]:
-    """Who takes part, and who leads."""
-    status = await asked.read("/status")
-    return {"cluster": status.get("cluster"), "may_act": asked.visitor.may("engineer")}
+async def show_system(asked: PageRequest, parts: Parts) -> dict[str, Any]:
+    """Return the status, and the pages that this visitor finds below System."""
+    entries = [
+        (page.path, page.system)
+        for page in parts.pages
+        if page.system is not None
+        and asked.visitor.may(page.role)
+        and (page.system.is_shown is None or await page.system.is_shown(asked))
+    ]
+    return {"status": await asked.read("/status"), "entries": entries, "errors": parts.errors}
 
 
 async def show_logs(asked: PageRequest) -> dict[str, Any]:
@@ -43,12 +42,6 @@ async def show_audit(asked: PageRequest) -> dict[str, Any]:
 async def show_jobs(asked: PageRequest) -> dict[str, Any]:
     """What lasts longer than a request."""
     return {"jobs": (await asked.read("/jobs"))["jobs"]}
-
-
-async def show_backup(asked: PageRequest) -> dict[str, Any]:
-    """Those that are under way, and those that can be loaded."""
-    jobs = (await asked.read("/jobs"))["jobs"]
-    return {"jobs": [job for job in jobs if job["what"] == "backup"]}
 
 
 async def show_certificate(_asked: PageRequest) -> dict[str, Any]:

@@ -1,4 +1,4 @@
-"""One tag: its value, trend and alarms, how the value came about, and who changed it."""
+"""One tag: its value and trend, who changed it, and the panels of features."""
 
 from __future__ import annotations
 
@@ -28,30 +28,22 @@ async def show_tag(asked: PageRequest) -> dict[str, Any]:
     if asked.visitor.kind == "display":  # it only looks, also where a viewer may set the tag
         row = replace(row, tag=replace(row.tag, writable=False))
     part = asked.request.headers.get("hx-target", "")
-    found: dict[str, Any] = {"row": row, "way": None, "alarms": (), "held": (), "changes": ()}
+    found: dict[str, Any] = {"row": row, "details": (), "notices": (), "held": (), "changes": ()}
     if part != "people":
-        found["way"] = await asked.read("/explain", query=f"tag={quote(row.name)}")
+        found["details"] = await asked.fill("tag-details")
     if part != "way":
         found |= await _people(asked, row)
     return found
 
 
 async def _people(asked: PageRequest, row: Row) -> dict[str, Any]:
-    alarms, held, changes = await asyncio.gather(
-        _alarms(asked),
+    notices, held, changes = await asyncio.gather(
+        asked.fill("tag-notices"),
         asked.read("/interventions"),
         asked.read("/changes", query=f"limit={CHANGES}&tag={quote(row.name)}"),
     )
     return {
-        "alarms": [one for one in alarms if f"{one['device']}/{one.get('tag', '')}" == row.name],
+        "notices": notices,
         "held": [one for one in held["interventions"] if one["tag"] == row.name],
         "changes": changes["changes"],
     }
-
-
-async def _alarms(asked: PageRequest) -> list[dict[str, Any]]:
-    try:
-        found: list[dict[str, Any]] = (await asked.read("/alarms"))["alarms"]
-    except Refused:  # a site without alarms
-        return []
-    return found

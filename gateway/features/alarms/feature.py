@@ -8,4 +8,5 @@ from gateway.core.feature import Feature
 
 FEATURE: Final = Feature(
     contract=1,
+    pages=("pages:PAGES",),
 )

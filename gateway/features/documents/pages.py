@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
-from gateway.console.page import PageRequest
+from gateway.console.page import Page, PageRequest
 
 OUTCOMES: Final = {
     "waiting": "waiting",
@@ -69,3 +69,22 @@ def _others(document: Mapping[str, Any], destinations: list[dict[str, Any]]) -> 
     for one in destinations:
         if one["name"] not in document["outcomes"] and one["state"] != "removed":
             yield one["name"]
+
+
+PAGES: Final = (
+    Page(
+        path="/documents",
+        template="documents.html",
+        show=show_documents,
+        menu="Documents",
+        section="documents",
+        order=40,
+        scripts=("documents.js",),
+    ),
+    Page(
+        path="/documents/{epoch}/{number}",
+        template="document.html",
+        show=show_document,
+        scripts=("document.js",),
+    ),
+)

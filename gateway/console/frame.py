@@ -1,0 +1,136 @@
+"""Renders templates inside the frame that all pages share."""
+
+from __future__ import annotations
+
+import datetime
+import gzip
+import logging
+import secrets
+from collections.abc import Callable, Iterable
+from typing import Any, Final
+from zoneinfo import ZoneInfo
+
+import jinja2
+from markupsafe import Markup
+from msgspec.structs import replace
+from starlette.requests import Request
+from starlette.responses import Response
+
+from gateway.api.management.request import Refused
+from gateway.api.management.tag_image import TagImage, shown
+from gateway.console.answers import COMPRESSED_ABOVE
+from gateway.console.page import FAILED_PANEL, FilledPanel
+from gateway.console.parts import Parts
+from gateway.console.policy import content_policy
+from gateway.console.static_files import StaticFiles
+from gateway.console.visitors import Visitor
+from gateway.core.figures import exact
+
+_log = logging.getLogger("gateway.console")
+
+THEMES: Final = frozenset({"light", "dark"})  # else as the device has it
+
+
+@jinja2.pass_context
+def _render_panel(context: jinja2.runtime.Context, panel: FilledPanel) -> Markup:
+    """Render a panel with the values of its page and its own."""
+    values = {**context.get_all(), **panel.values}
+    try:
+        text = context.environment.get_template(panel.template).render(values)
+    except Exception:  # noqa: BLE001 - it is logged and shown; the rest of the page is still needed
+        _log.exception("cannot render a panel", extra={"feature": panel.feature})
+        text = context.environment.get_template(FAILED_PANEL).render(feature=panel.feature)
+    return Markup(text)  # noqa: S704 - the template has escaped it
+
+
+class Frame:
+    """Fills templates."""
+
+    def __init__(self, parts: Parts, static: StaticFiles, image: TagImage) -> None:
+        self._static: Final = static
+        self._image: Final = image
+        self._menu: Final = tuple(page for page in parts.pages if page.menu)
+        self.notice = ""  # before people log in
+        self.openid_label = ""  # with whom else they can
+        self.has_documents = False
+        self.sections: tuple[str, ...] = ()  # the top-level keys of the configuration
+        self.restart_pending: tuple[str, ...] = ()  # changed sections that apply at the next start
+        self.name_of_gateway: Callable[[], str] = str  # before anybody looks at tags
+        self._templates: Final = jinja2.Environment(
+            loader=jinja2.FileSystemLoader([package / "templates" for package in parts.packages]),
+            autoescape=True,
+            undefined=jinja2.StrictUndefined,
+            trim_blocks=True,
+            lstrip_blocks=True,
+        )
+        self._templates.filters["time"] = self._time
+        self._templates.filters["shown"] = lambda value, tag: shown(replace(tag, decimals=None), value)
+        self._templates.filters["exact"] = exact
+        self._templates.globals["render"] = _render_panel
+
+    def fill(
+        self,
+        request: Request,
+        template: str,
+        context: dict[str, Any],
+        *,
+        visitor: Visitor | None = None,
+        code: int = 200,
+        scripts: tuple[str, ...] = (),
+        makes_styles: bool = False,
+        headers: Iterable[tuple[str, str]] = (),
+    ) -> Response:
+        """The page. `base` leads to the console's first page from wherever this one is."""
+        catalogue = self._image.catalogue
+        depth = request.url.path.removeprefix(request.scope.get("root_path", "")).count("/") - 1
+        base = "../" * depth or "./"
+        nonce = secrets.token_urlsafe(16) if makes_styles else ""
+        text = self._templates.get_template(template).render(
+            nonce=nonce,
+            base=base,
+            static=f"{base}static/{self._static.version}/",
+            path=request.url.path,
+            notice=self.notice,
+            openid_label=self.openid_label,
+            has_documents=self.has_documents,
+            restart_pending=self.restart_pending,
+            visitor=visitor,
+            menu=[
+                page
+                for page in self._menu
+                if visitor is not None
+                and visitor.may(page.role)
+                and (not page.section or page.section in self.sections)
+            ],
+            catalogue=catalogue,
+            theme=theme if (theme := request.cookies.get("theme")) in THEMES else "",
+            gateway=self.name_of_gateway() if catalogue is None else catalogue.gateway,
+            scripts=scripts,
+            **context,
+        )
+        body = text.encode()
+        fields = {"Cache-Control": "no-store", "Vary": "Accept-Encoding", **dict(headers)}
+        if len(body) > COMPRESSED_ABOVE and "gzip" in request.headers.get("accept-encoding", ""):
+            body = gzip.compress(body, 6)
+            fields["Content-Encoding"] = "gzip"
+        if nonce:
+            fields["Content-Security-Policy"] = content_policy(style_nonce=nonce)
+        return Response(body, code, fields, "text/html; charset=utf-8")
+
+    def refusal(self, request: Request, refused: Refused) -> Response:
+        """The page that says why there is no other."""
+        code = refused.problem.status
+        context = {"code": code, "reason": refused.problem.detail}
+        return self.fill(request, "refused.html", context, code=code, headers=refused.headers)
+
+    def _time(self, moment: int | str | None) -> Markup:
+        """In the plant's zone, with its offset. Scripts write it anew for who chose another zone."""
+        if not moment:
+            return Markup("never")
+        zone = "UTC" if self._image.catalogue is None else self._image.catalogue.time_zone
+        if isinstance(moment, str):  # RFC 3339
+            at = datetime.datetime.fromisoformat(moment).astimezone(ZoneInfo(zone))
+        else:
+            at = datetime.datetime.fromtimestamp(moment / 1000, ZoneInfo(zone))
+        text = at.isoformat(sep=" ", timespec="seconds")
+        return Markup('<time data-ms="{}">{}</time>').format(int(at.timestamp() * 1000), text)

@@ -1,0 +1,16 @@
+"""The steps from the device to the messages, on the page of a tag."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+from urllib.parse import quote
+
+from gateway.console.page import PageRequest, Panel
+
+
+async def _show_steps(request: PageRequest) -> dict[str, Any]:
+    name = "{device}/{tag}".format_map(request.request.path_params)
+    return {"way": await request.read("/explain", query=f"tag={quote(name)}")}
+
+
+PAGES: Final = (Panel(slot="tag-details", template="tag_steps.html", show=_show_steps),)
