@@ -21,6 +21,9 @@ from tests.patience import Limit
 from tests.peers import in_ci
 
 pytest_plugins = ["tests.costs", "tests.fuzz", "tests.planted_patients", "tests.turns"]
+pytest.register_assert_rewrite(
+    "tests.cluster.storage.service_checks", "tests.cluster.storage.objects.object_rig"
+)  # bodies of shared tests
 
 # No property fails because the machine has something else to do.
 settings.register_profile("unhurried", deadline=None, suppress_health_check=[HealthCheck.too_slow])

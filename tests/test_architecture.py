@@ -13,7 +13,8 @@ from pathlib import Path
 
 import pytest
 
-ROOT = Path(__file__).resolve().parent.parent
+from tests.source_files import ROOT, files_with, module_name, project_files, python_files, text_of, tree_of
+
 RUNTIME = ("gateway", "drivers", "firmware_bridge")
 
 PURE_ROOMS = (
@@ -53,43 +54,6 @@ ENVIRONMENT = frozenset(
 IGNORE = "# type: " + "ignore"
 
 
-@cache
-def project_files() -> tuple[Path, ...]:
-    """Every text file that belongs to the project: what git would commit, or all of a plain folder."""
-    listed = subprocess.run(
-        ["git", "-C", str(ROOT), "ls-files", "-z", "--cached", "--others", "--exclude-standard"],
-        capture_output=True,
-        check=False,
-    )
-    if listed.returncode == 0:
-        names: Iterable[Path] = (ROOT / name for name in listed.stdout.decode().split("\0") if name)
-    else:
-        names = (path for path in ROOT.rglob("*") if not any(part.startswith(".") for part in path.parts))
-    return tuple(sorted(path for path in names if path.is_file()))
-
-
-@cache
-def text_of(path: Path) -> str | None:
-    """The file's text; None where it is not text."""
-    data = path.read_bytes()
-    return None if b"\0" in data[:8192] else data.decode(errors="replace")
-
-
-def python_files(*folders: str) -> list[Path]:
-    """The project's modules below these folders."""
-    return [
-        path
-        for path in project_files()
-        if path.suffix == ".py"
-        and path.relative_to(ROOT).as_posix().startswith(tuple(f"{f}/" for f in folders))
-    ]
-
-
-def files_with(words: Iterable[str], files: Iterable[Path]) -> list[Path]:
-    """Those whose text has any of the words: to parse all takes a while."""
-    return [path for path in files if any(word in (text_of(path) or "") for word in words)]
-
-
 def is_pure(path: Path) -> bool:
     relative = path.relative_to(ROOT)
     return relative.as_posix().startswith(tuple(f"{room}/" for room in PURE_ROOMS)) or (
@@ -99,15 +63,6 @@ def is_pure(path: Path) -> bool:
 
 def pure_files() -> list[Path]:
     return [path for path in python_files(*RUNTIME) if is_pure(path)]
-
-
-def module_name(path: Path) -> str:
-    return ".".join(path.relative_to(ROOT).with_suffix("").parts).removesuffix(".__init__")
-
-
-def tree_of(path: Path) -> ast.Module:
-    """Not kept: the trees of all files take half a gigabyte."""
-    return ast.parse(path.read_text(), filename=str(path))
 
 
 @cache
@@ -377,6 +332,37 @@ def test_every_tls_client_trusts_the_same_certificates_on_each_python() -> None:
     """The library's own context refuses more from Python 3.13 on: `gateway.aio.tls.trusting` does not."""
     source = [path for path in python_files("gateway", "drivers") if module_name(path) != "gateway.aio.tls"]
     assert lines_with(re.compile(r"create_default_context"), source) == []
+
+
+IMPORTS_A_TEST = re.compile(
+    r"^\s*(?:from|import) [\w.]*\.test_\w+|^\s*from [\w.]+ import (?:\([^)]*|.*)\btest_\w+", re.MULTILINE
+)
+
+
+def test_nothing_imports_a_test_module() -> None:
+    """Shared rigs live in modules of their own. Searches the text, to include scripts and `-c` programs."""
+    faults = [
+        at(path, text.count("\n", 0, found.end()) + 1)
+        for path in project_files()
+        if path.suffix in {".py", ""} and (text := text_of(path)) and "tests" in text
+        for found in IMPORTS_A_TEST.finditer(text)
+    ]
+    assert faults == []
+
+
+@pytest.mark.parametrize(
+    ("source", "is_found"),
+    [
+        ("from tests.flow.test_hub import Rig", True),
+        ("    import tests.flow.test_hub", True),
+        ("from tests.flow import hub_rig, test_hub as hub", True),
+        ("from tests.flow import (\n    hub_rig,\n    test_hub,\n)", True),
+        ("from tests.flow.hub_rig import (\n    Rig,\n)\ndef test_hub(): ...", False),
+    ],
+    ids=["from", "import", "module", "several lines", "rig"],
+)
+def test_imports_of_test_modules_are_found(source: str, is_found: bool) -> None:
+    assert bool(IMPORTS_A_TEST.search(source)) == is_found
 
 
 def test_every_test_that_needs_a_peer_is_marked() -> None:

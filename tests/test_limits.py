@@ -10,7 +10,7 @@ from collections.abc import Iterator
 import pytest
 
 from tests.limits import DOCUMENT, TABLE, bounds, with_tables
-from tests.test_architecture import files_with, module_name, python_files, tree_of
+from tests.source_files import files_with, module_name, python_files, tree_of
 
 CONTAINERS = {"deque", "OrderedDict", "Queue", "LifoQueue", "PriorityQueue", "SimpleQueue"}
 EXEMPT = {  # what is bounded by something that is counted elsewhere

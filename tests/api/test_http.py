@@ -24,6 +24,7 @@ from gateway.api.http_connection import HttpConnection
 from gateway.core.admission import ConnectionTable
 from gateway.pipeline.views.source import Points, Status
 from tests.api.fake_source import FakeSource, plant_status, point
+from tests.api.web_rig import _Wire
 from tests.declared_limits import reaches
 from tests.patience import patience
 
@@ -370,31 +371,6 @@ def test_it_runs_on_uvloop_too() -> None:
         assert [code for code, _, _ in parse(await talk(server, sent), b"GET", b"GET")] == [200, 200]
 
     serve(scenario, loop_factory=uvloop.new_event_loop)
-
-
-class _Wire:
-    """A transport that keeps what was written."""
-
-    def __init__(self) -> None:
-        self.written = bytearray()
-        self.is_closed = False
-
-    def set_write_buffer_limits(self, **_limits: int) -> None: ...
-
-    def pause_reading(self) -> None: ...
-
-    resume_reading = pause_reading
-
-    def get_extra_info(self, _name: str) -> None: ...
-
-    def write(self, data: bytes) -> None:
-        assert not self.is_closed
-        self.written += data
-
-    def close(self) -> None:
-        self.is_closed = True
-
-    abort = close
 
 
 PIECES = [b"GET ", b"/healthz", b" HTTP/1.1", b"\r\n", b"Host: ", b"localhost", b":", b"\x00"]

@@ -15,7 +15,7 @@ import pytest
 from gateway.api import lingering_http, web_connection
 from gateway.api.certificates import AUTHORITY
 from gateway.api.server_tls import ServerTls
-from tests.api.test_web_server import LOOPS, Site, run, serving, warnings
+from tests.api.web_rig import LOOPS, Site, run, serving, warnings
 from tests.declared_limits import reaches
 from tests.patience import patience
 

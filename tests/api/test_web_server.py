@@ -4,115 +4,23 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import logging
-import socket
 import ssl
-from collections.abc import AsyncIterator, Awaitable, Callable
 from pathlib import Path
 from typing import Any
 
 import pytest
-import uvloop
-from starlette.applications import Starlette
-from starlette.requests import Request
-from starlette.responses import Response, StreamingResponse
-from starlette.routing import Route, WebSocketRoute
-from starlette.websockets import WebSocket
 from websockets.asyncio.client import connect
 
 from gateway.api import web_connection, web_server
 from gateway.api.certificates import AUTHORITY
 from gateway.api.server_tls import ServerTls
-from gateway.api.web_connection import mark_authenticated
-from gateway.api.web_server import WebLimits, WebServer
+from tests.api.web_rig import LOOPS, Link, run, serving, warnings
 from tests.declared_limits import reaches
-from tests.patience import patience
-
-Link = tuple[asyncio.StreamReader, asyncio.StreamWriter]
-LOOPS = pytest.mark.parametrize(
-    "loop", [asyncio.new_event_loop, uvloop.new_event_loop], ids=["asyncio", "uvloop"]
-)
-
-
-class Site:
-    """A server with an open route, and an authenticated stream and WebSocket that last until `ended`."""
-
-    def __init__(self, connections: int, tls: ssl.SSLContext | None) -> None:
-        self.ended = asyncio.Event()
-        self.reported = asyncio.Event()
-        self.listener = socket.create_server(("127.0.0.1", 0))
-        self.port = self.listener.getsockname()[1]
-        self.writers: list[asyncio.StreamWriter] = []
-        routes = [
-            Route("/", lambda _: Response("open"), methods=["GET", "POST"]),
-            Route("/watch", self._watch),
-            WebSocketRoute("/live", self._live),
-        ]
-        self.server = WebServer(
-            Starlette(routes=routes),
-            WebLimits(connections=connections, requests=connections),
-            log=logging.getLogger("gateway.test"),
-            tls=tls,
-            load_changed=self.reported.set,
-            ws="websockets-sansio",
-        )
-
-    async def _watch(self, request: Request) -> Response:
-        async def events() -> AsyncIterator[bytes]:
-            yield b"first"
-            await self.ended.wait()
-            yield b"last"
-
-        mark_authenticated(request.scope)
-        return StreamingResponse(events())
-
-    async def _live(self, tab: WebSocket) -> None:
-        mark_authenticated(tab.scope)
-        await tab.accept()
-        async for text in tab.iter_text():
-            await tab.send_text(text)
-
-    async def open(self, data: bytes = b"", **options: Any) -> Link:
-        reader, writer = await asyncio.open_connection("127.0.0.1", self.port, **options)
-        self.writers.append(writer)
-        writer.write(data)
-        return reader, writer
-
-    async def get(self, path: str = "/", **options: Any) -> tuple[bytes, asyncio.StreamReader]:
-        reader, _ = await self.open(f"GET {path} HTTP/1.1\r\nHost: a\r\n\r\n".encode(), **options)
-        return (await reader.readline()).split()[1], reader
-
-
-@contextlib.asynccontextmanager
-async def serving(connections: int, tls: ssl.SSLContext | None = None) -> AsyncIterator[Site]:
-    site = Site(connections, tls)
-    task = asyncio.create_task(site.server.serve(site.listener))
-    try:
-        yield site
-    finally:
-        site.ended.set()
-        for writer in site.writers:
-            writer.transport.abort()
-        site.server.stop()
-        await task
-
-
-def run(scenario: Callable[[], Awaitable[None]], loop: Any = uvloop.new_event_loop) -> None:
-    async def bounded() -> None:
-        async with asyncio.timeout(patience(10)):
-            await scenario()
-
-    with asyncio.Runner(loop_factory=loop) as runner:
-        runner.run(bounded())
 
 
 async def closed(link: Link) -> None:
     with contextlib.suppress(ConnectionError):
         await link[0].read()
-
-
-def warnings(caplog: pytest.LogCaptureFixture) -> list[str]:
-    return [one.getMessage().partition(" (")[0] for one in caplog.records if one.levelno >= logging.WARNING]
 
 
 @LOOPS

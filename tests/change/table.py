@@ -19,9 +19,9 @@ from typing import Any, NamedTuple
 from gateway.features.demo.ports import free_port
 from tests.patience import patience
 from tests.peers import mosquitto
+from tests.system.life_rig import site as plant_site
 from tests.system.plant import Plant
 from tests.system.process import Gateway
-from tests.system.test_life import site as plant_site
 from tests.system.waiting import ROOT, until
 
 Config = dict[str, Any]

@@ -12,7 +12,7 @@ import pytest
 from gateway.change.backlog import JournalBacklog
 from gateway.change.snapshot import ComponentSnapshot, GatewaySnapshot, Probing, UplinkSnapshot
 from gateway.change.transaction import ReloadRefused, Transaction
-from tests.change.test_transaction import Gateway
+from tests.change.gateway_rig import Gateway
 from tests.virtual_time import run
 
 

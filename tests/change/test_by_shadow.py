@@ -14,9 +14,9 @@ from tests.client.simulate.simulator import gateway as command
 from tests.patience import slowness
 from tests.peers import mosquitto, require
 from tests.system.conftest import background, make_gateway, plant  # noqa: F401 - fixtures
+from tests.system.life_rig import site
 from tests.system.listeners import PahoListener
 from tests.system.plant import Plant
-from tests.system.test_life import site
 from tests.system.waiting import until
 
 pytestmark = [pytest.mark.long, pytest.mark.interop]

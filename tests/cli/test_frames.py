@@ -13,7 +13,7 @@ from gateway.pipeline.status.wires import READ_EVERY_NS, Wires
 from gateway.pipeline.views.source import Frames
 from gateway.terminal.watch import NotAGateway
 from tests.api.fake_source import FakeSource
-from tests.terminal.test_watch import served
+from tests.terminal.table_rig import served
 
 S = 1_000_000_000
 READ = pdu.read(Table.HOLDING_REGISTERS, start=5, count=1)

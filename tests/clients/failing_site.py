@@ -11,7 +11,7 @@ from typing import Any
 
 from gateway.features.demo.ports import free_port
 from tests.clients.programs import environment
-from tests.clients.test_conformance import CASES, CONFORMANCE, credentials, results
+from tests.clients.sdk_rig import CASES, CONFORMANCE, credentials, results
 from tests.cluster.members import Members
 from tests.cluster.storage.storage_process import Storage
 from tests.system.waiting import until

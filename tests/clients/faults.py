@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from tests.clients.programs import environment
-from tests.clients.test_conformance import CONFORMANCE, credentials
+from tests.clients.sdk_rig import CONFORMANCE, credentials
 from tests.cluster.storage.storage_process import Storage
 from tests.matrix.line import Line
 from tests.matrix.rows import Fault

@@ -16,7 +16,7 @@ import pytest
 from tests.clients.failing_site import Site, run_conformance
 from tests.clients.faults import run_faults
 from tests.clients.programs import CLIENTS, build, cargo, first_code, node, run
-from tests.clients.test_conformance import CASES, CONFORMANCE, TAGS, credentials, results
+from tests.clients.sdk_rig import CASES, CONFORMANCE, TAGS, credentials, results
 from tests.cluster.storage.storage_process import Storage
 
 pytestmark = [pytest.mark.long, pytest.mark.kills, pytest.mark.timeout(3600)]

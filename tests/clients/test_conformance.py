@@ -2,52 +2,16 @@
 
 from __future__ import annotations
 
-import json
 import re
-import sys
 from pathlib import Path
-from typing import Any, Final
 
 import pytest
 
-from tests.clients.programs import CLIENTS, build, cargo, first_program, node, run
+from tests.clients.programs import first_program, run
+from tests.clients.sdk_rig import CASES, CONFORMANCE, LANGUAGES, TAGS, credentials, results, runner
 from tests.cluster.storage.storage_process import Storage
 
 pytestmark = pytest.mark.kills
-
-CONFORMANCE: Final = CLIENTS / "conformance"
-CASES, TAGS = (
-    [case["name"] for case in json.loads((CONFORMANCE / name).read_text())["cases"]]
-    for name in ("cases.json", "tags.json")
-)
-COMPILED: Final = [pytest.mark.long, pytest.mark.timeout(1800)]
-LANGUAGES: Final = (
-    *("python", "javascript"),
-    *(pytest.param(language, marks=COMPILED) for language in ("go", "rust")),
-)
-
-
-def runner(language: str, folder: Path) -> list[str | Path]:
-    """As a command. `folder`: for what has to be compiled."""
-    if language == "python":
-        return [sys.executable, CONFORMANCE / "run.py"]
-    if language == "javascript":
-        return [node(), CONFORMANCE / "run.mjs"]
-    if language == "rust":
-        return [cargo("build", "--example", "conformance") / "examples/conformance"]
-    build("go", "build", "-o", folder / "conformance", "./conformance", cwd=CLIENTS / "go")
-    return [folder / "conformance"]
-
-
-def credentials(storage: Storage) -> list[str]:
-    """Options of a runner."""
-    name, secret = storage.credentials()
-    return ["--application", name, "--secret", secret]
-
-
-def results(output: str) -> list[dict[str, Any]]:
-    """What a runner said of each case."""
-    return [json.loads(line) for line in output.splitlines() if line.startswith("{")]
 
 
 @pytest.mark.parametrize("language", LANGUAGES)

@@ -15,8 +15,7 @@ import pytest
 from tests.clients.failing_site import Site
 from tests.clients.faults import run_faults
 from tests.clients.programs import run
-from tests.clients.test_conformance import CONFORMANCE, LANGUAGES, credentials, runner
-from tests.clients.test_other_stores import etcd_section, nats_section
+from tests.clients.sdk_rig import CONFORMANCE, LANGUAGES, credentials, etcd_section, nats_section, runner
 from tests.cluster.storage.engines.etcd_members import EtcdMembers
 from tests.cluster.storage.engines.nats_servers import NatsServers
 from tests.cluster.storage.storage_process import Storage

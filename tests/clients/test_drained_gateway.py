@@ -10,7 +10,7 @@ import edge_gateway as eg
 from gateway.cluster.storage.drain import Drain, DrainingJudge
 from gateway.cluster.storage.server import RpcServer
 from tests.clients.programs import CLIENTS, node, run
-from tests.cluster.storage.applications.test_administration import in_loop
+from tests.cluster.storage.applications.application_rig import in_loop
 from tests.cluster.storage.local_judge import LocalJudge
 from tests.cluster.storage.serving import serving
 from tests.patience import patience

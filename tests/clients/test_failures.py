@@ -8,8 +8,6 @@ import json
 import random
 import socket
 import sys
-import time
-from collections import Counter
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -20,35 +18,13 @@ from edge_gateway import attempts, liveness, watches
 from edge_gateway.errors import Silent
 from edge_gateway.gateways import Gateway, address_of
 
-from gateway.cluster.storage.errors import Failure
-from gateway.cluster.storage.generated.error_pb2 import REASON_UNAVAILABLE, REASON_UNKNOWN
+from gateway.cluster.storage.generated.error_pb2 import REASON_UNAVAILABLE
 from tests.clients.programs import CLIENTS, node, run
-from tests.cluster.storage.applications.test_administration import in_loop
-from tests.cluster.storage.local_judge import LocalJudge
+from tests.clients.sdk_rig import MIB, Losing, client_of
+from tests.cluster.storage.applications.application_rig import in_loop
 from tests.cluster.storage.objects.site import members
 from tests.dead_port import dead_port
 from tests.patience import patience
-
-MIB = 1 << 20
-
-
-class Losing(LocalJudge):
-    """Loses answers. `lose["Write"] = {1}`: the first answer to a Write; `answers`: how many there were."""
-
-    def __init__(self) -> None:
-        super().__init__()
-        self.lose: dict[str, set[int]] = {}
-        self.answers: Counter[str] = Counter()
-        self.reason = REASON_UNKNOWN
-        self.takes_s = 0.0  # until the caller hears of the loss
-
-    def readmit(self, method: str, request: Any, application: object, answer: Any) -> float:
-        name = method.rpartition("/")[2]
-        self.answers[name] += 1
-        if self.answers[name] in self.lose.get(name, ()):
-            time.sleep(self.takes_s)
-            raise Failure(self.reason, "the answer was lost")
-        return 0.0
 
 
 @in_loop
@@ -334,10 +310,6 @@ async def test_the_javascript_sdk_does_the_same(tmp_path: Path, monkeypatch: pyt
         }  # fmt: skip
         assert judge.answers["PutChunks"] == 4 + 2
         assert judge.answers["Write"] == 2
-
-
-def client_of(*there: Any, **options: Any) -> eg.AsyncClient:
-    return eg.AsyncClient(*[f"127.0.0.1:{member.port}" for member in there], **options)
 
 
 @pytest.mark.parametrize(

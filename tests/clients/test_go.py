@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 
 from tests.clients.programs import CLIENTS, build, go_program, run
-from tests.clients.test_failures import MIB, Losing
-from tests.cluster.storage.applications.test_administration import in_loop
+from tests.clients.sdk_rig import MIB, Losing
+from tests.cluster.storage.applications.application_rig import in_loop
 from tests.cluster.storage.objects.site import members
 from tests.system.waiting import ROOT
 

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from tests.clients.failing_site import Site, run_conformance
-from tests.clients.test_conformance import LANGUAGES, runner
+from tests.clients.sdk_rig import LANGUAGES, runner
 
 pytestmark = [pytest.mark.kills, pytest.mark.long, pytest.mark.timeout(600)]
 

@@ -16,8 +16,8 @@ from edge_gateway.generated.storage_service_pb2 import RevokeLeasesRequest
 from gateway.cluster.storage.errors import Failure
 from gateway.cluster.storage.generated.error_pb2 import REASON_UNAVAILABLE
 from tests.clients.programs import CLIENTS, node, run
-from tests.clients.test_failures import Losing, client_of
-from tests.cluster.storage.applications.test_administration import in_loop
+from tests.clients.sdk_rig import Losing, client_of
+from tests.cluster.storage.applications.application_rig import in_loop
 from tests.cluster.storage.objects.site import members, until
 from tests.dead_port import dead_port
 from tests.patience import within

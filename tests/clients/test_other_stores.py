@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from tests.clients.failing_site import Site, run_conformance
-from tests.clients.test_conformance import runner
+from tests.clients.sdk_rig import etcd_section, nats_section, runner
 from tests.cluster.storage.engines.etcd_members import EtcdMembers
 from tests.cluster.storage.engines.nats_servers import NatsServers
 from tests.cluster.storage.engines.s3_store import garage, storage_section
@@ -37,16 +37,6 @@ class StoreSite(Site):
     def stop(self) -> None:
         for number in self.platforms:
             super().kill(number)
-
-
-def etcd_section(etcd: EtcdMembers) -> dict[str, Any]:
-    return {"engine": "etcd", "etcd": {"addresses": list(etcd.settings().addresses)}}
-
-
-def nats_section(nats: NatsServers) -> dict[str, Any]:
-    settings = nats.settings()
-    section = {"addresses": list(settings.addresses), "monitoring": list(settings.monitoring)}
-    return {"engine": "nats", "nats": section}
 
 
 @pytest.mark.parametrize(

@@ -10,9 +10,9 @@ from pathlib import Path
 import pytest
 
 from tests.clients.programs import cargo, run, rust_program
-from tests.clients.test_failures import MIB, Losing
+from tests.clients.sdk_rig import MIB, Losing
 from tests.clients.writers import Writer
-from tests.cluster.storage.applications.test_administration import in_loop
+from tests.cluster.storage.applications.application_rig import in_loop
 from tests.cluster.storage.objects.site import members
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(3600)]

@@ -18,7 +18,7 @@ from gateway.cluster.storage.storage_service import StorageService
 from tests.certificates import Authority
 from tests.clients.programs import CLIENTS, node
 from tests.clients.writers import Writer
-from tests.cluster.storage.applications.test_administration import in_loop
+from tests.cluster.storage.applications.application_rig import in_loop
 from tests.cluster.storage.local_judge import LocalJudge
 from tests.cluster.storage.store_engine import StoreEngine
 from tests.patience import patience

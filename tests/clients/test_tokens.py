@@ -24,8 +24,8 @@ from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.server import RpcServer
 from gateway.cluster.storage.storage_service import StorageService
 from tests.clients.writers import Writer
+from tests.cluster.storage.applications.application_rig import in_loop
 from tests.cluster.storage.applications.site import Member
-from tests.cluster.storage.applications.test_administration import in_loop
 from tests.cluster.storage.store_engine import StoreEngine
 from tests.patience import patience
 

@@ -3,6 +3,6 @@
 from __future__ import annotations
 
 from tests.system.conftest import background
-from tests.system.test_disk import small_disk
+from tests.system.small_disks import small_disk
 
 __all__ = ["background", "small_disk"]

@@ -15,7 +15,7 @@ from gateway.cluster.vouching import vouched
 from gateway.cluster.wire.changes import Change
 from gateway.cluster.wire.commands import Outcome
 from gateway.cluster.wire.frames import Reply, Vouch
-from tests.cluster.test_watching import ALL
+from tests.cluster.store_model import ALL
 from tests.simulation.liars import ToyKeys
 from tests.virtual_time import run
 

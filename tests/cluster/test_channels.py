@@ -7,7 +7,7 @@ from pathlib import Path
 from gateway.cluster import channels as module
 from gateway.cluster.channels import Channel, Elected, Replicated
 from gateway.cluster.wire.commands import Outcome, Put
-from tests.cluster.test_refusals import Certificates, a_member, certificates
+from tests.cluster.credentials import Certificates, a_member, certificates
 from tests.declared_limits import reaches
 from tests.virtual_time import run
 

@@ -9,16 +9,12 @@ import pytest
 
 from gateway.cluster.peers import MemberAddress
 from gateway.features.demo.ports import free_port
+from tests.cluster.member_rig import put
 from tests.cluster.members import Members, role
 from tests.system.process import no_tracebacks
 from tests.system.waiting import LOOPBACK, until
 
 pytestmark = [pytest.mark.kills, pytest.mark.timeout(120)]
-
-
-async def put(members: Members, key: bytes, value: bytes) -> None:
-    async with members.client() as client:
-        await client.put(key, value)
 
 
 @pytest.mark.long

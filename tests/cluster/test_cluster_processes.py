@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
+from tests.cluster.member_rig import put
 from tests.cluster.members import Members
 from tests.cluster.networks import network
-from tests.cluster.test_cluster_life import put
 from tests.cluster.troubles import BACK_S, Troubled
 from tests.cluster.users import Users
 from tests.system.process import no_tracebacks

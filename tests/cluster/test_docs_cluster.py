@@ -11,7 +11,7 @@ from typing import Any
 from gateway.cluster.incoming import client_name_of
 from gateway.config.load import load
 from gateway.pipeline.plan.kinds import kinds
-from tests.cluster.test_refusals import Certificates, a_member, certificates, client_of
+from tests.cluster.credentials import Certificates, a_member, certificates, client_of
 
 __all__ = ["certificates"]
 TEXT = (Path(__file__).parents[2] / "docs" / "cluster.md").read_text()

@@ -11,16 +11,7 @@ from hypothesis import strategies as st
 from gateway.cluster.embedded.keys import make_key
 from gateway.cluster.keyring import Keyring, Secret, number_of, read_public, read_secret
 from gateway.core.errors import ConfigError, GatewayError
-
-SECRETS = {name: Secret.make(name) for name in ("member-1", "member-2", "member-3", "client-recipes")}
-PUBLIC = "\n".join(["# all of them", "", *(secret.public_line() for secret in SECRETS.values())])
-
-
-def rings(folder: Path, cluster: str = "plant", group: int = 1) -> dict[str, Keyring]:
-    path = folder / "members.public"
-    path.write_text(PUBLIC)
-    public = read_public(path)
-    return {name: Keyring(secret, public, cluster=cluster, group=group) for name, secret in SECRETS.items()}
+from tests.cluster.credentials import PUBLIC, SECRETS, rings
 
 
 def test_a_code_is_of_one_member_for_one_member(tmp_path: Path) -> None:

@@ -11,7 +11,7 @@ from gateway.cluster.memory_check import begin_runs
 from gateway.cluster.wire.sessions import PART_BYTES
 from gateway.disk.filesystem import RealFileSystem
 from tests.cluster.one_process import GROUP, Together
-from tests.cluster.test_restored_members import join_again, restore, run_cluster, until_led, until_out
+from tests.cluster.restore_rig import join_again, restore, run_cluster, until_led, until_out
 
 LARGE = {f"large/{number}": str(number) * (PART_BYTES // 2) for number in range(8)}
 LONG = [pytest.param(name, marks=pytest.mark.long) for name in ("paxos", "zab")]

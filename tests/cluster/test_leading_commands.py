@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from gateway.api.users.store import Role, UserStore
+from tests.cluster.member_rig import site
 from tests.cluster.members import Members
 from tests.console.console_process import CHROMIUM_ARGUMENTS, PASSWORD, Console
 from tests.peers import mosquitto, require
@@ -17,24 +18,6 @@ from tests.system.process import no_tracebacks
 from tests.system.waiting import Background, until
 
 pytestmark = [pytest.mark.kills, pytest.mark.interop, pytest.mark.timeout(120)]
-
-
-def site(plant: Plant, port: int) -> dict[str, Any]:
-    """What all three gateways do."""
-    return {
-        "links": {"plc": {"driver": "modbus", "host": f"127.0.0.1:{plant.port}"}},
-        "scan": {"fast": "500ms"},
-        "devices": {
-            "d1": {"link": "plc", "unit": 1, "tags": {
-                "sp": {"at": "hr:100", "type": "int16", "scan": "fast", "write": {}},
-            }},
-        },
-        "uplinks": {"broker": {"kind": "mqtt", "url": f"mqtt://127.0.0.1:{port}"}},
-        "commands": [{
-            "uplink": "broker", "topic": "plant/{device}/{tag}/set", "reply": "plant/{device}/{tag}/ack",
-            "when": "leading",
-        }],
-    }  # fmt: skip
 
 
 @pytest.mark.long

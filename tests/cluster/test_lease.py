@@ -16,7 +16,7 @@ from gateway.cluster.store import Store
 from gateway.cluster.wire.commands import Operation, Outcome, Put, Renew, Request, Revoke
 from gateway.core.errors import GatewayError
 from tests.aio.memory import LoopClock
-from tests.cluster.test_refusals import NAME, Certificates, a_member, certificates, client_of
+from tests.cluster.credentials import NAME, Certificates, a_member, certificates, client_of
 from tests.system.waiting import ROOT
 from tests.virtual_time import run
 

@@ -17,9 +17,8 @@ from gateway.cluster.wire.changes import Change, Follow
 from gateway.cluster.wire.commands import Outcome, Transaction
 from gateway.cluster.wire.frames import Reply, Vouch
 from gateway.cluster.wire.watch import Course, Update
-from tests.cluster.test_keyring import rings
-from tests.cluster.test_store import CHANGES
-from tests.cluster.test_watching import ALL, apply, hear
+from tests.cluster.credentials import rings
+from tests.cluster.store_model import ALL, CHANGES, apply, hear
 
 LIES = st.one_of(
     st.builds(Update, st.integers(1, 12), st.just(())),

@@ -5,30 +5,24 @@ from __future__ import annotations
 import asyncio
 import logging
 import ssl
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
-from contextlib import asynccontextmanager, closing, suppress
+from collections.abc import Awaitable, Callable
+from contextlib import closing, suppress
 from pathlib import Path
 
 import pytest
 
-from gateway.aio.clock import SystemClock
 from gateway.aio.listener import Refusal
-from gateway.aio.tls import TlsFiles
 from gateway.cluster.algorithms.raft import RaftAlgorithm
-from gateway.cluster.client import ClusterClient, NoAnswer
+from gateway.cluster.client import NoAnswer
 from gateway.cluster.consensus.raft.settings import Settings
 from gateway.cluster.consensus.strategy import Members, Snapshot
-from gateway.cluster.incoming import Identity, client_name_of, contexts, name_of
-from gateway.cluster.node import GroupSpec
-from gateway.cluster.peers import MemberAddress
+from gateway.cluster.incoming import client_name_of, contexts, name_of
 from gateway.cluster.service import ClusterMember
 from gateway.cluster.snapshots import encode_snapshot
 from gateway.cluster.store import Store
 from gateway.cluster.wire.commands import Put, Request, Transaction
 from gateway.cluster.wire.frames import (
     VERSION,
-    Frame,
-    FrameReader,
     Greeting,
     Hello,
     Messages,
@@ -38,82 +32,10 @@ from gateway.cluster.wire.frames import (
     encode_frame,
 )
 from gateway.core.errors import GatewayError
-from gateway.disk.filesystem import RealFileSystem
-from gateway.features.demo.ports import free_port
-from tests.certificates import Authority
+from tests.cluster.credentials import NAME, Caller, Certificates, a_member, certificates, client_of
 from tests.patience import patience
 
-HOST = "127.0.0.1"
-NAME = "plant"
-
-
-class Certificates:
-    """Of the plant's own authority, and of another one."""
-
-    def __init__(self, folder: Path) -> None:
-        self._own = Authority(folder, "ca")
-        (folder / "foreign").mkdir()
-        self._foreign = Authority(folder / "foreign", "ca")
-
-    def files(self, dns: str, *, days: int = 1, is_foreign: bool = False) -> TlsFiles:
-        """For somebody who trusts our authority."""
-        authority = self._foreign if is_foreign else self._own
-        cert, key = authority.issue(f"{dns}{days}", dns=dns, days=days)
-        return TlsFiles(ca=self._own.file, cert=cert, key_file=key)
-
-
-@pytest.fixture(scope="module")
-def certificates(tmp_path_factory: pytest.TempPathFactory) -> Certificates:
-    return Certificates(tmp_path_factory.mktemp("certificates"))
-
-
-@asynccontextmanager
-async def a_member(folder: Path, certificates: Certificates) -> AsyncIterator[ClusterMember]:
-    """Member 1, which decides alone, and knows a member 2 that is away."""
-    client, server = contexts(certificates.files(name_of(NAME, 1)))
-    places = {1: MemberAddress(HOST, 0), 2: MemberAddress(HOST, free_port())}
-    member = ClusterMember(
-        folder,
-        {1: GroupSpec(Members((1,)), RaftAlgorithm(Settings()))},
-        Identity(NAME, 1, client, server),
-        places=places,
-        listen=places[1],
-        filesystem=RealFileSystem(),
-        clock=SystemClock(),
-    )
-    running = asyncio.ensure_future(member.run())
-    try:
-        while member.incoming.listener.bound is None or not member.node.members[1].leader:
-            await asyncio.sleep(0.005)
-            assert not member.failure, member.failure
-        yield member
-    finally:
-        running.cancel()
-        await asyncio.gather(running, return_exceptions=True)
-
-
-class Caller:
-    """Says what it likes."""
-
-    def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        self._reader, self._writer = reader, writer
-        self._frames = FrameReader()
-
-    @classmethod
-    async def call(cls, member: ClusterMember, tls: ssl.SSLContext | None) -> Caller:
-        bound = member.incoming.listener.bound
-        assert bound is not None
-        name = None if tls is None else name_of(NAME, 1)
-        return cls(*await asyncio.open_connection(*bound, ssl=tls, server_hostname=name))
-
-    async def say(self, *frames: Frame | bytes) -> list[Frame]:
-        """What comes back at once."""
-        data = b"".join(frame if isinstance(frame, bytes) else encode_frame(frame) for frame in frames)
-        self._writer.write(data)
-        return self._frames.read(await self._reader.read(65536))
-
-    def close(self) -> None:
-        self._writer.close()
+__all__ = ["certificates"]  # fixtures
 
 
 Act = Callable[[ClusterMember, ssl.SSLContext], Awaitable[None]]
@@ -134,21 +56,6 @@ def after(folder: Path, certificates: Certificates, act: Act, *, name: str = nam
                 await client.put(b"recipe", b"43")
 
     asyncio.run(go())
-
-
-def client_of(
-    member: ClusterMember,
-    certificates: Certificates,
-    name: str = "",
-    *,
-    others: Mapping[int, MemberAddress] | None = None,
-    patience_s: float | None = None,
-) -> ClusterClient:
-    bound = member.incoming.listener.bound
-    assert bound is not None
-    tls = contexts(certificates.files(name or client_name_of(NAME)))[0]
-    places = {1: MemberAddress(*bound), **(others or {})}
-    return ClusterClient(NAME, places, clock=SystemClock(), tls=tls, patience_s=patience_s or patience(1))
 
 
 HELLO = Hello(VERSION, NAME, 2, 1)

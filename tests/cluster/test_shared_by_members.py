@@ -8,12 +8,12 @@ from typing import Any
 
 import pytest
 
+from tests.cluster.member_rig import site
 from tests.cluster.members import Members
-from tests.cluster.test_leading_commands import site
 from tests.peers import mosquitto, require
 from tests.system.plant import Plant
 from tests.system.process import no_tracebacks
-from tests.system.test_shadow import TOPIC, Cloud
+from tests.system.remote_peers import TOPIC, Cloud
 from tests.system.waiting import Background, until
 
 pytestmark = [pytest.mark.kills, pytest.mark.interop, pytest.mark.long, pytest.mark.timeout(240)]

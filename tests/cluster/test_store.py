@@ -31,53 +31,15 @@ from gateway.cluster.wire.commands import (
     problem_of,
 )
 from gateway.core.decoding import DECODE_ERRORS
+from tests.cluster.store_model import CHANGES, DELETES, KEYS, PUTS, VALUES, Model
 from tests.declared_limits import reaches
 
-KEYS = st.sampled_from((b"a", b"b", b"c", b"d"))
-VALUES = st.sampled_from((b"", b"1", b"2"))
-PUTS = st.builds(Put, KEYS, VALUES)
-DELETES = st.builds(Delete, KEYS, st.sampled_from((b"", b"c", b"z")))
 CHECKS = st.one_of(
     st.builds(Check, KEYS, revision=st.integers(0, 5)),
     st.builds(Check, KEYS, value=VALUES),
     st.builds(Check, KEYS),
 )
-CHANGES = st.lists(PUTS | DELETES, max_size=4).map(tuple)
 TRANSACTIONS = st.builds(Transaction, st.lists(CHECKS, max_size=2).map(tuple), CHANGES, CHANGES)
-
-
-class Model:
-    """A dictionary of value and revision, and all that ever changed."""
-
-    def __init__(self) -> None:
-        self.revision = 0
-        self.items: dict[bytes, tuple[bytes, int]] = {}
-        self.changes: list[tuple[int, bytes, bytes | None]] = []
-
-    def apply(self, operation: Operation) -> tuple[bool, int]:
-        """(whether the checks held, keys that changed)."""
-        if not isinstance(operation, Transaction):
-            assert isinstance(operation, Put | Delete)
-            operation = Transaction((), (operation,))
-        holds = all(map(self._holds, operation.checks))
-        count, revision = 0, self.revision + 1
-        for one in operation.then if holds else operation.otherwise:
-            if isinstance(one, Put):
-                self.items[one.key] = (one.value, revision)
-                self.changes.append((revision, one.key, one.value))
-                count += 1
-                continue
-            for key in sorted(self.items):
-                if one.key <= key < one.end if one.end else one.key == key:
-                    del self.items[key]
-                    self.changes.append((revision, key, None))
-                    count += 1
-        self.revision += bool(count)
-        return holds, count
-
-    def _holds(self, check: Check) -> bool:
-        value, revision = self.items.get(check.key, (None, 0))
-        return check.revision in {None, revision} and check.value in {None, value}
 
 
 @given(st.lists(PUTS | DELETES | TRANSACTIONS, max_size=30), st.integers(0, 30))

@@ -20,7 +20,7 @@ from gateway.cluster.wire.changes import Follow, end_of
 from gateway.cluster.wire.commands import Delete, Put, Transaction
 from gateway.cluster.wire.frames import VERSION, Ask, Asks, Greeting, Welcome, encode_frame
 from gateway.cluster.wire.watch import Compacted, Update
-from tests.cluster.test_refusals import NAME, Caller, Certificates, a_member, certificates, client_of
+from tests.cluster.credentials import NAME, Caller, Certificates, a_member, certificates, client_of
 
 __all__ = ["certificates"]
 RECIPES = b"recipe/"

@@ -12,8 +12,8 @@ import pytest
 
 from gateway.cluster.api import ChangeView
 from gateway.cluster.cli.watch import line
+from tests.cluster.member_rig import put
 from tests.cluster.members import Members
-from tests.cluster.test_cluster_life import put
 from tests.patience import patience
 from tests.system.waiting import ROOT, until
 

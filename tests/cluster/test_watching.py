@@ -10,7 +10,6 @@ from hypothesis import strategies as st
 
 from gateway.cluster import queries
 from gateway.cluster import store as store_module
-from gateway.cluster.queries import look_back
 from gateway.cluster.store import Store
 from gateway.cluster.watchers import WATCHERS_MAX, WORD_NS, Watchers
 from gateway.cluster.wire.changes import Change, Follow, Item, end_of
@@ -18,31 +17,16 @@ from gateway.cluster.wire.commands import (
     KEY_BYTES_MAX,
     Delete,
     Grant,
-    Operation,
     Outcome,
     Put,
-    Request,
     Revoke,
     Transaction,
 )
 from gateway.cluster.wire.frames import Reply
 from gateway.cluster.wire.watch import Compacted, Course, Update
 from gateway.core.errors import RemoteProtocolError
-from tests.cluster.test_store import CHANGES, Model
+from tests.cluster.store_model import ALL, CHANGES, Model, apply, hear
 from tests.declared_limits import reaches
-
-ALL = (b"", end_of(b""))
-
-
-def apply(store: Store, *operations: Operation) -> None:
-    for operation in operations:
-        store.apply(store.applied + 1, Request(0, operation))
-
-
-def hear(store: Store, course: Course) -> list[Update]:
-    """Ask once."""
-    outcome, changes = look_back(store, course.question())
-    return course.take(Reply(0, outcome, changes=changes))
 
 
 def short(update: Update) -> tuple[int, dict[bytes, bytes | None]]:

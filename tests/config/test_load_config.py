@@ -8,15 +8,15 @@ import pytest
 
 from drivers.modbus.config import ModbusDevice
 from drivers.modbus.tag import ModbusTag
-from gateway.config.load import ConfigErrors, Report, check, load
+from gateway.config.load import ConfigErrors, check, load
 from gateway.config.site import CONTINUOUS, Site
 from gateway.core.errors import Problem
 from gateway.core.point import Priority, ValueType
 from gateway.uplink.mqtt.config import MqttUplink
 from tests.config.kinds import kinds
+from tests.config.loading import HEAD, errors, written
 
 DEMO = Path(__file__).parents[2] / "configs" / "demo"
-HEAD = "version: 1\ngateway: {name: gw1, site: north}\n"
 LINK = 'links: {plc1: {driver: modbus, host: "10.0.0.11"}}\n'
 TEMPLATE = """templates:
   acme-pump:
@@ -31,13 +31,6 @@ scan: {slow: 60s, daily: 1d, fast: 200ms}
 """
 
 
-def written(directory: Path, text: str, name: str = "gateway.yaml") -> Path:
-    path = directory / name
-    path.parent.mkdir(parents=True, exist_ok=True)
-    path.write_text(text)
-    return path
-
-
 def loaded(directory: Path, text: str) -> Site:
     written(directory, text)
     return load(directory, kinds())
@@ -47,10 +40,6 @@ def tag_of(site: Site, device: str, tag: str) -> ModbusTag:
     model = site.devices[device].tags[tag].model
     assert isinstance(model, ModbusTag)
     return model
-
-
-def errors(directory: Path, report: Report) -> list[str]:
-    return [line.replace(f"{directory}/", "") for line in report.errors]
 
 
 def test_the_demo_is_sound() -> None:

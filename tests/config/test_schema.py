@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import re
-from functools import cache
 from pathlib import Path
 from typing import Any, ClassVar
 
@@ -14,9 +13,8 @@ from gateway.config.reader import read
 from gateway.config.schema import schema, schema_text
 from gateway.config.tree import plain
 from tests.config.kinds import kinds
+from tests.config.loading import CONFIGS, SITES, whole_schema
 
-CONFIGS = Path(__file__).parents[2] / "configs"
-SITES = sorted(path for path in CONFIGS.glob("**/*.yaml") if path.parent.name != "cases")
 CASES = Path(__file__).parents[1] / "cases" / "config"
 
 
@@ -62,11 +60,6 @@ def test_examples_are_valid(path: Path) -> None:
 )
 def test_faulty_files_are_not_valid(case: str) -> None:
     assert faults_of(CASES / case / "gateway.yaml")
-
-
-@cache
-def whole_schema() -> dict[str, Any]:
-    return schema(kinds())
 
 
 def faults_of(path: Path) -> list[str]:

@@ -12,7 +12,7 @@ from jsonschema.exceptions import best_match  # type: ignore[import-untyped]  # 
 
 from gateway.config.reader import read
 from gateway.config.tree import plain
-from tests.config.test_schema import SITES, whole_schema
+from tests.config.loading import SITES, whole_schema
 
 ROOT = Path(__file__).parents[2]
 SHIPPED = [*SITES, *sorted(ROOT.glob("drivers/*/sample.yaml"))]

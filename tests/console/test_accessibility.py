@@ -10,16 +10,11 @@ import pytest
 from gateway.api.users.store import UserStore
 from gateway.console.page_list import PAGES
 from tests.console.console_process import Console
+from tests.console.page_rig import FIND, SCRIPT
 from tests.peers import require
-from tests.system.waiting import ROOT, until
+from tests.system.waiting import until
 
 pytestmark = pytest.mark.interop
-SCRIPT: Final = ROOT / "tests/console/peer/node_modules/axe-core/axe.min.js"
-FIND: Final = """async (rules) => {
-  const options = { resultTypes: ["violations"], ...(rules ? { runOnly: rules } : {}) };
-  return (await axe.run(document, options)).violations.map(
-    (fault) => `${location.pathname}: ${fault.help}: ${fault.nodes[0].html.slice(0, 200)}`);
-}"""
 WITH_NAMES: Final = ("links/plc", "tags/oven/sp")
 BEFORE_LOGIN: Final = ("login", "display", "no-such-page")
 

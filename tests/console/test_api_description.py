@@ -13,7 +13,7 @@ from gateway.api.management.rights import RIGHTS
 from tests.console.asking import ask
 from tests.console.console_process import Console
 from tests.console.documents_site import start_with_documents
-from tests.console.test_system_pages import Client
+from tests.console.page_rig import Client
 from tests.patience import patience
 from tests.peers import require
 from tests.system.plant import Plant

@@ -15,7 +15,7 @@ from gateway.cluster.storage.generated.application_service_pb2_grpc import Appli
 from tests.cluster.members import Members
 from tests.cluster.storage.storage_process import Storage
 from tests.console.console_process import PASSWORD, PEOPLE, Console
-from tests.console.test_accessibility import FIND, SCRIPT
+from tests.console.page_rig import FIND, SCRIPT
 from tests.patience import patience
 from tests.peers import require
 from tests.system.process import no_tracebacks

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from tests.console.console_process import Console, start_site
-from tests.console.test_horn_and_numbers import WITHIN_MS
+from tests.console.page_rig import WITHIN_MS
 from tests.system.plant import Plant
 
 pytestmark = [pytest.mark.interop, pytest.mark.long]

@@ -17,8 +17,8 @@ from tests.console.asking import ask
 from tests.console.console_process import Console
 from tests.console.documents_site import start_with_documents
 from tests.patience import patience
+from tests.system.document_rig import drop
 from tests.system.plant import Plant
-from tests.system.test_documents import drop
 from tests.system.waiting import until
 
 pytestmark = pytest.mark.interop

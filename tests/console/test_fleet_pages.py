@@ -7,7 +7,7 @@ import hashlib
 import pytest
 
 from gateway.fleet.diagnostics import Chunk
-from tests.console.test_accessibility import FIND, SCRIPT
+from tests.console.page_rig import FIND, SCRIPT
 from tests.console.whole_site import ODD
 from tests.fleet.busy_fleet import busy_fleet, served_at, troubled_fleet
 from tests.fleet.coordinated_fleet import at_once

@@ -11,7 +11,7 @@ from gateway.fleet.errors import FleetError
 from gateway.fleet.locations import Locations
 from gateway.fleet.pairing.enrolment import enrol
 from gateway.fleet.pairing.token import parse_token, token_id
-from tests.console.test_accessibility import FIND, SCRIPT
+from tests.console.page_rig import FIND, SCRIPT
 from tests.fleet.server.servers import RunningServer, new_gateway
 from tests.peers import require
 

@@ -9,12 +9,11 @@ import pytest
 
 from tests.console.asking import ask, log_in
 from tests.console.console_process import PASSWORD, Console, start_site
-from tests.patience import patience
+from tests.console.page_rig import WITHIN_MS
 from tests.system.plant import Plant
 from tests.system.waiting import until
 
 pytestmark = [pytest.mark.interop, pytest.mark.long]
-WITHIN_MS = patience(20) * 1000
 RECORD_TONES = """
   window.pitches = [];
   const start = OscillatorNode.prototype.start;

@@ -11,7 +11,7 @@ import pytest
 from gateway.api.users.store import UserStore
 from gateway.core.role import Role
 from tests.console.console_process import Console
-from tests.console.test_system_pages import Client
+from tests.console.page_rig import Client
 from tests.patience import patience
 
 pytestmark = [pytest.mark.interop, pytest.mark.long]

@@ -13,39 +13,14 @@ from typing import Any
 import pytest
 
 from tests.console import console_in_memory as in_memory
-from tests.console.console_process import PASSWORD, Console
+from tests.console.console_process import Console
+from tests.console.page_rig import Client
 from tests.patience import patience
 from tests.system.plant import Plant
 from tests.system.waiting import until
 from tests.virtual_time import run
 
 pytestmark = pytest.mark.interop
-
-
-class Client:
-    """A program with somebody's session."""
-
-    def __init__(self, console: Console, name: str) -> None:
-        self.url = console.url
-        self.secret = ""
-        self.secret = self.ask("POST", "session", {"name": name, "password": PASSWORD})["secret"]
-
-    def load(self, method: str, path: str, body: object = None) -> bytes:
-        data = body if isinstance(body, bytes) or body is None else json.dumps(body).encode()
-        request = urllib.request.Request(f"{self.url}/api/v1/{path}", data, method=method)
-        if self.secret:
-            request.add_header("Authorization", f"Bearer {self.secret}")
-        with urllib.request.urlopen(request, timeout=patience(30)) as reply:
-            return reply.read()
-
-    def ask(self, method: str, path: str, body: object = None) -> Any:
-        return json.loads(self.load(method, path, body) or b"null")
-
-    def finished(self, job: str) -> Any:
-        return until(
-            lambda: found if (found := self.ask("GET", f"jobs/{job}"))["state"] != "running" else None,
-            "the job",
-        )
 
 
 def test_what_was_logged_and_who_did_what(console: Console, plant: Plant) -> None:

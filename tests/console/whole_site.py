@@ -9,8 +9,8 @@ from typing import Any, Final
 from tests.console.console_process import Console
 from tests.console.documents_site import start_with_documents
 from tests.dead_port import dead_port
+from tests.system.document_rig import drop
 from tests.system.plant import Plant
-from tests.system.test_documents import drop
 
 OFFSET: Final = "+05:30"  # of its zone: no machine that tests has it by itself
 ODD: Final = "<img src=x onerror=alert(1)> \u202eevil \"'& " + "x" * 200

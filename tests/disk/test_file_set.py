@@ -3,34 +3,16 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import Any
 
 import pytest
 
 from gateway.core.errors import StorageError
 from gateway.disk.file_set import FileSet
 from gateway.disk.filesystem import RealFileSystem
+from tests.disk.power_cuts import DyingFileSystem, PowerCut
 
 BEFORE = {"gateway.yaml": b"version: 1\n", "devices/a.yaml": b"a: 1\n", "devices/new.yaml": None}
 AFTER = {"gateway.yaml": b"version: 2\n", "devices/a.yaml": None, "devices/new.yaml": b"b: 2\n"}
-
-
-class PowerCut(BaseException):
-    """Nothing of ours may catch it."""
-
-
-class DyingFileSystem(RealFileSystem):
-    """The how manieth change is not made any more."""
-
-    def __init__(self, at: int) -> None:
-        self.left = at
-
-    def __getattribute__(self, name: str) -> Any:
-        if name in {"create", "rename", "unlink"}:
-            self.left -= 1
-            if self.left == 0:
-                raise PowerCut
-        return super().__getattribute__(name)
 
 
 def files(home: Path) -> dict[str, bytes | None]:

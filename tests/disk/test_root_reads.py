@@ -21,10 +21,10 @@ from gateway.features.backup.save import save
 from gateway.fleet.errors import FleetError
 from gateway.fleet.locations import Locations
 from gateway.fleet.stick.mounting import mount_stick
+from tests.disk.user_links import USER, link
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="only root can act as another user")
 
-USER = 54321
 MARKER = "only-root-knows-this"
 MAIN = "gateway: {name: site}\n"
 
@@ -46,11 +46,6 @@ def top() -> Iterator[Path]:
         (top / "state/notes").write_text("state")
         (top / "state/notes").chmod(0o600)
         yield top
-
-
-def link(path: Path, target: Path | str, owner: int = USER) -> None:
-    path.symlink_to(target)
-    os.lchown(path, owner, owner)
 
 
 def back_up(top: Path) -> tuple[set[str], dict[str, str]]:

@@ -4,44 +4,18 @@ import asyncio
 import contextlib
 import random
 import socket
-from contextlib import asynccontextmanager
 
 import pytest
 
-from firmware_bridge.agent_client import AgentClient
-from firmware_bridge.board import Board, BoardRefusal
+from firmware_bridge.board import BoardRefusal
 from firmware_bridge.wire.message import Message, read_message, write_message
-from gateway.aio.clock import SystemClock
-from gateway.aio.udp import UdpOpener
 from gateway.core.errors import GatewayError
-from tests.firmware_bridge.agent_board import KEY, LOOPBACK, boiler_board
+from tests.firmware_bridge.agent_board import LOOPBACK, boiler_board
+from tests.firmware_bridge.agent_rig import asked, client
 from tests.firmware_bridge.scenarios import SCENARIOS
 from tests.patience import Limit, patience
 
 pytestmark = pytest.mark.interop
-
-
-@asynccontextmanager
-async def client(port, key=KEY, **options):
-    board = Board("boiler", UdpOpener(LOOPBACK, port), clock=SystemClock())
-    is_open = asyncio.Event()
-    keeper = asyncio.create_task(board.keep(up=is_open.set))
-    await is_open.wait()
-    try:
-        async with asyncio.timeout(patience(30)):
-            yield board, AgentClient(board, key=key and bytes.fromhex(key), **options)
-    finally:
-        keeper.cancel()
-        await asyncio.wait([keeper])
-
-
-def asked(work, folder, key=KEY):
-    async def main(port):
-        async with client(port) as (board, agent):
-            await work(board, agent)
-
-    with boiler_board(folder, key) as port:
-        asyncio.run(main(port))
 
 
 @pytest.mark.parametrize("scenario", SCENARIOS, ids=lambda one: one.__name__)

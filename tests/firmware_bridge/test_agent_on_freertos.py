@@ -16,8 +16,8 @@ from gateway.aio.clock import SystemClock
 from gateway.core import quality as q
 from gateway.core.errors import GatewayError
 from tests.firmware_bridge.agent_board import AGENT, SOURCES, STRICT, running_board
+from tests.firmware_bridge.agent_rig import client
 from tests.firmware_bridge.scenarios import until
-from tests.firmware_bridge.test_agent import client
 from tests.peers import require
 
 pytestmark = [pytest.mark.interop, pytest.mark.long]

@@ -1,37 +1,12 @@
 """Images are taken only if their maker signed them, for this kind of board. `imgtool` makes them."""
 
-from functools import cache
-from pathlib import Path
-from tempfile import TemporaryDirectory
-
 import pytest
-from click.testing import CliRunner
-from imgtool.main import imgtool
 
 from firmware_bridge.mcuboot import ImageFault, check_board, read_image
 from firmware_bridge.signature import check_signature
+from tests.firmware_bridge.agent_rig import made
 
 KINDS = ("ed25519", "ecdsa-p256", "rsa-2048", "rsa-3072")
-
-
-def call(*words):
-    done = CliRunner().invoke(imgtool, [str(word) for word in words])
-    assert done.exit_code == 0, done.output
-
-
-@cache
-def made(kind):
-    """An image, and the public key of its maker."""
-    with TemporaryDirectory() as name:
-        folder = Path(name)
-        key, program, image, public = (folder / one for one in ("key.pem", "in.bin", "out.bin", "public.pem"))
-        program.write_bytes(bytes(range(256)) * 8)
-        call("keygen", "--key", key, "--type", kind)
-        call("getpub", "--key", key, "--encoding", "pem", "--output", public)
-        maker = ("--vid", "acme.com", "--cid", "boiler")
-        size = ("--header-size", 32, "--pad-header", "--slot-size", 65_536)
-        call("sign", "--key", key, "--version", "1.4.0+7", *maker, *size, program, image)
-        return image.read_bytes(), public.read_bytes()
 
 
 @pytest.mark.parametrize("kind", KINDS)

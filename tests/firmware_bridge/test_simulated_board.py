@@ -3,20 +3,18 @@
 import asyncio
 import contextlib
 import random
-from contextlib import asynccontextmanager
 
 import pytest
 
 from drivers.rtos.tools import actions
 from firmware_bridge import files, images, standard
 from firmware_bridge.agent_client import AgentClient, NoAgent
-from firmware_bridge.board import Board, BoardRefusal, NoAnswer, OutcomeUnknown
+from firmware_bridge.board import BoardRefusal, NoAnswer, OutcomeUnknown
 from firmware_bridge.interface import Job, Lock, Task
 from firmware_bridge.mcuboot import read_image
 from firmware_bridge.simulation.board import TRIAL_MS, SimulatedBoard
 from firmware_bridge.simulation.firmware import Firmware, PointPlan
 from firmware_bridge.simulation.kernel import Give, InterruptPlan, Kernel, Run, Take, TaskPlan
-from firmware_bridge.simulation.link import SimulatedOpener
 from firmware_bridge.timing import worst_cases
 from firmware_bridge.update import (
     Update,
@@ -27,39 +25,11 @@ from firmware_bridge.update import (
     read_trial_warning,
 )
 from gateway.core.errors import GatewayError
-from tests.aio.memory import LoopClock
+from tests.firmware_bridge.board_rig import KEY, asked, client, simulated
 from tests.firmware_bridge.damaged_answers import damaged_answers
 from tests.firmware_bridge.image_files import image_file
 from tests.firmware_bridge.scenarios import SCENARIOS
 from tests.virtual_time import run
-
-KEY = bytes(range(32))
-
-
-def simulated(key=KEY):
-    return SimulatedBoard(random_bytes=random.Random(1).randbytes, key=key)
-
-
-@asynccontextmanager
-async def client(simulation, key=KEY):
-    clock = LoopClock()
-    board = Board("boiler", SimulatedOpener(simulation, clock), clock=clock)
-    is_open = asyncio.Event()
-    keeper = asyncio.create_task(board.keep(up=is_open.set))
-    await is_open.wait()
-    try:
-        yield board, AgentClient(board, key=key)
-    finally:
-        keeper.cancel()
-        await asyncio.wait([keeper])
-
-
-def asked(work, simulation=None, key=KEY):
-    async def main():
-        async with client(simulation or simulated(key), key) as (board, agent):
-            await work(board, agent)
-
-    run(main())
 
 
 @pytest.mark.parametrize("scenario", SCENARIOS, ids=lambda one: one.__name__)

@@ -4,41 +4,12 @@ import asyncio
 
 import pytest
 
-from firmware_bridge.agent_client import ABOUT, OPEN, SET, AgentClient, BoardRestarted
+from firmware_bridge.agent_client import ABOUT, OPEN, AgentClient, BoardRestarted
 from firmware_bridge.board import BoardRefusal, OutcomeUnknown
 from firmware_bridge.wire.errors import ACCESS_DENIED, BUSY, SESSION_OVER
 from firmware_bridge.wire.session import Request
+from tests.firmware_bridge.board_rig import ABOUT_IT, ForgetfulBoard
 from tests.virtual_time import run
-
-ABOUT_IT = {
-    "agent": "edge-gateway", "name": "", "system": "", "reset": "", "boot": 1, "uptime": 1, "points": 1,
-    "low_urgent": False, "signed": False,
-}  # fmt: skip
-
-
-class ForgetfulBoard:
-    """Refuses the first change, as one does that started anew or serves too many others."""
-
-    def __init__(self, code, *, times_sent, starts_anew, others=0):
-        self.changes, self.start = 0, 1
-        self.refusal = Request(group=100, command=SET, error=(code, None), times_sent=times_sent)
-        self.starts_anew = starts_anew
-        self.sessions, self.others = 0, others
-
-    async def ask(self, _group, command, body=None, **_options):
-        if command == ABOUT:
-            return {**ABOUT_IT, "nonce": str(self.start), "sessions": self.sessions}
-        if command == OPEN:
-            if self.others:  # have opened theirs since the client asked
-                self.sessions, self.others = self.others, 0
-                raise BoardRefusal(Request(group=100, command=OPEN, error=(SESSION_OVER, None), times_sent=1))
-            assert body == {"after": self.sessions}
-            return {"session": 7}
-        self.changes += 1
-        if self.changes == 1:
-            self.start += self.starts_anew
-            raise BoardRefusal(self.refusal)
-        return {}
 
 
 @pytest.mark.parametrize(

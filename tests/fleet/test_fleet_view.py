@@ -12,8 +12,8 @@ from gateway.fleet.condition import Condition
 from gateway.fleet.report import NO_DISK_SPACE, Update, has_news
 from gateway.fleet.wrong_clock import CLOCK_IS_BEHIND
 from tests.fleet.busy_fleet import HEALTHY, live_report, served_at, troubled_fleet
+from tests.fleet.command_rig import run
 from tests.fleet.coordinated_fleet import CoordinatedFleet, rollout
-from tests.fleet.test_status_command import run
 
 
 @pytest.fixture

@@ -5,15 +5,10 @@ from __future__ import annotations
 import json
 
 import pytest
-from click.testing import CliRunner
 
-from gateway.cli.main import cli
 from gateway.fleet.errors import FleetError
 from tests.fleet.busy_fleet import FEWER_TAGS, busy_fleet, served_at
-
-
-def run(state, *words):
-    return CliRunner().invoke(cli, ["fleet", *words, "--state", str(state)], catch_exceptions=False)
+from tests.fleet.command_rig import run
 
 
 @pytest.fixture

@@ -21,7 +21,7 @@ from tests.fleet.installer.sites import MAP
 from tests.patience import patience
 from tests.peers import mosquitto
 from tests.system.conftest import background, make_gateway, plant  # noqa: F401 - fixtures
-from tests.system.test_life import site
+from tests.system.life_rig import site
 from tests.system.waiting import ROOT, until
 
 pytestmark = [pytest.mark.kills, pytest.mark.interop, pytest.mark.long, pytest.mark.timeout(600)]

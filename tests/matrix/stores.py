@@ -22,11 +22,11 @@ from gateway.cluster.storage.generated import storage_service_pb2 as m
 from gateway.cluster.storage.generated.storage_service_pb2_grpc import StorageServiceStub
 from tests.certificates import Authority
 from tests.client.simulate.simulator import gateway as command
+from tests.cluster.member_rig import outside
 from tests.cluster.members import Members
 from tests.cluster.storage.objects.uploads import Content, Uploader, digest_at
 from tests.cluster.storage.sites.site_processes import RealSites
 from tests.cluster.storage.storage_process import Metadata, Storage
-from tests.cluster.test_files import outside
 from tests.matrix.line import Line
 from tests.matrix.rows import Fault
 from tests.patience import patience

@@ -22,8 +22,8 @@ from gateway.core.errors import LinkError, RemoteProtocolError
 from gateway.core.point import ValueType
 from tests.drivers.opcua.alarm_list import AlarmList
 from tests.drivers.opcua.attached import AttachedServer
+from tests.drivers.opcua.fuzz_messages import ALARM, SESSION_REQUESTS, filled, values_of
 from tests.drivers.opcua.served import SITE, ServedSite
-from tests.drivers.opcua.test_opcua_fuzz import ALARM, SESSION_REQUESTS, filled, values_of
 from tests.parsers.entry import joined, pieces, raising_logged_errors
 
 OWN_SUBSCRIPTION = 1  # in a request: replaced by the ID of the session's subscription

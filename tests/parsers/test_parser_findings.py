@@ -30,9 +30,9 @@ from gateway.core.errors import RemoteProtocolError
 from gateway.fleet.errors import SourceUnavailable, UpdateRefused
 from gateway.uplink.sparkplug.wire.commands import read_commands
 from gateway.uplink.sparkplug.wire.payload import Metric, Payload, encode_payload
+from tests.drivers.dnp3.outstation_rig import served
 from tests.drivers.dnp3.outstation_site import Centre, OutstationSite
 from tests.drivers.dnp3.plant import Plant
-from tests.drivers.dnp3.test_dnp3_served import served
 from tests.parsers.consensus_group import Group
 from tests.parsers.entry import joined
 from tests.parsers.targets import dicom, dnp3, fhir, fleet, hl7, http, payloads, sparkplug

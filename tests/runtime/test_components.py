@@ -15,7 +15,7 @@ from gateway.core.service import ServiceHealth
 from gateway.core.wire_counts import WireCounts
 from gateway.pipeline.views.source import ClusterView, MemberView
 from gateway.runtime.link_components import link_component, server_component
-from tests.pipeline.status.test_model import Plant
+from tests.pipeline.status.status_rig import Plant
 
 SECTION: Any = SimpleNamespace(algorithm="raft")
 

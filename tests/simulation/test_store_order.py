@@ -5,7 +5,8 @@ from __future__ import annotations
 import msgspec
 
 from gateway.cluster.wire.commands import Put
-from tests.simulation.test_whole_members_answer import ask, doubting, leading, member_of
+from tests.simulation.member_clients import doubting, member_of
+from tests.simulation.schedules import ask, leading
 
 
 def test_pbft_members_encode_keys_in_the_order_of_their_creation() -> None:

@@ -11,34 +11,22 @@ from gateway.cluster.byzantine_member import Told
 from gateway.cluster.consensus.pbft.keys import signed
 from gateway.cluster.consensus.pbft.messages import ENCODER, Reply, Request
 from gateway.cluster.consensus.strategy import NOBODY, Members, Snapshot
-from gateway.cluster.member import Member
 from gateway.cluster.requests import Answer, Unknown
 from gateway.cluster.snapshots import encode_snapshot
 from gateway.cluster.store import Store
 from gateway.cluster.wire.commands import Grant, Outcome, Put
 from tests.cluster.consensus.council import CLIENT
-from tests.simulation.doubting import DoubtingWorld
 from tests.simulation.liars import ToyKeys
 from tests.simulation.machine import MS, Machine
+from tests.simulation.member_clients import doubting, member_of
 from tests.simulation.schedules import ask, leading, quiet
 from tests.simulation.world import GROUP, World
-
-
-def doubting(_: str) -> World:
-    world = DoubtingWorld(1, nodes=4, liars=0)
-    world.run(5000 * MS, until=world.leader)
-    return world
 
 
 @pytest.fixture(params=[quiet, doubting], ids=["trusting", "doubting"])
 def world(request: pytest.FixtureRequest) -> World:
     begin: Callable[[str], World] = request.param
     return begin("answers")
-
-
-def member_of(machine: Machine) -> Member:
-    assert machine.node is not None
-    return machine.node.members[GROUP]
 
 
 def put(machine: Machine, *, for_ms: int = 60_000) -> list[Answer]:

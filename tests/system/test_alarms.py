@@ -13,11 +13,11 @@ from tests.client.simulate.simulator import gateway as say
 from tests.drivers.can.slcan_wire import slcan_wire
 from tests.patience import patience, within
 from tests.peers import mosquitto, require
+from tests.system.can_site import site as can_site
+from tests.system.command_site import site
 from tests.system.listeners import Heard, PahoListener
 from tests.system.plant import Plant
 from tests.system.process import Gateway
-from tests.system.test_can import site as can_site
-from tests.system.test_commands_end_to_end import site
 from tests.system.waiting import until
 
 pytestmark = [pytest.mark.interop, pytest.mark.kills]

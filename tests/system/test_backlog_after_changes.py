@@ -10,10 +10,10 @@ import pytest
 
 from tests.dead_port import dead_port
 from tests.peers import mosquitto, require
+from tests.system.life_rig import counts_of, site, uplink
 from tests.system.listeners import PahoListener
 from tests.system.plant import Plant
 from tests.system.process import Gateway
-from tests.system.test_life import counts_of, site, uplink
 from tests.system.waiting import Background, until
 
 

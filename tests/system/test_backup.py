@@ -12,10 +12,10 @@ import pytest
 
 from tests.patience import patience
 from tests.peers import mosquitto, require
+from tests.system.delivery_rig import account, check_against, site
 from tests.system.listeners import PahoListener
 from tests.system.plant import Plant
 from tests.system.process import Gateway, dump_journal
-from tests.system.test_delivery import account, check_against, site
 from tests.system.waiting import ROOT, Background, until
 from tests.system.wire import Wire
 

@@ -19,6 +19,7 @@ import pytest
 from tests.drivers.can.slcan_wire import slcan_wire
 from tests.patience import patience
 from tests.peers import mosquitto
+from tests.system.can_site import site
 from tests.system.listeners import PahoListener
 from tests.system.plant import Plant, counting_tags
 from tests.system.process import Gateway, dump_journal
@@ -33,33 +34,6 @@ ADAPTER = ("--interface", "slcan", "--set", "sleep_after_open=0", "--transmit")
 def command(*words: object) -> list[str]:
     """`gateway WORDS…`."""
     return [sys.executable, "-m", "gateway.cli.main", *map(str, words)]
-
-
-def site(channel: str, devices: dict[str, Any], *, broker: int | None = None, **link: Any) -> dict[str, Any]:
-    """One bus; everything it shows goes to the broker."""
-    config: dict[str, Any] = {
-        "version": 1,
-        "gateway": {"name": "gw"},
-        "http": {"listen": "127.0.0.1:0"},
-        "journal": {"commit": "20ms"},
-        "links": {
-            "truck": {
-                "driver": "can",
-                "channel": channel,
-                "interface": "slcan",
-                "options": {"sleep_after_open": 0},
-                **link,
-            }
-        },
-        "devices": {name: {"link": "truck", **device} for name, device in devices.items()},
-    }
-    if broker is not None:
-        config["uplinks"] = {"broker": {"kind": "mqtt", "url": f"mqtt://127.0.0.1:{broker}"}}
-        config["publish"] = [{"uplink": "broker", "topic": "{device}/{tag}"}]
-        rule = {"uplink": "broker", "match": "engine/*-wanted", "topic": "{device}/{tag}/set"}
-        if any("-wanted" in tag for tag in devices.get("engine", {}).get("tags", ())):
-            config["commands"] = [{**rule, "reply": "{device}/{tag}/ack"}]
-    return config
 
 
 def changes(values: list[Any]) -> list[Any]:

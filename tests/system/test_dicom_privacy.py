@@ -16,9 +16,9 @@ import pytest
 
 from gateway.features.demo.ports import free_port
 from tests.patience import patience
+from tests.planted_patients import NUMBER
+from tests.system.document_rig import FAMILY, GIVEN, PLANTED, drop, printed, printed_by_process
 from tests.system.process import Gateway
-from tests.system.test_documents import drop
-from tests.system.test_privacy import FAMILY, GIVEN, NUMBER, PLANTED, printed, printed_by_process
 from tests.system.waiting import LOOPBACK, ROOT, until
 
 NAME = f"{FAMILY}^{GIVEN}"

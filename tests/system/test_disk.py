@@ -2,45 +2,21 @@
 
 from __future__ import annotations
 
-import os
-import subprocess
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from tests.peers import in_ci, mosquitto, require
+from tests.peers import mosquitto, require
 from tests.system.listeners import PahoListener
 from tests.system.plant import ANSWERS_WITHIN, Plant, counting_tags
 from tests.system.process import Gateway, dump_journal
+from tests.system.small_disks import small_disk
 from tests.system.waiting import Background, until
 from tests.system.wire import Wire
 
-DISK_BYTES = 3 << 20
-
-
-@pytest.fixture
-def small_disk(tmp_path: Path) -> Iterator[Path]:
-    """A file system of its own with little room; skips where none may be mounted."""
-    where = tmp_path / "disk"
-    where.mkdir()
-    try:
-        mount = subprocess.run(
-            ["mount", "-t", "tmpfs", "-o", f"size={DISK_BYTES}", "tmpfs", str(where)],
-            capture_output=True,
-            text=True,
-            check=False,
-        )
-    except FileNotFoundError:
-        pytest.skip("mount is not installed")
-    if mount.returncode:
-        reason = f"may not mount a file system here: {mount.stderr.strip()}"
-        if in_ci() and os.geteuid() == 0:
-            pytest.fail(reason, pytrace=False)
-        pytest.skip(reason)
-    yield where
-    subprocess.run(["umount", "--lazy", str(where)], check=True)
+__all__ = ["small_disk"]  # fixtures
 
 
 def site(plant: Plant, port: int, disk: Path) -> dict[str, Any]:

@@ -14,7 +14,7 @@ from tests.certificates import Authority
 from tests.system.dnp3_master import Dnp3Master
 from tests.system.plant import ANSWERS_WITHIN, Plant, counting_tags
 from tests.system.process import Gateway, counts_on_disk
-from tests.system.test_server_transports import Line
+from tests.system.remote_peers import Line
 from tests.system.waiting import until
 
 pytestmark = [pytest.mark.interop, pytest.mark.kills, pytest.mark.timeout(120)]

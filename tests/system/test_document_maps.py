@@ -12,10 +12,10 @@ from typing import Any
 import pytest
 
 from tests.peers import mosquitto, require
-from tests.system import test_documents
+from tests.system import document_rig
+from tests.system.document_rig import arrived, command, drop
 from tests.system.listeners import PahoListener
 from tests.system.process import Gateway
-from tests.system.test_documents import arrived, command, drop
 from tests.system.waiting import until
 
 KILLS = 3
@@ -57,7 +57,7 @@ def results_of(number: int, *, status: str = "final") -> Counter[bytes]:
 
 def site(folder: Path) -> dict[str, Any]:
     """One source; `lab` gets results, `archive` whole documents."""
-    found = test_documents.site(folder)
+    found = document_rig.site(folder)
     found["documents"]["routes"] = [{"to": "archive"}, {"to": "lab", "map": "results"}]
     return found
 

@@ -13,60 +13,11 @@ from typing import Any
 
 import pytest
 
-from tests.client.simulate.simulator import gateway as say
+from tests.system.document_rig import PATIENT, arrived, command, drop, message, site
 from tests.system.process import Gateway
 from tests.system.waiting import ROOT, until
 
 KILLS = 4
-PATIENT = "DOE^JANE"
-
-
-def message(kind: str, number: int, size: int = 0) -> bytes:
-    """One that says who the patient is."""
-    head = f"MSH|^~\\&|HIS|WARD|LAB|CLINIC|20260101||{kind}|C{number}|P|2.5\rPID|||886420133||{PATIENT}\r"
-    return (head + f"NTE|{'x' * size}\r").encode()
-
-
-def site(folder: Path) -> dict[str, Any]:
-    """One source and two destinations, which are there."""
-    for name in ("in", "lab", "archive"):
-        (folder / name).mkdir(parents=True)
-    source = {"driver": "folder", "path": str(folder / "in"), "type": "hl7v2", "settled": "100ms"}
-    return {
-        "version": 1,
-        "gateway": {"name": "gw"},
-        "http": {"listen": "127.0.0.1:0"},
-        "documents": {
-            "sources": {"ward": source},
-            "destinations": {
-                name: {"driver": "folder", "path": str(folder / name)} for name in ("lab", "archive")
-            },
-            "routes": [
-                {"to": "archive"},
-                {"to": "lab", "from": "ward", "where": {"MSH-9.1": ["ORM", "OML"]}},
-            ],
-        },
-    }
-
-
-def drop(folder: Path, name: str, data: bytes) -> None:
-    """As a careful sender does it."""
-    (folder / f".{name}").write_bytes(data)
-    (folder / f".{name}").rename(folder / name)
-
-
-def arrived(folder: Path) -> Counter[bytes]:
-    """Whole files by what is in them."""
-    return Counter(path.read_bytes() for path in folder.iterdir() if path.name[0] != ".")
-
-
-def command(gateway: Gateway, *words: str, code: int = 0) -> str:
-    """What `gateway documents …` printed; never anything of a patient."""
-    done = say("documents", *words, "--state", str(gateway.state))
-    said = done.stdout + done.stderr
-    assert done.returncode == code, said
-    assert "DOE" not in said
-    return said
 
 
 @pytest.mark.long

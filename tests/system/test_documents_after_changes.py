@@ -12,8 +12,8 @@ import pytest
 
 from gateway.change.trial_record import TrialRecord, TrialState
 from gateway.disk.filesystem import RealFileSystem
+from tests.system.document_rig import arrived, drop, message, site
 from tests.system.process import Gateway
-from tests.system.test_documents import arrived, drop, message, site
 from tests.system.waiting import until
 
 

@@ -14,10 +14,10 @@ import pytest
 
 from gateway.features.demo.ports import free_port
 from tests.drivers.fhir.server.fhir_callers import source_keys
+from tests.system.document_rig import arrived, command, drop
+from tests.system.fhir_requests import ask
+from tests.system.mllp_rig import Laboratory, message, sending, site
 from tests.system.process import Gateway
-from tests.system.test_documents import arrived, command, drop
-from tests.system.test_fhir_server import ask
-from tests.system.test_mllp import Laboratory, message, sending, site
 from tests.system.waiting import Background, until
 
 KILLS = 6

@@ -13,9 +13,9 @@ from click.testing import CliRunner
 from gateway.aio.clock import SystemClock
 from gateway.cli.main import cli
 from tests.dead_port import dead_port
+from tests.system.life_rig import site
 from tests.system.plant import Plant, derived
 from tests.system.process import Gateway
-from tests.system.test_life import site
 from tests.system.waiting import until
 
 

@@ -17,9 +17,9 @@ import pytest
 from gateway.features.demo.ports import free_port
 from tests.patience import patience
 from tests.peers import require
+from tests.system.document_rig import command
 from tests.system.lossy_proxy import LossyProxy
 from tests.system.process import Gateway
-from tests.system.test_documents import command
 from tests.system.waiting import Background, until
 
 HAPI = Path(__file__).parents[1] / "drivers" / "fhir" / "rest" / "hapi_peer"

@@ -6,7 +6,6 @@ import http.client
 import json
 import re
 import shutil
-import ssl
 import threading
 import time
 from collections import Counter
@@ -19,8 +18,8 @@ import pytest
 
 from gateway.features.demo.ports import free_port
 from tests.dead_port import dead_port
-from tests.drivers.fhir.server.fhir_callers import source_keys, token
-from tests.patience import patience
+from tests.drivers.fhir.server.fhir_callers import source_keys
+from tests.system.fhir_requests import ask
 from tests.system.process import Gateway
 from tests.system.waiting import until
 
@@ -34,20 +33,6 @@ HELD = (
 )
 WRITES = 15
 KILLS = (5, 12)
-
-
-def ask(port: int, ca: Path, method: str, path: str, body: object = None, **headers: str) -> tuple[int, Any]:
-    link = http.client.HTTPSConnection(
-        "127.0.0.1", port, context=ssl.create_default_context(cafile=ca), timeout=patience(10)
-    )
-    fields = {"Authorization": f"Bearer {token('system/*.*')}", "Content-Type": "application/fhir+json"}
-    fields |= {name.replace("_", "-"): value for name, value in headers.items()}
-    try:
-        link.request(method, f"/fhir/{path}", None if body is None else json.dumps(body), fields)
-        answer = link.getresponse()
-        return answer.status, json.loads(answer.read())
-    finally:
-        link.close()
 
 
 def site(folder: Path, port: int, out: Path) -> dict[str, Any]:

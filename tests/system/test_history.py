@@ -10,12 +10,12 @@ import subprocess
 import sys
 from collections.abc import Callable
 from typing import Any
-from urllib.parse import quote
 
 import pytest
 
 from tests.client.simulate.simulator import gateway as say
 from tests.patience import patience
+from tests.system.history_requests import ask
 from tests.system.plant import ANSWERS_WITHIN, Plant, counting_tags
 from tests.system.process import Gateway
 from tests.system.waiting import ROOT, until
@@ -34,19 +34,6 @@ def config(plant: Plant) -> dict[str, Any]:
         "scan": {"fast": "20ms"},
         "devices": {"pump": {"link": "line", "unit": 1, "tags": counting_tags("fast")}},
     }
-
-
-def ask(gateway: Gateway, **words: object) -> list[dict[str, Any]]:
-    """All pages."""
-    rows: list[dict[str, Any]] = []
-    while True:
-        query = "&".join(f"{key}={quote(str(text))}" for key, text in words.items())
-        answer = gateway.get(f"/v1/history?{query}")
-        assert answer.code == 200, answer.body
-        rows += answer.json["rows"]
-        if answer.json["after"] is None:
-            return rows
-        words |= {"from": answer.json["from"], "to": answer.json["to"], "after": answer.json["after"]}
 
 
 def history(*words: str, note: str = "") -> str:

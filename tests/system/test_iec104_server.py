@@ -20,11 +20,11 @@ from tests.peers import LOOPBACK, require
 from tests.system.control_centre import ControlCentre
 from tests.system.plant import ANSWERS_WITHIN, Plant, counting_tags
 from tests.system.process import Gateway, counts_on_disk
+from tests.system.remote_peers import STATION
 from tests.system.waiting import until
 
 pytestmark = [pytest.mark.interop, pytest.mark.kills, pytest.mark.timeout(120)]
 
-STATION = 47  # what c104_peer.py talks to
 VALUES_MIN = 20_000
 KILLS = 3
 

@@ -15,13 +15,13 @@ from gateway.features.demo.ports import free_port
 from tests.client.simulate.simulator import gateway as say
 from tests.patience import patience
 from tests.peers import LOOPBACK, mosquitto, require
+from tests.system.command_site import await_values, site
 from tests.system.control_centre import ControlCentre
+from tests.system.history_requests import ask
 from tests.system.listeners import PahoListener
 from tests.system.plant import Plant
 from tests.system.process import Gateway
-from tests.system.test_commands_end_to_end import await_values, site
-from tests.system.test_history import ask
-from tests.system.test_iec104_server import STATION
+from tests.system.remote_peers import STATION
 from tests.system.waiting import until
 
 pytestmark = [pytest.mark.interop, pytest.mark.kills]

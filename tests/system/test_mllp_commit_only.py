@@ -8,8 +8,8 @@ import pytest
 
 from gateway.features.demo.ports import free_port
 from tests.drivers.hl7.receivers import Caller, message, receiving
+from tests.system.mllp_rig import exchange, site
 from tests.system.process import Gateway
-from tests.system.test_mllp import exchange, site
 from tests.system.waiting import Background, until
 
 

@@ -13,9 +13,9 @@ import pytest
 from gateway.features.demo.ports import free_port
 from tests.drivers.hl7.peer_programs import peer_program
 from tests.patience import patience
+from tests.system.mllp_peer_rig import bad_lines_and_kills, exchange
+from tests.system.mllp_rig import site
 from tests.system.process import Gateway
-from tests.system.test_mllp import site
-from tests.system.test_mllp_peers import bad_lines_and_kills, exchange
 from tests.system.waiting import Background, until
 
 PEER = Path(__file__).parents[1] / "drivers" / "hl7" / "hapi_peer"

@@ -15,12 +15,12 @@ from drivers.hl7.wire.answers import ACCEPTED, codes_for
 from drivers.hl7.wire.header import read_header
 from gateway.cli.main import cli
 from gateway.features.demo.ports import free_port
+from tests.drivers.hl7.input_rig import FOLDER, listed
 from tests.drivers.hl7.receivers import Caller, receiving
-from tests.drivers.hl7.test_hl7_vendors import FOLDER, listed
 from tests.patience import patience
 from tests.peers import require
+from tests.system.mllp_rig import message, site
 from tests.system.process import Gateway
-from tests.system.test_mllp import message, site
 from tests.system.waiting import Background, until
 
 END = b"\x1c\r"

@@ -11,9 +11,9 @@ import pytest
 from gateway.features.demo.ports import free_port
 from tests.client.simulate.simulator import gateway as say
 from tests.planted_patients import NUMBER
+from tests.system.mllp_rig import Laboratory, message, sending, site
 from tests.system.plant import Plant
 from tests.system.process import Gateway
-from tests.system.test_mllp import Laboratory, message, sending, site
 from tests.system.waiting import Background, until
 
 

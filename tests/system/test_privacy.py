@@ -6,30 +6,23 @@ import asyncio
 import io
 import os
 import re
-import subprocess
-import sys
 import zipfile
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
 import pytest
-from click.testing import CliRunner
 from pydicom.dataset import Dataset, FileMetaDataset
 from pydicom.uid import ExplicitVRLittleEndian
 
-from gateway.cli.main import cli
 from gateway.features.demo.ports import free_port
-from tests.patience import patience
 from tests.planted_patients import NUMBER
+from tests.system.document_rig import BIRTH, FAMILY, GIVEN, PLANTED, STREET, drop, printed, printed_by_process
+from tests.system.mllp_rig import exchange
 from tests.system.plant import Plant
 from tests.system.process import Gateway
-from tests.system.test_documents import drop
-from tests.system.test_mllp import exchange
-from tests.system.waiting import LOOPBACK, ROOT, Background, until
+from tests.system.waiting import LOOPBACK, Background, until
 
-FAMILY, GIVEN, BIRTH, STREET = "Quimbleford", "Ottoline", "19310407", "Larkspur"
-PLANTED = re.compile("|".join((FAMILY, GIVEN, NUMBER, BIRTH, STREET)).encode(), re.IGNORECASE)
 PID = f"PID|||{NUMBER}^^^HIS||{FAMILY}^{GIVEN}||{BIRTH}|F|||{STREET} 7\r"
 
 
@@ -125,23 +118,6 @@ def image() -> bytes:
     file = io.BytesIO()
     found.save_as(file, enforce_file_format=True)
     return file.getvalue()
-
-
-def printed(*words: str | Path) -> bytes:
-    """Everything that a command prints."""
-    done = CliRunner().invoke(cli, [*map(str, words)])
-    assert done.exit_code == 0, (done.output, done.exception)
-    return done.stdout_bytes + (done.stderr_bytes or b"")
-
-
-def printed_by_process(*words: str | Path) -> bytes:
-    """The same of one that changes its process."""
-    done = subprocess.run(
-        [sys.executable, "-m", "gateway.cli.main", *map(str, words)],
-        stdout=subprocess.PIPE, stderr=subprocess.STDOUT, check=False, cwd=ROOT, timeout=patience(60),
-    )  # fmt: skip
-    assert done.returncode == 0, done.stdout
-    return done.stdout
 
 
 def plant_by_mllp(port: int) -> None:

@@ -15,9 +15,9 @@ from gateway.cli.uplinks_cli import uplinks
 from tests.patience import patience
 from tests.peers import mosquitto, require
 from tests.system.listeners import PahoListener
+from tests.system.outage_site import site
 from tests.system.plant import Plant
 from tests.system.process import Gateway
-from tests.system.test_outage import site
 from tests.system.waiting import Background, until
 
 pytestmark = [pytest.mark.kills, pytest.mark.long]

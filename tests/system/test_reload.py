@@ -10,10 +10,10 @@ import pytest
 
 from tests.dead_port import dead_port
 from tests.peers import mosquitto, require
+from tests.system.life_rig import STATUS, counts_of, new_plant, site
 from tests.system.listeners import PahoListener
 from tests.system.plant import Plant, counting_tags
 from tests.system.process import Gateway
-from tests.system.test_life import STATUS, counts_of, new_plant, site
 from tests.system.waiting import Background, until
 from tests.system.wire import Wire
 

@@ -13,10 +13,10 @@ from typing import Any
 import pytest
 
 from tests.peers import mosquitto, require
+from tests.system.life_rig import counts_of, site
 from tests.system.listeners import Heard, PahoListener
 from tests.system.plant import Plant, counting_tags
 from tests.system.process import Gateway
-from tests.system.test_life import counts_of, site
 from tests.system.waiting import Background, until
 from tests.system.wire import Wire
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import select
 import ssl
 import subprocess
@@ -22,30 +21,13 @@ from tests.patience import patience
 from tests.peers import LOOPBACK, require
 from tests.system.plant import ANSWERS_WITHIN, Plant
 from tests.system.process import Gateway
+from tests.system.remote_peers import Line
 from tests.system.waiting import until
 
 pytestmark = [pytest.mark.interop, pytest.mark.kills]
 
 HOLDING = Table.HOLDING_REGISTERS
 UNIT = 7
-
-
-class Line:
-    """A wire with two ends, of which the gateway has one, by socat."""
-
-    def __init__(self, folder: Path, name: str) -> None:
-        self.near, self.far = folder / f"{name}-near", folder / f"{name}-far"
-        ends = [f"pty,raw,echo=0,link={path}" for path in (self.near, self.far)]
-        self._socat = subprocess.Popen([require("socat"), *ends])
-        until(lambda: self.near.exists() and self.far.exists(), "the line is there")
-
-    def open_far(self) -> Any:
-        """Not as the terminal of this process, which would be hung up on with the line."""
-        return open(os.open(self.far, os.O_RDWR | os.O_NOCTTY), "r+b", buffering=0)
-
-    def cut(self) -> None:
-        self._socat.terminate()
-        self._socat.wait()
 
 
 @pytest.fixture

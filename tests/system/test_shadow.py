@@ -10,17 +10,15 @@ from typing import Any
 
 import pytest
 
-from examples.shadow import Shadow
 from tests.client.simulate.simulator import gateway as say
-from tests.peers import Broker, mosquitto, require
-from tests.system.listeners import PahoListener
+from tests.peers import mosquitto, require
+from tests.system.command_site import site
 from tests.system.plant import Plant
 from tests.system.process import Gateway
-from tests.system.test_commands_end_to_end import site
+from tests.system.remote_peers import TOPIC, Cloud
 from tests.system.waiting import until
 
 pytestmark = [pytest.mark.interop, pytest.mark.kills]
-TOPIC = "shadow/d1"
 
 
 def config(plant: Plant, port: int, **rule: Any) -> dict[str, Any]:
@@ -30,25 +28,6 @@ def config(plant: Plant, port: int, **rule: Any) -> dict[str, Any]:
     made["publish"] = []
     made["sync"] = [{"match": "d1/sp", "uplink": "broker", "topic": "shadow/{device}", **rule}]
     return made
-
-
-class Cloud:
-    """The example program's shadow at a broker."""
-
-    def __init__(self, broker: Broker) -> None:
-        self.shadow = Shadow()
-        self.line = PahoListener(broker.port, TOPIC, name="cloud")
-        self._heard = 0
-
-    def talk(self) -> Shadow:
-        """Hear what came, and answer."""
-        for one in self.line.heard[self._heard :]:
-            self._heard += 1
-            self.shadow.hear(one.payload)
-        message = self.shadow.next_message()
-        if message is not None:
-            self.line.publish(f"{TOPIC}/set", json.loads(message))
-        return self.shadow
 
 
 def test_what_the_cloud_wants_is_written_and_reported(

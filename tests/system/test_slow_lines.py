@@ -16,10 +16,10 @@ from gateway.pipeline.plan.data import data_of
 from gateway.pipeline.plan.kinds import kinds
 from tests.peers import mosquitto, require
 from tests.system.listeners import PahoListener
+from tests.system.outage_site import site, uplink
 from tests.system.plant import Plant, counting_tags
 from tests.system.process import Gateway
 from tests.system.slow_wire import SMALL_BYTES, SlowWire
-from tests.system.test_outage import site, uplink
 from tests.system.waiting import Background, until
 
 LINES = {"8 kbit/s": (1_000, SMALL_BYTES), "20 kbit/s": (2_500, SMALL_BYTES), "slow proxy": (1_000, 0)}

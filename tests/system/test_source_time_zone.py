@@ -6,8 +6,8 @@ import json
 from collections.abc import Callable
 from pathlib import Path
 
+from tests.system.document_rig import arrived, command, drop, site
 from tests.system.process import Gateway
-from tests.system.test_documents import arrived, command, drop, site
 from tests.system.waiting import until
 
 # The result has no code for the topic. A folder does not need one.

@@ -16,7 +16,7 @@ from tests.peers import mosquitto, require
 from tests.system.listeners import PahoListener
 from tests.system.plant import Plant
 from tests.system.process import Gateway
-from tests.system.test_sparkplug_node import site
+from tests.system.sparkplug_site import site
 from tests.system.waiting import Background, until
 
 READ_ALL = "topic read spBv1.0/#\n"

@@ -13,7 +13,7 @@ from tests.line_peer import LinePeer, line_peer
 from tests.peers import mosquitto, require
 from tests.system.plant import Plant
 from tests.system.process import Gateway
-from tests.system.test_sparkplug_node import site
+from tests.system.sparkplug_site import site
 from tests.system.waiting import ROOT, until
 
 pytestmark = [pytest.mark.interop, pytest.mark.kills]

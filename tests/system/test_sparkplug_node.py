@@ -16,8 +16,9 @@ from tests.client.simulate.simulator import simulator
 from tests.patience import slowness
 from tests.peers import Broker, mosquitto, require
 from tests.system.listeners import PahoListener
-from tests.system.plant import ANSWERS_WITHIN, VALUES, Plant, counting_tags, wrong_values
+from tests.system.plant import VALUES, Plant, wrong_values
 from tests.system.process import Gateway, dump_journal
+from tests.system.sparkplug_site import site
 from tests.system.waiting import LOOPBACK, ROOT, Background, until
 from tests.system.wire import Wire, seeded_cuts
 from tests.uplink.sparkplug.node_peer import NodePeer, node_peer
@@ -89,28 +90,6 @@ def followed(folder: Path) -> Iterator[tuple[Broker, Host]]:
             yield broker, host
         finally:
             host.mqtt.close()
-
-
-def site(plant: Plant, port: int, **uplink: Any) -> dict[str, Any]:
-    """One plant, one node; each scan is told."""
-    return {
-        "version": 1,
-        "gateway": {"name": "gw", "site": "north"},
-        "http": {"listen": "127.0.0.1:0"},
-        "journal": {"commit": "20ms"},
-        "links": {"plc": {"driver": "modbus", "host": f"127.0.0.1:{plant.port}", "max_in_flight": 8,
-                          "timeout": ANSWERS_WITHIN,
-                          "reconnect": {"min": "50ms", "max": "200ms"}}},
-        "scan": {"fast": "50ms"},
-        "devices": {
-            f"d{unit}": {"link": "plc", "unit": unit, "tags": counting_tags("fast")} for unit in plant.counts
-        },
-        "uplinks": {
-            "broker": {"kind": "sparkplug", "url": f"mqtt://127.0.0.1:{port}", "group": "{site}",
-                       "connect_timeout": "2s", "backoff": {"min": "20ms", "max": "100ms"}, **uplink},
-        },
-        "publish": [{"uplink": "broker", "report": {"on": "scan"}, "buffer": {"max": "500MB"}}],
-    }  # fmt: skip
 
 
 def told(host: Host, device: str) -> dict[int, dict[str, Any]]:

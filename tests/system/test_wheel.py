@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.examples.test_driver_hwmon import site
+from tests.examples.hwmon_site import site
 from tests.patience import patience
 from tests.system.waiting import ROOT
 

@@ -13,7 +13,7 @@ from gateway.terminal.pages import PageView, alarms_page, cluster_page, links_pa
 from gateway.terminal.table import ASCII
 from gateway.terminal.watch import watch
 from tests.api.fake_source import FakeSource, plant_status
-from tests.terminal.test_watch import served
+from tests.terminal.table_rig import served
 
 
 def draw(view: PageView, *, width: int = 100, height: int = 20) -> list[str]:

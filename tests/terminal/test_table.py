@@ -18,49 +18,18 @@ from gateway.pipeline.views.source import (
     DeviceStatus,
     LinkStatus,
     MemberView,
-    Points,
-    PointView,
     ServerStatus,
-    Status,
     UplinkStatus,
 )
 from gateway.terminal.table import ASCII, TableView, glyphs_for
 from tests.api.fake_source import plant_points, plant_status, point
+from tests.terminal.table_rig import draw, fed, feed
 
 SECOND_NS = 1_000_000_000
 
 
-def draw(view: TableView, *, width: int = 80, height: int = 24, has_colour: bool = False) -> str:
-    console = Console(
-        width=width,
-        height=height,
-        file=io.StringIO(),
-        record=True,
-        force_terminal=has_colour,
-        color_system="truecolor" if has_colour else None,
-        legacy_windows=False,
-    )
-    console.print(view)
-    return console.export_text(styles=has_colour)
-
-
 def lines_of(text: str) -> list[str]:
     return [line.rstrip() for line in text.rstrip("\n").split("\n")]
-
-
-def fed(points: list[PointView] | None = None, status: Status | None = None, *, now_ns: int = 0) -> TableView:
-    view = TableView()
-    feed(view, points, status, now_ns=now_ns)
-    return view
-
-
-def feed(
-    view: TableView, points: list[PointView] | None = None, status: Status | None = None, *, now_ns: int
-) -> None:
-    points = plant_points() if points is None else points
-    view.update(
-        points=Points(epoch=3, counter=9, points=points), status=status or plant_status(), now_ns=now_ns
-    )
 
 
 PICTURE_80_BY_26 = """\

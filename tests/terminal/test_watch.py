@@ -2,48 +2,21 @@
 
 from __future__ import annotations
 
-import asyncio
-import contextlib
 import io
 import signal
 import socket
 import threading
-from collections.abc import Iterator
 
 import pytest
 from rich.console import Console
 
-from gateway.api.http import HttpServer
 from gateway.core.errors import LinkError
 from gateway.terminal import watch as watching
 from gateway.terminal.table import TableView
 from gateway.terminal.watch import GatewayClient, NotAGateway, interrupted_by_sigterm, refresh, watch
 from tests.api.fake_source import FakeSource, point
 from tests.patience import patience
-
-
-@contextlib.contextmanager
-def served(source: FakeSource) -> Iterator[str]:
-    """An HTTP service on a free port for as long as the context lasts."""
-    ready, stop = threading.Event(), asyncio.Event()
-    found: dict[str, object] = {}
-
-    async def main() -> None:
-        server = HttpServer(source, host="127.0.0.1", port=0)
-        await server.start()
-        found["url"], found["loop"] = "http://{}:{}".format(*server.address), asyncio.get_running_loop()
-        ready.set()
-        await stop.wait()
-        await server.close()
-
-    thread = threading.Thread(target=lambda: asyncio.run(main()))
-    thread.start()
-    assert ready.wait(patience(10))
-    try:
-        yield str(found["url"])
-    finally:
-        found["loop"].call_soon_threadsafe(stop.set)  # type: ignore[attr-defined]  # a loop
-        thread.join(patience(10))
+from tests.terminal.table_rig import served
 
 
 def test_it_reads_points_status_and_health_over_one_connection() -> None:

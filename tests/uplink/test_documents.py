@@ -11,7 +11,7 @@ import pytest
 from gateway.core.errors import StorageError
 from gateway.pipeline.flow.uplink import Route
 from gateway.uplink.documents.uplink import TOLD_AFTER, DocumentsWriter
-from tests.uplink.mqtt.test_uplink_flow import FakeOutbox
+from tests.uplink.mqtt.flow_rig import FakeOutbox
 from tests.virtual_time import run
 
 

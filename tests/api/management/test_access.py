@@ -4,70 +4,17 @@ from __future__ import annotations
 
 import asyncio
 import errno
-import json
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
 
-import msgspec
 import pytest
 
-from gateway.aio.clock import SystemClock
-from gateway.api.management.access import Access
-from gateway.api.management.request import Answer, Refused, Request
-from gateway.api.management.router import Router
 from gateway.api.users import passwords
 from gateway.api.users.first_code import FirstCode
 from gateway.api.users.store import Role, UserStore
 from gateway.pipeline.flow.access_audit import AccessAudit, AccessLine
+from tests.api.management.management_rig import PASSWORD, Gate
 from tests.disk.faulty import FaultyFileSystem
-
-PASSWORD = "long enough 1"
-
-
-class Calendar(SystemClock):
-    """The machine's clock, some days on."""
-
-    def __init__(self) -> None:
-        self.days = 0.0
-
-    def wall_ns(self) -> int:
-        return super().wall_ns() + int(self.days * 86_400e9)
-
-
-class Gate:
-    """Requests as the console hands them over."""
-
-    def __init__(self, state: Path) -> None:
-        self.disk = FaultyFileSystem()
-        self.clock = Calendar()
-        self.access = Access(state, clock=self.clock, filesystem=self.disk)
-        self.router = Router(self.access.routes())
-
-    async def ask(
-        self, route: str, content: object = None, *, credential: str = "", peer: str = "10.0.0.7"
-    ) -> tuple[int, Any]:
-        method, path = route.split()
-        try:
-            caller = await self.access.caller(credential, peer)
-        except Refused as refused:
-            return refused.problem.status, msgspec.to_builtins(refused.problem)
-        body = b"" if content is None else json.dumps(content).encode()
-        found: Answer = await self.router.answer(Request(caller=caller, method=method, path=path, body=body))
-        return found.code, json.loads(found.body or b"null")
-
-    async def log_in(self, name: str) -> str:
-        code, said = await self.ask("POST /session", {"name": name, "password": PASSWORD})
-        assert code == 200, said
-        return str(said["secret"])
-
-    def audited(self, stem: str = "access") -> list[AccessLine]:
-        texts = [
-            bytes(inode.content)
-            for path, inode in self.disk.entries.items()
-            if path.name.startswith(f"{stem}-0")
-        ]
-        return [msgspec.json.decode(line, type=AccessLine) for text in texts for line in text.splitlines()]
 
 
 @pytest.fixture

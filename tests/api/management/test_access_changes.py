@@ -15,7 +15,7 @@ from gateway.api.management.access_log import AccessLog
 from gateway.api.management.configuration_setup import configuration_resource
 from gateway.api.management.request import Answer, Caller, Refused, Request
 from gateway.core.role import Role
-from tests.api.management.test_configuration_secrets import ClockOfThreads, Rig
+from tests.api.management.management_rig import ClockOfThreads, Rig
 from tests.change.stand_in import StandIn
 from tests.virtual_time import run
 

@@ -2,82 +2,13 @@
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import Mapping
 from pathlib import Path
 
 import msgspec
 import pytest
 
-from gateway.aio.clock import SystemClock
-from gateway.aio.threads import Worker
-from gateway.api.management.access_log import AccessLog
-from gateway.api.management.configuration_files import ConfigurationFiles
-from gateway.api.management.configuration_secrets import SecretsResource
-from gateway.api.management.configuration_setup import configuration_resource
-from gateway.api.management.request import Answer, Caller, Refused, Request, Route
-from gateway.config.credentials import credential_path
-from gateway.disk.filesystem import RealFileSystem
-from gateway.pipeline.flow.access_audit import AccessAudit
-from gateway.pipeline.plan.trial import TrialResult
-from tests.aio.memory import LoopClock
-from tests.change.stand_in import StandIn
-from tests.virtual_time import run
-
-
-class ClockOfThreads(LoopClock):
-    """Threads know the time of day too."""
-
-    def wall_ns(self) -> int:
-        return 1_700_000_000_000_000_000
-
-
-class Rig:
-    """The routes, as a gateway under systemd has them."""
-
-    def __init__(self, folder: Path) -> None:
-        self.given, self.home, self.state = folder / "given", folder / "etc", folder / "state"
-        self.given.mkdir()
-        self.home.mkdir()
-        (self.given / "gateway_root-pw").write_text("x")
-        self.environ = {"CREDENTIALS_DIRECTORY": str(self.given)}
-        self.audit = AccessAudit(RealFileSystem(), folder / "audit")
-        self.files = ConfigurationFiles(RealFileSystem(), self.home, self.state)
-
-    def routes(self) -> dict[str, Route]:
-        """Of secrets by method, and that which applies. Made anew, since each run has a loop of its own."""
-        clock, worker = ClockOfThreads(), Worker("test")
-        log = AccessLog(self.audit, clock=SystemClock(), worker=Worker("audit"))
-        self.gateway = StandIn(self.home, self.state, clock)
-        ports = self.gateway.configuration_ports(self.try_out)
-        whole = configuration_resource(
-            ports, lambda: self.files, state=self.state, clock=clock, worker=worker, log=log
-        )
-        secrets = SecretsResource(
-            self.home, self.state, worker=worker, take_over=whole.change_secret, environ=self.environ
-        )
-        apply = next(one for one in whole.routes() if one.path == "/config/apply")
-        return {**{route.method: route for route in secrets.routes()}, "apply": apply}
-
-    async def try_out(self, _files: Mapping[str, bytes | None]) -> TrialResult:
-        return TrialResult(errors=(), warnings=(), version="1", effect=None)
-
-    def ask(self, method: str, name: str = "", value: str = "", **body: object) -> Answer:
-        """Returns once nothing is on trial any more."""
-        data = msgspec.json.encode(body or {"value": value})
-        request = Request(
-            caller=Caller(name="erik"), method=method, path="", variables={"name": name}, body=data
-        )
-
-        async def main() -> Answer:
-            found = await self.routes()[method].handle(request)
-            await asyncio.gather(*self.gateway.tasks)
-            return found
-
-        return run(main())
-
-    def path(self, name: str) -> Path:
-        return credential_path(name, self.home, self.environ, own=self.state / "credentials")
+from gateway.api.management.request import Refused
+from tests.api.management.management_rig import Rig
 
 
 def test_a_secret_is_set_used_and_forgotten(tmp_path: Path) -> None:

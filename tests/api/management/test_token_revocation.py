@@ -14,7 +14,7 @@ from gateway.api.management.tokens import Tokens
 from gateway.api.users import passwords
 from gateway.api.users.store import Role, UserStore
 from gateway.cli.users_cli import user
-from tests.api.management.test_access import PASSWORD, Gate
+from tests.api.management.management_rig import PASSWORD, Gate
 
 
 @pytest.fixture

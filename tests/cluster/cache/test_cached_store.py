@@ -1,18 +1,17 @@
 """A copy of a real member's store: quick, right, and there while the member is away."""
 
 import asyncio
-from contextlib import AsyncExitStack, asynccontextmanager
+from contextlib import AsyncExitStack
 
 import pytest
 
-from gateway.aio.clock import SystemClock
-from gateway.aio.threads import Worker
 from gateway.cluster import watchers
 from gateway.cluster.cache import store as store_module
 from gateway.cluster.cache.file import CacheFile, Copy, KnownRevision
-from gateway.cluster.cache.store import CachedStore, Settings, Unreached
+from gateway.cluster.cache.store import Unreached
 from gateway.core.errors import GatewayError, StorageError
-from tests.cluster.test_refusals import a_member, certificates, client_of
+from tests.cluster.cache.cache_rig import Site, until, value_of
+from tests.cluster.credentials import certificates
 
 __all__ = ["certificates"]
 
@@ -23,66 +22,9 @@ def _in_a_hurry(monkeypatch):
     monkeypatch.setattr(store_module, "PAUSE_S", 0.02)
 
 
-class Site:
-    """A member that comes and goes, and a gateway outside with its copy."""
-
-    def __init__(self, folder, certificates):
-        self.folder, self.certificates = folder, certificates
-        self.member = None
-        self.asked = 0
-
-    @asynccontextmanager
-    async def reached(self):
-        async with a_member(self.folder / "member", self.certificates) as self.member:
-            yield client_of(self.member, self.certificates, patience_s=20)
-        self.member = None
-
-    @asynccontextmanager
-    async def _connect(self):
-        if self.member is None:
-            raise GatewayError("nobody is there")
-        async with client_of(self.member, self.certificates, patience_s=20) as client:
-            look = client.look
-
-            async def counted(*range_):
-                self.asked += 1
-                return await look(*range_)
-
-            client.look = counted
-            yield client
-
-    @asynccontextmanager
-    async def cache(self, files=None, **settings):
-        settings = {"bytes_max": 1_000_000, "keep_s": 3600.0, "is_back": False} | settings
-        cache = CachedStore(
-            self._connect,
-            CacheFile(self.folder / "cache"),
-            Settings(**settings),
-            clock=SystemClock(),
-            worker=Worker("test"),
-            files=files,
-        )
-        running = asyncio.ensure_future(cache.run())
-        try:
-            yield cache
-        finally:
-            running.cancel()
-            await asyncio.gather(running, return_exceptions=True)
-
-
-async def until(condition):
-    async with asyncio.timeout(30):
-        while not condition():  # noqa: ASYNC110 - nobody tells
-            await asyncio.sleep(0.005)
-
-
 @pytest.fixture
 def site(tmp_path, certificates):
     return Site(tmp_path, certificates)
-
-
-def value_of(answer):
-    return answer.copy.value
 
 
 def test_what_was_asked_for_once_is_here_and_follows_the_store(site):

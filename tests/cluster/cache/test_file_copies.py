@@ -20,8 +20,8 @@ from gateway.cluster.peers import MemberAddress
 from gateway.cluster.wire.files import FileReference
 from gateway.core.errors import GatewayError
 from gateway.disk.filesystem import RealFileSystem
-from tests.cluster.cache.test_cached_store import Site, until, value_of
-from tests.cluster.test_refusals import NAME, certificates
+from tests.cluster.cache.cache_rig import Site, until, value_of
+from tests.cluster.credentials import NAME, certificates
 
 __all__ = ["certificates"]
 

@@ -15,7 +15,7 @@ from gateway.cluster.consensus.zab.messages import Ack, AckEpoch, FollowerInfo, 
 from gateway.core.errors import LocalProtocolError
 from tests.cluster.consensus.dialects import RAFT, ZAB, Dialect
 from tests.cluster.consensus.stage import Stage
-from tests.cluster.consensus.test_raft_paper import do, send, told
+from tests.cluster.consensus.steps import do, send, told
 
 both = pytest.mark.parametrize("dialect", [RAFT, ZAB], ids=["raft", "zab"])
 

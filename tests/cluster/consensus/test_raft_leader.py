@@ -6,7 +6,7 @@ from gateway.cluster.consensus.raft.messages import Append, Appended
 from gateway.cluster.consensus.raft.progress import Pace, Progress
 from gateway.cluster.consensus.strategy import Members
 from tests.cluster.consensus.stage import ELECTION_NS
-from tests.cluster.consensus.test_raft_paper import do, led, send, staged, told
+from tests.cluster.consensus.steps import do, led, send, staged, told
 
 
 def test_a_lease_ends_when_others_may_be_elected() -> None:

@@ -13,7 +13,7 @@ from gateway.cluster.consensus.raft.saved import Saved
 from gateway.cluster.consensus.strategy import Kind, Members, Record, Snapshot
 from gateway.core.errors import InvariantError, LocalProtocolError
 from tests.cluster.consensus.stage import Stage
-from tests.cluster.consensus.test_raft_paper import do, led, send, told
+from tests.cluster.consensus.steps import do, led, send, told
 
 MEMBERS = Members((1, 2, 3))
 

@@ -6,53 +6,15 @@ each docstring is its section there. What goes wrong where a sentence is not kep
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
-from typing import Any
-
 import msgspec
 import pytest
 
 from gateway.cluster.consensus.raft.messages import Append, Appended, Vote, Voted
 from gateway.cluster.consensus.raft.saved import Promise
 from gateway.cluster.consensus.raft.settings import Settings
-from gateway.cluster.consensus.strategy import Audit, Kind, Members, Record
-from tests.cluster.consensus.stage import ELECTION_NS, MS, Actor, Stage
-
-
-def staged(*voters: int, **settings: Any) -> Stage:
-    stage = Stage("paper")
-    do(stage.begin(*voters, **settings))
-    return stage
-
-
-def led(*voters: int, **settings: Any) -> Stage:
-    """By member 1, in term 1, whose first entry is decided."""
-    stage = staged(*voters, **settings)
-    do(stage.elect(1, *voters[1:]))
-    do(stage.settle())
-    return stage
-
-
-def do(told: Iterable[str]) -> list[str]:
-    return list(told)
-
-
-def told(stage: Stage, number: int) -> Audit:
-    audit: Audit = stage.actors[number].strategy.audit()
-    return audit
-
-
-def send(stage: Stage, sender: int, to: int, message: object) -> None:
-    stage.actors[to].strategy.step(sender, message, stage.now_ns)
-    do(stage.actors[to].pump())
-
-
-def begin_with(stage: Stage, number: int, terms: Sequence[int]) -> None:
-    """A member whose log has entries of these terms."""
-    actor = stage.actors.setdefault(number, Actor(stage, number))
-    actor.log = [Record(Kind.COMMAND, index, term, b"%d" % term) for index, term in enumerate(terms, 1)]
-    do(stage.start(number))
-
+from gateway.cluster.consensus.strategy import Kind, Members, Record
+from tests.cluster.consensus.stage import ELECTION_NS, MS
+from tests.cluster.consensus.steps import begin_with, do, led, send, staged, told
 
 # Elections
 

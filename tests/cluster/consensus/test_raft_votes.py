@@ -7,7 +7,7 @@ from typing import Any
 from gateway.cluster.consensus.raft.messages import Append, Appended, TakeOver, Vote, Voted
 from gateway.cluster.consensus.strategy import Kind, Members, Record, Snapshot
 from tests.cluster.consensus.stage import ELECTION_NS, Stage
-from tests.cluster.consensus.test_raft_paper import begin_with, do, led, send, staged, told
+from tests.cluster.consensus.steps import begin_with, do, led, send, staged, told
 
 
 def answer(stage: Stage, sender: int, to: int, message: object) -> Any:

@@ -7,11 +7,8 @@ import pytest
 from gateway.cluster.consensus.pbft import clients
 from tests.cluster.consensus.liar_schedule import LiarSchedule
 from tests.cluster.consensus.random_schedule import ALGORITHMS, RandomSchedule
+from tests.cluster.consensus.steps import REMEMBERED, SEEDS, STEPS
 from tests.seeds import seeds
-
-SEEDS = 90  # of each algorithm
-STEPS = 1200
-REMEMBERED = 6  # requests of a client: few, so that older ones are asked for again
 
 
 @seeds(15, of=SEEDS)

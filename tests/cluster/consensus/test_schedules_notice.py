@@ -22,7 +22,7 @@ from gateway.core.errors import InvariantError
 from tests.cluster.consensus.laws import Broken
 from tests.cluster.consensus.liar_schedule import LiarSchedule
 from tests.cluster.consensus.random_schedule import RandomSchedule
-from tests.cluster.consensus.test_random_schedules import REMEMBERED, SEEDS, STEPS
+from tests.cluster.consensus.steps import REMEMBERED, SEEDS, STEPS
 
 Patch = pytest.MonkeyPatch
 

@@ -22,8 +22,7 @@ from gateway.cluster.consensus.zab.saved import Accepted
 from gateway.cluster.consensus.zab.zab import Zab
 from tests.cluster.consensus.dialects import ZAB
 from tests.cluster.consensus.stage import Stage
-from tests.cluster.consensus.test_raft_paper import begin_with, do, told
-from tests.cluster.consensus.test_zab_members import MEMBERS, SETTINGS, say
+from tests.cluster.consensus.steps import MEMBERS, SETTINGS, begin_with, do, say, told
 
 HISTORY = (1, 1, 1, 4, 4, 5, 5, 6, 6, 6)
 

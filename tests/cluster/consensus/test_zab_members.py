@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from itertools import pairwise
-from typing import Any
 
 import pytest
 
@@ -22,26 +21,14 @@ from gateway.cluster.consensus.zab.messages import (
     Vote,
 )
 from gateway.cluster.consensus.zab.saved import Saved
-from gateway.cluster.consensus.zab.settings import Settings
 from gateway.cluster.consensus.zab.zab import Zab
 from gateway.core.errors import InvariantError, LocalProtocolError
-
-MEMBERS = Members((1, 2, 3))
-SETTINGS = Settings()
+from tests.cluster.consensus.steps import MEMBERS, SETTINGS, say
 
 
 def begin() -> Zab:
     algorithm = ZabAlgorithm(SETTINGS)
     return algorithm.start(1, algorithm.fold(MEMBERS), seed=1, now_ns=0)
-
-
-def say(member: Zab, now_ns: int = 0) -> list[Any]:
-    """Everything it wants to send, its disk being quick."""
-    said = []
-    while (ready := member.ready(now_ns)) is not None:
-        member.persisted(ready.id)
-        said += [(one.to, one.message) for one in (*ready.send, *ready.send_durable)]
-    return said
 
 
 def elect(member: Zab, leader: int) -> int:

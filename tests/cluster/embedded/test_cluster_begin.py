@@ -10,34 +10,14 @@ from gateway.aio.clock import SystemClock
 from gateway.aio.supervisor import Supervisor
 from gateway.api.answers import Pending, Response
 from gateway.cluster.api import ClusterRequest, Interest, answer_cluster, interest_of, request_of
-from gateway.cluster.config import ClusterSection
 from gateway.cluster.embedded.begin import begin
 from gateway.cluster.embedded.service import EmbeddedMember
 from gateway.cluster.plan import cluster_lines
-from gateway.config.load import load
-from gateway.config.site import Site
 from gateway.core.errors import ConfigError, GatewayError
 from gateway.disk.filesystem import RealFileSystem
-from gateway.pipeline.plan.kinds import kinds
 from gateway.pipeline.views.source import ClusterView
+from tests.cluster.embedded.cluster_site import section_of, site
 from tests.virtual_time import run
-
-THREE = '{1: "127.0.0.1:7401", 2: "127.0.0.1:7402", 3: "127.0.0.1:7403"}'
-
-
-def site(folder: Path, *, member: int = 1, name: str = "plant", members: str = THREE) -> Path:
-    folder.mkdir(exist_ok=True)
-    (folder / "gateway.yaml").write_text(
-        "version: 1\ngateway: {name: gw}\n"
-        f"cluster: {{name: {name}, member: {member}, members: {members}}}\n"
-    )
-    return folder
-
-
-def section_of(config: Path) -> tuple[Site, ClusterSection]:
-    found = load(config, kinds())
-    assert found.cluster is not None
-    return found, found.cluster
 
 
 def view_of(config: Path, state: Path) -> ClusterView:

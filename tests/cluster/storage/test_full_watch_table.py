@@ -10,7 +10,7 @@ from gateway.cluster.storage.components import SiteProgress, storage_components
 from gateway.cluster.storage.generated import storage_service_pb2 as m
 from gateway.core.components import ListenerLoad
 from tests.cluster.storage.serving import refusal, serving
-from tests.pipeline.status.test_model import Plant
+from tests.pipeline.status.status_rig import Plant
 
 
 def test_a_refused_watch_degrades_the_server(monkeypatch: pytest.MonkeyPatch) -> None:

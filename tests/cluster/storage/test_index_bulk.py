@@ -15,8 +15,8 @@ from gateway.cluster.storage.index import EntryIndex
 from gateway.cluster.wire.changes import Change, Item
 from gateway.cluster.wire.commands import Put, Transaction
 from gateway.cluster.wire.watch import Update
+from tests.cluster.storage.index_rig import count, following
 from tests.cluster.storage.objects.site import until
-from tests.cluster.storage.test_indexer import count, following
 from tests.patience import patience
 
 

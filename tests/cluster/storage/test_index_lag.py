@@ -10,8 +10,8 @@ import pytest
 
 from gateway.cluster.storage import indexer as module
 from gateway.cluster.wire.commands import Put
+from tests.cluster.storage.index_rig import following
 from tests.cluster.storage.objects.site import until
-from tests.cluster.storage.test_indexer import following
 from tests.patience import patience
 
 

@@ -18,8 +18,8 @@ from gateway.cluster.storage.generated import storage_service_pb2 as schema
 from gateway.cluster.storage.index import EntryIndex
 from gateway.cluster.storage.queries import Query
 from gateway.cluster.wire.commands import Delete, Put, Transaction
+from tests.cluster.storage.index_rig import count, following
 from tests.cluster.storage.plain_store import PlainStore
-from tests.cluster.storage.test_indexer import count, following
 from tests.declared_limits import reaches
 
 

@@ -4,44 +4,17 @@ from __future__ import annotations
 
 import asyncio
 import threading
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
 from pathlib import Path
 
 import pytest
 
 from gateway.cluster.storage import indexer as module
-from gateway.cluster.storage.copy import StoreCopy
-from gateway.cluster.storage.generated import storage_service_pb2 as schema
 from gateway.cluster.storage.index import EntryIndex
-from gateway.cluster.storage.indexer import Indexer
-from gateway.cluster.storage.queries import Query
 from gateway.cluster.wire.commands import Put
 from gateway.core.errors import StorageError, StorageFull
+from tests.cluster.storage.index_rig import count, following
 from tests.cluster.storage.objects.site import until
-from tests.cluster.storage.store_engine import StoreEngine
 from tests.patience import patience
-
-
-@asynccontextmanager
-async def following(path: Path) -> AsyncIterator[tuple[StoreEngine, Indexer]]:
-    engine = StoreEngine()
-    copy = StoreCopy(engine)
-    indexer = Indexer(path, copy)
-    tasks = [asyncio.create_task(copy.run()), asyncio.create_task(indexer.run())]
-    try:
-        async with asyncio.timeout(patience(20)):
-            yield engine, indexer
-    finally:
-        for task in tasks:
-            task.cancel()
-        await asyncio.wait(tasks)
-        await indexer.close()
-
-
-async def count(indexer: Indexer) -> int:
-    page = await indexer.query(Query(schema.QueryRequest(page_size=1000)), may_read=lambda _: True)
-    return len(page.entries)
 
 
 def test_a_file_that_is_damaged_while_it_is_used_is_made_anew(

@@ -10,7 +10,7 @@ import pytest
 
 from gateway.cluster.storage.generated import storage_service_pb2 as m
 from gateway.cluster.storage.limits import PAGE_BYTES
-from tests.cluster.storage.applications.test_administration import in_loop
+from tests.cluster.storage.applications.application_rig import in_loop
 from tests.cluster.storage.objects.site import members
 from tests.cluster.storage.serving import refusal, serving
 

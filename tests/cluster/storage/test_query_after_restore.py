@@ -11,8 +11,8 @@ import pytest
 from gateway.cluster.storage.index import EntryIndex
 from gateway.cluster.store import Store
 from gateway.cluster.wire.commands import Put
+from tests.cluster.storage.index_rig import count, following
 from tests.cluster.storage.objects.site import until
-from tests.cluster.storage.test_indexer import count, following
 from tests.patience import patience
 
 

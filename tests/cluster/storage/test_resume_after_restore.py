@@ -12,11 +12,10 @@ from gateway.cluster.storage.generated import storage_service_pb2 as m
 from gateway.cluster.storage.generated.error_pb2 import REASON_COMPACTED
 from gateway.cluster.store import Store
 from gateway.cluster.wire.commands import Put
-from tests.cluster.storage.engines import test_etcd_engine as with_etcd
-from tests.cluster.storage.engines import test_nats_engine as with_nats
+from tests.cluster.storage.engines import etcd_rig, nats_rig
 from tests.cluster.storage.engines.etcd_members import EtcdMembers
+from tests.cluster.storage.engines.etcd_rig import restore_etcd
 from tests.cluster.storage.engines.nats_servers import NatsServers
-from tests.cluster.storage.engines.test_engine_recovery import restore_etcd
 from tests.cluster.storage.objects.site import until
 from tests.cluster.storage.serving import refusal, serving
 
@@ -105,7 +104,7 @@ async def check_real_restore(engine, save, restore):
 def test_with_a_restored_etcd(tmp_path):
     async def run(etcd):
         file = tmp_path / "saved.db"
-        async with with_etcd.opened(etcd) as engine:
+        async with etcd_rig.opened(etcd) as engine:
             await check_real_restore(
                 engine, lambda: etcd.control("snapshot", "save", str(file)), lambda: restore_etcd(etcd, file)
             )
@@ -126,7 +125,7 @@ def test_with_a_restored_nats(tmp_path):
             shutil.copytree(source, target)
             nats.start(0)
 
-        async with with_nats.opened(nats, "plant") as engine:
+        async with nats_rig.opened(nats, "plant") as engine:
             await check_real_restore(engine, lambda: replace(data, backup), lambda: replace(backup, data))
 
     with NatsServers(tmp_path) as nats:

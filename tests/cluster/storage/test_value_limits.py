@@ -8,8 +8,10 @@ import grpc
 import pytest
 
 from gateway.cluster.storage import limits
+from gateway.cluster.storage.generated import entry_pb2 as e
+from gateway.cluster.storage.generated import storage_service_pb2 as m
+from tests.cluster.storage.service_checks import write
 from tests.cluster.storage.serving import refusal, serving
-from tests.cluster.storage.test_storage_service import e, m, write
 from tests.declared_limits import reaches
 
 

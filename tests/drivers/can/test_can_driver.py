@@ -5,8 +5,7 @@ from __future__ import annotations
 import asyncio
 import struct
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import asynccontextmanager, suppress
+from collections.abc import Awaitable, Callable
 
 import can
 import msgspec
@@ -20,34 +19,10 @@ from drivers.can.frame_words import FrameWords
 from drivers.can.wire.frame import EXTENDED
 from gateway.core import quality as q
 from gateway.core.batch import Kind
+from tests.drivers.can.driver_rig import SITE, running
 from tests.drivers.can.rig import Received, command, make, until
 from tests.drivers.can.scripted_protocol import ScriptedProtocol
 from tests.drivers.can.udp_as_can import CAN0, UdpWire
-
-SITE = """
-links: {{bus: {{driver: can, {link}, reconnect: {{min: 10ms, max: 20ms}}}}}}
-scan: {{fast: 50ms, at-once: continuous}}
-devices:
-  pump:
-    link: bus
-    tags:
-      speed: {{at: "0x123:0|8@1+", scan: fast, write: {{}}}}
-      run: {{at: "0x124:8|8@1+", type: bool, scan: fast}}
-      level: {{at: "0x0123x:0|8@1+", scan: at-once}}
-  fan: {{link: bus, tags: {{speed-2: {{at: "0x123:8|8@1+", scan: at-once}}}}}}
-"""
-
-
-@asynccontextmanager
-async def running(driver: CanDriver) -> AsyncIterator[None]:
-    """As the supervisor runs it."""
-    task = asyncio.create_task(driver.run())
-    try:
-        yield
-    finally:
-        task.cancel()
-        with suppress(asyncio.CancelledError):
-            await task
 
 
 class Interface:

@@ -12,8 +12,8 @@ from drivers.can.assemble import LinkParts, compile_link
 from gateway.config.load import load
 from gateway.core.alarms import Fault, FaultReportingDriver, FaultReportingLink
 from gateway.pipeline.plan.kinds import kinds
+from tests.drivers.can.driver_rig import running
 from tests.drivers.can.rig import Received, SystemClock, until
-from tests.drivers.can.test_can_driver import running
 
 SITE = """
 version: 1

@@ -6,27 +6,8 @@ import pytest
 
 from drivers.can.wire.canopen.network import HeartbeatConsumer, State
 from tests.drivers.can.canopen_network import Network
+from tests.drivers.can.driver_rig import pump, send
 from tests.drivers.can.j1939_bench import MS, Bench, S
-from tests.drivers.can.signals_rig import Rig
-
-PLAIN = """devices:
-  pump:
-    link: bus
-    tags:
-      speed: {{at: "0x101:0|8@1+", {keys}}}
-      door: {{at: "0x102:0|8@1+"}}
-      {more}
-"""
-
-
-def pump(folder, keys="", more=""):
-    return Rig(folder, PLAIN.format(keys=keys, more=more))
-
-
-def send(rig, count, period_ms, *, counts=False):
-    for number in range(count):
-        rig.receive(0x101, f"07{number % 256 if counts else 0:02x}")
-        rig.pass_ms(period_ms)
 
 
 @pytest.mark.parametrize(

@@ -16,9 +16,9 @@ from drivers.can.assemble import compile_link
 from drivers.can.driver import CanDriver
 from gateway.config.load import load
 from gateway.pipeline.plan.kinds import kinds
+from tests.drivers.can.driver_rig import running
 from tests.drivers.can.rig import Received, SystemClock, command, until
 from tests.drivers.can.slcan_wire import slcan_wire
-from tests.drivers.can.test_can_driver import running
 from tests.line_peer import LinePeer, line_peer
 from tests.peers import require
 

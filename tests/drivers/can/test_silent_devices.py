@@ -4,8 +4,8 @@ import asyncio
 
 import can
 
+from tests.drivers.can.driver_rig import SITE, running
 from tests.drivers.can.rig import Received, command, make, until
-from tests.drivers.can.test_can_driver import SITE, running
 
 
 def test_a_silent_device_takes_commands() -> None:

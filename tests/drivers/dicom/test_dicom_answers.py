@@ -6,7 +6,6 @@ import asyncio
 import threading
 from pathlib import Path
 
-import pydicom.data
 import pytest
 from pydicom.filereader import read_file_meta_info
 from pynetdicom import AE, evt
@@ -17,8 +16,8 @@ from drivers.dicom.out_of_resources import POSTPONED_MAX, Action, OutOfResources
 from gateway.core.document import Document
 from gateway.core.document_transport import ConfirmationFollows, OutgoingDocument
 from gateway.core.errors import LinkError
+from tests.drivers.dicom.sample_image import IMAGE
 
-IMAGE = Path(pydicom.data.__file__).parent / "test_files/CT_small.dcm"
 OVERTAKEN = ["waits", "waits", "postponed", "stored", "postponed", "stored", "refused"]
 OUTAGE = ["waits", "waits", *["postponed"] * 4]
 EXPECTED = {

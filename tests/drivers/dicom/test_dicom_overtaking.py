@@ -16,7 +16,7 @@ from drivers.dicom.versions import OpenVersions
 from gateway.core.document import Document
 from gateway.core.document_transport import ConfirmationFollows, OutgoingDocument
 from gateway.core.errors import LinkError
-from tests.drivers.dicom.test_dicom_answers import IMAGE
+from tests.drivers.dicom.sample_image import IMAGE
 
 
 def version(patient: str) -> OutgoingDocument:

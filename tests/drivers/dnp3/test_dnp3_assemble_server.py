@@ -18,48 +18,13 @@ from drivers.dnp3.wire.events import Asked
 from drivers.dnp3.wire.fragment import Fragment
 from drivers.dnp3.wire.terms import FUNCTIONS, Function, Qualifier
 from gateway.aio.clock import SystemClock
-from gateway.config.load import ConfigErrors, load
+from gateway.config.load import ConfigErrors
 from gateway.core.batch import Batch
 from gateway.core.command import CommandResult, Outcome
 from gateway.core.point import Priority, Value
 from gateway.pipeline.flow.image import Image
-from gateway.pipeline.plan.compiled import Compiled, compile_site
-from gateway.pipeline.plan.kinds import kinds
 from gateway.pipeline.plan.subscriptions import columns_of, kept_of
-
-SITE = """
-version: 1
-gateway: {name: g}
-links:
-  plc: {driver: modbus, host: 10.0.0.1}
-  scada: {driver: dnp3, role: outstation, listen: 10.0.0.9MORE}
-templates:
-  pump:
-    tags:
-      speed: {at: "hr:1", type: float32, write: {}}
-      state: {at: "hr:3", type: uint16, priority: alarm}
-      on: {at: "co:1", write: {}}
-      name: {at: "hr:4", type: string, length: 4}
-devices:
-  p1: {link: plc, unit: 1, use: pump}
-  p2: {link: plc, unit: 2, use: pump}
-expose:
-  - link: scada
-    points:
-"""
-POINTS = (
-    'p*/speed: {at: "ao:0", stride: 1, write: true}',
-    'p*/state: {at: "ctr:4", stride: 1}',
-    'p*/on: {at: "bo:0", stride: 1, write: true}',
-    'p*/name: {at: "os:0", stride: 1}',
-)
-
-
-def compiled(folder: Path, *points: str, more: str = "", entries: str = "") -> Compiled:
-    text = SITE.replace("MORE", more) + "".join(f"      {point}\n" for point in points) + entries
-    (folder / "gateway.yaml").write_text(text)
-    return compile_site(load(folder, kinds()))
-
+from tests.drivers.dnp3.outstation_rig import POINTS, compiled
 
 FAULTS: dict[str, tuple[str, ...]] = {
     "p2/speed at ai:1, where p1/speed is already, expected an index of its own": ('p*/speed: {at: "ai:1"}',),

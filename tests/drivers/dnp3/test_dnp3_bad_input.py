@@ -8,15 +8,14 @@ import logging
 import pytest
 
 from drivers.dnp3.journal_writer import HELD, HELD_MAX
-from drivers.dnp3.wire import fragment as fragments
 from drivers.dnp3.wire import objects as codec
 from drivers.dnp3.wire.fragment import Fragment
 from drivers.dnp3.wire.terms import Function, Indications
-from drivers.dnp3.wire.transport import segments
 from gateway.core.command import Outcome
 from tests.declared_limits import reaches
 from tests.drivers.dnp3.far import Far, Outstation, Rig, driven
 from tests.drivers.dnp3.link_frames import data_frame
+from tests.drivers.dnp3.master_rig import say
 from tests.drivers.dnp3.plant import ONLINE
 
 SITE = """
@@ -27,18 +26,6 @@ devices:
     remote: 10
     tags: {voltage: {at: "ai:2"}, current: {at: "ai:3"}, lamp: {at: "bo:1", write: {}}}
 """
-
-
-def say(rig: Rig, fragment: Fragment, *, spoil: bool = False) -> None:
-    """The outstation says something that no session of ours would."""
-    frames = [
-        data_frame(from_master=False, destination=1, source=10, segment=one)
-        for one in segments(fragments.encode(fragment), 0)
-    ]
-    octets = bytearray(b"".join(frames))
-    if spoil:
-        octets[12] ^= 0xFF
-    rig.far.network.wire.feed(bytes(octets))
 
 
 def unsolicited(sequence: int, value: float, objects: bytes = b"") -> Fragment:

@@ -14,8 +14,8 @@ from drivers.dnp3.wire.terms import Flag, Function, Indications
 from gateway.core.errors import StorageError
 from gateway.disk.whole import WholeFile
 from gateway.pipeline.delivery.server_event_log import FILE
+from tests.drivers.dnp3.outstation_rig import frame, served
 from tests.drivers.dnp3.outstation_site import Centre, OutstationSite
-from tests.drivers.dnp3.test_dnp3_served import frame, served
 from tests.virtual_time import run
 
 COUNTERS = """\

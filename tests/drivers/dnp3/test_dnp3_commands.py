@@ -12,30 +12,9 @@ from drivers.dnp3.wire.terms import Function, Indications, Status
 from gateway.core.command import Outcome
 from tests.declared_limits import reaches
 from tests.drivers.dnp3.far import Far, Outstation, Rig, driven
+from tests.drivers.dnp3.master_rig import SITE
 from tests.drivers.dnp3.plant import ONLINE
 from tests.drivers.iec104.plant import command
-
-SITE = """
-links: {line: {driver: dnp3, host: 10.0.0.5}}
-devices:
-  rtu:
-    link: line
-    remote: 10
-    tags:
-      breaker: {at: "dbi:1"}
-      trip:
-        at: "bo:2"
-        write:
-          mode: sbo
-          on: {op: pulse_on, tcc: close, on_time: 500ms, count: 2, off_time: 50ms}
-          off: {op: pulse_on, tcc: trip, on_time: 400ms}
-      lamp: {at: "bo:1", write: {}}
-      horn: {at: "bo:3", write: {mode: direct_no_ack, verify: none}}
-      shown: {at: "bo:0", write: {verify: readback, shown_by: breaker, within: 3s}}
-      level: {at: "ao:1", write: {min: 0, max: 3000}}
-      count: {at: "ao:2", type: int, write: {mode: sbo, size: int16}}
-      exact: {at: "ao:3", write: {size: float64, verify: readback, within: 3s}}
-"""
 
 
 def crobs(rig: Rig) -> list[tuple[str, tuple[int, ...], list[int]]]:

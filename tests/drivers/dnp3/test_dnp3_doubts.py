@@ -12,8 +12,7 @@ from drivers.dnp3.wire.terms import Indications, Status
 from gateway.core.command import Outcome
 from gateway.core.quality import describe
 from tests.drivers.dnp3.far import Rig, driven
-from tests.drivers.dnp3.test_dnp3_commands import SITE
-from tests.drivers.dnp3.test_dnp3_intake import taken
+from tests.drivers.dnp3.master_rig import SITE, taken
 from tests.virtual_time import now_ns
 
 

@@ -12,17 +12,16 @@ import pytest
 
 from drivers.dnp3.assemble import make_driver
 from drivers.dnp3.driver import Dnp3Driver
-from gateway.aio.clock import SystemClock
 from gateway.core.command import Command, Outcome
 from gateway.core.point import Value
 from gateway.features.demo.ports import free_port
 from tests.certificates import Authority
 from tests.drivers.dnp3.far import parts_of
-from tests.drivers.dnp3.pump import News, Peer, opendnp3
-from tests.drivers.iec104.plant import Shown
+from tests.drivers.dnp3.master_rig import Seen, Trusted
+from tests.drivers.dnp3.pump import Peer, opendnp3
 from tests.patience import patience
 from tests.peers import require
-from tests.system.test_server_transports import Line
+from tests.system.remote_peers import Line
 
 WHEN_MS = 1_772_600_767_890
 SITE = """
@@ -45,26 +44,6 @@ devices:
       refusing_too: {at: "ao:4", write: {}}
       text: {at: "os:2"}
 """
-
-
-class Trusted(SystemClock):
-    """Synchronised, whatever this machine says of itself."""
-
-    def is_synchronised(self) -> bool:
-        return True
-
-
-class Seen(Shown, News):
-    """A sink that tells of what it is given."""
-
-    def __init__(self) -> None:
-        Shown.__init__(self)
-        News.__init__(self)
-
-    def put(self, batch):  # type: ignore[no-untyped-def]  # as the one it extends
-        paper = Shown.put(self, batch)
-        self.tell()
-        return paper
 
 
 class Rig:

@@ -20,7 +20,7 @@ from tests.certificates import Authority
 from tests.client.shown import Shown
 from tests.declared_limits import reaches
 from tests.drivers.dnp3.far import parts_of
-from tests.drivers.dnp3.test_dnp3_wiring import SITE, Station
+from tests.drivers.dnp3.wiring_rig import SITE, Station
 from tests.patience import patience
 from tests.peers import LOOPBACK
 

@@ -6,46 +6,21 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from drivers.dnp3.assemble import make_intake
 from drivers.dnp3.place import FAMILY_OF
 from drivers.dnp3.reading import read_values
 from drivers.dnp3.wire import objects as codec
 from drivers.dnp3.wire.layouts import BITS, LAYOUTS
-from drivers.dnp3.wire.objects import Objects, ObjectsError
+from drivers.dnp3.wire.objects import ObjectsError
 from drivers.dnp3.wire.terms import Function
 from gateway.core import quality as q
-from gateway.core.batch import Batch, Cause
+from gateway.core.batch import Cause
 from gateway.core.quality import describe
-from tests.drivers.dnp3.far import parts_of
+from tests.drivers.dnp3.master_rig import taken
 
-PARTS = parts_of(
-    """
-links: {line: {driver: dnp3, host: 10.0.0.5}}
-devices:
-  rtu:
-    link: line
-    remote: 10
-    read: [{points: "ai:0", every: 1s}]
-    tags:
-"""
-    + "".join(
-        f'      {key}-{index}: {{at: "{key}:{index}"}}\n'
-        for key in ("bi", "dbi", "bo", "boc", "ctr", "fctr", "ai", "fai", "ao", "aoc", "os")
-        for index in range(4)
-    )
-    + '      whole: {at: "ai:9", type: int}\n'
-)
 FIELDS = {"flags": 1, "status": 0, "value": 5, "time": 1_772_600_767_890, "delay": 7}
 VARIATIONS = sorted(
     (group, variation) for group, variation in {**LAYOUTS, **BITS} if group in FAMILY_OF and group < 110
 )
-
-
-def taken(*objects: Objects, cause: Cause = Cause.INTEGRITY) -> list[Batch]:
-    intake = make_intake(PARTS.remotes[0])
-    for one in objects:
-        intake.take(one, cause=cause, has_time=True, received_ns=1, monotonic_ns=1)
-    return intake.gathered.batches(received_ns=1, monotonic_ns=1)
 
 
 @pytest.mark.parametrize(("group", "variation"), VARIATIONS, ids=str)

@@ -12,8 +12,8 @@ from drivers.dnp3.wire.fragment import Fragment
 from drivers.dnp3.wire.objects import Objects
 from drivers.dnp3.wire.terms import Function, Indications
 from tests.drivers.dnp3.far import Far, Outstation, Rig, driven
+from tests.drivers.dnp3.master_rig import say
 from tests.drivers.dnp3.plant import ONLINE
-from tests.drivers.dnp3.test_dnp3_bad_input import say
 
 SITE = """
 links: {line: {driver: dnp3, host: 10.0.0.5%s}}

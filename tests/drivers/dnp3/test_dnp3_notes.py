@@ -12,8 +12,8 @@ from drivers.dnp3.wire.controls import analog_output, crob
 from drivers.dnp3.wire.fragment import Fragment
 from drivers.dnp3.wire.terms import Function, Indications, Operation, Status, TripClose
 from gateway.core.command import Outcome
+from tests.drivers.dnp3.outstation_rig import frame
 from tests.drivers.dnp3.outstation_site import Centre, OutstationSite
-from tests.drivers.dnp3.test_dnp3_served import frame
 from tests.virtual_time import run
 
 EXPOSED = """\

@@ -14,7 +14,7 @@ from drivers.dnp3.assemble import make_driver
 from gateway.core.command import Command, Outcome
 from tests.client.simulate.simulator import simulator
 from tests.drivers.dnp3.far import parts_of
-from tests.drivers.dnp3.test_dnp3_driver_interop import Seen, Trusted
+from tests.drivers.dnp3.master_rig import Seen, Trusted
 from tests.patience import patience
 from tests.peers import LOOPBACK, require
 

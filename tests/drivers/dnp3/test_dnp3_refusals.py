@@ -13,7 +13,7 @@ from drivers.dnp3.wire.events import Event
 from drivers.dnp3.wire.terms import Broadcast, Function, Indications, Status
 from gateway.core.command import CommandResult, Outcome, RefusalCause
 from tests.drivers.dnp3.far import Far, Outstation, Rig, driven
-from tests.drivers.dnp3.test_dnp3_commands import SITE
+from tests.drivers.dnp3.master_rig import SITE
 
 REJECTED, EXPIRED, UNKNOWN = Outcome.REJECTED, Outcome.EXPIRED, Outcome.UNKNOWN
 

@@ -20,8 +20,8 @@ from gateway.config.load import ConfigErrors
 from gateway.core.command import Outcome
 from gateway.core.errors import ConfigError
 from tests.drivers.dnp3.far import Far, Outstation, Rig, driven, parts_of
+from tests.drivers.dnp3.outstation_rig import POINTS, compiled
 from tests.drivers.dnp3.outstation_site import Centre, OutstationSite
-from tests.drivers.dnp3.test_dnp3_assemble_server import POINTS, compiled
 from tests.virtual_time import now_ns, run
 
 KEY = bytes(range(16))

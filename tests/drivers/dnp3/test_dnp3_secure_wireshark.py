@@ -16,10 +16,9 @@ from drivers.dnp3.wire.secure_master import SecureMasterSession
 from drivers.dnp3.wire.secure_outstation import SecureOutstationSession
 from drivers.dnp3.wire.security_settings import SecuritySettings
 from drivers.dnp3.wire.terms import Function, Operation, Qualifier
+from tests.drivers.dnp3.outstation_rig import ALICE, AUTHORITY, dissect
 from tests.drivers.dnp3.pair import Pair
 from tests.drivers.dnp3.plant import Plant
-from tests.drivers.dnp3.test_dnp3_update_keys import ALICE, AUTHORITY
-from tests.drivers.dnp3.wire.test_dnp3_wireshark import dissect
 
 _OURS = {Function.AUTHENTICATION_REQUEST: "Authentication Request",
          Function.AUTHENTICATION_RESPONSE: "Authentication Response"}  # fmt: skip

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
 from pathlib import Path
-from typing import Any
 
 import pytest
 
@@ -13,47 +11,21 @@ from drivers.dnp3.wire import objects as codec
 from drivers.dnp3.wire import requests
 from drivers.dnp3.wire.controls import analog_output, crob
 from drivers.dnp3.wire.fragment import Fragment
-from drivers.dnp3.wire.link import DIR, PRM, Deframer, Frame, encode
-from drivers.dnp3.wire.master import Acknowledgement, Request
-from drivers.dnp3.wire.objects import Objects
+from drivers.dnp3.wire.link import Deframer, Frame
+from drivers.dnp3.wire.master import Acknowledgement
 from drivers.dnp3.wire.terms import (
     SELF_ADDRESS,
     Broadcast,
     Function,
     Indications,
     Operation,
-    Primary,
     Status,
     TripClose,
 )
-from drivers.dnp3.wire.transport import FIR, segments
+from drivers.dnp3.wire.transport import FIR
+from tests.drivers.dnp3.outstation_rig import frame, is_whole, once, served
 from tests.drivers.dnp3.outstation_site import Centre, OutstationSite
-from tests.virtual_time import now_ns, run
-
-
-def freeze_at(utc_ms: int, interval_ms: int, *points: Objects) -> Request:
-    """Freeze at a time, and again after each interval where it is not 0."""
-    when = codec.single(50, 2, utc_ms, interval_ms)
-    return Request(function=Function.FREEZE_AT_TIME, objects=(when, *(points or (codec.everything(20),))))
-
-
-def served(
-    tmp_path: Path,
-    work: Callable[[OutstationSite, Centre], Awaitable[None]],
-    outstation: str = "",
-    **more: Any,
-) -> None:
-    """Run `work` with a gateway whose points were all read, and a master that has started up."""
-    site = OutstationSite(tmp_path, outstation=outstation and f", {outstation}", **more)
-
-    async def main() -> None:
-        async with site.serving():
-            centre = Centre(site)
-            await centre.start()
-            await centre.until(lambda: len(centre.events_of(22, 0)) > 2)
-            await work(site, centre)
-
-    run(main())
+from tests.virtual_time import now_ns
 
 
 def test_a_master_starts_up_and_is_told_of_every_change_in_order(tmp_path: Path) -> None:
@@ -108,26 +80,6 @@ def test_controls_whose_echo_finds_no_room_are_refused_and_not_done(
         assert await centre.operate(crob(1, Operation.LATCH_ON)) == [Status.SUCCESS]
 
     served(tmp_path, work, f"fragment: {size}")
-
-
-def is_whole(counts: list[int]) -> bool:
-    """Every count once, in order."""
-    return counts == list(range(counts[0], counts[0] + len(counts)))
-
-
-def once(counts: list[int]) -> list[int]:
-    """Without what came again: a report that was on its way when the master asked for none."""
-    found = list(dict.fromkeys(counts))
-    assert len(counts) - len(found) < 200
-    return found
-
-
-def frame(request: Fragment, sequence: int = 0, *, to: int = 10) -> bytes:
-    """A request as a master without manners sends it."""
-    control = DIR | PRM | Primary.UNCONFIRMED_DATA
-    return b"".join(
-        encode(Frame(control, to, 1, part)) for part in segments(fragments.encode(request), sequence)
-    )
 
 
 # --- nothing is lost ----------------------------------------------------------------------------------------

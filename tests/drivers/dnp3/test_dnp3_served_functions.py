@@ -20,8 +20,8 @@ from drivers.dnp3.wire.terms import (
     Function,
     Indications,
 )
+from tests.drivers.dnp3.outstation_rig import frame, freeze_at, is_whole, once, served
 from tests.drivers.dnp3.outstation_site import Centre, OutstationSite
-from tests.drivers.dnp3.test_dnp3_served import frame, freeze_at, is_whole, once, served
 from tests.torture.virtual import LoopWorker
 from tests.virtual_time import now_ns, run
 

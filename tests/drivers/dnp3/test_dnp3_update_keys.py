@@ -9,15 +9,14 @@ import pytest
 from drivers.dnp3.cipher import CIPHER
 from drivers.dnp3.wire import authentication as security
 from drivers.dnp3.wire import fragment as fragments
-from drivers.dnp3.wire import requests, update_keys
+from drivers.dnp3.wire import update_keys
 from drivers.dnp3.wire.authentication import KeyState, Refusal, Statistic
-from drivers.dnp3.wire.controls import crob
-from drivers.dnp3.wire.events import Answered, Event, Unauthenticated
+from drivers.dnp3.wire.events import Event, Unauthenticated
 from drivers.dnp3.wire.fragment import Fragment
 from drivers.dnp3.wire.objects import Objects, encode_one
 from drivers.dnp3.wire.secure_master import SecureMasterSession
 from drivers.dnp3.wire.secure_outstation import SecureOutstationSession
-from drivers.dnp3.wire.terms import Function, Operation
+from drivers.dnp3.wire.terms import Function
 from drivers.dnp3.wire.update_key_change import UpdateKeyChange
 from drivers.dnp3.wire.update_key_receiver import UpdateKeyReceiver
 from drivers.dnp3.wire.update_keys import (
@@ -30,11 +29,10 @@ from drivers.dnp3.wire.update_keys import (
     UserStatus,
 )
 from gateway.core.errors import LocalProtocolError, RemoteProtocolError
+from tests.drivers.dnp3.outstation_rig import ALICE, AUTHORITY, controls
 from tests.drivers.dnp3.pair import KEY, Pair
 from tests.drivers.dnp3.plant import Plant
 
-AUTHORITY = Authority(bytes(range(32)), b"Bay 7")
-ALICE = Credential((KEY,), b"Alice")
 DAY_MS = 86_400_000
 
 
@@ -55,12 +53,6 @@ def change(both: Pair, authority: Authority = AUTHORITY, sequence: int = 1) -> l
 def keys(both: Pair) -> tuple[bytes, ...]:
     assert isinstance(both.master, SecureMasterSession)
     return both.master.credential.keys
-
-
-def controls(both: Pair) -> bool:
-    """Whether the master can still prove who it is."""
-    found = both.ask(requests.direct_operate(crob(1, Operation.LATCH_ON)))
-    return any(isinstance(one, Answered) for one in found)
 
 
 def count(both: Pair, what: Statistic) -> int:

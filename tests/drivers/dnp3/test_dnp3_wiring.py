@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import time
 from collections.abc import AsyncIterator, Awaitable, Callable
 from pathlib import Path
 from typing import Any
@@ -13,10 +12,8 @@ import pytest
 
 from drivers.dnp3.assemble import make_driver
 from drivers.dnp3.driver import Dnp3Driver
-from drivers.dnp3.wire.channel import Channel, StationEvent
-from drivers.dnp3.wire.outstation import OutstationSession
 from gateway.aio.clock import SystemClock
-from gateway.aio.endpoint import Endpoint, Opener
+from gateway.aio.endpoint import Opener
 from gateway.aio.incoming import IncomingOpener
 from gateway.aio.pty import PtyOpener
 from gateway.aio.tcp import TcpOpener
@@ -25,33 +22,10 @@ from gateway.aio.udp import UdpOpener
 from gateway.features.demo.ports import free_port
 from tests.certificates import Authority
 from tests.drivers.dnp3.far import parts_of
-from tests.drivers.dnp3.plant import Plant
+from tests.drivers.dnp3.wiring_rig import SITE, Station
 from tests.drivers.iec104.plant import Shown
 from tests.patience import patience
 from tests.peers import LOOPBACK
-
-SITE = """
-links: {line: {driver: dnp3, reconnect: {min: 10ms, max: 100ms}, LINK}}
-devices: {rtu: {link: line, remote: 10, tags: {a: {at: "ai:3"}}}}
-"""
-
-
-class Station:
-    """An outstation as the owner of a link."""
-
-    def __init__(self, opener: Opener) -> None:
-        plant = Plant(g30=4)
-        plant.points[30][1][3] = 1.5
-        self.session = Channel()
-        self.session.join(OutstationSession(plant), local=10, remote=1, now_ns=0)
-        self.endpoint = Endpoint("station", opener, clock=SystemClock())
-
-    def link_up(self) -> None:
-        self.session.connected(time.monotonic_ns())
-
-    def link_events(self, events: list[StationEvent]) -> None: ...
-    def link_closing(self) -> None: ...
-    def link_down(self, reason: str) -> None: ...
 
 
 @contextlib.asynccontextmanager

@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 import json
-import subprocess
 from pathlib import Path
-from typing import Any
 
 import pytest
 
@@ -13,25 +11,10 @@ from drivers.fhir.documents import KIND
 from gateway.config.documents import load_document_map
 from gateway.core.document import ABSENT, Document
 from gateway.pipeline.plan.documents import as_bytes, document_translator
-from tests.patience import patience
-from tests.peers import require
+from tests.drivers.fhir.validation.map_rig import faults
 
 ROOT = Path(__file__).parents[3]
 MAPS = ROOT / "translation_maps" / "documents" / "hl7"
-
-
-def faults(resources: list[bytes]) -> list[Any]:
-    """What the peer finds wrong with each."""
-    folder = require("fhir")
-    done = subprocess.run(
-        ["node", "validate.js"],
-        cwd=folder,
-        input=b"\n".join(resources),
-        capture_output=True,
-        check=True,
-        timeout=patience(60),
-    )
-    return [json.loads(line) for line in done.stdout.splitlines()]
 
 
 @pytest.mark.interop

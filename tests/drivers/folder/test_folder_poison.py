@@ -9,7 +9,7 @@ import pytest
 
 from drivers.folder import source as source_module
 from tests.declared_limits import reaches
-from tests.drivers.folder.test_folder_source import Intake, run_until, write
+from tests.drivers.folder.source_rig import Intake, run_until, write
 
 
 @pytest.fixture(autouse=True)

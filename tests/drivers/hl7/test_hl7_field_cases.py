@@ -9,7 +9,7 @@ from drivers.hl7.documents import KIND
 from gateway.config.documents import load_document_map
 from gateway.core.document import Document
 from gateway.pipeline.plan.documents import document_translator
-from tests.pipeline.maps.test_document_maps import MAPS
+from tests.pipeline.maps.shipped import MAPS
 
 HEAD = "MSH|^~\\&|LAB||GW||20260131080000||ORU^R01|1|P|2.5.1\r"
 

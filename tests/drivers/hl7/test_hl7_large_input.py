@@ -7,8 +7,6 @@ import re
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from itertools import count
-from types import SimpleNamespace
-from typing import Any
 
 import pytest
 from hypothesis import given, settings
@@ -17,17 +15,15 @@ from hypothesis import strategies as st
 from drivers.hl7 import inbound
 from drivers.hl7.config import Hl7Source
 from drivers.hl7.documents import KIND
-from drivers.hl7.inbound import MessageSender
 from drivers.hl7.receiver import Hl7Receiver
 from drivers.hl7.wire import batches, blocks
 from drivers.hl7.wire import message as wire
 from drivers.hl7.wire.header import HEADER_BYTES_MAX, read_header
 from drivers.hl7.wire.mllp import MllpSession, framed
 from gateway.aio import pacing
-from gateway.aio.pump import Pump, Traffic
 from gateway.core.document import DocumentTooLarge
-from tests.aio.memory import Wire
 from tests.declared_limits import reaches
+from tests.drivers.hl7.input_rig import Line, Store, large, until
 from tests.drivers.hl7.receivers import message
 from tests.patience import patience
 
@@ -47,7 +43,6 @@ PIECES = [
 ]
 FILES = st.lists(st.sampled_from(PIECES), max_size=25).map(b"".join)
 HEAD = re.compile(rb"(?:\A|(?<=[\r\n\x0b])|(?<=\xef\xbb\xbf))(?:MSH|BTS)(?=[^A-Za-z0-9\r\n])")
-STOPPED = SimpleNamespace(monotonic_ns=lambda: 0)  # a clock
 
 
 @settings(max_examples=150)
@@ -110,61 +105,6 @@ def test_control_characters_in_a_text_do_not_end_the_frame() -> None:
     assert MllpSession(size_max=10_000).receive(framed(text) * 2, 0) == [text, text]
 
 
-class Store:
-    """An intake whose disk can be stopped."""
-
-    def __init__(self) -> None:
-        self.is_running = asyncio.Event()
-        self.arrived = 0
-        self.stored: list[bytes] = []
-
-    def accept_short(self, data: bytes, *, then: Callable[[None], None], **_more: object) -> bool:
-        if self.is_running.is_set():  # as for a repeated message, which is on disk already
-            self.stored.append(data)
-            then(None)
-        return self.is_running.is_set()
-
-    async def accept(self, chunks: bytes, **_more: object) -> None:
-        self.arrived += 1
-        await self.is_running.wait()
-        self.stored.append(chunks[:100])
-
-
-class Line:
-    """A connection in memory, as the listener gives it to `MessageSender`."""
-
-    peer, is_valid = SimpleNamespace(host="10.0.0.1"), True
-
-    def __init__(self, source: Hl7Receiver, store: Store, tasks: asyncio.TaskGroup) -> None:
-        self.is_read = True
-        self.sender = MessageSender(source, self, store, tasks)
-        self.pump = Pump(self.sender, clock=STOPPED, loop=asyncio.get_running_loop(), traffic=Traffic())
-        self.wire = Wire(self.pump, lambda _wire, _data: None)
-        self.pump.connection_made(self.wire)
-        self.flush = self.pump.flush
-
-    def pause_reading(self) -> None:
-        self.is_read = False
-
-    def resume_reading(self) -> None:
-        self.is_read = True
-
-    def offer(self, data: bytes, step: int = 1 << 16) -> bytes:
-        """Send until the connection is no longer read, and return the rest."""
-        at = 0
-        while at < len(data) and self.is_read:
-            self.pump.data_received(data[at : at + step])
-            at += step
-        return data[at:]
-
-    async def send(self, data: bytes) -> None:
-        while data := self.offer(data):
-            await until(lambda: self.is_read)
-
-    def answers(self, code: bytes = b"AA") -> list[bytes]:
-        return re.findall(rb"\rMSA\|%s\|(\w*)" % code, b"".join(self.wire.sent))
-
-
 @asynccontextmanager
 async def source() -> AsyncIterator[tuple[Store, Callable[[], Line]]]:
     receiver, store = (
@@ -175,15 +115,6 @@ async def source() -> AsyncIterator[tuple[Store, Callable[[], Line]]]:
         yield store, lambda: Line(receiver, store, tasks)
     assert receiver.read_ahead.held_bytes == 0
     receiver.close()
-
-
-async def until(condition: Callable[[], Any]) -> None:
-    while not condition():  # noqa: ASYNC110 - there is nothing to wait on
-        await asyncio.sleep(0.001)
-
-
-def large(number: int, size: int) -> bytes:
-    return framed(message(number, rest="NTE|" + "x" * size))
 
 
 def ids(total: int) -> list[bytes]:

@@ -12,7 +12,7 @@ from drivers.hl7.config import Hl7Source
 from drivers.hl7.receiver import Hl7Receiver
 from gateway.aio.read_ahead import ReadAheadBudget
 from tests.declared_limits import reaches
-from tests.drivers.hl7.test_hl7_large_input import Line, Store, large, until
+from tests.drivers.hl7.input_rig import Line, Store, large, until
 from tests.patience import patience
 
 MIB = 1 << 20

@@ -14,8 +14,8 @@ from gateway.aio.tls import trusting
 from gateway.core.errors import LinkError
 from gateway.features.demo.ports import free_port
 from tests.certificates import Authority
+from tests.drivers.hl7.input_rig import Intake
 from tests.drivers.hl7.receivers import destination, message, outgoing
-from tests.drivers.hl7.tools.test_hl7_tools import Intake
 from tests.peers import require
 
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import csv
 import json
 import re
 from collections import Counter
@@ -17,16 +16,9 @@ from drivers.hl7.wire.batches import split
 from drivers.hl7.wire.header import read_header
 from drivers.hl7.wire.message import MARK, as_sent, parse
 from gateway.core.document import ABSENT
+from tests.drivers.hl7.input_rig import FOLDER, listed
 
-FOLDER = Path(__file__).resolve().parents[4] / "shared" / "medical" / "hl7"
 pytestmark = pytest.mark.skipif(not FOLDER.is_dir(), reason="../shared/medical/hl7 is missing")
-
-
-def listed() -> list[dict[str, str]]:
-    if not FOLDER.is_dir():
-        return []
-    with (FOLDER / "index.tsv").open(newline="") as file:
-        return list(csv.DictReader(file, delimiter="\t"))
 
 
 @pytest.mark.parametrize("row", listed(), ids=lambda row: row["file"])

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
 from pathlib import Path
 
 import pytest
@@ -15,43 +14,15 @@ from drivers.iec104.wire.settings import Settings
 from drivers.iec104.wire.terms import Cause, TypeId
 from gateway.pipeline.flow.delivery_queue import DeliveryQueue
 from tests.drivers.iec104.controlled import EXPOSED, STATION, ControlledSite, Master
-from tests.drivers.iec104.test_iec104_wireshark import clean, dissect
+from tests.drivers.iec104.dissector import clean, dissect
+from tests.drivers.iec104.driver_rig import CON, TERM, served, spontaneous
 from tests.virtual_time import now_ns, run
 
 POINT = "{{d1/level: {{at: {}, type: float}}}}"
 MANY = "".join(
     f"  - {{link: scada, common_address: 47, points: {POINT.format(1000 + 2 * n)}}}\n" for n in range(100)
 )
-CON, TERM = Cause.ACTIVATION_CONFIRMATION, Cause.ACTIVATION_TERMINATION
 NO_TYPE, NO_OBJECT = Cause.UNKNOWN_TYPE, Cause.UNKNOWN_OBJECT_ADDRESS
-
-
-def served(
-    tmp_path: Path,
-    work: Callable[[ControlledSite, Master], Awaitable[None]],
-    server: str = "",
-    settings: Settings | None = None,
-    exposed: str = EXPOSED,
-    unsynchronised: str = "mark",
-) -> None:
-    """Run `work` with a gateway whose points were all read, and a control centre that is started."""
-    site = ControlledSite(
-        tmp_path, server=server and f", {server}", exposed=exposed, unsynchronised=unsynchronised
-    )
-
-    async def main() -> None:
-        async with site.serving():
-            master = Master(site, settings=settings)
-            await master.start()
-            await master.until(lambda: any(one.addresses == (200,) for one in master.told))
-            master.told.clear()
-            await work(site, master)
-
-    run(main())
-
-
-def spontaneous(master: Master) -> list[Asdu]:
-    return [one for one in master.told if one.cause == Cause.SPONTANEOUS]
 
 
 # Interrogations

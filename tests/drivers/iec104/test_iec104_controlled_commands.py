@@ -11,7 +11,7 @@ from drivers.iec104.timestamps import Zone
 from drivers.iec104.wire.elements import command
 from drivers.iec104.wire.terms import Cause, TypeId
 from tests.drivers.iec104.controlled import ControlledSite, Master
-from tests.drivers.iec104.test_iec104_controlled import CON, TERM, served
+from tests.drivers.iec104.driver_rig import CON, TERM, served
 
 
 def test_a_command_is_confirmed_once_the_device_has_it(tmp_path: Path) -> None:

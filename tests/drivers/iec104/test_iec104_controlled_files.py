@@ -14,7 +14,7 @@ from drivers.iec104.wire.files import AcknowledgeQualifier, Call, Fetch
 from drivers.iec104.wire.terms import Cause, TypeId
 from tests.declared_limits import reaches
 from tests.drivers.iec104.controlled import EXPOSED, STATION, ControlledSite, Master
-from tests.drivers.iec104.test_iec104_controlled import served, spontaneous
+from tests.drivers.iec104.driver_rig import served, spontaneous
 from tests.patience import patience
 from tests.virtual_time import now_ns
 

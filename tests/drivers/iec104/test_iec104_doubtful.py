@@ -9,8 +9,8 @@ import pytest
 
 from drivers.iec104.wire.asdu import Asdu, confirmation
 from drivers.iec104.wire.terms import Cause, TypeId
+from tests.drivers.iec104.driver_rig import breaker, site, started, voltage, with_values
 from tests.drivers.iec104.plant import Rig, Station, driven
-from tests.drivers.iec104.test_iec104_driver import breaker, site, started, voltage, with_values
 
 GI = Cause.INTERROGATED_BY_STATION
 ONE_TOO_MANY = Asdu(TypeId.M_ME_NC_1, 3, 3, raw=bytes.fromhex("150500 0000803f 00 ff"), count=1)  # 1301

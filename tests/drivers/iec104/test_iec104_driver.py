@@ -15,47 +15,11 @@ from drivers.iec104.wire.terms import Cause, TypeId
 from gateway.core import quality as q
 from gateway.core.batch import Cause as Why
 from tests.aio.memory import until
+from tests.drivers.iec104.driver_rig import breaker, site, started, voltage, with_values
 from tests.drivers.iec104.plant import Rig, Shown, Station, driven
 
-SITE = """
-links: {line: {driver: iec104, host: 10.0.0.5%s}}
-devices:
-  rtu:
-    link: line
-    common_address: 3
-    %s
-    tags:
-      breaker: {at: 1, type: single}
-      voltage: {at: 1301, type: float, range: [0, 500]}
-      energy: {at: 4001, type: counter}
-"""
 UTC = Zone("UTC")
 DAY_NS = 86_400_000_000_000
-
-
-def site(link: str = "", device: str = "") -> str:
-    return SITE % (f", {link}" if link else "", device)
-
-
-def voltage(value: float, *, cause: int = Cause.SPONTANEOUS, qds: int = 0, ca: int = 3) -> Asdu:
-    return Asdu(TypeId.M_ME_NC_1, cause, ca, (1301,), ((value,), (qds,)))
-
-
-def breaker(*, on: bool, cause: int = Cause.SPONTANEOUS) -> Asdu:
-    return Asdu(TypeId.M_SP_NA_1, cause, 3, (1,), ((int(on),),))
-
-
-async def started(rig: Rig) -> None:
-    """Data flows, and the first interrogation is over."""
-    await until(lambda: bool(rig.station.asked))
-    await asyncio.sleep(0.1)
-
-
-def with_values() -> Station:
-    station = Station()
-    by = Cause.INTERROGATED_BY_STATION
-    station.values = [breaker(on=True, cause=by), voltage(230.5, cause=by)]
-    return station
 
 
 def test_at_its_start_it_asks_for_everything() -> None:

@@ -12,8 +12,8 @@ from drivers.iec104.wire.session import State
 from drivers.iec104.wire.settings import Settings
 from drivers.iec104.wire.terms import Function
 from tests.aio.memory import Wire, until
+from tests.drivers.iec104.driver_rig import site, started, voltage, with_values
 from tests.drivers.iec104.plant import Rig, Station, driven
-from tests.drivers.iec104.test_iec104_driver import site, started, voltage, with_values
 
 # --- loss and redundancy -------------------------------------------------------------------------------
 

@@ -8,9 +8,9 @@ from drivers.iec104.wire.asdu import confirmation
 from drivers.iec104.wire.terms import Cause
 from gateway.core.command import Outcome
 from tests.aio.memory import Wire
-from tests.drivers.iec104 import test_iec104_commands as commands
+from tests.drivers.iec104 import command_rig as commands
+from tests.drivers.iec104.driver_rig import site, started, voltage, with_values
 from tests.drivers.iec104.plant import Rig, Station, driven
-from tests.drivers.iec104.test_iec104_driver import site, started, voltage, with_values
 from tests.virtual_time import now_ns
 
 

@@ -15,7 +15,7 @@ from drivers.iec104.wire import apci
 from drivers.iec104.wire.elements import LAYOUTS
 from drivers.iec104.wire.terms import TypeId
 from drivers.iec104.wire.timetag import decode_cp24, decode_cp56
-from tests.drivers.iec104.test_iec104_wireshark import CODEC, HEAD_ONLY, asdu_of
+from tests.drivers.iec104.dissector import CODEC, HEAD_ONLY, asdu_of
 from tests.patience import patience
 from tests.peers import require
 

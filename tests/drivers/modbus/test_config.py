@@ -20,10 +20,7 @@ from drivers.modbus.tag import ModbusTag
 from drivers.modbus.transport import make_session
 from drivers.modbus.wire.pdu import Table
 from gateway.core.point import ValueType
-
-
-def tag(**keys: Any) -> ModbusTag:
-    return ModbusTag.model_validate({"at": 40001, "type": "uint16", **keys})
+from tests.drivers.modbus.driver_rig import tag
 
 
 def said(**keys: Any) -> list[str]:

@@ -10,6 +10,7 @@ import pytest
 
 from gateway.aio.supervisor import Supervisor
 from gateway.core.errors import InvariantError
+from tests.drivers.modbus.driver_rig import LOST, MAP
 from tests.drivers.modbus.rig import Plc, Request, Rig, driven, frame
 from tests.virtual_time import now_ns
 
@@ -25,16 +26,6 @@ devices:
       b: {at: "hr:1", type: int32}
       s: {at: "hr:10", type: uint16, scan: slow}
 """
-MAP = """
-links: {plc: {driver: modbus, host: 10.0.0.1, timeout: 200ms, attempts: 3, max_in_flight: %d}}
-scan: {normal: 1s}
-devices:
-  d:
-    link: plc
-    unit: 1
-    tags: {%s}
-"""
-LOST = (None, "bad/comm-lost")
 
 
 # --- reaching it --------------------------------------------------------------------------------------------

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import struct
-from collections.abc import Awaitable, Callable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
 from typing import Any
 
@@ -14,18 +14,14 @@ from drivers.modbus.assemble import make_driver
 from drivers.modbus.driver import ModbusDriver
 from gateway.aio.clock import SystemClock
 from gateway.aio.loop import loop_factory
-from gateway.core.batch import Batch
-from gateway.core.command import Command, CommandResult
 from gateway.core.point import Value
-from gateway.core.quality import describe
+from tests.drivers.modbus.driver_rig import Last, command
 from tests.drivers.modbus.rig import parts_of
-from tests.patience import patience
 from tests.peers import LOOPBACK, require
 
 pytestmark = pytest.mark.interop
 
 UNIT = 17
-PATIENCE_S = 10.0
 VALUES: dict[str, tuple[str, Value]] = {  # type → what `struct` writes it with, big endian, and a value
     "int16": (">h", -12345),
     "uint16": (">H", 54321),
@@ -91,48 +87,6 @@ def layout() -> tuple[str, dict[str, Value], list[int]]:
     return "\n".join(f"      {line}" for line in lines), truth, registers
 
 
-class Last:
-    """Sink: the last value of every point; `changed` is set by each batch."""
-
-    def __init__(self) -> None:
-        self.points: dict[str, tuple[Value, str]] = {}
-        self.changed = asyncio.Event()
-
-    def put(self, batch: Batch) -> Last:
-        for point, value, quality, _time in batch.rows():
-            self.points[point.name] = (value, describe(quality))
-        self.changed.set()
-        return self
-
-    def put_all(self, batches: Sequence[Batch]) -> None:
-        for batch in batches:
-            self.put(batch)
-
-    def is_blocked(self) -> bool:
-        return False
-
-    def commit_soon(self) -> None:
-        raise AssertionError("a master polls: it waits for no disk")
-
-    def is_hurried(self) -> bool:
-        return False
-
-    def pauses_ns(self, scans: int) -> Sequence[int]:
-        return [0] * scans
-
-    def is_committed(self) -> bool:
-        return True
-
-    def on_commit(self, callback: Callable[[], None]) -> None:
-        callback()
-
-    async def until(self, condition: Callable[[], bool]) -> None:
-        async with asyncio.timeout(patience(PATIENCE_S)):
-            while not condition():
-                self.changed.clear()
-                await self.changed.wait()
-
-
 @contextmanager
 def pymodbus_device(registers: list[int]) -> Iterator[Any]:
     """Its pieces, to be made inside the loop that serves them."""
@@ -180,20 +134,6 @@ def driven(
 
     with asyncio.Runner(loop_factory=loop_factory()) as runner:
         runner.run(main())
-
-
-async def command(driver: ModbusDriver, tag: str, value: Value) -> CommandResult:
-    deadline_ns = SystemClock().monotonic_ns() + 5 * 10**9
-    asked = Command(
-        id="c",
-        device="d",
-        tag=tag,
-        value=value,
-        issuer="test",
-        received_ns=0,
-        deadline_monotonic_ns=deadline_ns,
-    )
-    return await driver.execute(asked, lambda: None)
 
 
 def test_every_type_and_order_is_read_as_pymodbus_holds_it() -> None:

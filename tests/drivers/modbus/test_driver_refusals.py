@@ -6,8 +6,8 @@ import asyncio
 
 import pytest
 
+from tests.drivers.modbus.driver_rig import LOST, MAP
 from tests.drivers.modbus.rig import Plc, Request, Rig, driven, frame
-from tests.drivers.modbus.test_driver import LOST, MAP
 
 
 @pytest.mark.long

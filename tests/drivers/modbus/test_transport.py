@@ -22,8 +22,8 @@ from tests.aio.memory import until
 from tests.aio.ports import Port
 from tests.certificates import Authority
 from tests.config.kinds import kinds
+from tests.drivers.modbus.driver_rig import Last, command
 from tests.drivers.modbus.rig import parts_of
-from tests.drivers.modbus.test_driver_interop import Last, command
 from tests.patience import patience
 
 HEAD = "version: 1\ngateway: {name: g}\n"

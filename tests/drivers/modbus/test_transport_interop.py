@@ -21,8 +21,8 @@ from gateway.aio.loop import loop_factory
 from gateway.features.demo.ports import free_port
 from tests.aio.memory import until
 from tests.certificates import Authority
+from tests.drivers.modbus.driver_rig import Last, command
 from tests.drivers.modbus.rig import parts_of
-from tests.drivers.modbus.test_driver_interop import Last, command
 from tests.patience import patience
 from tests.peers import LOOPBACK, READY_S, require
 

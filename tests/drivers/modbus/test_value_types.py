@@ -17,8 +17,8 @@ from drivers.modbus.field import ORDERS, Charset, DataType, Family, Field, Half,
 from drivers.modbus.scale import ScalePower, ScaleTable
 from drivers.modbus.wire.pdu import Table
 from gateway.core.point import Value
+from tests.drivers.modbus.driver_rig import tag
 from tests.drivers.modbus.rig import parts_of
-from tests.drivers.modbus.test_config import tag
 
 CDAB = ORDERS["CDAB"]
 

@@ -19,8 +19,8 @@ from drivers.modbus.field import ABCD, ORDERS, Charset, DataType, Endian, Field,
 from drivers.modbus.scale import Scale
 from drivers.modbus.wire.pdu import Table
 from gateway.core.point import Value, ValueType
+from tests.drivers.modbus.driver_rig import HOLDING, orders, swapped
 
-HOLDING = Table.HOLDING_REGISTERS
 JUDGE = {
     DataType.INT16: ModbusTcpClient.DATATYPE.INT16,
     DataType.UINT16: ModbusTcpClient.DATATYPE.UINT16,
@@ -33,8 +33,6 @@ JUDGE = {
 }
 NUMBERS = [*JUDGE, DataType.BCD16, DataType.BCD32]
 
-orders = st.sampled_from(list(ORDERS.values()))
-
 
 def decode_one(field: Field, data: bytes) -> tuple[Value, int]:
     decode = compile_block([field], table=HOLDING, start=field.start, count=field.count)
@@ -44,10 +42,6 @@ def decode_one(field: Field, data: bytes) -> tuple[Value, int]:
 
 def words(data: bytes) -> list[int]:
     return list(struct.unpack(f">{len(data) // 2}H", data))
-
-
-def swapped(data: bytes) -> bytes:
-    return b"".join(data[i : i + 2][::-1] for i in range(0, len(data), 2))
 
 
 def in_judges_terms(order: Order, data: bytes) -> tuple[list[int], Any]:

@@ -16,7 +16,7 @@ from drivers.modbus.field import Charset, DataType, Endian, Field, Half, OutOfRa
 from drivers.modbus.scale import Scale, ScalePower, ScaleTable
 from drivers.modbus.wire.pdu import Table, pack_bits
 from gateway.core.point import Value
-from tests.drivers.modbus.test_values import HOLDING, orders, swapped
+from tests.drivers.modbus.driver_rig import HOLDING, orders, swapped
 
 
 @st.composite

@@ -8,7 +8,7 @@ from drivers.opcua.wire.values import BuiltInType, NodeId
 from gateway.core import quality as q
 from tests.drivers.opcua.served import NOW, S, ServedSite, point
 from tests.drivers.opcua.subscribing import values_of
-from tests.drivers.opcua.test_opcua_subscribe import CURRENT_TIME, Client, _Message, pass_time
+from tests.drivers.opcua.subscription_rig import CURRENT_TIME, Client, _Message, pass_time
 
 AVERAGE, MINIMUM, MAXIMUM, COUNT, START, END, GOOD_MS, TIME_AVERAGE = (
     NodeId(0, number) for number in (2342, 2346, 2347, 2352, 2357, 2358, 2360, 11285)

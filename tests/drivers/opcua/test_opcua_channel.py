@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import struct
-from typing import Any
 
 import pytest
 
@@ -15,21 +14,18 @@ from drivers.opcua.channel import (
     Closed,
     Failed,
     Request,
-    ServerChannel,
 )
-from drivers.opcua.security_policies import NONE_URI, POLICIES, RsaEnvelope
-from drivers.opcua.wire.chunks import MESSAGE, ChannelError, Sizes
+from drivers.opcua.security_policies import NONE_URI, POLICIES
+from drivers.opcua.wire.chunks import MESSAGE, Sizes
 from drivers.opcua.wire.conversation import WRAP_AFTER
 from drivers.opcua.wire.security import SecurityMode
 from drivers.opcua.wire.status_codes import StatusCode
 from tests.declared_limits import reaches
+from tests.drivers.opcua.channel_rig import Server, client_of, opened, read
 from tests.drivers.opcua.scripted_client import (
     URL,
-    WALL_NS,
     ScriptedClient,
     certificate_of,
-    der,
-    key_of,
     talk,
 )
 
@@ -37,61 +33,6 @@ SECOND = 1_000_000_000
 SIGNED = (SecurityMode.SIGN, SecurityMode.SIGN_AND_ENCRYPT)
 WAYS = [(NONE_URI, SecurityMode.NONE), *((uri, mode) for uri in POLICIES for mode in SIGNED)]
 NAMES = [f"{uri.partition('#')[2]}-{mode.name}" for uri, mode in WAYS]
-
-
-class Security:
-    """Trusts everybody but a stranger."""
-
-    def __init__(self, bits: int = 2048) -> None:
-        self.bits = bits
-
-    def envelope(self, policy_uri: str, certificate: bytes, thumbprint: bytes) -> RsaEnvelope:
-        client = next(
-            (one for bits in (2048, 3072) if der(one := certificate_of("client", bits)) == certificate), None
-        )
-        if client is None:
-            raise ChannelError(StatusCode.BadCertificateUntrusted, "a stranger")
-        return RsaEnvelope(
-            POLICIES[policy_uri],
-            own_certificate=der(certificate_of("server", self.bits)),
-            own_key=key_of("server", self.bits),
-            peer=client,
-        )
-
-    def check_mode(self, policy_uri: str, mode: SecurityMode) -> None:
-        pass
-
-
-class Server:
-    """A channel and what it told its owner."""
-
-    def __init__(self, *, message_size_max: int = 1 << 20, bits: int = 2048) -> None:
-        self.events: list[Any] = []
-        self.channel = ServerChannel(
-            channel_id=77,
-            security=Security(bits),
-            random=lambda size: b"\x5a" * size,
-            wall_ns=lambda: WALL_NS,
-            message_size_max=message_size_max,
-        )
-
-
-def client_of(uri: str = NONE_URI, mode: SecurityMode = SecurityMode.NONE, **more: Any) -> ScriptedClient:
-    return ScriptedClient(policy_uri=uri, mode=mode, server=certificate_of("server"), **more)
-
-
-def opened(
-    uri: str = NONE_URI, mode: SecurityMode = SecurityMode.NONE, **more: Any
-) -> tuple[ScriptedClient, Server]:
-    client, server = client_of(uri, mode), Server(**more)
-    talk(client, server, client.hello(), client.open())
-    assert client.errors == []
-    server.channel.admit()
-    return client, server
-
-
-def read(size: int = 1) -> structures.ReadRequest:
-    return structures.ReadRequest(nodes_to_read=[structures.ReadValueId(index_range="x" * size)])
 
 
 @pytest.mark.parametrize(("uri", "mode"), WAYS, ids=NAMES)

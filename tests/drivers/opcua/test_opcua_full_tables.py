@@ -12,7 +12,7 @@ from gateway.runtime.link_components import server_component
 from tests.declared_limits import reaches
 from tests.drivers.opcua.attached import AttachedServer
 from tests.drivers.opcua.served import ALL, SITE, ServedSite
-from tests.pipeline.status.test_model import Plant
+from tests.pipeline.status.status_rig import Plant
 
 OPEN_SITE = SITE.replace("role: server,", "role: server, security: none, anonymous: viewer,")
 

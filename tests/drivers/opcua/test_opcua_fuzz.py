@@ -15,63 +15,22 @@ from hypothesis import strategies as st
 from drivers.opcua import structures
 from drivers.opcua.channel import Closed, Failed, Request
 from drivers.opcua.security_policies import NONE_URI, POLICIES
-from drivers.opcua.structures import Structure
 from drivers.opcua.wire.security import SecurityMode
-from drivers.opcua.wire.structure_source import find_definition, names_by_encoding
 from drivers.opcua.wire.values import (
-    NULL_VARIANT,
-    BuiltInType,
-    DataValue,
-    ExpandedNodeId,
-    Guid,
-    LocalizedText,
     NodeId,
-    QualifiedName,
-    Variant,
 )
 from gateway.core.alarms import AlarmState
 from gateway.core.errors import RemoteProtocolError
 from tests.drivers.opcua.alarm_list import AlarmList
 from tests.drivers.opcua.attached import AttachedServer
+from tests.drivers.opcua.channel_rig import opened, read
+from tests.drivers.opcua.fuzz_messages import ALARM, SESSION_REQUESTS, filled, messages
 from tests.drivers.opcua.served import SITE, ServedSite
-from tests.drivers.opcua.test_opcua_channel import opened, read
 
 SPOILED = 100_000
 SPOILED_EACH = 10  # of one example: `script/torture --fuzz 100000 --only spoiled_octets` has a million
 CHANNELS = 1_000
 REQUESTS = 5_000
-LIKELY: dict[str, Any] = {  # so that requests get past the first look
-    "attribute_id": 13,
-    "browse_direction": 0,
-    "data_encoding": QualifiedName(0, None),
-    "filter": None,
-    "index_range": None,
-    "method_id": NodeId(1, "press-1/Write()"),
-    "monitoring_mode": 2,
-    "object_id": NodeId(1, "press-1"),
-    "reference_type_id": NodeId(0, 33),
-    "timestamps_to_return": 2,
-}
-ALARM = "press-1/temp:high"
-WITHOUT_SESSION = ("GetEndpoints", "FindServers", "CreateSession", "ActivateSession", "CloseSession")
-EXTENSIONS = (
-    "DataChangeFilter",
-    "EventFilter",
-    "AggregateFilter",
-    "ReadRawModifiedDetails",
-    "ReadProcessedDetails",
-    "ReadAtTimeDetails",
-    "ReadEventDetails",
-    "SimpleAttributeOperand",
-    "AttributeOperand",
-    "LiteralOperand",
-    "ElementOperand",
-)
-SESSION_REQUESTS = [
-    name
-    for name in names_by_encoding().values()
-    if hasattr(getattr(structures, name)(), "request_header") and not name.startswith(WITHOUT_SESSION)
-]
 
 
 def spoiled(dice: random.Random, octets: bytes) -> bytes:
@@ -92,73 +51,6 @@ def spoiled(dice: random.Random, octets: bytes) -> bytes:
                 data[place:place] = dice.randbytes(dice.randint(1, 8))
         data = data or bytearray(1)
     return bytes(data)
-
-
-def filled(name: str, dice: random.Random, depth: int = 0) -> Structure:
-    """A structure with something in every field."""
-    definition = find_definition(name)
-    assert definition is not None
-    fields = {}
-    for field in definition.fields:
-        if field.type == "ViewDescription" or (field.type == "ByteString" and dice.random() < 0.8):
-            continue  # there are no views, and made-up continuation points lead nowhere
-        if field.name in LIKELY and dice.random() < 0.7:
-            fields[field.name] = LIKELY[field.name]
-            continue
-        if field.is_structure:
-            value: Any = filled(field.type, dice, depth + 1)
-        else:
-            value = dice.choice(values_of(field.type, min(depth, 3)))
-        fields[field.name] = [value] * dice.choice((1, 1, 2, 3)) if field.is_array else value
-    made = getattr(structures, name)(**fields)
-    assert isinstance(made, Structure)
-    return made
-
-
-@cache
-def values_of(kind: str, depth: int) -> list[Any]:
-    """Likely ones, that get past the first look."""
-    names = (
-        "press-1/temp", "press-1/sp", "press-1", "press-1/Write()", "press-1/ReadDiagnostics()", "/",
-        ALARM, f"{ALARM}/ShelvingState", f"{ALARM}/AckedState/Id",
-    )  # fmt: skip
-    # Objects, events, the server, aggregates, the type of alarms and its methods.
-    numbers = (0, 85, 2041, 2253, 2256, 2342, 2346, 2782, 2947, 2949, 3875, 9029, 9111, 9113, 12912)
-    nodes = [*(NodeId(1, name) for name in names), *(NodeId(0, number) for number in numbers)]
-    variants = [
-        Variant(BuiltInType.DOUBLE, 1.5),
-        Variant(BuiltInType.INT32, [1, 2]),
-        NULL_VARIANT,
-    ]
-    extensions: list[Any] = [None]
-    if depth < 3:
-        dice = random.Random(depth)
-        extensions += [filled(name, dice, 3) for name in EXTENSIONS]
-    return {
-        "Boolean": [True, False],
-        "Double": [0.0, 100.0, -1.0, float("nan"), 1e300],
-        "Float": [0.0, 1.5],
-        "String": [None, "", "0:1", "opc.tcp://x:1/", "äöü" * 20],
-        "DateTime": [None, 1_800_000_000_000_000_000],
-        "Guid": [Guid(int=7)],
-        "ByteString": [None, b"", b"\1\2"],
-        "NodeId": nodes,
-        "ExpandedNodeId": [ExpandedNodeId(node) for node in nodes],
-        "QualifiedName": [QualifiedName(0, None), QualifiedName(0, "Server"), QualifiedName(1, "press-1")],
-        "LocalizedText": [LocalizedText(None), LocalizedText("x", "en")],
-        "ExtensionObject": extensions,
-        "DataValue": [DataValue(None), DataValue(variants[0], 0, 5)],
-        "Variant": variants,
-        "DiagnosticInfo": [None],
-    }.get(kind, [0, 1, 2, 3, 12, 13, 100])
-
-
-@cache
-def messages() -> tuple[bytes, ...]:
-    """Of every request and response."""
-    dice = random.Random(4840)
-    names = [name for name in names_by_encoding().values() if name.endswith(("Request", "Response"))]
-    return tuple(structures.encode(filled(name, dice)) for name in names for _ in range(3))
 
 
 @pytest.mark.long

@@ -9,83 +9,9 @@ from drivers.opcua.wire.status_codes import StatusCode
 from drivers.opcua.wire.values import BuiltInType, NodeId, Variant
 from gateway.pipeline.flow.image import Image
 from tests.declared_limits import reaches
-from tests.drivers.opcua.served import S, ServedSite, Session, point
+from tests.drivers.opcua.served import ServedSite, point
 from tests.drivers.opcua.subscribing import values_of
-
-VALUE = 13
-CURRENT_TIME = NodeId(0, 2258)
-
-
-class Client(Session):
-    """A session that keeps what it is sent."""
-
-    certificate = b"of the application"
-
-    def __init__(self, site, user="anna"):
-        super().__init__()
-        self.site = site
-        self.user = user
-
-    def ask(self, request):
-        return self.site.ask(request, self)
-
-    def subscribe(self, **more):
-        settings = {
-            "requested_publishing_interval": 1000.0,
-            "requested_lifetime_count": 100,
-            "requested_max_keep_alive_count": 10,
-            "publishing_enabled": True,
-        }
-        return self.ask(structures.CreateSubscriptionRequest(**(settings | more)))
-
-    def monitor(self, subscription, *nodes, **more):
-        """What became of each."""
-        answer = self.ask(self.items(subscription, *nodes, **more))
-        return answer if isinstance(answer, int) else answer.results
-
-    def items(self, subscription, *nodes, times=2, mode=2, attribute=VALUE, index_range=None, **parameters):
-        """The request for them."""
-        settings = {"client_handle": 7, "sampling_interval": 1000.0, "queue_size": 10, "discard_oldest": True}
-        asked = [
-            structures.MonitoredItemCreateRequest(
-                item_to_monitor=structures.ReadValueId(
-                    node_id=node, attribute_id=attribute, index_range=index_range
-                ),
-                monitoring_mode=mode,
-                requested_parameters=structures.MonitoringParameters(**(settings | parameters)),
-            )
-            for node in nodes
-        ]
-        return structures.CreateMonitoredItemsRequest(
-            subscription_id=subscription, timestamps_to_return=times, items_to_create=asked
-        )
-
-    def publish(self, *acknowledged, timeout=0):
-        """Its answer is in `answers` when it comes."""
-        request = structures.PublishRequest(
-            request_header=structures.RequestHeader(timeout_hint=timeout),
-            subscription_acknowledgements=[
-                structures.SubscriptionAcknowledgement(subscription_id=one, sequence_number=number)
-                for one, number in acknowledged
-            ],
-        )
-        now_ns = self.site.clock.wall_ns()
-        assert self.site.services[structures.PublishRequest](self, request, now_ns) is None
-
-    @property
-    def values(self):
-        """Of all answers, decoded as a client does."""
-        return [
-            value.value.value
-            for answer in self.answers
-            if isinstance(answer, structures.PublishResponse)
-            for _, value in values_of(_Message(answer.notification_message))
-        ]
-
-
-class _Message:
-    def __init__(self, message):
-        self.notifications = message.notification_data
+from tests.drivers.opcua.subscription_rig import CURRENT_TIME, Client, _Message, pass_time
 
 
 @pytest.fixture
@@ -94,16 +20,6 @@ def site(tmp_path):
     for name, value in (("temp", 20.0), ("sp", 50.0), ("mode", 1), ("name", "press")):
         site.put(f"press-1/{name}", value)
     return site
-
-
-def pass_time(site, seconds):
-    for _ in range(seconds):
-        site.clock.now_ns += S
-        site.server.look_at_timers()
-        for one in site.server._sets:
-            due_ns = one.next_timer_ns()
-            if due_ns is not None and due_ns <= site.clock.monotonic_ns():
-                one.tick(site.clock.monotonic_ns())
 
 
 def test_many_items_are_created_in_turns_and_report_after_the_answer(site):

@@ -9,7 +9,7 @@ from drivers.opcua.nodes.address_space import AddressSpace
 from drivers.opcua.subscriptions.items import MonitoringMode
 from drivers.opcua.wire.values import EncodedArray
 from tests.drivers.opcua.served import NOW, SITE, ServedSite, Session, point
-from tests.drivers.opcua.test_opcua_subscribe import Client
+from tests.drivers.opcua.subscription_rig import Client
 
 TAGS = "".join(f'      t{number}: {{at: "hr:{100 + number}", type: uint16}}\n' for number in range(300))
 

@@ -2,34 +2,13 @@
 
 import pytest
 
-from tests.drivers.rtos.commands import ALLOWED, TOKEN, write
+from tests.drivers.rtos.agent_site import site
+from tests.drivers.rtos.commands import TOKEN, write
 from tests.firmware_bridge.agent_board import KEY, boiler_board
-from tests.peers import LOOPBACK
 from tests.system.conftest import make_gateway  # noqa: F401 - a fixture
 from tests.system.waiting import until
 
 pytestmark = pytest.mark.interop
-
-TAGS = {
-    "temperature": {"at": "point:temperature", "unit": "°C"},
-    "burner": {"at": "point:burner", "type": "bool"},
-    "door": {"at": "point:door", "type": "bool"},
-    "setpoint": {"at": "point:setpoint", "write": {"min": 0, "max": 95, "verify": "readback"}},
-    "runs": {"at": "job:control.runs"},
-    "heap": {"at": "heap:main.free"},
-    "uptime": {"at": "board:uptime"},
-}
-
-
-def site(port, **link):
-    return {
-        "version": 1,
-        "gateway": {"name": "gw"},
-        "http": {"listen": f"{LOOPBACK}:0", **ALLOWED},
-        "scan": {"normal": "100ms"},
-        "links": {"board": {"driver": "rtos", "host": f"{LOOPBACK}:{port}", **link}},
-        "devices": {"boiler": {"link": "board", "tags": TAGS}},
-    }
 
 
 CONTROLS = {

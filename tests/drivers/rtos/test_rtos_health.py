@@ -6,7 +6,7 @@ from drivers.rtos.firmware import Firmware
 from drivers.rtos.health import HealthCheck
 from firmware_bridge import standard
 from gateway.aio.clock import SystemClock
-from tests.firmware_bridge.test_agent import asked
+from tests.firmware_bridge.agent_rig import asked
 
 pytestmark = [pytest.mark.interop, pytest.mark.long]
 

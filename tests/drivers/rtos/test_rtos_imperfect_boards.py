@@ -20,8 +20,7 @@ from firmware_bridge.wire.session import Request
 from gateway.core import quality as q
 from gateway.core.errors import GatewayError
 from tests.aio.memory import LoopClock
-from tests.firmware_bridge.test_simulated_board import asked, simulated
-from tests.firmware_bridge.test_unknown_changes import ABOUT_IT, ForgetfulBoard
+from tests.firmware_bridge.board_rig import ABOUT_IT, ForgetfulBoard, asked, simulated
 from tests.virtual_time import run
 
 TASKSTAT, STATISTIC, STATISTIC_LIST = (0, 2), (2, 0), (2, 1)

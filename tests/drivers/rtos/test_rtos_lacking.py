@@ -15,7 +15,7 @@ from firmware_bridge.simulation.board import SimulatedBoard
 from firmware_bridge.simulation.firmware import BOILER
 from gateway.core import quality as q
 from tests.aio.memory import LoopClock
-from tests.firmware_bridge.test_simulated_board import asked
+from tests.firmware_bridge.board_rig import asked
 
 HEAP = Heap(name="main", size_bytes=65_536, free_bytes=900, lowest_free_bytes=None, largest_free_bytes=500)
 VXWORKS = replace(BOILER, system="VxWorks 7", interrupts=(), heaps=(HEAP,))

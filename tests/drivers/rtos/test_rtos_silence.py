@@ -8,7 +8,7 @@ from drivers.rtos.points import BoardPoints
 from firmware_bridge.board import NoAnswer
 from gateway.core.errors import LinkError
 from tests.aio.memory import LoopClock
-from tests.firmware_bridge.test_simulated_board import asked, simulated
+from tests.firmware_bridge.board_rig import asked, simulated
 
 
 @pytest.mark.parametrize("scan", ["tasks", "points"])

@@ -2,8 +2,8 @@
 
 import pytest
 
+from tests.drivers.rtos.agent_site import site
 from tests.drivers.rtos.commands import TOKEN, write
-from tests.drivers.rtos.test_rtos_agent import site
 from tests.firmware_bridge.simulator_command import simulated_board
 from tests.system.conftest import make_gateway  # noqa: F401 - a fixture
 from tests.system.waiting import until

@@ -15,17 +15,8 @@ from gateway.features.alarms.api import AlarmList, alarm_view
 from gateway.features.alarms.cli_client import lines_of
 from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.kinds import kinds
+from tests.features.alarms.alarm_rig import AROUND, DEVICES, blocks
 
-DOCUMENT = Path(__file__).parents[3] / "docs" / "alarms.md"
-BLOCK = re.compile(r"^```(\w+)\n(.*?)^```$", re.DOTALL | re.MULTILINE)
-AROUND = """version: 1
-gateway: {name: gw1, site: north}
-links: {plc1: {driver: modbus, host: 10.0.0.99}}
-uplinks: {cloud: {kind: mqtt, url: "mqtt://b"}}
-"""
-DEVICES = (
-    'devices: {tank: {link: plc1, unit: 1, tags: {level: {at: "ir:1", type: uint16, alarm: {high: 90}}}}}\n'
-)
 ONSET_NS = 1_777_619_451_317_000_000
 HIGH = AlarmState(
     source="tank/level",
@@ -41,10 +32,6 @@ HIGH = AlarmState(
     changed_ns=ONSET_NS,
     sequence=1_777_619_451_317,
 )
-
-
-def blocks(language: str) -> list[str]:
-    return [found[2] for found in BLOCK.finditer(DOCUMENT.read_text()) if found[1] == language]
 
 
 @pytest.mark.parametrize("text", blocks("yaml"))

@@ -2,128 +2,23 @@
 
 from __future__ import annotations
 
-import asyncio
 import errno
 import subprocess
 import sys
-from collections.abc import Callable, Coroutine
 from pathlib import Path
-from typing import Any
 
 import msgspec
 import pytest
 
 from gateway.api.answers import Pending, Response
-from gateway.config.load import load
-from gateway.core.alarms import AlarmPriority, AlarmState, Fault
+from gateway.core.alarms import AlarmPriority, Fault
 from gateway.core.point import Priority
 from gateway.core.quality import BAD, COMM_LOST
 from gateway.features.alarms.api import AlarmList, AlarmsDone
 from gateway.features.alarms.events import AlarmMessages
-from gateway.features.alarms.plan import AlarmPlan
-from gateway.features.alarms.service import AlarmService
-from gateway.pipeline.flow.hub import Stream
-from gateway.pipeline.flow.image import Image
-from gateway.pipeline.flow.report import ReportPolicy
-from gateway.pipeline.plan.compiled import Compiled, compile_site
-from gateway.pipeline.plan.kinds import kinds
 from tests.disk.faulty import Crash, FaultyFileSystem
-from tests.pipeline.flow.hub_rig import Rig, S
+from tests.features.alarms.alarm_rig import PUBLISH, SITE, STATE, Room, compiled
 from tests.virtual_time import run
-
-STATE = Path("/state")
-SITE = """
-version: 1
-gateway: {name: gw, site: north}
-links: {plc: {driver: modbus, host: 127.0.0.1}}
-uplinks: {cloud: {kind: mqtt, url: "mqtt://b"}}
-devices:
-  tank:
-    link: plc
-    unit: 1
-    alarm: {silent: 30s, priority: urgent}
-    tags:
-      level:
-        {at: "ir:1", type: uint16, unit: "%", description: Feed tank, alarm: {high: 90, low: 10, deadband: 2}}
-      door:  {at: "di:0", alarm: {when: true, text: Door open, latch: true}}
-      mode:  {at: "ir:2", type: uint16, enum: {0: "off", 2: tripped}, alarm: {when: tripped, priority: high}}
-      plain: {at: "ir:3", type: uint16}
-"""
-PUBLISH = 'alarms: {publish: [{uplink: cloud, topic: "a/{device}/{tag}/{condition}", priority: medium}]}\n'
-
-
-def compiled(tmp_path: Path, text: str = SITE + PUBLISH) -> Compiled:
-    (tmp_path / "gateway.yaml").write_text(text)
-    return compile_site(load(tmp_path, kinds()))
-
-
-class Room:
-    """A service with its hub, and a disk that does what it is told."""
-
-    def __init__(self, disk: FaultyFileSystem) -> None:
-        self.rig = Rig(layouts=())
-        self.disk = disk
-        self.before_write: Callable[[], None] = lambda: None
-        self.tasks: set[asyncio.Task[None]] = set()
-        self.service = AlarmService(
-            hub=self.rig.hub,
-            clock=self.rig.clock,
-            filesystem=disk,
-            state=STATE,
-            run_in_thread=self._run,
-            launch=self._launch,
-        )
-
-    async def started(self, site: Compiled) -> Room:
-        self.use(site)
-        await self.service.start(self.plan)
-        return self
-
-    def use(self, site: Compiled) -> None:
-        assert site.alarms is not None
-        self.plan: AlarmPlan = site.alarms
-        streams = list(self.service.connect(site.alarms))
-        if site.alarms.events is not None:
-            kept = Stream("cloud", ReportPolicy(), Priority.ALARM, {site.alarms.events: (0,)})
-            box: Any = self.rig.box
-            streams.append((kept, (box,)))
-        self.rig.hub.connect(streams, Image(site.layouts))
-        self.layouts = {point.name: layout for layout in site.layouts for point in layout.points}
-
-    async def _run(self, work: Callable[[], None]) -> None:
-        self.before_write()
-        work()
-
-    def _launch(self, _name: str, work: Coroutine[Any, Any, None]) -> None:
-        self.tasks.add(asyncio.get_running_loop().create_task(work))
-
-    async def settle(self) -> None:
-        await asyncio.gather(*self.tasks)
-        self.tasks.clear()
-
-    def scan(self, *, quality: int = 0, **values: Any) -> None:
-        """A scan of the device: what is not said is 50, false and 0."""
-        usual = {"level": 50, "door": False, "mode": 0, "plain": 0}
-        for layout in dict.fromkeys(self.layouts.values()):
-            found = tuple({**usual, **values}[point.tag] for point in layout.points)
-            self.rig.put(layout, *(found if not quality else [None] * len(found)), quality=quality)
-
-    async def seconds(self, count: int) -> None:
-        for _ in range(count):
-            self.rig.clock.now_ns += S
-            self.service.each_second()
-            await self.settle()
-
-    def listed(self) -> dict[str, AlarmState]:
-        return {one.name: one for one in self.service.current()}
-
-    async def sent(self) -> list[Any]:
-        await asyncio.sleep(0)  # it is kept once the hub is done with the values
-        return [
-            msgspec.json.decode(str(value))
-            for _lane, _stream, batch in self.rig.paper.records
-            for value in batch.values
-        ]
 
 
 def test_what_a_configuration_says_is_raised_listed_and_sent(tmp_path: Path) -> None:

@@ -2,94 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator
 from pathlib import Path
-from types import SimpleNamespace
-from typing import Any
 
 import pytest
 
-from gateway.api.management.wire import SitesState, SiteState, StorageState
-from gateway.cluster.storage.components import SiteProgress, storage_components
-from gateway.config.load import load
-from gateway.core.alarms import Fault
+from gateway.api.management.wire import SitesState, SiteState
 from gateway.core.components import JOURNAL_NAME, Component
 from gateway.core.components import ComponentKind as Kind
 from gateway.core.components import ComponentState as State
-from gateway.core.service import Part, ServiceHealth
-from gateway.features.alarms.own_alarms import OwnAlarms
-from gateway.pipeline.plan.compiled import compile_site
-from gateway.pipeline.plan.kinds import kinds
-from gateway.pipeline.status.model import HealthModel
-
-S = 1_000_000_000
-SITE = """
-version: 1
-gateway: {name: gw1, site: hall}
-links: {plc: {driver: modbus, host: 127.0.0.1}}
-uplinks: {cloud: {kind: mqtt, url: "mqtt://b"}}
-"""
-
-
-class Surroundings(Part):
-    """A gateway whose parts say what the test wants; its clock moves when it is told to."""
-
-    def __init__(self, site: Any) -> None:
-        self.now_ns = 0
-        self.is_clock_right = True
-        self.link, self.uplink = "up", "up"
-        self.journal = Component(kind=Kind.JOURNAL, name=JOURNAL_NAME)
-        self.others: list[Component] = []
-        self.warnings: list[str] = []
-        self.sites = SitesState()
-        self.reported: dict[tuple[str, str], set[str]] = {}
-        model = HealthModel(parts=lambda: [("surroundings", self)], crashes=tuple, clock=self)
-        self.own = OwnAlarms(
-            site=lambda: site,
-            report=model.report,
-            service=lambda name: SimpleNamespace(sites=self.sites) if name == "storage" else None,
-            alarms=lambda: self,
-            clock=self,
-        )
-
-    def components(self) -> Iterator[Component]:
-        states = {"up": State.OK, "down": State.DOWN, "connecting": State.STARTING}
-        yield Component(kind=Kind.LINK, name="plc", state=states[self.link], reason="no answer")
-        yield Component(kind=Kind.UPLINK, name="cloud", state=states[self.uplink])
-        yield from (self.journal, *self.others)
-        yield from storage_components(StorageState(sites=self.sites), None, SiteProgress())
-
-    def health(self) -> ServiceHealth:
-        return ServiceHealth(warnings=tuple(self.warnings))
-
-    def report(self, device: str, faults: Collection[Fault], *, part: str = "") -> None:
-        self.reported[device, part] = {fault.code for fault in faults}
-
-    def active_faults(self, device: str, *, part: str = "") -> list[Fault]:
-        return [Fault(code=code, text=code) for code in self.reported.get((device, part), ())]
-
-    def lost(self, device: str) -> None:
-        raise AssertionError(device)
-
-    def wall_ns(self) -> int:
-        return self.now_ns
-
-    monotonic_ns = wall_ns
-
-    def is_synchronised(self) -> bool:
-        return self.is_clock_right
-
-    def after(self, seconds: int) -> set[str]:
-        """What is an alarm then."""
-        for _ in range(seconds):
-            self.now_ns += S
-            self.own.each_second()
-        return {f"{source}:{code}" for (source, _), codes in self.reported.items() for code in codes}
-
-
-def surroundings(tmp_path: Path, more: str) -> Surroundings:
-    (tmp_path / "gateway.yaml").write_text(SITE + more)
-    return Surroundings(compile_site(load(tmp_path, kinds())).site)
+from tests.pipeline.status.status_rig import surroundings
 
 
 def test_a_link_that_stays_down_is_an_alarm_until_it_has_been_well_for_a_while(tmp_path: Path) -> None:

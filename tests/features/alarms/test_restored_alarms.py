@@ -9,7 +9,7 @@ import pytest
 from gateway.core.components import JOURNAL_NAME, Component
 from gateway.core.components import ComponentKind as Kind
 from gateway.core.components import ComponentState as State
-from tests.features.alarms.test_own_alarms import S, Surroundings, surroundings
+from tests.pipeline.status.status_rig import S, Surroundings, surroundings
 
 COMPONENTS = pytest.mark.parametrize(
     ("source", "part", "code", "kind", "name", "failing"),

@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 from gateway.features.backup import archive
 from gateway.features.backup.archive import ArchiveWriter, BackupError, Head, name_problem
 from gateway.features.backup.restore import verify
-from tests.features.backup.test_backup import Box, tree
+from tests.features.backup.backup_rig import Box, tree
 
 
 def small_backup(path: Path) -> bytes:

@@ -21,7 +21,7 @@ from gateway.features.backup.encryption import (
     EncryptedOutput,
 )
 from gateway.features.backup.restore import verify
-from tests.features.backup.test_backup import Box, seqs, tree
+from tests.features.backup.backup_rig import Box, seqs, tree
 
 WORDS = "correct horse"
 PATIENT = b"Quimbleford, Ottoline"

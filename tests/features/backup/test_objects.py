@@ -17,7 +17,7 @@ from tests.cluster.members import Members
 from tests.cluster.storage.objects.uploads import Content, Uploader, digest_at
 from tests.cluster.storage.storage_process import Storage
 from tests.declared_limits import reaches
-from tests.features.backup.test_backup import Box, tree
+from tests.features.backup.backup_rig import Box, tree
 
 
 @pytest.fixture

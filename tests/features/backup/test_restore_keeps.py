@@ -10,7 +10,6 @@ import socket
 import tempfile
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
 
 import msgspec
 import pytest
@@ -26,44 +25,13 @@ from gateway.features.backup.api import RestoreRequest, write_request
 from gateway.features.backup.archive import ArchiveWriter, BackupError
 from gateway.features.backup.contents import contents_of
 from gateway.features.backup.machine import service_user
-from gateway.features.backup.restore import CannotStart, Check, Restored, restore
+from gateway.features.backup.restore import CannotStart, Check
 from gateway.features.backup.restore_at_start import restore_at_start
-from gateway.features.backup.save import save
+from tests.features.backup.backup_rig import BROKER, PLAIN, Machine
 
-PLAIN = "version: 1\ngateway: {name: gw}\nhttp: {listen: '127.0.0.1:0'}\n"
-BROKER = PLAIN + "uplinks: {up: {kind: mqtt, url: 'mqtt://127.0.0.1:1', username: gw, password_file: '%s'}}\n"
 KEY = "-----BEGIN PRIVATE KEY-----\n"
 needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="only root restores owners")
 both_ways = pytest.mark.parametrize("in_place", [False, True])
-
-
-class Machine:
-    """The directories of a gateway."""
-
-    def __init__(self, home: Path) -> None:
-        self.home, self.config, self.state = home, home / "config", home / "state"
-        self.write({"config/gateway.yaml": PLAIN, "state/journal/x": "", "state/audit/a.jsonl": ""})
-
-    def write(self, files: dict[str, str]) -> None:
-        for name, text in files.items():
-            (self.home / name).parent.mkdir(parents=True, exist_ok=True)
-            (self.home / name).write_text(text)
-
-    def read(self, *names: str) -> dict[str, str]:
-        return {name: (self.home / name).read_text() for name in names}
-
-    def files(self) -> dict[Path, bytes]:
-        return {
-            path: path.read_bytes() for path in self.home.rglob("*") if path.is_file() and path.name != "lock"
-        }
-
-    def save(self, *, with_secrets: bool = False) -> Path:
-        file = self.home.with_suffix(".backup")
-        save(file, config=self.config, state=self.state, with_secrets=with_secrets, version="1")
-        return file
-
-    def restore(self, file: Path, **options: Any) -> Restored:
-        return restore(file, config=self.config, state=self.state, force=True, **options)
 
 
 @pytest.fixture

@@ -16,8 +16,8 @@ from gateway.features.backup.root_writes import UNSAFE_LINK, make_link, open_fil
 from gateway.features.backup.staging import Staging
 from gateway.features.backup.swap import Intent, Swap, finish_if_begun
 from gateway.fleet.locations import Locations
-from tests.disk.test_root_reads import USER, link
-from tests.features.backup.test_restore_keeps import Machine
+from tests.disk.user_links import USER, link
+from tests.features.backup.backup_rig import Machine
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="the rules apply only to root")
 

@@ -13,7 +13,7 @@ from gateway.disk.filesystem import RealFileSystem
 from gateway.features.backup import missing
 from gateway.features.backup.as_delivered import back_to_as_delivered
 from gateway.pipeline.plan.kinds import kinds
-from tests.features.backup.test_restore_keeps import BROKER, PLAIN, Machine
+from tests.features.backup.backup_rig import BROKER, PLAIN, Machine
 
 MAIN = "config/gateway.yaml"
 HOOK = "notify:\n  to:\n    a:\n      webhook: https://h/s3cret\n      headers: {X-Auth: s3cond}\n"

@@ -13,7 +13,7 @@ from gateway.core.errors import StorageError
 from gateway.features.documents import sender
 from gateway.features.documents.queue import Delivery
 from gateway.features.documents.router import QueueStatus
-from tests.features.documents.test_document_trail import Site, lines, run
+from tests.features.documents.audit_rig import Site, lines, run
 
 
 def answers(folder: Path) -> list[str]:

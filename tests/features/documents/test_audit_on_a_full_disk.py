@@ -19,7 +19,7 @@ from gateway.features.documents.router import DocumentService
 from gateway.features.documents.transfer_audit import AuditTrail
 from gateway.pipeline.flow.audit import Series
 from tests.disk.faulty import FaultyFileSystem
-from tests.features.documents.test_document_trail import Site, lines, run
+from tests.features.documents.audit_rig import Site, lines, run
 
 STATE = Path("/state")
 RESERVE_BYTES = 5 * disk_reserve.BLOCK_BYTES

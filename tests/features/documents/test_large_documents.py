@@ -25,8 +25,8 @@ from gateway.features.documents.store import Destination
 from gateway.features.documents.translation import Translation, written
 from gateway.pipeline.plan.document_kinds import DocumentKinds
 from tests.declared_limits import reaches
-from tests.drivers.fhir.validation.test_fhir_maps import MAPS, translator
-from tests.features.documents.test_several import run, source_of
+from tests.drivers.fhir.validation.map_rig import MAPS, translator
+from tests.features.documents.service_rig import run, source_of
 
 ORU = (
     b"MSH|^~\\&|LAB|CLINIC|GW||20260131080000+0100||ORU^R01|1|P|2.5.1\rPID|||4711^^^CLINIC\r"

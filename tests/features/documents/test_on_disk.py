@@ -17,8 +17,8 @@ from gateway.features.backup.save import save
 from gateway.features.documents.store import Destination, DocumentStore
 from gateway.pipeline.journal.jobs import Writing
 from tests.features.documents.support import SMALL
+from tests.pipeline.journal.sample_journal import real_journal
 from tests.pipeline.journal.support import N, ToldClock
-from tests.pipeline.journal.test_inspection import real_journal
 
 SECRET = "PID|1||4711^^^CLINIC||DOE^JANE"
 SCAN = b"DICM" + b"DOE^JANE" * 100

@@ -23,8 +23,8 @@ from gateway.features.documents.translation import Translation, unfit, written
 from gateway.features.documents.views import queue_view
 from tests.declared_limits import reaches
 from tests.disk.faulty import FaultyFileSystem
+from tests.features.documents.sending_rig import Peer, while_sending
 from tests.features.documents.support import Bench
-from tests.features.documents.test_sender import Peer, while_sending
 from tests.virtual_time import run
 
 ERRORS = [RecursionError, MemoryError, OverflowError, KeyError]

@@ -11,7 +11,7 @@ from gateway.features.documents.renamed import Rename, find_renames, move_back
 from gateway.features.documents.routes import Route
 from gateway.features.documents.sender import committed
 from gateway.features.documents.store import Destination
-from tests.features.documents.test_service import service
+from tests.features.documents.service_rig import service
 
 
 def test_only_an_unambiguous_rename_counts() -> None:

@@ -25,7 +25,7 @@ from gateway.features.documents.translation import Translation
 from gateway.fleet.install_request import ROLLING_BACK, InstallerStatus
 from gateway.fleet.locations import Locations
 from gateway.fleet.report import Installed, Update
-from tests.features.documents.test_service import service
+from tests.features.documents.service_rig import service
 
 GOOD = {"lab": "text", "archive": "text"}  # the type that is routed to each destination
 LARGE = b"2" * 5_000_000  # goes to the spool

@@ -4,57 +4,17 @@ from __future__ import annotations
 
 import asyncio
 import errno
-from contextlib import suppress
 from itertools import pairwise
 
 import pytest
 
-from gateway.aio.threads import Worker
 from gateway.core.document_transport import ConfirmationFollows
 from gateway.core.errors import LinkError, StorageError
 from gateway.features.documents.sender import DocumentSender, committed
 from tests.disk.faulty import FaultyFile, FaultyFileSystem
+from tests.features.documents.sending_rig import Peer, while_sending
 from tests.features.documents.support import Bench, message
 from tests.virtual_time import run
-
-
-class Peer:
-    """A destination that answers as it is told."""
-
-    def __init__(self, *answers: object) -> None:
-        self.answers = list(answers)  # an error, a refusal; None and nothing: it takes what comes
-        self.got: list[tuple[str, bool]] = []
-        self.at_s: list[float] = []
-
-    async def send(self, delivery) -> str | None:
-        answer = self.answers.pop(0) if self.answers else None
-        self.got.append((delivery.stored.document.data.decode(), delivery.may_be_repeated))
-        self.at_s.append(asyncio.get_running_loop().time())
-        if isinstance(answer, Exception):
-            raise answer
-        return answer
-
-
-async def while_sending(bench: Bench, peer: Peer, work, **more: object) -> DocumentSender:
-    """`work(sender)` beside a sender to the lab; the disk takes what waits each 10 ms."""
-    worker = Worker("documents")
-    sender = DocumentSender(bench.store, bench.store.queues["lab"], peer.send, worker=worker, **more)
-
-    async def write() -> None:
-        while True:
-            bench.store.journal.commit()
-            await asyncio.sleep(0.01)
-
-    tasks = [asyncio.create_task(write()), asyncio.create_task(sender.run())]
-    try:
-        await work(sender)
-    finally:
-        for task in tasks:
-            task.cancel()
-            with suppress(asyncio.CancelledError):
-                await task
-        worker.close()
-    return sender
 
 
 def test_documents_go_out_as_they_come_in() -> None:

@@ -11,43 +11,9 @@ from gateway.core.document_transport import HoldQueue
 from gateway.core.errors import LinkError, StorageError
 from gateway.features.documents.sender import DocumentSender
 from tests.disk.faulty import FaultyFileSystem
+from tests.features.documents.sending_rig import SlowPeer, sending, while_sending
 from tests.features.documents.support import Bench
-from tests.features.documents.test_sender import while_sending
 from tests.virtual_time import run
-
-
-class SlowPeer:
-    """A destination that takes an hour for each document, unless a test answers before."""
-
-    def __init__(self) -> None:
-        self.got: list[str] = []
-        self.open: dict[str, asyncio.Future[str | None]] = {}
-        self.repeated: list[str] = []
-
-    async def send(self, delivery) -> str | None:
-        text = delivery.stored.document.data.decode()
-        self.got.append(text)
-        if delivery.may_be_repeated:
-            self.repeated.append(text)
-        answer = self.open[text] = asyncio.Future()
-        try:
-            async with asyncio.timeout(3600):
-                return await answer
-        finally:
-            del self.open[text]
-
-
-def sending(texts: str, work, **more: object) -> tuple[Bench, SlowPeer]:
-    """`work(sender, bench, peer)` while these wait for the lab, which gets three at once."""
-    bench, peer = Bench(FaultyFileSystem()), SlowPeer()
-    for text in texts:
-        bench.put(text, "lab")
-
-    async def main() -> None:
-        await while_sending(bench, peer, lambda sender: work(sender, bench, peer), at_once=3, **more)
-
-    run(main())
-    return bench, peer
 
 
 def test_a_slow_document_holds_up_no_other_one() -> None:

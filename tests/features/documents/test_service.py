@@ -13,13 +13,9 @@ from gateway.core.errors import ConfigError, InvariantError, LinkError
 from gateway.features.documents.router import DocumentService
 from gateway.features.documents.routes import Route
 from gateway.features.documents.store import Destination
-from tests.features.documents.site import SMALL
+from tests.features.documents.service_rig import service
 
 LAB, ARCHIVE = Destination(name="lab"), Destination(name="archive")
-
-
-def service(directory: Path) -> DocumentService:
-    return DocumentService(directory / "journal", clock=SystemClock(), settings=SMALL)
 
 
 def test_nothing_is_there_before_a_start(tmp_path: Path) -> None:

@@ -2,23 +2,16 @@
 
 from __future__ import annotations
 
-import asyncio
 from pathlib import Path
 
 import pytest
 
-from drivers.folder.config import FolderSource
-from gateway.aio.clock import SystemClock
-from gateway.config.document_models import EndSpec
 from gateway.core.errors import StorageFull
-from gateway.features.documents.ends import RunningSource
-from gateway.features.documents.fields import FieldReader
-from gateway.features.documents.route_translations import DocumentTranslations
 from gateway.features.documents.router import DocumentService
 from gateway.features.documents.routes import Route
 from gateway.features.documents.store import Destination
 from gateway.pipeline.plan.document_kinds import DocumentKinds
-from tests.features.documents.site import SMALL
+from tests.features.documents.service_rig import run, source_of
 
 ONE, TWO, THREE = (b"MSH|^~\\&|A|B|||||ADT^A0%d|%d|P|2.5\rPID|||%d\r" % (n, n, n) for n in (1, 2, 3))
 
@@ -45,25 +38,6 @@ def test_objects_on_lines_are_told_apart_and_one_over_several_lines_is_not() -> 
         assert kind.split(b'{"a": 1}\n\n{"a": 2}\r\n') == [b'{"a": 1}', b'{"a": 2}']
         for whole in (b'{"a":\n1}', b'{"a": 1}\nrubbish', b"[1]\n[2]"):
             assert kind.split(whole) == [whole]
-
-
-def source_of(service: DocumentService, *places: str) -> RunningSource:
-    words = {"driver": "folder", "path": "/nowhere", "type": "hl7v2", "split": True}
-    spec = EndSpec(name="ward", driver="folder", model=FolderSource.model_validate(words))
-    reader = FieldReader(DocumentKinds()["hl7v2"], places)
-    return RunningSource(spec, service, lambda: reader, DocumentTranslations({}))
-
-
-def run(directory: Path, work, max_bytes: int = 1 << 20) -> None:
-    async def main() -> None:
-        service = DocumentService(directory, clock=SystemClock(), settings=SMALL)
-        await service.start([Destination(name="lab", max_bytes=max_bytes)], [Route(to=("lab",))])
-        try:
-            await work(service)
-        finally:
-            await service.stop()
-
-    asyncio.run(main())
 
 
 def test_a_file_that_found_no_room_for_all_of_it_is_stored_once(tmp_path: Path) -> None:

@@ -7,8 +7,8 @@ import asyncio
 from gateway.core.document_transport import ConfirmationFollows
 from gateway.features.documents.sender import DocumentSender
 from tests.disk.faulty import FaultyFileSystem
+from tests.features.documents.sending_rig import Peer, while_sending
 from tests.features.documents.support import Bench
-from tests.features.documents.test_sender import Peer, while_sending
 from tests.virtual_time import run
 
 

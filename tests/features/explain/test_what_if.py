@@ -10,8 +10,8 @@ from gateway.cli.main import cli
 from gateway.core.quality import BAD, COMM_LOST
 from gateway.features.explain.what_if import Change, what_if
 from tests.api.fake_source import FakeSource, point
-from tests.pipeline.plan.test_virtual import SITE, compiled
-from tests.terminal.test_watch import served
+from tests.pipeline.plan.virtual_rig import SITE, compiled
+from tests.terminal.table_rig import served
 
 TAGS = (
     "sum: {expr: pump-1/u + pump-2/u}",

@@ -11,8 +11,8 @@ from click.testing import CliRunner
 
 from gateway.cli.main import cli
 from tests.api.fake_source import plant_status
-from tests.features.shadows.test_sync_service import SITE
-from tests.terminal.test_table import draw, fed
+from tests.features.shadows.shadow_site import SITE
+from tests.terminal.table_rig import draw, fed
 
 
 def run(folder: Path, *words: str) -> str:

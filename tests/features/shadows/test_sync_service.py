@@ -23,26 +23,12 @@ from gateway.pipeline.plan.compiled import Compiled, compile_site
 from gateway.pipeline.plan.kinds import kinds
 from gateway.pipeline.translate.command import ParsedCommand
 from tests.disk.faulty import FaultyFileSystem
+from tests.features.shadows.shadow_site import SITE
 from tests.pipeline.flow.hub_rig import Rig, S
 from tests.virtual_time import run
 
 STATE = Path("/state")
 TOPIC = "plant/press/shadow"
-SITE = """
-version: 1
-gateway: {name: gw, site: north}
-links: {plc: {driver: modbus, host: 127.0.0.1}}
-uplinks: {cloud: {kind: mqtt, url: "mqtt://b"}}
-devices:
-  press:
-    link: plc
-    unit: 1
-    tags:
-      sp:   {at: "hr:1", type: uint16, unit: bar, write: {max: 200}}
-      mode: {at: "hr:2", type: uint16, enum: {0: "off", 1: auto}, write: {}}
-      temp: {at: "ir:1", type: uint16}
-sync: [{match: "*/*", uplink: cloud, topic: "plant/{device}/shadow", within: 30s, both_changed: RULE}]
-"""
 
 SET_70 = Command(
     id="1", device="press", tag="sp", value=70, issuer="http:hmi", received_ns=0, deadline_monotonic_ns=0

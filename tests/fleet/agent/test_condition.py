@@ -27,8 +27,8 @@ from gateway.fleet.sent_files import SentFiles
 from gateway.fleet.server.views import FleetView
 from gateway.fleet.update_api import LoadedConfiguration
 from gateway.fleet.wrong_clock import CLOCK_IS_BEHIND, is_clock_behind
+from tests.fleet.agent.decision_rig import MONDAY_MS, SUNDAYS, Case
 from tests.fleet.agent.support import JoinedGateway, WebServer
-from tests.fleet.agent.test_agent_decisions import MONDAY_MS, SUNDAYS, Case
 from tests.fleet.coordinated_fleet import rollout
 from tests.fleet.installer.sites import JoinedSite
 from tests.fleet.repositories import SignedRepository

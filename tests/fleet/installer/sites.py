@@ -15,7 +15,7 @@ from gateway.fleet.locations import Locations
 from gateway.fleet.manifest import Kind
 from gateway.fleet.report import Update
 from gateway.fleet.rollout import Policy
-from tests.firmware_bridge.test_signed_images import call
+from tests.firmware_bridge.agent_rig import call
 from tests.fleet.repositories import Files, SignedRepository
 
 MAP = """\

@@ -16,22 +16,11 @@ from gateway.fleet.content.store import FileStore
 from gateway.fleet.releases.releases import Releases
 from tests.fleet.installer.simulation import MINUTE, NO_SUCH_REGISTER, SimulatedSite, configuration, device
 from tests.fleet.installer.sites import MAP, ImageMaker
+from tests.fleet.installer.update_rig import with_board
 
 METER = {"meter": {"link": "hall", "unit": 1, "use": "meter"}}
 BROKEN = {"press": device(speed=1, force=NO_SUCH_REGISTER)}
 MORE = {"press": device(speed=1, force=2, oil=3)}
-
-
-def with_board(site: SimulatedSite, maker: ImageMaker, **version: object) -> None:
-    link = {"driver": "rtos", "host": "127.0.0.1", "image_key": "maker.pem"}
-    board = {
-        "link": "board",
-        "firmware": {"folder": str(site.locations.firmware / "boiler")},
-        "tags": {"firmware": {"at": "firmware:version", "write": {}, **version}},
-    }
-    text = configuration(links={"board": link}, devices={"boiler": board})
-    site.write({"maker.pem": maker.public, "gateway.yaml": text})
-    site.boot()
 
 
 # Configurations

@@ -14,7 +14,7 @@ from gateway.fleet.rollout import Policy
 from tests.fleet.installer.power_cuts import FailingWrite, Image, WatchedDisk, image_of, restore
 from tests.fleet.installer.simulation import NO_SUCH_REGISTER, SimulatedSite, configuration, device
 from tests.fleet.installer.sites import MAP, ImageMaker
-from tests.fleet.installer.test_kinds import with_board
+from tests.fleet.installer.update_rig import with_board
 
 BRIEF = Policy(watch_s=2)
 UNFINISHED = (".new", ".unfinished")

@@ -10,7 +10,6 @@ import subprocess
 import sys
 import tempfile
 import threading
-from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -27,27 +26,20 @@ from gateway.fleet.rollout import Policy
 from tests.cluster.members import Members
 from tests.firmware_bridge.simulator_command import simulated_board
 from tests.fleet.installer.sites import MAP, ImageMaker, JoinedSite
+from tests.fleet.installer.update_rig import config, start
 from tests.fleet.releases.packages import SERIES, write_release
 from tests.fleet.repositories import SignedRepository
 from tests.patience import patience
-from tests.peers import mosquitto
 from tests.system.conftest import background, make_gateway, plant  # noqa: F401 - fixtures
-from tests.system.plant import Plant
 from tests.system.process import Gateway
-from tests.system.test_life import site as configuration_of
 from tests.system.waiting import ROOT, until
+
+__all__ = ["config"]  # fixtures
 
 pytestmark = [pytest.mark.kills, pytest.mark.interop]
 
 BRIEF = Policy(watch_s=1)
 NOBODY = 65534
-
-
-@pytest.fixture
-def config(plant: Plant, tmp_path: Path) -> Iterator[dict[str, Any]]:  # noqa: F811
-    (tmp_path / "broker").mkdir()
-    with mosquitto(tmp_path / "broker") as broker:
-        yield configuration_of({"press": plant}, broker.port, scan={"fast": "100ms"})
 
 
 @pytest.fixture
@@ -60,11 +52,6 @@ def site(gateway: Gateway, tmp_path: Path) -> JoinedSite:
     return JoinedSite(
         Locations.of(gateway.state, gateway.config_dir), SignedRepository(tmp_path / "repository")
     )
-
-
-def start(gateway: Gateway) -> None:
-    gateway.start()
-    until(lambda: gateway.uplink()["messages_per_s"], "values reach the broker")
 
 
 def command(site: JoinedSite, *words: str) -> list[str]:

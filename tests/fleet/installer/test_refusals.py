@@ -18,9 +18,9 @@ from gateway.fleet.report import Update
 from gateway.fleet.rollout import Policy, Window
 from tests.fleet.installer.simulation import MINUTE, NOW_MS, SimulatedSite, configuration, device
 from tests.fleet.installer.sites import MAP
+from tests.fleet.installer.update_rig import MAPS
 from tests.fleet.repositories import SignedRepository
 
-MAPS = {"meter.yaml": MAP.format(address=1)}
 CASE = 'cases: [{name: page 3, example: computed, given: {"hr:1": [5]}, expect: {power: 6}}]\n'
 HOUR_MS = 3_600_000
 

@@ -6,7 +6,7 @@ import pytest
 
 from gateway.disk.filesystem import RealFileSystem
 from tests.fleet.installer.simulation import SimulatedSite, device
-from tests.fleet.installer.test_refusals import MAPS
+from tests.fleet.installer.update_rig import MAPS
 
 
 def test_small_updates_are_installed_with_less_than_the_reserve_free(

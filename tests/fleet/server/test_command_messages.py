@@ -14,8 +14,8 @@ from gateway.fleet.errors import FleetError, SourceUnavailable
 from gateway.fleet.locations import Locations
 from gateway.fleet.pairing.enrolment import retry_while_unavailable
 from gateway.fleet.pairing.token import format_token
+from tests.fleet.server.enrolment_rig import create, run
 from tests.fleet.server.servers import new_gateway
-from tests.fleet.server.test_enrolment import create, run
 
 
 @pytest.mark.parametrize(

@@ -13,12 +13,11 @@ from typing import Any
 
 import msgspec
 import pytest
-from click.testing import CliRunner, Result
+from click.testing import Result
 from msgspec.structs import replace
 
 from gateway.core.errors import StorageError
 from gateway.fleet import joining
-from gateway.fleet.cli.group import fleet
 from gateway.fleet.errors import FleetError, SourceUnavailable
 from gateway.fleet.identity import Member
 from gateway.fleet.locations import Locations
@@ -35,20 +34,12 @@ from gateway.fleet.pairing.token import (
 from gateway.fleet.server import tokens
 from gateway.fleet.server.file_records import FileRecords
 from gateway.fleet.server.token_revocation import revoke_enrolment_tokens
-from gateway.fleet.server.token_views import LIFE_S_MAX, USES_MAX, EnrolmentTokenView
+from gateway.fleet.server.token_views import LIFE_S_MAX, USES_MAX
 from gateway.fleet.trust.verify import trusted_root
 from tests.declared_limits import reaches
 from tests.fleet.repositories import SignedRepository
+from tests.fleet.server.enrolment_rig import create, listed, run
 from tests.fleet.server.servers import Answer, RunningServer, new_gateway
-
-
-def create(server: RunningServer, group: str = "plants", **arguments: object) -> EnrolmentToken:
-    texts = {name: str(value) for name, value in arguments.items()}
-    return parse_token(server.ask("token-create", group=group, **texts)["token"].encode())
-
-
-def listed(server: RunningServer) -> list[EnrolmentTokenView]:
-    return server.ask("tokens", list[EnrolmentTokenView])
 
 
 def audit(server: RunningServer) -> list[tuple[str, str]]:
@@ -57,11 +48,6 @@ def audit(server: RunningServer) -> list[tuple[str, str]]:
 
 def enrol(locations: Locations, token: EnrolmentToken, name: str = "pump-1", url: str = "") -> Member:
     return enrolment.enrol(locations, token, url=url or token.url, template=name)
-
-
-def run(locations: Locations, *words: object, stdin: str = "") -> Result:
-    command = [*map(str, words), "--state", str(locations.state)]
-    return CliRunner().invoke(fleet, command, input=stdin, catch_exceptions=False)
 
 
 def post(server: RunningServer, token: EnrolmentToken, name: str, keys: Any) -> Answer:

@@ -11,7 +11,7 @@ from click.testing import CliRunner
 from gateway.api.users.store import Role, UserStore
 from gateway.cli.users_cli import user
 from gateway.fleet.local_socket import Question, ask
-from tests.fleet.server.test_enrolment import listed
+from tests.fleet.server.enrolment_rig import listed
 
 
 @pytest.mark.long

@@ -19,7 +19,10 @@ from gateway.fleet.stick.exporting import export
 from gateway.fleet.stick.reports import read_reports
 from tests.fleet.agent.support import JoinedGateway
 from tests.fleet.installer.sites import MAP
-from tests.fleet.installer.test_real_gateway import config, start  # noqa: F401 - a fixture
+from tests.fleet.installer.update_rig import (
+    config,  # noqa: F401 - a fixture
+    start,
+)
 from tests.patience import patience
 from tests.system.conftest import background, make_gateway, plant  # noqa: F401 - fixtures
 from tests.system.waiting import ROOT, until

@@ -14,7 +14,7 @@ from gateway.core.admission import ConnectionTable
 from gateway.core.errors import RemoteProtocolError
 from gateway.fleet.server.http_messages import BadRequest, RequestReader
 from tests.api.fake_source import FakeSource
-from tests.api.test_http import _Wire
+from tests.api.web_rig import _Wire
 from tests.parsers.entry import Entry, drive, joined, pieces, text
 
 COVERS = (

@@ -7,11 +7,8 @@ from drivers.modbus.wire.client import ClientSession
 from drivers.modbus.wire.line import Mode
 from drivers.modbus.wire.server import ServerSession
 from gateway.core.errors import RemoteProtocolError
-from tests.drivers.modbus.wire.test_wire_describe import fuzz_words
-from tests.drivers.modbus.wire.test_wire_line_client import fuzz_line_client
-from tests.drivers.modbus.wire.test_wire_line_server import OURS, fuzz_line_server
-from tests.drivers.modbus.wire.test_wire_pdu import EXAMPLES, fuzz_identity, fuzz_sizes
-from tests.drivers.modbus.wire.test_wire_respond import SERVER
+from tests.drivers.modbus.wire.line_rig import OURS, fuzz_line_client, fuzz_line_server
+from tests.drivers.modbus.wire.pdu_rig import EXAMPLES, SERVER, fuzz_identity, fuzz_sizes, fuzz_words
 from tests.parsers.entry import SEPARATOR, Entry, drive, joined, pieces
 
 COVERS = ("drivers/modbus/wire",)

@@ -13,7 +13,7 @@ from gateway.uplink.mqtt.wire.session import ClientSession
 from gateway.uplink.mqtt.wire.settings import Settings
 from gateway.uplink.mqtt.wire.terms import PacketType, Version
 from tests.parsers.entry import Entry, drive, joined, pieces
-from tests.uplink.mqtt.wire.test_mqtt_session_streams import busy
+from tests.uplink.mqtt.wire.session_rig import busy
 
 COVERS = ("gateway/uplink/mqtt/wire",)
 

@@ -12,9 +12,9 @@ from drivers.opcua.wire.chunks import Acknowledge, Sizes, error_message, error_o
 from drivers.opcua.wire.values import BuiltInType, DataValue, ExtensionObject, NodeId, Variant
 from gateway.core.errors import RemoteProtocolError
 from gateway.core.point import ValueType
+from tests.drivers.opcua.channel_rig import Server, client_of, read
+from tests.drivers.opcua.fuzz_messages import messages
 from tests.drivers.opcua.scripted_client import talk
-from tests.drivers.opcua.test_opcua_channel import Server, client_of, read
-from tests.drivers.opcua.test_opcua_fuzz import messages
 from tests.parsers import opcua_session
 from tests.parsers.entry import Entry, drive, joined, pieces, text
 

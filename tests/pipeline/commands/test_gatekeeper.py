@@ -5,8 +5,6 @@ from __future__ import annotations
 import asyncio
 import errno
 from collections.abc import Callable
-from pathlib import Path
-from typing import Any
 
 import msgspec
 import pytest
@@ -14,117 +12,13 @@ import pytest
 from gateway.core.command import Command, CommandResult, Outcome, RefusalCause
 from gateway.core.point import Point, Value, ValueType
 from gateway.core.role import Role
-from gateway.pipeline.commands.gatekeeper import Gatekeeper
 from gateway.pipeline.commands.judgement import AgeProof, Arrival, Policy, Writable
-from gateway.pipeline.flow.audit import INTERRUPTED, Audit
+from gateway.pipeline.flow.audit import INTERRUPTED
 from gateway.pipeline.translate.command import ParsedCommand, Refusal
-from tests.disk.faulty import FaultyFileSystem
+from tests.pipeline.commands.gatekeeper_rig import DIRECTORY, SECOND, WALL, Site
 
-SECOND = 1_000_000_000
-WALL = 1_700_000_000 * SECOND
-DIRECTORY = Path("/var/audit")
 TTL = Policy(ttl_ns=5 * SECOND)
 LIVE = Policy(ttl_ns=5 * SECOND, age_proof=AgeProof.LIVE_DELIVERY)
-
-
-class Clock:
-    def __init__(self) -> None:
-        self.now_ns = 0
-        self.synchronised = True
-
-    def wall_ns(self) -> int:
-        return WALL + self.now_ns
-
-    def monotonic_ns(self) -> int:
-        return self.now_ns
-
-    def is_synchronised(self) -> bool:
-        return self.synchronised
-
-
-class Route:
-    """Answers at once, or when told to."""
-
-    def __init__(self, outcome: Outcome = Outcome.VERIFIED) -> None:
-        self.outcome = outcome
-        self.seen: list[Command] = []
-        self.reached: asyncio.Event | None = None
-        self.gate: asyncio.Event | None = None
-        self.fault: BaseException | None = None
-
-    async def execute(self, command: Command, on_sent: Callable[[], None]) -> CommandResult:
-        self.seen.append(command)
-        if self.outcome is Outcome.VERIFIED:
-            on_sent()
-        if self.gate is not None and self.reached is not None:
-            self.reached.set()
-            await self.gate.wait()
-        if self.fault is not None:
-            raise self.fault
-        return CommandResult(id=command.id, outcome=self.outcome, value=command.value)
-
-    def hold(self) -> tuple[asyncio.Event, asyncio.Event]:
-        """From now on commands wait; what tells that one does, and what lets it go on."""
-        self.reached, self.gate = asyncio.Event(), asyncio.Event()
-        return self.reached, self.gate
-
-
-class Site:
-    """A gatekeeper with everything around it."""
-
-    def __init__(self, disk: FaultyFileSystem | None = None, clock: Clock | None = None) -> None:
-        self.disk = disk or FaultyFileSystem()
-        self.clock = clock or Clock()
-        self.route = Route()
-        self.offline = ""
-        self.progress: list[Outcome] = []
-        self.audit = Audit(self.disk, DIRECTORY)
-        self.gatekeeper = Gatekeeper(
-            clock=self.clock,
-            audit=self.audit,
-            opened=self.audit.open(WALL),
-            run_in_thread=self.in_thread,
-            offline_reason=lambda _: self.offline,
-        )
-        types = {
-            "on": ValueType.BOOL,
-            "level": ValueType.INT,
-            "sp": ValueType.FLOAT,
-            "name": ValueType.STRING,
-        }
-        points = [
-            Writable(
-                point=Point(device="p1", tag=tag, type=kind, writable=True, unit="rpm", low=0, high=3000),
-                high=2000,
-            )
-            for tag, kind in types.items()
-        ]
-        slow = Point(device="p1", tag="slow", type=ValueType.INT, writable=True)
-        points.append(Writable(point=slow, interval_ns_min=SECOND))
-        points.append(Writable(point=Point(device="p1", tag="pv", type=ValueType.INT)))
-        self.gatekeeper.use_points({one.point.name: one for one in points})
-
-    async def in_thread(self, work: Callable[[], None]) -> None:
-        await asyncio.sleep(0)
-        work()
-
-    def command(self, tag: str = "sp", value: Value = 5.0, **given: Any) -> Command:
-        fields: dict[str, Any] = {
-            "id": "a",
-            "device": "p1",
-            "issuer": "uplink:cloud",
-            "received_ns": self.clock.wall_ns(),
-            "deadline_monotonic_ns": self.clock.now_ns + 5 * SECOND,
-        }
-        return Command(tag=tag, value=value, **(fields | given))
-
-    async def execute(self, command: Command, **given: Any) -> CommandResult:
-        return await self.gatekeeper.execute(
-            command, self.route, lambda result: self.progress.append(result.outcome), **given
-        )
-
-    def do(self, command: Command, **given: Any) -> CommandResult:
-        return asyncio.run(self.execute(command, **given))
 
 
 def test_a_command_is_on_disk_before_it_is_sent_and_reported_step_by_step() -> None:

@@ -16,8 +16,7 @@ from gateway.pipeline.commands.point_queue import WAITING_MAX
 from gateway.pipeline.flow.audit import NEVER_SENT
 from gateway.pipeline.translate.command import ParsedCommand
 from tests.declared_limits import reaches
-from tests.pipeline.commands.test_gatekeeper import DIRECTORY, SECOND, Site
-from tests.pipeline.commands.test_selections import LoopClock
+from tests.pipeline.commands.gatekeeper_rig import DIRECTORY, SECOND, LoopClock, Site
 from tests.virtual_time import run
 
 

@@ -16,7 +16,7 @@ from gateway.pipeline.commands.selections import CANCEL_S, SELECTION_NS, SELECTI
 from gateway.pipeline.flow.expressions import ScaledTarget
 from gateway.pipeline.translate.command import ParsedCommand
 from tests.declared_limits import reaches
-from tests.pipeline.commands.test_gatekeeper import DIRECTORY, SECOND, Clock, Route, Site
+from tests.pipeline.commands.gatekeeper_rig import DIRECTORY, SECOND, LoopClock, Route, Site
 from tests.virtual_time import run
 
 
@@ -40,13 +40,6 @@ class Selecting(Route):
         self.cancelled.append(selection)
         if self.is_deaf:
             await asyncio.Event().wait()
-
-
-class LoopClock(Clock):
-    """Goes with the loop."""
-
-    def monotonic_ns(self) -> int:
-        return round(asyncio.get_running_loop().time() * SECOND)
 
 
 class Plant(Site):

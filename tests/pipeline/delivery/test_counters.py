@@ -14,7 +14,7 @@ from gateway.disk.filesystem import RealFileSystem
 from gateway.pipeline.delivery.counters import SAVE_EVERY_NS, CounterKeeper
 from gateway.pipeline.flow.counters import FILE, Count, CounterFile
 from tests.pipeline.flow.hub_rig import S
-from tests.pipeline.plan.test_virtual import Plant
+from tests.pipeline.plan.virtual_rig import Plant
 
 TAGS = (
     "energy: {expr: prev + pump-1/u * dt, start: 100}",

@@ -16,7 +16,7 @@ from gateway.pipeline.flow.uplink import Route
 from gateway.uplink.pace import Pace
 from tests.pipeline.flow import hub_rig
 from tests.pipeline.flow.hub_rig import S
-from tests.pipeline.flow.test_outbox import Setup
+from tests.pipeline.flow.outbox_rig import Setup
 from tests.uplink.mqtt.simulated import Broker, Rig
 from tests.virtual_time import now_ns, run
 

@@ -13,20 +13,13 @@ from gateway.disk.filesystem import RealFileSystem
 from gateway.pipeline.delivery import refused_file
 from gateway.pipeline.delivery.refused_changes import RefusedBuffer
 from gateway.pipeline.delivery.refused_stores import RefusedStores
-from gateway.runtime.uplink_health import assess, orphaned_components, pending_work
+from gateway.runtime.uplink_health import assess, orphaned_components
 from gateway.uplink.mqtt.wire.terms import Version
+from tests.pipeline.delivery.refusal_rig import refuse_three
 from tests.uplink.mqtt.simulated import Clock
-from tests.uplink.mqtt.test_refused_messages import Strict, scan, site
+from tests.uplink.mqtt.strict_broker import Strict, scan, site
 from tests.uplink.refused_store import stored
 from tests.virtual_time import run
-
-
-async def refuse_three(directory):
-    directory.mkdir(exist_ok=True)
-    async with site(directory, Strict("t/1"), version=Version.V5) as (rig, store):
-        await scan(rig, 3)
-        assert pending_work(0, store) == (3, "messages")
-        assert pending_work(2, store) == (5, "batches and messages")
 
 
 @pytest.mark.parametrize("retain", [True, False])

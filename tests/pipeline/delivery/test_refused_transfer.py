@@ -11,13 +11,11 @@ from gateway.api.refused import PATH
 from gateway.disk.filesystem import RealFileSystem
 from gateway.pipeline.delivery.refused_stores import RefusedStores
 from gateway.runtime.uplink_health import orphaned_components
-from tests.pipeline.delivery.test_refused_losses import refuse_three
+from tests.pipeline.delivery.refusal_rig import refuse_three
 from tests.uplink.mqtt.simulated import Broker, Clock
-from tests.uplink.mqtt.test_refused_messages import site
+from tests.uplink.mqtt.strict_broker import site
 from tests.uplink.refused_store import stored
-from tests.uplink.sparkplug.test_sparkplug_echo import Silent
-from tests.uplink.sparkplug.test_sparkplug_refusals import PUMP_DATA, has, node
-from tests.uplink.sparkplug.test_sparkplug_uplink import VALVE
+from tests.uplink.sparkplug.uplink_rig import PUMP_DATA, VALVE, Silent, has, node
 from tests.virtual_time import run
 
 

@@ -11,7 +11,7 @@ import subprocess
 import pytest
 
 from tests.peers import require
-from tests.pipeline.flow.test_bends import layout, reported
+from tests.pipeline.flow.series_rig import layout, reported
 
 pytestmark = pytest.mark.interop
 

@@ -10,35 +10,11 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from gateway.core.batch import Batch, Kind
-from gateway.core.point import Layout, Point, ValueType
-from gateway.core.quality import BAD, GOOD
+from gateway.core.point import ValueType
+from gateway.core.quality import BAD
 from gateway.pipeline.flow.bends import BendReporter
 from gateway.pipeline.flow.report import ReportOn, ReportPolicy
-
-S = 1_000_000_000
-
-
-def layout(*deadbands, kind=ValueType.FLOAT):
-    points = [Point(device="d", tag=f"t{n}", type=kind, deadband=band) for n, band in enumerate(deadbands)]
-    return Layout(device="d", scan="s", points=points)
-
-
-def scan(where, at_s, *values, quality=GOOD):
-    return Batch(layout=where, values=values, received_ns=at_s * S, monotonic_ns=at_s * S, quality=quality)
-
-
-def reported(where, rows, **policy):
-    """(second, tag, value) of all that goes out of a scan each second, as the hub asks."""
-    reporter = BendReporter(where, policy=ReportPolicy(on=ReportOn.BEND, **policy))
-    found = []
-    for second, row in enumerate(rows):
-        batch = row if isinstance(row, Batch) else scan(where, second, *row)
-        out = [reporter.offer(batch, second * S)]
-        if reporter.deadline_ns <= second * S:
-            out.append(reporter.due(second * S))
-        for one in filter(None, out):
-            found += [(one.received_ns // S, point.tag, value) for point, value, _, _ in one.rows()]
-    return found
+from tests.pipeline.flow.series_rig import S, layout, reported, scan
 
 
 def test_of_a_triangle_its_corners_go():

@@ -11,7 +11,7 @@ from gateway.core.command import CommandResult, Outcome
 from gateway.core.point import Value
 from gateway.pipeline.commands.point_queue import IN_PROGRESS_MAX
 from gateway.pipeline.translate.command import ParsedCommand
-from tests.pipeline.commands.test_gatekeeper import DIRECTORY, SECOND, Site
+from tests.pipeline.commands.gatekeeper_rig import DIRECTORY, SECOND, Site
 
 
 def carry(site: Site, tag: str = "sp", value: Value = 5.0) -> CommandResult:

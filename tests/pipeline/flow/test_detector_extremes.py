@@ -9,7 +9,7 @@ import pytest
 
 from gateway.core.quality import BAD, INVALID, PARTIAL, UNCERTAIN
 from gateway.pipeline.flow.detectors import DetectorAtWork, Setting
-from tests.pipeline.flow.test_detectors import DAY_S, scores
+from tests.pipeline.flow.series_rig import DAY_S, scores
 
 STEP_S = 600
 PER_DAY = DAY_S // STEP_S

@@ -11,20 +11,11 @@ import pytest
 from gateway.core.quality import BAD, NOT_YET_READ, PARTIAL, UNCERTAIN
 from gateway.pipeline.flow.detectors import DetectorAtWork, Setting
 from tests.pipeline.flow import anomaly_benchmark
+from tests.pipeline.flow.series_rig import DAY_S, SECOND_NS, scores
 
 DATA = Path(__file__).parents[4] / "shared" / "data"
 HELD_OUT = DATA.parent / "corpora" / "data"  # only for reports: never choose a setting on it
-DAY_S, SECOND_NS = 86_400, 1_000_000_000
 needs_data = pytest.mark.skipif(not DATA.exists(), reason=f"the labelled data of {DATA} is not here")
-
-
-def scores(function, rows, *, every_s, learn_s=7 * DAY_S, deadband=0.0):
-    """What it says of each row; None while it is not sure."""
-    at_work = DetectorAtWork(Setting(function, learn_s, deadband))
-    for number, row in enumerate(rows):
-        now_ns = int(number * every_s * SECOND_NS)
-        value, quality = at_work.judge(row, now_ns, now_ns)
-        yield None if quality else value
 
 
 def begins(said):

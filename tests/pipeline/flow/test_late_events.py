@@ -10,7 +10,7 @@ from gateway.core.batch import Batch, Cause, Kind
 from gateway.core.point import Value
 from gateway.pipeline.flow.source_times import TimePolicy
 from tests.disk.faulty import FaultyFileSystem
-from tests.features.alarms.test_alarm_service import Room, compiled
+from tests.features.alarms.alarm_rig import Room, compiled
 from tests.pipeline.flow.hub_rig import MS, S
 from tests.virtual_time import run
 

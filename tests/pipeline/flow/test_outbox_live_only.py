@@ -10,7 +10,7 @@ import pytest
 from gateway.core.batch import Batch
 from gateway.core.errors import StorageError
 from gateway.pipeline.flow.outbox import Entry, Replay
-from tests.pipeline.flow.test_outbox import Setup
+from tests.pipeline.flow.outbox_rig import Setup
 from tests.pipeline.journal.support import LAYOUT
 
 

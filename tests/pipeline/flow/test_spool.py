@@ -7,7 +7,7 @@ from gateway.core.point import Priority
 from gateway.pipeline.flow.outbox import Replay
 from gateway.pipeline.flow.spool import AFTER_NS, Spool
 from tests.disk.faulty import Crash, FaultyFileSystem
-from tests.pipeline.flow.test_outbox import SpillSetup, positions
+from tests.pipeline.flow.outbox_rig import SpillSetup, positions
 from tests.pipeline.journal.support import LAYOUT, Bench, N, everything, numbers
 
 S = Priority.SPILLED

@@ -7,7 +7,7 @@ import pytest
 from gateway.client.device_clock import report_clock
 from gateway.core.batch import Cause
 from tests.pipeline.flow.hub_rig import S
-from tests.pipeline.flow.test_source_times import DOUBTED, HOUR, LOST, Site
+from tests.pipeline.flow.source_time_rig import DOUBTED, HOUR, LOST, Site
 
 
 @pytest.mark.parametrize("lag", [2 * S, 5 * S, 30 * S])

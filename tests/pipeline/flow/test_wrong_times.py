@@ -7,7 +7,7 @@ import pytest
 from gateway.client.device_clock import report_clock
 from gateway.core.batch import Batch, Cause, Kind
 from tests.pipeline.flow.hub_rig import MS, S
-from tests.pipeline.flow.test_source_times import DOUBTED, HOUR, LOST, YEAR, Site
+from tests.pipeline.flow.source_time_rig import DOUBTED, HOUR, LOST, YEAR, Site
 
 DAY = 24 * HOUR
 

@@ -12,14 +12,12 @@ from gateway.cli.journal_report import as_object
 from gateway.cli.main import cli
 from gateway.core.batch import Batch
 from gateway.core.errors import StorageError
-from gateway.core.point import Priority
 from gateway.core.quality import CLOCK_NOT_SYNCHRONISED, UNCERTAIN
-from gateway.disk.filesystem import RealFileSystem
 from gateway.pipeline.journal.inspection import LaneView, journal_directory, look
-from gateway.pipeline.journal.journal import Journal, Writing
 from gateway.pipeline.journal.reader import Record
 from tests.disk.faulty import FaultyFileSystem
-from tests.pipeline.journal.support import HERE, LAYOUT, SMALL, Bench, N, ToldClock
+from tests.pipeline.journal.sample_journal import real_journal
+from tests.pipeline.journal.support import HERE, LAYOUT, Bench, N, ToldClock
 
 
 def contents(disk: FaultyFileSystem) -> dict[Path, bytes]:
@@ -68,23 +66,6 @@ def test_a_torn_end_and_a_damaged_middle_are_said_and_left_as_they_are() -> None
     assert 37 <= len(read) < 40, "one torn, one damaged"
     assert read == sorted(set(read))
     assert contents(disk) == before, "looking changed something"
-
-
-def real_journal(state: Path) -> Journal:
-    made = Journal(
-        state / "journal",
-        filesystem=RealFileSystem(),
-        lanes=(N, Priority.ALARM),
-        config_version="v1",
-        settings=SMALL,
-        notify=lambda call: call(),
-        clock=ToldClock(),
-        boot_id="boot",
-        writing=Writing.CALLER,
-        first_epoch=7,
-    )
-    made.open()
-    return made
 
 
 @pytest.fixture

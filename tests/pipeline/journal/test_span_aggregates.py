@@ -17,7 +17,7 @@ from gateway.pipeline.journal.historian import HistoryError
 from gateway.pipeline.journal.span_grid import Calendar
 from tests.pipeline.journal.historian_model import FAN, A, Past
 from tests.pipeline.journal.support import SECOND_NS as S
-from tests.pipeline.plan.test_virtual import SITE, compiled
+from tests.pipeline.plan.virtual_rig import SITE, compiled
 
 
 def spans(past: Past, start_ns: int, every_s: int, **more: Any) -> list[Any]:

@@ -9,7 +9,7 @@ import pytest
 
 from drivers.dicom.documents import KIND as DICOM
 from gateway.pipeline.translate.time_order import is_later
-from tests.pipeline.maps.test_maps_from_fhir import (
+from tests.pipeline.maps.fhir_input import (
     MODIFIED,
     TIME,
     bundle,
@@ -19,7 +19,7 @@ from tests.pipeline.maps.test_maps_from_fhir import (
     subject,
     translated,
 )
-from tests.pipeline.maps.test_unusual_input import PID, resource
+from tests.pipeline.maps.hl7_input import PID, resource
 
 
 def fields(name: str, given: Any, segment: str, *numbers: int) -> list[list[str]]:

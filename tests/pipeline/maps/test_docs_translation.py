@@ -21,7 +21,7 @@ from gateway.pipeline.plan.documents import document_translator
 from gateway.pipeline.plan.rules import RuleCompiler
 from gateway.pipeline.plan.subscriptions import stream_name
 from tests.pipeline.flow.hub_rig import S
-from tests.pipeline.plan.test_virtual import Plant
+from tests.pipeline.plan.virtual_rig import Plant
 
 ROOT = Path(__file__).parents[3]
 EXPLAIN = (ROOT / "docs" / "explain.md").read_text()

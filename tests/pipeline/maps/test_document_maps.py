@@ -16,8 +16,8 @@ from gateway.core.document import Document
 from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.documents import as_bytes, document_translator
 from gateway.pipeline.plan.kinds import kinds
+from tests.pipeline.maps.shipped import MAPS
 
-MAPS = Path(__file__).parents[3] / "translation_maps" / "documents"
 FILES = sorted(MAPS.glob("*/*.yaml"))
 ORU = MAPS / "hl7" / "oru-r01-to-observation.yaml"
 

@@ -3,59 +3,24 @@
 from __future__ import annotations
 
 import json
-from functools import cache
-from pathlib import Path
 from typing import Any
 
 import pytest
 
 from drivers.dicom.documents import KIND as DICOM
 from drivers.fhir.validation import validate
-from gateway.config.documents import load_document_map
 from gateway.core.document import Document
-from gateway.pipeline.maps.document_cases import PatientsOfCase
-from gateway.pipeline.plan.documents import document_translator
-from gateway.pipeline.translate.document import DocumentTranslator
-
-MAPS = Path(__file__).parents[3] / "translation_maps" / "documents"
-TIME = "2026-01-31T08:05:00+01:00"
-MODIFIED = {"modifierExtension": [{"url": "https://example.org/negated", "valueBoolean": True}]}
-
-
-@cache
-def translator(name: str) -> DocumentTranslator:
-    one = load_document_map(next(MAPS.glob(f"*/{name}.yaml")))
-    return document_translator(one, gateway="gw", site="site", patients=PatientsOfCase())
-
-
-def translated(name: str, given: Any) -> list[bytes]:
-    data = given if isinstance(given, bytes) else json.dumps(given).encode()
-    written = translator(name).forward(Document.of(translator(name).spec.type, data))
-    return [one.document.data or b"" for one in written]
-
-
-def segments(name: str, given: Any, *types: str) -> list[str]:
-    return [
-        line for data in translated(name, given) for line in data.decode().split("\r") if line[:3] in types
-    ]
-
-
-def bundle(*resources: Any) -> Any:
-    return {"resourceType": "Bundle", "type": "collection", "entry": [{"resource": one} for one in resources]}
-
-
-def subject(number: str) -> Any:
-    return {"identifier": {"system": "urn:oid:1.2", "value": number}}
-
-
-def observation(**elements: Any) -> Any:
-    return {"resourceType": "Observation", "id": "a", "status": "final", "code": {"text": "K"}, **elements}
-
-
-def report(*contained: Any, **elements: Any) -> Any:
-    result = [{"reference": "#a"}] if contained else []
-    own = {"status": "final", "code": {"text": "R"}, "subject": subject("1"), "result": result}
-    return {"resourceType": "DiagnosticReport", **own, "contained": list(contained), **elements}
+from tests.pipeline.maps.fhir_input import (
+    MODIFIED,
+    TIME,
+    bundle,
+    observation,
+    report,
+    segments,
+    subject,
+    translated,
+    translator,
+)
 
 
 def order(**elements: Any) -> Any:

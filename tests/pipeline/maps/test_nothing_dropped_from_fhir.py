@@ -18,12 +18,9 @@ from drivers.fhir.validation import validate
 from drivers.hl7.validation import validate as validate_hl7
 from gateway.config.documents import load_document_map
 from gateway.core.document import Document
-from gateway.core.patients import Patient
 from gateway.pipeline.maps.coverage import MapCoverage, Outcome
-from gateway.pipeline.maps.document_cases import PatientsOfCase
+from tests.pipeline.maps.shipped import ROOT, coverage
 
-ROOT = Path(__file__).parents[3]
-MAPS = ROOT / "translation_maps" / "documents"
 CORPORA = [ROOT.parent / "shared" / "medical", ROOT.parent / "shared" / "corpora" / "medical"]
 SUBJECTS = {  # map → the types of resources that it makes messages of
     "bundle-to-adt": ("Patient", "Encounter"),
@@ -37,13 +34,6 @@ LARGE_BYTES = 40_000
 needs_corpora = pytest.mark.skipif(
     not all(map(Path.is_dir, CORPORA)), reason="no corpora beside the checkout"
 )
-
-
-@cache
-def coverage(name: str) -> MapCoverage:
-    patients = PatientsOfCase()
-    patients.patient = Patient(number="4711", authority="CLINIC")
-    return MapCoverage(load_document_map(next(MAPS.glob(f"*/{name}.yaml"))), patients=patients)
 
 
 def check(name: str, documents: Iterable[tuple[str, bytes]], *, is_complete: bool) -> Counter[str]:

@@ -12,7 +12,7 @@ from gateway.config.document_models import EndSpec, SourceModel
 from gateway.core.document import Document
 from gateway.features.documents.source_zones import SourceZones
 from gateway.pipeline.translate.document_zone import SourceZone
-from tests.pipeline.maps.test_whole_results import translated, translator
+from tests.pipeline.maps.hl7_input import translated, translator
 
 
 @pytest.mark.parametrize(

@@ -7,18 +7,12 @@ from typing import Any
 
 import pytest
 
-from tests.pipeline.maps.test_maps_from_fhir import bundle, observation, report, segments, subject
-from tests.pipeline.maps.test_maps_from_fhir import translated as from_fhir
-from tests.pipeline.maps.test_nothing_dropped_from_fhir import coverage
-from tests.pipeline.maps.test_whole_results import result, translated
+from tests.pipeline.maps.fhir_input import bundle, observation, report, segments, subject
+from tests.pipeline.maps.fhir_input import translated as from_fhir
+from tests.pipeline.maps.hl7_input import PID, resource, result, translated
+from tests.pipeline.maps.shipped import coverage
 
-PID = "PID|||1^^^H"
 OBR = "OBR|1||7|x|||202601310700"
-
-
-def resource(type_: str, *lines: str, name: str = "oru-to-fhir", event: str = "ORU^R01") -> Any:
-    ((_, written),) = translated(name, event, *lines)
-    return next(one["resource"] for one in written["entry"] if one["resource"]["resourceType"] == type_)
 
 
 def observed(obx: str) -> Any:

@@ -4,42 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-import pytest
-
-from gateway.config.load import ConfigErrors, load
-from gateway.pipeline.plan.compiled import Compiled, compile_site
-from gateway.pipeline.plan.kinds import kinds
-
-HEAD = """version: 1
-gateway: {name: g}
-links:
-  one: {driver: modbus, host: 10.0.0.1}
-  two: {driver: modbus, host: 10.0.0.2}
-  hmi: {driver: modbus, role: server, listen: "127.0.0.1:0"}
-templates:
-  t:
-    defaults: {type: int16, write: {}}
-    tags: {x: {at: "hr:0"}, y: {at: "hr:1"}, again: {at: "hr:0"}}
-devices:
-  a-1: {link: one, unit: 1, use: t}
-  a-2: {link: one, unit: 2, use: t}
-  b-1: {link: two, unit: 1, use: t}
-  b-2: {link: two, unit: 2, use: t}
-  sum: {tags: {all: {expr: a-1/x + b-1/y, result: int}}}
-bridge:
-"""
-
-
-def compiled(folder: Path, *bridges: str) -> Compiled:
-    (folder / "gateway.yaml").write_text(HEAD + "".join(f"  - {one}\n" for one in bridges))
-    return compile_site(load(folder, kinds()))
-
-
-def fault(folder: Path, *bridges: str) -> str:
-    with pytest.raises(ConfigErrors) as caught:
-        compiled(folder, *bridges)
-    (line,) = caught.value.errors
-    return line.replace(f"{folder}/", "")
+from tests.pipeline.plan.site_rig import compiled, fault
 
 
 def test_a_pattern_makes_a_route_for_each_point(tmp_path: Path) -> None:

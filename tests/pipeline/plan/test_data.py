@@ -11,7 +11,7 @@ from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.costs import link_costs
 from gateway.pipeline.plan.data import by_uplink, data_of, packets_bytes
 from gateway.pipeline.plan.kinds import kinds
-from tests.pipeline.plan.test_wear import config
+from tests.pipeline.plan.site_rig import config
 
 
 def month(folder, *, share=1.0, **changes):

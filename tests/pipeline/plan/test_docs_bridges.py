@@ -25,7 +25,7 @@ from gateway.pipeline.bridges.route import Route
 from gateway.pipeline.flow.image import Image
 from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.kinds import kinds
-from tests.pipeline.plan.test_bridges_compiled import fault
+from tests.pipeline.plan.site_rig import fault
 
 DOCUMENT = Path(__file__).parents[3] / "docs" / "bridges.md"
 SHOWN = (

@@ -7,25 +7,10 @@ from pathlib import Path
 import pytest
 
 from gateway.core.batch import Cause, Kind
-from gateway.core.quality import BAD, COMM_LOST, NOT_YET_READ
+from gateway.core.quality import BAD, NOT_YET_READ
 from gateway.pipeline.flow.detectors import DetectorAtWork, Setting
 from tests.pipeline.flow.hub_rig import S
-from tests.pipeline.plan.test_virtual import SITE, Plant
-
-LOST = BAD | COMM_LOST
-# These points do not become stale during a test, like those of a station that reports only changes.
-STATION = SITE.replace("fast: 200ms", "fast: 1d")
-INTEGRALS = ["prev + pump-1/u * dt", "prev + prev(pump-1/u) * dt"]
-
-
-def wait(plant: Plant, seconds: float) -> None:
-    plant.run_until(plant.clock.now_ns + int(seconds * S))
-
-
-def station(directory: Path, value: int, *tags: str) -> Plant:
-    plant = Plant(directory, *tags, site=STATION)
-    plant.read("pump-1", value, 0, True, cause=Cause.INTERROGATION)
-    return plant
+from tests.pipeline.plan.virtual_rig import INTEGRALS, LOST, SITE, STATION, Plant, station, wait
 
 
 def report(plant: Plant, value: int, column: int = 0) -> None:

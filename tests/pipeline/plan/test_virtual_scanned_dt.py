@@ -8,8 +8,7 @@ import pytest
 
 from gateway.core.batch import Cause, Kind
 from tests.pipeline.flow.hub_rig import S
-from tests.pipeline.plan.test_virtual import Plant
-from tests.pipeline.plan.test_virtual_outages import INTEGRALS, LOST, STATION, station, wait
+from tests.pipeline.plan.virtual_rig import INTEGRALS, LOST, STATION, Plant, station, wait
 
 TRAPEZOID = "prev + (pump-1/u + prev(pump-1/u)) / 2 * dt"
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import random
 from pathlib import Path
 from typing import Any
@@ -24,27 +23,7 @@ from gateway.pipeline.plan.costs import link_costs
 from gateway.pipeline.plan.kinds import kinds
 from gateway.pipeline.plan.wear import DAY_S, Wear, wear
 from tests.pipeline.journal.support import ToldClock
-
-TAGS = 20
-
-
-def config(folder: Path, *, scan: str = "1s", journal: dict[str, Any] | None = None, **rule: Any) -> Path:
-    tags = {f"t{i}": {"at": f"hr:{2 * i}", "type": "float32", "scan": "s"} for i in range(TAGS)}
-    (folder / "gateway.yaml").write_text(
-        json.dumps(
-            {
-                "version": 1,
-                "gateway": {"name": "gw"},
-                "journal": {"compression": "none", **(journal or {})},
-                "links": {"plc": {"driver": "modbus", "host": "127.0.0.1"}},
-                "scan": {"s": scan},
-                "devices": {"d1": {"link": "plc", "unit": 1, "tags": tags}},
-                "uplinks": {"broker": {"kind": "mqtt", "url": "mqtt://127.0.0.1"}},
-                "publish": [{"uplink": "broker", "topic": "plant/{device}", **rule}],
-            }
-        )
-    )
-    return folder
+from tests.pipeline.plan.site_rig import TAGS, config
 
 
 def cost(folder: Path, *, share: float = 1.0, **changes: Any) -> Wear:

@@ -9,7 +9,7 @@ import pytest
 from gateway.core.components import Component
 from gateway.core.components import ComponentKind as Kind
 from gateway.core.components import ComponentState as State
-from tests.features.alarms.test_own_alarms import Surroundings, surroundings
+from tests.pipeline.status.status_rig import Surroundings, surroundings
 
 
 def alarms_after(gateway: Surroundings, kind: Kind, name: str, state: State, seconds: int) -> set[str]:

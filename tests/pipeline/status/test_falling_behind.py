@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from gateway.core.components import ComponentState as State
-from tests.pipeline.status.test_model import Plant, S, uplink
+from tests.pipeline.status.status_rig import Plant, S, uplink
 
 
 def work(plant: Plant, seconds: int, *, pending: int, age_s: int) -> dict[str, str]:

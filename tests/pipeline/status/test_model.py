@@ -3,61 +3,17 @@
 from __future__ import annotations
 
 import asyncio
-from typing import Any
 
-import msgspec
 import pytest
 
-from gateway.aio.crashes import CrashLog
 from gateway.aio.supervisor import Supervisor
 from gateway.core.components import Component, ListenerLoad
 from gateway.core.components import ComponentKind as Kind
 from gateway.core.components import ComponentState as State
-from gateway.core.service import Part, ServiceHealth
-from gateway.pipeline.status.model import HealthModel, HealthReport
+from gateway.core.service import ServiceHealth
+from gateway.pipeline.status.model import HealthModel
+from tests.pipeline.status.status_rig import Plant, S, uplink
 from tests.virtual_time import run
-
-S = 1_000_000_000
-
-
-class Plant(Part):
-    """One part with the components that a test sets, and a clock that the test advances."""
-
-    def __init__(self, *components: Component, name: str = "part") -> None:
-        self.now_ns = 1000 * S
-        self.facts = {facts.name: facts for facts in components}
-        self.texts = ServiceHealth()
-        self.crashes = CrashLog(self)
-        self.model = HealthModel(parts=lambda: [(name, self)], crashes=self.crashes.loops, clock=self)
-        self.last: HealthReport = self.model.report()
-
-    def monotonic_ns(self) -> int:
-        return self.now_ns
-
-    wall_ns = monotonic_ns
-
-    def is_synchronised(self) -> bool:
-        return True
-
-    def components(self) -> list[Component]:
-        return list(self.facts.values())
-
-    def health(self) -> ServiceHealth:
-        return self.texts
-
-    def change(self, name: str, **fields: Any) -> None:
-        self.facts[name] = msgspec.structs.replace(self.facts[name], **fields)
-        self.after(0)
-
-    def after(self, seconds: int) -> dict[str, str]:
-        """Return the state of each component that is a finding after this time."""
-        self.now_ns += seconds * S
-        self.last = self.model.report()
-        return {verdict.facts.id: verdict.state for verdict in self.last.verdicts if verdict.state.is_finding}
-
-
-def uplink(name: str = "cloud", **fields: Any) -> Component:
-    return Component(kind=Kind.UPLINK, name=name, **fields)
 
 
 def test_pending_work_without_progress_is_degraded_until_it_progresses() -> None:

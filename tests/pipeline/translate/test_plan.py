@@ -15,7 +15,7 @@ from hypothesis import strategies as st
 
 from gateway.core.batch import Batch, Cause, Kind
 from gateway.core.errors import Problem
-from gateway.core.point import Layout, Point, Value, ValueType
+from gateway.core.point import Layout, Value
 from gateway.core.quality import (
     BAD,
     COMM_LOST,
@@ -28,43 +28,11 @@ from gateway.core.quality import (
 )
 from gateway.pipeline.translate.faults import RuleError
 from gateway.pipeline.translate.payload import OBJECTS, Format, TimeUnit, honest, rfc3339
-from gateway.pipeline.translate.plan import Plan, compile_rule
+from gateway.pipeline.translate.plan import compile_rule
 from gateway.pipeline.translate.rule import RuleSpec, check_rule
+from tests.pipeline.translate.payload_rig import DEVICE, LAYOUT, RECEIVED, TAG, batch, plan, points
 
-DEVICE = "plant/{site}/{device}"
-TAG = "plant/{site}/{device}/{tag}"
-RECEIVED = 1_700_000_000_123_456_789
 LOST = BAD | COMM_LOST
-
-
-def points(*tags: str, device: str = "pump-07") -> list[Point]:
-    units = {"speed": "rpm", "temp": "°C"}
-    return [
-        Point(
-            device=device,
-            tag=tag,
-            type=ValueType.FLOAT,
-            unit=units.get(tag, ""),
-            labels=((0, "off"), (1, "auto")) if tag == "mode" else (),
-        )
-        for tag in tags
-    ]
-
-
-LAYOUT = Layout(
-    device="pump-07", scan="fast", points=points("speed", "mode", "temp"), attributes={"link": "plc1"}
-)
-
-
-def plan(rule: RuleSpec, layout: Layout = LAYOUT) -> Plan:
-    made = compile_rule(rule, layout, gateway="gw1", site="north")
-    assert made is not None
-    return made
-
-
-def batch(*values: Value, **columns: Any) -> Batch:
-    given = {"layout": LAYOUT, "received_ns": RECEIVED, "epoch": 3, "seq": 41} | columns
-    return Batch(values=values, **given)
 
 
 def test_a_good_scan_is_one_object_with_times_and_numbers_once() -> None:

@@ -6,7 +6,7 @@ import pytest
 
 from gateway.core.quality import CLOCK_NOT_SYNCHRONISED, SPAN_START, UNCERTAIN
 from gateway.pipeline.translate.rule import RuleSpec
-from tests.pipeline.translate.test_plan import DEVICE, TAG, batch, plan
+from tests.pipeline.translate.payload_rig import DEVICE, TAG, batch, plan
 
 
 @pytest.mark.parametrize("topic", [DEVICE, TAG])

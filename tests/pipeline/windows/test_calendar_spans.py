@@ -12,7 +12,7 @@ from gateway.config.load import ConfigErrors
 from gateway.core.time_spans import Every
 from gateway.pipeline.journal.buckets import Spans
 from gateway.pipeline.views.history import QuestionError, question_of
-from tests.pipeline.plan.test_virtual import compiled
+from tests.pipeline.plan.virtual_rig import compiled
 from tests.pipeline.windows.windows_rig import BERLIN, SECOND, Site, at
 
 HOUR = 3600

@@ -15,7 +15,7 @@ from gateway.pipeline.plan.compiled import Compiled, compile_site
 from gateway.pipeline.plan.kinds import kinds
 from gateway.pipeline.windows.engine import TimeWindows
 from tests.pipeline.flow.hub_rig import S
-from tests.pipeline.plan.test_virtual import Plant
+from tests.pipeline.plan.virtual_rig import Plant
 
 TEXT = (Path(__file__).parents[3] / "docs" / "windows.md").read_text()
 HEAD = """\

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from gateway.core.batch import Cause, Kind
 from tests.pipeline.flow.hub_rig import S
-from tests.pipeline.windows.test_with_the_hub import WindowPlant
+from tests.pipeline.windows.window_rig import WindowPlant
 from tests.pipeline.windows.windows_rig import SECOND, START, Site, at
 
 

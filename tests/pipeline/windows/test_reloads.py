@@ -11,7 +11,7 @@ from gateway.core.batch import Batch, Cause
 from gateway.core.quality import BAD, COMM_LOST, PARTIAL, UNCERTAIN
 from gateway.core.time_functions import FUNCTIONS, Times
 from gateway.pipeline.windows.missing import Known
-from tests.pipeline.plan.test_virtual import compiled
+from tests.pipeline.plan.virtual_rig import compiled
 from tests.pipeline.windows.windows_rig import SECOND, START, ZONED, Site
 
 U = '      u: {at: "hr:0"}\n'

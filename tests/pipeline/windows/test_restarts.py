@@ -11,16 +11,11 @@ from gateway.core.quality import BAD, COMM_LOST, PARTIAL, UNCERTAIN
 from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.kinds import kinds
 from gateway.pipeline.windows.missing import Known
-from tests.pipeline.plan.test_virtual import compiled
+from tests.pipeline.plan.virtual_rig import compiled
+from tests.pipeline.windows.window_rig import run
 from tests.pipeline.windows.windows_rig import SECOND, START, ZONED, Site
 
 PARTLY = UNCERTAIN | PARTIAL
-
-
-def run(site: Site, seconds: int, value: float = 10) -> None:
-    for _ in range(seconds):
-        site.read(value, 0, True)
-        site.wait(1)
 
 
 def test_values_right_after_the_start_are_counted(tmp_path: Path) -> None:

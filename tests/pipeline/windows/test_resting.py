@@ -10,7 +10,7 @@ import msgspec
 from gateway.pipeline.flow.counters import Count
 from gateway.pipeline.windows.resting import RunningTags
 from gateway.pipeline.windows.saved import Saved, SavedSpans
-from tests.pipeline.windows.test_restarts import run
+from tests.pipeline.windows.window_rig import run
 from tests.pipeline.windows.windows_rig import SECOND, START, Site
 
 FUNCTIONS = ("count", "mean", "min", "max", "std", "first", "last", "delta", "total", "slope")

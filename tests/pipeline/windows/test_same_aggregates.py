@@ -17,7 +17,7 @@ from gateway.core.time_functions import FunctionCall
 from gateway.pipeline.journal.historian import Page, Question
 from gateway.pipeline.status.history import HistoryService
 from gateway.pipeline.views.history import SpanRow, answer_of
-from tests.drivers.opcua.history.test_opcua_history import Client, Space
+from tests.drivers.opcua.history.history_rig import Client, Space
 from tests.patience import patience
 from tests.pipeline.journal.historian_model import PUMP, Past
 from tests.pipeline.windows.windows_rig import SECOND, Site

@@ -17,7 +17,7 @@ from gateway.core.quality import BAD, COMM_LOST, PARTIAL, UNCERTAIN
 from gateway.core.time_spans import Every
 from gateway.pipeline.journal.buckets import Spans, Track
 from gateway.pipeline.journal.samples import Sample
-from tests.pipeline.plan.test_virtual import compiled
+from tests.pipeline.plan.virtual_rig import compiled
 from tests.pipeline.windows.windows_rig import SECOND, START, Site
 
 

@@ -5,13 +5,12 @@ from __future__ import annotations
 from collections.abc import Callable
 from datetime import UTC
 from pathlib import Path
-from typing import Any
 
 import pytest
 
 from gateway.core.batch import Batch, Cause
 from gateway.core.batch import Kind as BatchKind
-from gateway.core.point import Layout, Point, Value, ValueType
+from gateway.core.point import Layout, Point, ValueType
 from gateway.core.quality import PARTIAL, UNCERTAIN
 from gateway.core.time_spans import Every
 from gateway.pipeline.flow.counters import Count
@@ -21,28 +20,9 @@ from gateway.pipeline.windows.filling import WindowFilling
 from gateway.pipeline.windows.plan import WindowGroup, WindowPlan, WindowTag
 from tests.pipeline.flow.hub_rig import S
 from tests.pipeline.journal.historian_model import FAN, PUMP, Past, drive
-from tests.pipeline.plan.test_virtual import Plant
+from tests.pipeline.windows.window_rig import WindowPlant
 
 PARTLY = UNCERTAIN | PARTIAL
-
-
-class WindowPlant(Plant):
-    """With what the gateway does at a start."""
-
-    def watch(self, counts: tuple[Count, ...] = ()) -> None:
-        assert self.compiled.windows is not None
-        now_ns = self.clock.now_ns
-        self.windows = TimeWindows(self.compiled.windows, wall_ns=now_ns, monotonic_ns=now_ns, counts=counts)
-        self.hub.watch(self.windows)
-
-    def run(self, seconds: int, *values: Value) -> None:
-        for _ in range(seconds):
-            self.read("pump-1", *values)
-            self.run_until(self.clock.now_ns + S)
-
-    def told(self, tag: str) -> list[tuple[Any, int, int | None]]:
-        rows = [row for batch in self.records("hall") for row in batch.rows()]
-        return [(value, quality, time) for point, value, quality, time in rows if point.tag == tag]
 
 
 def test_spans_are_kept_and_published_as_events_and_shown_again_after_a_restart(tmp_path: Path) -> None:

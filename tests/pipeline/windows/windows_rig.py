@@ -9,7 +9,7 @@ from zoneinfo import ZoneInfo
 
 from gateway.core.batch import Batch, Cause, Kind
 from gateway.pipeline.windows.engine import TimeWindows
-from tests.pipeline.plan.test_virtual import SITE, compiled
+from tests.pipeline.plan.virtual_rig import SITE, compiled
 
 SECOND = 1_000_000_000
 BERLIN = ZoneInfo("Europe/Berlin")

@@ -10,7 +10,7 @@ import pytest
 from gateway.core.errors import LinkError
 from gateway.uplink.mqtt.hangups import REFUSED_AFTER
 from gateway.uplink.mqtt.uplink import MqttUplink
-from tests.uplink.mqtt.test_uplink_refusals import (
+from tests.uplink.mqtt.refusal_rig import (
     SMALL,
     FakeOutbox,
     connect,

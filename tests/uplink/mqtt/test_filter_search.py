@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from tests.uplink.mqtt.test_refused_messages import Strict, scan, site
+from tests.uplink.mqtt.strict_broker import Strict, scan, site
 from tests.virtual_time import run
 
 FORBIDDEN = [f"c/no{n:02}" for n in range(20)]

@@ -10,7 +10,7 @@ import pytest
 from gateway.uplink.mqtt import entrance
 from tests.declared_limits import reaches
 from tests.uplink.mqtt.simulated import Broker, Rig
-from tests.uplink.mqtt.test_refused_messages import Strict, scan, site, unique
+from tests.uplink.mqtt.strict_broker import Strict, scan, site, unique
 from tests.virtual_time import run
 
 FORBIDDEN = [f"t/{number}" for number in range(1, 21)]

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 
 import pytest
 
@@ -13,61 +12,9 @@ from gateway.pipeline.delivery.refused_changes import RefusedBuffer
 from gateway.pipeline.flow.uplink import Route
 from gateway.uplink.mqtt.wire.terms import Version
 from tests.declared_limits import reaches
-from tests.uplink.mqtt.simulated import Broker, Rig
-from tests.uplink.refused_store import refused_store, stored
+from tests.uplink.mqtt.strict_broker import Strict, scan, site, unique
+from tests.uplink.refused_store import stored
 from tests.virtual_time import run
-
-
-class Strict(Broker):
-    """Refuses with a reason code in MQTT 5, and hangs up in 3.1.1."""
-
-    def __init__(self, *forbidden, filters_max=100):
-        super().__init__()
-        self.forbidden, self.filters_max = set(forbidden), filters_max
-        self.poison = ()
-        self.left = None
-
-    def packet(self, wire, first, body):
-        if wire is not self.left:
-            super().packet(wire, first, body)
-
-    def leave(self, wire):
-        self.left = wire
-        wire.hang_up()
-
-    def publish(self, wire, first, body):
-        end = 2 + body[1]
-        if body[2:end].decode() not in self.forbidden and not body[end + 2 :].startswith(self.poison):
-            super().publish(wire, first, body)
-        elif wire.version == 5:
-            wire.answer(b"\x40\3" + body[end : end + 2] + b"\x87")
-        else:
-            self.leave(wire)
-
-    def subscribe(self, wire, body):
-        if body.count(b"c/") > self.filters_max or any(name.encode() in body for name in self.forbidden):
-            self.leave(wire)
-        else:
-            super().subscribe(wire, body)
-
-
-@contextlib.asynccontextmanager
-async def site(path, broker, buffer=None, **options):
-    async with refused_store(path) as store:
-        rig = Rig(broker, refused=store, **{"tags": 2, **options})
-        store.attach(rig.uplink.wake, {} if buffer is None else {rig.outbox: buffer})
-        async with rig:
-            yield rig, store
-
-
-async def scan(rig, seconds):
-    for _ in range(seconds):
-        rig.outbox.offer(rig.outbox.tags)
-        await asyncio.sleep(1)
-
-
-def unique(numbers):
-    return list(dict.fromkeys(numbers))
 
 
 @pytest.mark.parametrize("version", [Version.V5, Version.V311])

@@ -10,7 +10,7 @@ import pytest
 from gateway.core.batch import Batch
 from gateway.pipeline.flow.uplink import Route
 from gateway.uplink.mqtt.uplink import STATUS_EVERY_NS, MqttUplink
-from tests.uplink.mqtt.test_uplink_refusals import FakeOutbox, connect, identifiers, uplink_with
+from tests.uplink.mqtt.refusal_rig import FakeOutbox, connect, identifiers, uplink_with
 from tests.virtual_time import run
 
 

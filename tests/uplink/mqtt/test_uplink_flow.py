@@ -3,91 +3,17 @@
 from __future__ import annotations
 
 import asyncio
-from collections import deque
 
-from gateway.core.batch import Batch
-from gateway.core.point import Layout, Point, ValueType
-from gateway.pipeline.flow.outbox import Entry
 from gateway.pipeline.flow.uplink import Route
 from gateway.uplink.line import AT_ONCE_BYTES
 from gateway.uplink.mqtt.uplink import GATHER_NS, MqttUplink
 from gateway.uplink.mqtt.wire.session import ClientSession
 from gateway.uplink.mqtt.wire.settings import Settings
 from gateway.uplink.mqtt.wire.terms import Version
+from tests.uplink.mqtt.flow_rig import SECOND_NS, FakeClock, FakeEndpoint, FakeOutbox
 from tests.virtual_time import now_ns, run
 
-LAYOUT = Layout(device="d", scan="s", points=[Point(device="d", tag="t", type=ValueType.INT)])
 CONNACK = bytes.fromhex("20 02 00 00")  # accepted, no session: MQTT 3.1.1 section 3.2
-SECOND_NS = 1_000_000_000
-
-
-class FakeClock:
-    def wall_ns(self) -> int:
-        return now_ns()
-
-    def monotonic_ns(self) -> int:
-        return now_ns()
-
-    def is_synchronised(self) -> bool:
-        return True
-
-
-class FakeEndpoint:
-    """Stands in for the link: what the uplink asks of it is written down."""
-
-    address = "broker:1883"
-    unsent_bytes = 0
-
-    def __init__(self) -> None:
-        self.dropped: list[str] = []
-
-    def wake(self) -> None: ...
-
-    def gather(self, for_s: float) -> None: ...
-
-    def flush(self) -> None: ...
-
-    def settled(self) -> None: ...
-
-    def drop(self, reason: str) -> None:
-        self.dropped.append(reason)
-
-    async def keep(self, owner: object) -> None:
-        await asyncio.Event().wait()
-
-
-class FakeOutbox:
-    """Hands out what a test puts in."""
-
-    is_behind = True
-    is_compressing = False
-    traffic, sent_bytes = ("", 1.0), 0
-
-    def __init__(self, *, is_historical: bool = False) -> None:
-        self.waiting: deque[int] = deque()
-        self.acknowledged: list[int] = []
-        self.is_historical = is_historical
-
-    def online(self) -> None: ...
-
-    def offline(self) -> None: ...
-
-    def take(self) -> Entry | None:
-        if not self.waiting:
-            return None
-        number = self.waiting.popleft()
-        batch = Batch(layout=LAYOUT, values=(number,), received_ns=0, epoch=1, seq=number)
-        return Entry(
-            self,  # type: ignore[arg-type]  # a stand-in
-            after=(1, number - 1),
-            position=(1, number),
-            batch=batch,
-            stream="s",
-            is_historical=self.is_historical,
-        )
-
-    def acknowledge(self, entry: Entry) -> None:
-        self.acknowledged.append(entry.position[1])
 
 
 def uplink_with(

@@ -12,9 +12,7 @@ from gateway.runtime.uplink_health import assess
 from gateway.uplink.sparkplug.birth_echo import EchoHistory
 from tests.uplink.mqtt.simulated import Broker
 from tests.uplink.refused_store import stored
-from tests.uplink.sparkplug.test_sparkplug_echo import Silent
-from tests.uplink.sparkplug.test_sparkplug_refusals import PUMP_DATA, VALVE_DATA, has, node
-from tests.uplink.sparkplug.test_sparkplug_uplink import VALVE
+from tests.uplink.sparkplug.uplink_rig import PUMP_DATA, VALVE, VALVE_DATA, Silent, has, node
 from tests.virtual_time import run
 
 

@@ -19,7 +19,7 @@ from gateway.uplink.sparkplug.wire.payload import (
     value_of,
 )
 from gateway.uplink.sparkplug.wire.topics import Address
-from tests.uplink.sparkplug.test_sparkplug_uplink import Stage
+from tests.uplink.sparkplug.uplink_rig import Stage
 from tests.virtual_time import run
 
 LARGEST = 2**64 - 1

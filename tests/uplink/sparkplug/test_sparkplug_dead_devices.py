@@ -14,7 +14,7 @@ from gateway.disk.filesystem import RealFileSystem
 from gateway.uplink.mqtt.wire.packets import Pingresp
 from gateway.uplink.sparkplug import deferred
 from gateway.uplink.sparkplug.dead_store import DeadDeviceStore
-from tests.uplink.sparkplug.test_sparkplug_uplink import PUMP, Stage, told
+from tests.uplink.sparkplug.uplink_rig import PUMP, Stage, told
 from tests.virtual_time import run
 
 

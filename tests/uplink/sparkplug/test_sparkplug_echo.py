@@ -6,28 +6,9 @@ import asyncio
 
 import pytest
 
-from tests.uplink.mqtt.simulated import Broker
 from tests.uplink.refused_store import stored
-from tests.uplink.sparkplug.test_sparkplug_refusals import PUMP_DATA, VALVE_DATA, has, node
-from tests.uplink.sparkplug.test_sparkplug_uplink import VALVE
+from tests.uplink.sparkplug.uplink_rig import PUMP_DATA, VALVE, VALVE_DATA, Silent, has, node
 from tests.virtual_time import run
-
-
-class Silent(Broker):
-    """Drops topics with a forbidden prefix, and sends the others back if the client has subscribed."""
-
-    def __init__(self, *forbidden, delay_s=0.0):
-        super().__init__()
-        self.forbidden, self.delay_s = forbidden, delay_s
-
-    def is_taken(self, wire, topic, payload):
-        if topic.startswith(self.forbidden):
-            return False
-        if any(topic.startswith(name.removesuffix("+")) for name in self.subscribes[-1]):
-            body = len(topic).to_bytes(2) + topic.encode() + payload
-            size = [len(body)] if len(body) < 128 else [len(body) & 127 | 128, len(body) >> 7]
-            wire.answer(bytes([0x30, *size]) + body, self.delay_s)
-        return True
 
 
 def test_the_backlog_is_kept_while_the_broker_drops_everything(tmp_path):

@@ -8,7 +8,7 @@ from gateway.pipeline.flow.outbox import Entry
 from gateway.uplink.sparkplug import held as module
 from gateway.uplink.sparkplug.held import HeldDeliveries
 from tests.declared_limits import reaches
-from tests.uplink.sparkplug.test_sparkplug_uplink import FakeOutbox
+from tests.uplink.sparkplug.uplink_rig import FakeOutbox
 
 
 def entries(outbox: FakeOutbox, count: int) -> list[Entry]:

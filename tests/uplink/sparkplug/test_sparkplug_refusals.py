@@ -3,63 +3,17 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
-from itertools import count
 
-from gateway.aio.endpoint import Backoff, Endpoint, RestoredWhen
-from gateway.uplink.mqtt.wire.session import ClientSession
-from gateway.uplink.mqtt.wire.settings import Settings
-from gateway.uplink.mqtt.wire.terms import Version
-from gateway.uplink.sparkplug.uplink import SparkplugUplink
-from gateway.uplink.sparkplug.wire.node import EdgeNode
-from gateway.uplink.sparkplug.wire.topics import Address
-from tests.uplink.mqtt.simulated import Clock, Line
-from tests.uplink.mqtt.test_refused_messages import Strict
-from tests.uplink.refused_store import refused_store, stored
-from tests.uplink.sparkplug.test_sparkplug_uplink import PUMP, VALVE, FakeOutbox, FakePlant
+from tests.uplink.mqtt.strict_broker import Strict
+from tests.uplink.refused_store import stored
+from tests.uplink.sparkplug.uplink_rig import (
+    PUMP_DATA,
+    VALVE,
+    VALVE_DATA,
+    has,
+    node,
+)
 from tests.virtual_time import run
-
-PUMP_DATA, VALVE_DATA = "spBv1.0/g/DDATA/n/pump", "spBv1.0/g/DDATA/n/valve"
-
-
-class Journal(FakeOutbox):
-    def send_again(self, entry):
-        self.waiting.append((entry.batch, True))
-
-
-@contextlib.asynccontextmanager
-async def node(path, broker, packet_bytes_max=100_000, **options):
-    async with refused_store(path) as store:
-        backoff, outbox = Backoff(first_s=1, limit_s=60), Journal()
-        uplink = SparkplugUplink(
-            name="u",
-            endpoint=Endpoint(
-                "u", Line(broker), clock=Clock(), open_timeout_s=10, backoff=backoff, back=RestoredWhen.OWNER
-            ),
-            session=ClientSession(Settings(client_id="n", version=Version.V311, clean_start=True)),
-            is_v5=False,
-            clock=Clock(),
-            node=EdgeNode(Address("g", "n"), primary_host=None, layouts={}),
-            number=count().__next__,
-            plant=FakePlant(),
-            on_command=lambda _command, _message: None,
-            in_flight_max=10,
-            packet_bytes_max=packet_bytes_max,
-            refused=store,
-            **options,
-        )
-        uplink.connect_outboxes([[outbox]], {PUMP: (0, 1), VALVE: (0, 1)})
-        store.attach(uplink.wake, {})
-        task = asyncio.ensure_future(uplink.run())
-        try:
-            yield uplink, outbox, store
-        finally:
-            task.cancel()
-            await asyncio.wait([task])
-
-
-def has(broker, topic, text):
-    return any(name == topic and text.encode() in payload for _, name, payload in broker.messages)
 
 
 def test_a_forbidden_device_delays_no_other_and_its_values_arrive_later(tmp_path):

@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Coroutine
-from functools import wraps
 from typing import Any
 
 import grpc
@@ -12,15 +10,8 @@ import pytest
 
 from gateway.cluster.storage.applications.issuer import WrongSecret
 from gateway.cluster.storage.errors import Failure
+from tests.cluster.storage.applications.application_rig import in_loop
 from tests.cluster.storage.applications.site import Member
-
-
-def in_loop(test: Callable[..., Coroutine[Any, Any, None]]) -> Callable[..., None]:
-    @wraps(test)
-    def run(*args: Any, **named: Any) -> None:
-        asyncio.run(test(*args, **named))
-
-    return run
 
 
 @in_loop

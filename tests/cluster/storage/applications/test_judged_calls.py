@@ -19,8 +19,8 @@ from gateway.cluster.storage.generated.application_service_pb2_grpc import Appli
 from gateway.cluster.storage.generated.error_pb2 import REASON_DENIED, REASON_FULL
 from gateway.cluster.storage.generated.storage_service_pb2_grpc import StorageServiceStub
 from gateway.cluster.storage.server import RpcServer
+from tests.cluster.storage.applications.application_rig import in_loop
 from tests.cluster.storage.applications.site import Member
-from tests.cluster.storage.applications.test_administration import in_loop
 from tests.patience import within
 
 PATIENCE_S = 60

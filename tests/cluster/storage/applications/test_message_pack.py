@@ -15,8 +15,7 @@ from gateway.cluster.storage.generated import storage_service_pb2 as m
 from gateway.cluster.storage.http.message_pack import WrongMessage, decode, encode
 from gateway.cluster.storage.http.rpc_endpoint import RpcEndpoint
 from gateway.cluster.storage.http.server import HttpServer
-from tests.cluster.storage.applications.test_administration import in_loop
-from tests.cluster.storage.applications.test_rights_in_the_store import site
+from tests.cluster.storage.applications.application_rig import in_loop, site
 
 LABELS = st.dictionaries(
     st.text(max_size=4),

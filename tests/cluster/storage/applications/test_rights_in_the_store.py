@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -13,47 +12,12 @@ import grpc
 import pytest
 from google.protobuf.duration_pb2 import Duration
 
-from gateway.aio.clock import SystemClock
-from gateway.cluster.storage.applications.administration import Administration
-from gateway.cluster.storage.applications.directory import Directory
-from gateway.cluster.storage.applications.feed import follow
-from gateway.cluster.storage.applications.issuer import TokenIssuer
-from gateway.cluster.storage.applications.judge import ApplicationJudge
 from gateway.cluster.storage.applications.quotas import Quotas
-from gateway.cluster.storage.applications.signing import SigningKeys
 from gateway.cluster.storage.generated import error_pb2 as errors
 from gateway.cluster.storage.generated import storage_service_pb2 as m
 from gateway.cluster.storage.indexer import Indexer
-from tests.cluster.storage.applications.site import Member
-from tests.cluster.storage.applications.test_administration import in_loop
-from tests.cluster.storage.serving import refusal, serving
-
-
-@asynccontextmanager
-async def site() -> AsyncIterator[SimpleNamespace]:
-    """`serving` with applications; `log_in(id, *rights)` makes one and gives the metadata of its calls."""
-    directory, clock = Directory(), SystemClock()
-    judge = ApplicationJudge(directory, clock, audience="plant")
-    async with serving(judge) as it:
-        keys = SigningKeys(it.engine, clock, published=directory.take)
-        issuer = TokenIssuer(directory, keys, it.engine, clock, audience="plant")
-        it.administration = Administration(it.engine, directory, clock)
-        following = asyncio.create_task(follow(it.copy, directory))
-
-        async def log_in(id_: str, *may: str, **more: Any) -> tuple[tuple[str, str], ...]:
-            secret = await Member.add(it, id_, *may, **more)
-            return (("authorization", f"Bearer {(await issuer.issue(id_, secret, '')).token}"),)
-
-        async def ask(*what: Any) -> Any:
-            answer = await Member.ask(it, *what)
-            await it.copy.catch_up()
-            return answer
-
-        it.log_in, it.ask, it.judge, it.directory = log_in, ask, judge, directory
-        try:
-            yield it
-        finally:
-            following.cancel()
+from tests.cluster.storage.applications.application_rig import in_loop, site
+from tests.cluster.storage.serving import refusal
 
 
 async def fill(it: SimpleNamespace) -> tuple[tuple[str, str], ...]:

@@ -15,8 +15,8 @@ from gateway.api.certificates import AUTHORITY
 from gateway.api.server_tls import ServerTls
 from gateway.cluster.storage.http.server import HttpServer
 from gateway.cluster.storage.http.token_endpoint import KEYS_PATH, TOKEN_PATH, TokenEndpoint
+from tests.cluster.storage.applications.application_rig import in_loop
 from tests.cluster.storage.applications.site import Member
-from tests.cluster.storage.applications.test_administration import in_loop
 from tests.patience import patience
 from tests.peers import require
 

@@ -17,9 +17,9 @@ from gateway.cluster.storage.engine import Compacted, Engine
 from gateway.cluster.storage.engines import monitor
 from gateway.cluster.storage.health import HealthService
 from gateway.cluster.wire.commands import Put
-from tests.cluster.storage.engines import test_etcd_engine as with_etcd
-from tests.cluster.storage.engines import test_nats_engine as with_nats
+from tests.cluster.storage.engines import etcd_rig, nats_rig
 from tests.cluster.storage.engines.etcd_members import EtcdMembers
+from tests.cluster.storage.engines.etcd_rig import restore_etcd
 from tests.cluster.storage.engines.nats_servers import NatsServers
 from tests.cluster.storage.objects.site import until
 
@@ -47,16 +47,9 @@ async def write(engine: Engine, key: bytes, count: int) -> int:
     return outcome.revision
 
 
-def restore_etcd(etcd: EtcdMembers, file: Path) -> None:
-    etcd.kill(0)
-    shutil.rmtree(etcd.data(0))
-    etcd.control("snapshot", "restore", str(file), f"--data-dir={etcd.data(0)}")
-    etcd.start(0)
-
-
 def test_a_write_after_a_restore_of_etcd_is_read_back_at_once(tmp_path: Path) -> None:
     async def run(etcd: EtcdMembers) -> None:
-        async with with_etcd.opened(etcd) as engine, copied(engine) as copy:
+        async with etcd_rig.opened(etcd) as engine, copied(engine) as copy:
             await write(engine, b"saved", 1)
             etcd.control("snapshot", "save", str(tmp_path / "saved.db"))
             await copy.reach(await write(engine, b"lost", 20))
@@ -76,7 +69,7 @@ async def watch_up_to(engine: Engine, first: int, last: int) -> None:
 
 def test_a_restored_etcd_is_noticed_although_its_revision_has_passed_the_old_one(tmp_path: Path) -> None:
     async def run(etcd: EtcdMembers) -> None:
-        async with with_etcd.opened(etcd, "plant") as engine, with_etcd.opened(etcd, "plant") as other:
+        async with etcd_rig.opened(etcd, "plant") as engine, etcd_rig.opened(etcd, "plant") as other:
             await write(other, b"saved", 1)
             etcd.control("snapshot", "save", str(tmp_path / "saved.db"))
             reached = await write(other, b"lost", 5)
@@ -101,12 +94,12 @@ def test_a_copy_follows_a_restored_nats(tmp_path: Path, writes: int) -> None:
 
     async def prepare_backup(nats: NatsServers) -> None:
         """Make the state that another gateway has reached when this one reconnects after the restore."""
-        async with with_nats.opened(nats, "plant") as other:
+        async with nats_rig.opened(nats, "plant") as other:
             await write(other, b"saved", 1)
         nats.kill(0)
         shutil.copytree(data, tmp_path / "saved")
         nats.start(0)
-        async with with_nats.opened(nats, "plant") as other:
+        async with nats_rig.opened(nats, "plant") as other:
             await write(other, b"new", writes)
         nats.kill(0)
         data.rename(backup)
@@ -115,7 +108,7 @@ def test_a_copy_follows_a_restored_nats(tmp_path: Path, writes: int) -> None:
 
     async def run(nats: NatsServers) -> None:
         await prepare_backup(nats)
-        async with with_nats.opened(nats, "plant") as engine, copied(engine) as copy:
+        async with nats_rig.opened(nats, "plant") as engine, copied(engine) as copy:
             await copy.reach(await write(engine, b"lost", 10))
             nats.kill(0)
             shutil.rmtree(data)
@@ -137,8 +130,8 @@ def test_changes_of_users_need_a_new_login_and_a_revoked_permission_shows_in_hea
     root = "--user=root:secret"
 
     async def run(etcd: EtcdMembers) -> None:
-        await with_etcd.add_users(etcd)
-        async with with_etcd.opened(etcd, "plant", username="gateway", password="pässword") as engine:
+        await etcd_rig.add_users(etcd)
+        async with etcd_rig.opened(etcd, "plant", username="gateway", password="pässword") as engine:
             await write(engine, b"before", 1)
             etcd.control(root, "user", "add", "backup:secret")
             revision = await write(engine, b"after", 1)
@@ -160,7 +153,7 @@ def test_changes_of_users_need_a_new_login_and_a_revoked_permission_shows_in_hea
 
 def test_loading_a_copy_does_not_hold_the_history_of_etcd_in_memory(tmp_path: Path) -> None:
     async def run(etcd: EtcdMembers) -> None:
-        async with with_etcd.opened(etcd) as engine:
+        async with etcd_rig.opened(etcd) as engine:
             for number in range(80):
                 revision = (await engine.change(Put(b"k", bytes([number]) * 1_000_000))).revision
             tracemalloc.start()

@@ -17,7 +17,7 @@ from gateway.cluster.storage.engines.etcd_engine import EtcdEngine
 from gateway.cluster.storage.engines.nats_engine import NatsEngine
 from gateway.cluster.wire.commands import Check, Close, Delete, Grant, Put, Renew, Revoke, Transaction
 from gateway.core.errors import GatewayError
-from tests.cluster.storage import test_storage_service as service
+from tests.cluster.storage import service_checks
 from tests.cluster.storage.engines.etcd_members import EtcdMembers
 from tests.cluster.storage.engines.nats_servers import NatsServers
 from tests.patience import patience
@@ -52,17 +52,17 @@ async def opened(make: Make, name: str = "") -> AsyncIterator[Any]:
 @pytest.mark.parametrize(
     "story",
     [
-        service.test_a_value_comes_back_with_everything_that_was_said_of_it,
-        service.test_many_are_read_and_written_at_once,
-        service.test_as_many_conditions_as_writes_fit_a_call,
-        service.test_a_write_holds_to_its_condition,
-        service.test_a_transaction_does_one_or_the_other,
-        service.test_a_lock_that_the_copy_does_not_know_yet_stops_both_ways_of_a_transaction,
-        service.test_pages_stay_valid_while_others_write,
-        service.test_a_repeated_write_is_done_once,
-        service.test_keys_go_with_their_lease,
+        service_checks.check_a_value_comes_back_with_everything_that_was_said_of_it,
+        service_checks.check_many_are_read_and_written_at_once,
+        service_checks.check_as_many_conditions_as_writes_fit_a_call,
+        service_checks.check_a_write_holds_to_its_condition,
+        service_checks.check_a_transaction_does_one_or_the_other,
+        service_checks.check_a_lock_that_the_copy_does_not_know_yet_stops_both_ways_of_a_transaction,
+        service_checks.check_pages_stay_valid_while_others_write,
+        service_checks.check_a_repeated_write_is_done_once,
+        service_checks.check_keys_go_with_their_lease,
     ],
-    ids=lambda story: story.__name__.removeprefix("test_"),
+    ids=lambda story: story.__name__.removeprefix("check_"),
 )
 def test_programs_see_the_same_as_over_the_cluster(
     story: Callable[[], None], make: Make, monkeypatch: pytest.MonkeyPatch

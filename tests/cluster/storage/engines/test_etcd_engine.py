@@ -3,11 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-import itertools
-from collections.abc import AsyncIterator, Iterator
-from contextlib import asynccontextmanager
+from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
 
 import pytest
 
@@ -23,28 +20,17 @@ from gateway.core.errors import GatewayError
 from tests.certificates import Authority
 from tests.cluster.members import Members
 from tests.cluster.storage.engines.etcd_members import EtcdMembers
+from tests.cluster.storage.engines.etcd_rig import _names, add_users, opened
 from tests.cluster.storage.objects.uploads import Content, Uploader, digest_at
 from tests.cluster.storage.storage_process import Storage
-from tests.patience import patience
 
 pytestmark = pytest.mark.interop
-_names = (f"plant-{number}" for number in itertools.count())
 
 
 @pytest.fixture(scope="module")
 def etcd(tmp_path_factory: pytest.TempPathFactory) -> Iterator[EtcdMembers]:
     with EtcdMembers(tmp_path_factory.mktemp("etcd"), max_txn_ops=1024) as members:
         yield members
-
-
-@asynccontextmanager
-async def opened(etcd: EtcdMembers, name: str = "", **settings: Any) -> AsyncIterator[EtcdEngine]:
-    engine = EtcdEngine(etcd.settings(**settings), cluster=name or next(_names))
-    try:
-        async with asyncio.timeout(patience(30)):
-            yield engine
-    finally:
-        await engine.close()
 
 
 def test_what_was_settled_is_forgotten_and_never_made_again(etcd: EtcdMembers) -> None:
@@ -137,42 +123,6 @@ def test_what_its_settings_do_not_take_and_a_full_etcd_are_refused_by_name(
 async def fill(engine: EtcdEngine) -> None:
     for _ in range(100):
         await engine.change(Put(b"k", b"x" * 1_000_000))
-
-
-class Request:
-    """A message that only this test needs: text, bytes and numbers by their fields."""
-
-    def __init__(self, *fields: str | bytes | int) -> None:
-        self.data = b"".join(_field(number, value) for number, value in enumerate(fields, 1))
-
-    def SerializeToString(self) -> bytes:
-        return self.data
-
-
-def _field(number: int, value: str | bytes | int) -> bytes:
-    if isinstance(value, int):
-        return bytes((number << 3, value))
-    data = value.encode() if isinstance(value, str) else value
-    return bytes((number << 3 | 2, len(data))) + data
-
-
-async def add_users(etcd: EtcdMembers) -> None:
-    """root, and `gateway` with the rights that docs/storage.md names."""
-    client = EtcdClient(etcd.settings())
-    keys = Request(2, b"edge-gateway/plant/", b"edge-gateway/plant0").data  # reading and writing
-    try:
-        for method, request in (
-            ("UserAdd", Request("root", "secret")),
-            ("UserGrantRole", Request("root", "root")),
-            ("UserAdd", Request("gateway", "pässword")),
-            ("RoleAdd", Request("gateway")),
-            ("RoleGrantPermission", Request("gateway", keys)),
-            ("UserGrantRole", Request("gateway", "gateway")),
-            ("AuthEnable", Request()),
-        ):
-            await client.ask(Method[Any, Any](f"/etcdserverpb.Auth/{method}", m.LeaseResponse), request)
-    finally:
-        await client.close()
 
 
 def test_with_tls_and_a_user_that_may_use_only_the_keys_of_the_gateways(tmp_path: Path) -> None:

@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-import itertools
-from collections.abc import AsyncIterator, Iterator
-from contextlib import asynccontextmanager
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -21,32 +19,19 @@ from gateway.cluster.wire.commands import Grant, Put, Transaction
 from gateway.core.errors import GatewayError
 from tests.certificates import Authority
 from tests.cluster.members import Members
+from tests.cluster.storage.engines.nats_rig import _names, opened
 from tests.cluster.storage.engines.nats_servers import NatsServers
 from tests.cluster.storage.objects.uploads import Content, Uploader, digest_at
 from tests.cluster.storage.storage_process import Storage
 from tests.drivers.opcua.broken_cable import cable_to
-from tests.patience import patience
 
 pytestmark = [pytest.mark.interop, pytest.mark.long]
-_names = (f"plant-{number}" for number in itertools.count())
 
 
 @pytest.fixture(scope="module")
 def nats(tmp_path_factory: pytest.TempPathFactory) -> Iterator[NatsServers]:
     with NatsServers(tmp_path_factory.mktemp("nats")) as servers:
         yield servers
-
-
-@asynccontextmanager
-async def opened(
-    nats: NatsServers, name: str = "", *, log_bytes: int = 16 << 20, **settings: Any
-) -> AsyncIterator[NatsEngine]:
-    engine = NatsEngine(nats.settings(**settings), cluster=name or next(_names), log_bytes=log_bytes)
-    try:
-        async with asyncio.timeout(patience(60)):
-            yield engine
-    finally:
-        await engine.close()
 
 
 async def messages(nats: NatsServers, stream: str, **settings: Any) -> tuple[int, int]:

@@ -20,8 +20,7 @@ from gateway.core.errors import StorageError
 from gateway.disk.filesystem import RealFileSystem
 from tests.cluster.members import Members
 from tests.cluster.storage.engines.s3_store import garage, seaweedfs, storage_section
-from tests.cluster.storage.objects import site
-from tests.cluster.storage.objects import test_object_service as service
+from tests.cluster.storage.objects import object_rig, site
 from tests.cluster.storage.objects.site import MovedClock, members, until
 from tests.cluster.storage.objects.uploads import Content, Uploader, digest_at
 from tests.cluster.storage.storage_process import Storage
@@ -98,12 +97,12 @@ def test_damage_a_wrong_secret_and_a_store_that_is_away_are_told(gateway: Callab
 @pytest.mark.parametrize(
     "story",
     [
-        service.test_an_object_comes_back_as_it_was,
-        service.test_an_object_is_found_by_its_labels,
-        service.test_a_repeated_commit_is_done_once,
-        service.test_a_hash_alone_opens_nothing,
+        object_rig.check_an_object_comes_back_as_it_was,
+        object_rig.check_an_object_is_found_by_its_labels,
+        object_rig.check_a_repeated_commit_is_done_once,
+        object_rig.check_a_hash_alone_opens_nothing,
     ],
-    ids=lambda story: story.__name__.removeprefix("test_"),
+    ids=lambda story: story.__name__.removeprefix("check_"),
 )
 def test_programs_see_the_same_as_over_the_members_disks(
     story: Callable[[Path], None], store: S3Settings, tmp_path: Path, monkeypatch: pytest.MonkeyPatch

@@ -13,8 +13,8 @@ import pytest
 from gateway.cluster.storage.applications import quotas
 from gateway.cluster.storage.entries import CHUNK_BYTES
 from gateway.cluster.storage.generated import storage_service_pb2 as m
-from tests.cluster.storage.applications.test_administration import in_loop
-from tests.cluster.storage.objects.test_quotas_and_retries import new_identity, with_quota
+from tests.cluster.storage.applications.application_rig import in_loop
+from tests.cluster.storage.objects.object_rig import new_identity, with_quota
 from tests.cluster.storage.serving import refusal
 from tests.patience import patience
 

@@ -5,8 +5,6 @@ from __future__ import annotations
 import asyncio
 import hashlib
 import os
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
 
@@ -21,66 +19,13 @@ from gateway.cluster.storage.applications.access import ApplicationAccess
 from gateway.cluster.storage.entries import CHUNK_BYTES
 from gateway.cluster.storage.generated import storage_service_pb2 as m
 from gateway.cluster.storage.objects.members import SERVICE
+from tests.cluster.storage.applications.application_rig import in_loop
 from tests.cluster.storage.applications.site import Member as Administrator
-from tests.cluster.storage.applications.test_administration import in_loop
+from tests.cluster.storage.objects.object_rig import LoggedIn, new_identity, with_quota
 from tests.cluster.storage.objects.site import members, until
 from tests.cluster.storage.serving import refusal, serving
 
 Code = grpc.StatusCode
-
-
-class LoggedIn:
-    """The real judge, which gets the same token with every call."""
-
-    access: Any = None
-    token = ""
-
-    def admit(self, method: str, request: Any, _context: Any) -> Any:
-        return self.access.judge.admit(method, request, self)
-
-    def judge(self, *arguments: Any) -> None:
-        self.access.judge.judge(*arguments)
-
-    def readmit(self, *arguments: Any) -> Any:
-        return self.access.judge.readmit(*arguments)
-
-    def invocation_metadata(self) -> tuple[tuple[str, str], ...]:
-        return (("authorization", f"Bearer {self.token}"),)
-
-    def peer(self) -> str:
-        return "ipv4:127.0.0.1:1"
-
-    async def ask(self, *request: Any) -> Any:
-        return await Administrator.ask(self.access, *request)
-
-
-@asynccontextmanager
-async def with_quota(path: Path, quota_bytes: int, count: int = 1, **settings: Any) -> AsyncIterator[Any]:
-    judge = LoggedIn()
-    async with members(path, count, judge=judge, **settings) as there:
-        first = there[0]
-        access = judge.access = first.access = ApplicationAccess(
-            first.objects._engine,
-            first.copy,
-            first.clock,
-            audience="plant",
-            count=first.indexer.usages,
-            retention=first.objects.retention,
-        )
-        running = asyncio.create_task(access.run())
-        secret = await Administrator.add(judge, "app", "read,write *", stored_bytes_max=quota_bytes)
-        await until(lambda: access.directory.find("app") and access._quotas.is_counted)
-        judge.token = (await access.issuer.issue("app", secret, "")).token
-        await first.copy.catch_up()
-        try:
-            yield there
-        finally:
-            running.cancel()
-            await asyncio.wait([running])
-
-
-async def new_identity(member: Any) -> dict[str, Any]:
-    return {"session": (await member.storage.OpenSession(m.OpenSessionRequest())).session, "serial": 1}
 
 
 @in_loop

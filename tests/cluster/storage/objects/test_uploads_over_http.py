@@ -17,7 +17,7 @@ from gateway.cluster.storage.generated.object_service_pb2 import ChunkReceipt
 from gateway.cluster.storage.http.rpc_endpoint import RpcEndpoint
 from gateway.cluster.storage.http.server import HttpServer
 from gateway.core.errors import StorageFull
-from tests.cluster.storage.applications.test_administration import in_loop
+from tests.cluster.storage.applications.application_rig import in_loop
 from tests.cluster.storage.local_judge import LocalJudge
 from tests.cluster.storage.objects.site import CHUNK_BYTES, Member, chunks_of, members
 

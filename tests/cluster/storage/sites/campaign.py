@@ -8,7 +8,7 @@ from collections.abc import Callable, Mapping
 from typing import Final
 
 from tests.cluster.storage.sites import combination_trial
-from tests.cluster.storage.sites.agreement import both_or_neither, leading, test_waiting
+from tests.cluster.storage.sites.agreement import both_or_neither, leading, waiting
 from tests.cluster.storage.sites.changes_trial import try_seed
 
 
@@ -20,7 +20,7 @@ def _changes(seed: int) -> str | None:
 def _agreement(seed: int) -> str | None:
     """Seeds take the four kinds of rule in turn."""
     trials = (
-        both_or_neither.simulate, both_or_neither.simulate_steps, test_waiting.simulate, leading.simulate
+        both_or_neither.simulate, both_or_neither.simulate_steps, waiting.simulate, leading.simulate
     )  # fmt: skip
     trial = trials[seed % len(trials)]
     try:

@@ -13,9 +13,9 @@ from gateway.cluster.storage.sites.agreement.asking_engine import AskingEngine
 from gateway.cluster.storage.sites.policies import UseHere
 from gateway.cluster.wire.commands import Put
 from gateway.core.errors import GatewayError
+from tests.cluster.storage.sites.change_rig import AT, verdicts
 from tests.cluster.storage.sites.plant import held
 from tests.cluster.storage.sites.policy_sites import ask, pass_time, plant_with
-from tests.cluster.storage.sites.test_policies import AT, verdicts
 from tests.virtual_time import run
 
 KEY = b"notes/1"

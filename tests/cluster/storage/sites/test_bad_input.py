@@ -11,9 +11,9 @@ from gateway.cluster.storage.sites.changes.messages import Changed, Taken
 from gateway.cluster.storage.sites.changes.records import HEARD
 from gateway.cluster.storage.sites.ports import SiteRefused
 from gateway.cluster.wire.commands import Delete, Put
+from tests.cluster.storage.sites.change_rig import TWO, play
 from tests.cluster.storage.sites.changes_trial import DAY_NS, rule
 from tests.cluster.storage.sites.plant import held
-from tests.cluster.storage.sites.test_changes import TWO, play
 
 RULES = [rule("recipes/*", TWO, both_changed="newest")]
 KEY = b"recipes/1"

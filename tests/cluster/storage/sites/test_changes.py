@@ -10,33 +10,12 @@ import msgspec
 import pytest
 
 from gateway.cluster.storage.entries import DETAILS, LOCKS, Details, Manifest, object_line
-from gateway.cluster.storage.sites.changes.changes import Changes
 from gateway.cluster.storage.sites.ports import Sending, SiteSilent
 from gateway.cluster.store import Store
 from gateway.cluster.wire.commands import Delete, Put, Transaction
+from tests.cluster.storage.sites.change_rig import TWO, ChunkShelf, play
 from tests.cluster.storage.sites.changes_trial import rule
-from tests.cluster.storage.sites.plant import Plant, held
-from tests.virtual_time import run
-
-TWO = ("north", "south")
-
-
-class ChunkShelf:
-    """Chunks of one site."""
-
-    def __init__(self):
-        self.chunks = {}
-        self.kept = 0
-
-    async def claim(self, digests):
-        return {digest for digest in digests if digest not in self.chunks}
-
-    async def read(self, digest):
-        return self.chunks.get(digest)
-
-    async def keep(self, digest, data):
-        self.chunks[digest] = data
-        self.kept += 1
+from tests.cluster.storage.sites.plant import held
 
 
 class OneByOne:
@@ -47,23 +26,6 @@ class OneByOne:
 
     def sent(self, _backlog, **_):
         """It is all the same."""
-
-
-def play(rules, story, *, seed=1, names=TWO, shelves=None, send_policy=None, **other):
-    runs = iter(range(1_000_000))
-
-    def make_parts(site):
-        chunks = None if shelves is None else shelves[site.own]
-        name = f"run {next(runs)}"
-        known = {"clock": site.clock, "chunks": chunks, "send_policy": send_policy}
-        return [Changes(site.store, site, rules, run=name, **known, **other)]
-
-    async def main():
-        async with Plant(seed, make_parts, names=names) as plant:
-            await story(plant)
-            assert not [site.failures for site in plant.sites.values() if site.failures]
-
-    run(main())
 
 
 async def write(site, *changes):

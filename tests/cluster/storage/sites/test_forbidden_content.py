@@ -11,8 +11,8 @@ from gateway.cluster.rule_guards import RuleGuards
 from gateway.cluster.storage.entries import CHUNK_BYTES
 from gateway.cluster.storage.generated.error_pb2 import REASON_DENIED
 from gateway.cluster.storage.generated.object_service_pb2 import PutChunksRequest
+from tests.cluster.storage.objects.object_rig import refused, with_member
 from tests.cluster.storage.objects.site import Member
-from tests.cluster.storage.objects.test_object_service import refused, with_member
 from tests.cluster.storage.sites.agreement.programs import rule_of
 from tests.cluster.storage.sites.site_processes import RealSites
 from tests.patience import patience

@@ -22,10 +22,10 @@ from gateway.cluster.storage.sites.changes import copy_source
 from gateway.cluster.storage.sites.use import UseCounter
 from gateway.cluster.storage.storage_service import StorageService
 from gateway.cluster.wire.commands import Check, Delete, Grant, Put, Transaction
+from tests.cluster.storage.sites.change_rig import ChunkShelf, play
 from tests.cluster.storage.sites.changes_trial import SITES, rule
 from tests.cluster.storage.sites.plant import held
 from tests.cluster.storage.sites.policy_sites import ask, pass_time, plant_with
-from tests.cluster.storage.sites.test_changes import ChunkShelf, play
 from tests.virtual_time import run
 
 RULES = [rule("recipes/*", always_at=["north"]), rule("notes/*")]

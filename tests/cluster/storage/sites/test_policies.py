@@ -13,18 +13,10 @@ from gateway.cluster.storage.sites.ports import Figures
 from gateway.cluster.storage.sites.use import UseCounter
 from gateway.cluster.wire.commands import Put
 from gateway.core.errors import GatewayError
+from tests.cluster.storage.sites.change_rig import AT, verdicts
 from tests.cluster.storage.sites.plant import held
 from tests.cluster.storage.sites.policy_sites import ask, pass_time, plant_with
 from tests.virtual_time import run
-
-AT = ["north", "south"]
-
-
-def verdicts(explained, site="south"):
-    for one in explained["sites"]:
-        if one["site"] == site:
-            return {verdict["policy"]: verdict for verdict in one["decision"]["verdicts"]}
-    raise AssertionError(site)
 
 
 def test_changes_wait_for_a_cheaper_line_as_long_as_the_rpo_allows() -> None:

@@ -11,7 +11,7 @@ from gateway.cluster.storage.sites.config import GATHER_NS, TOGETHER_NS, OtherSi
 from gateway.cluster.storage.sites.plan import sites_lines
 from gateway.config.load import check
 from tests.config.kinds import kinds
-from tests.config.test_load_config import HEAD, errors, written
+from tests.config.loading import HEAD, errors, written
 
 SITES = """cluster: {name: plant, member: 1, members: {1: "127.0.0.1:7400"}}
 storage: {listen: "127.0.0.1:0"}

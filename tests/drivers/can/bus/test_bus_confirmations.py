@@ -18,7 +18,7 @@ from drivers.can.bus.network_interface import TransmitState, read_transmit_state
 from drivers.can.transmitting import Transmitter
 from drivers.can.wire.frame import Frame
 from gateway.core.command import Outcome
-from tests.drivers.can.bus.test_bus_queues import LoopClock, within
+from tests.drivers.can.driver_rig import LoopClock, within
 from tests.drivers.can.rig import Received, command, make, until
 from tests.virtual_time import run
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Coroutine
 
 import pytest
 
@@ -14,11 +13,9 @@ from drivers.can.wire.frame import Frame
 from gateway.core.errors import LinkError
 from gateway.core.frames import FrameLog
 from tests.declared_limits import reaches
-from tests.drivers.can.rig import SystemClock
+from tests.drivers.can.driver_rig import LoopClock, within
 from tests.drivers.can.scripted_protocol import ScriptedProtocol
 from tests.virtual_time import run
-
-MS = 1_000_000
 
 
 class Queue:
@@ -36,22 +33,10 @@ class Queue:
         return True
 
 
-class LoopClock(SystemClock):
-    """Time of the event loop, which is virtual here."""
-
-    def monotonic_ns(self) -> int:
-        return int(asyncio.get_running_loop().time() * 1e9)
-
-
 def opened(queue: Queue) -> Transmitter:
     transmitter = Transmitter(LoopClock(), is_silent=False)
     transmitter.open(queue.give)
     return transmitter
-
-
-def within(transmitter: Transmitter, identifier: int, wait_ms: int) -> Coroutine[object, object, None]:
-    deadline_ns = LoopClock().monotonic_ns() + wait_ms * MS
-    return transmitter.send((identifier, b"", 0), deadline_ns=deadline_ns)
 
 
 def test_a_full_queue_is_waited_for_until_the_deadline() -> None:

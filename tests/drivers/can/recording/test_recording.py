@@ -13,27 +13,10 @@ from drivers.can.recording.open import FORMATS, Recording, open_writer, zone_nam
 from drivers.can.recording.recorded import Recorded, channel_number
 from drivers.can.wire.frame import BIT_RATE_SWITCH, ERROR, ERROR_STATE, EXTENDED, FD, REMOTE
 from gateway.core.errors import GatewayError
+from tests.drivers.can.driver_rig import FRAMES, START_NS, written
 
 LOGS = Path(__file__).parents[5] / "shared" / "can" / "logs"
-START_NS = 1_622_547_830_084_000_000
-FRAMES = [
-    Recorded((0x123, b"", START_NS), "can0"),
-    Recorded((0x123 | EXTENDED, b"\x01\xff", START_NS + 600_000), "can0", is_sent=True),
-    Recorded((0x7FF | REMOTE, b"", START_NS + 1_000_000), "can0"),
-    Recorded((0x18FEF100 | EXTENDED, bytes(range(8)), START_NS + 2_000_000_000), "can0"),
-    Recorded((0x321 | FD, bytes(range(12)), START_NS + 3_000_000_000), "can0"),
-    Recorded((0x1ABCDEF0 | EXTENDED | FD | BIT_RATE_SWITCH, bytes(64), START_NS + 3_000_001_000), "can0"),
-    Recorded((0x322 | FD | BIT_RATE_SWITCH | ERROR_STATE, b"\x05", START_NS + 4_000_000_000), "can0"),
-]
 ERROR_FRAME = Recorded((ERROR, b"", START_NS + 5_000_000_000), "can0")
-
-
-def written(path, frames, zone=datetime.UTC):
-    writer = open_writer(path, zone)
-    for frame in frames:
-        writer.write(frame)
-    writer.close()
-    return path
 
 
 def frames_of(path, zone=datetime.UTC):

@@ -5,8 +5,8 @@ import random
 import pytest
 
 from drivers.can.tools.import_database import read_messages
+from tests.drivers.can.driver_rig import pump, send
 from tests.drivers.can.signals_rig import Rig
-from tests.drivers.can.test_can_freshness import pump, send
 
 HEAD = 'VERSION ""\nBU_: B\nBO_ 256 M: 8 B\n'
 CYCLE = 'BA_DEF_ BO_ "GenMsgCycleTime" INT 0 10000;\nBA_ "GenMsgCycleTime" BO_ 256 100;\n'

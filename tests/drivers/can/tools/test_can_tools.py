@@ -16,7 +16,7 @@ from drivers.can.tools.replay import Replay, replay
 from drivers.can.wire.frame import ERROR_STATE
 from gateway.cli.main import cli
 from gateway.core.errors import GatewayError
-from tests.drivers.can.recording.test_recording import FRAMES, written
+from tests.drivers.can.driver_rig import FRAMES, written
 
 VIRTUAL = ("--interface", "virtual")
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import datetime
 import re
-import subprocess
 from pathlib import Path
 
 import pytest
@@ -15,10 +14,7 @@ from drivers.dnp3.wire.fragment import Fragment
 from drivers.dnp3.wire.layouts import BITS, LAYOUTS, RELATIVE
 from drivers.dnp3.wire.objects import Objects
 from drivers.dnp3.wire.terms import Function
-from drivers.dnp3.wire.transport import segments
-from tests.drivers.dnp3.link_frames import data_frame
-from tests.patience import patience
-from tests.peers import require
+from tests.drivers.dnp3.outstation_rig import dissect
 
 WHEN_MS = (1_772_600_767_890, 1)
 VALUES = {"flags": (0x81, 0x05), "time": WHEN_MS, "delay": (5, 60_000), "code": (0x41, 0x03)}
@@ -42,33 +38,6 @@ def sample(group: int, variation: int) -> Objects:
     if group in (1, 3, 10, 20, 21, 30, 31, 34, 40):
         return codec.ranged(group, variation, 7, *columns)
     return codec.indexed(group, variation, [7, 300], *columns)
-
-
-def dissect(folder: Path, octets: list[bytes]) -> list[str]:
-    """All that Wireshark says of each fragment, sent by an outstation."""
-    frames = [
-        b"".join(
-            data_frame(from_master=False, destination=1, source=10, segment=one) for one in segments(each, 0)
-        )
-        for each in octets
-    ]
-    capture = folder / "frames.pcap"
-    subprocess.run(
-        [require("text2pcap"), "-q", "-D", "-T", "20000,40000", "-", str(capture)],
-        input="".join(f"I\n000000 {frame.hex(' ')}\n" for frame in frames).encode(),
-        check=True,
-        capture_output=True,
-        timeout=patience(30),
-    )
-    output = subprocess.run(
-        [require("tshark"), "-r", str(capture), "-V", "-O", "dnp3"],
-        check=True,
-        capture_output=True,
-        timeout=patience(60),
-    ).stdout.decode()
-    packets = re.split(r"(?m)^Frame \d+:", output)[1:]
-    assert len(packets) == len(octets)
-    return packets
 
 
 def points(packet: str) -> list[str]:

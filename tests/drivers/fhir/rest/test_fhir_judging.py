@@ -13,7 +13,7 @@ from pydantic import ValidationError
 from drivers.fhir.config import FhirDestination
 from gateway.core.errors import LinkError
 from tests.drivers.fhir.rest.fhir_servers import destination, observation, outgoing, serving
-from tests.drivers.fhir.validation.test_fhir_server_profiles import PROFILE, URL
+from tests.drivers.fhir.validation.valid_samples import PROFILE, URL
 
 WRONG = {"resourceType": "Patient", "gender": "Doe", "Doe": 1, "contact": [{"gender": "male"}]}
 CODES = "required binding http://hl7.org/fhir/ValueSet/administrative-gender|4.0.1"

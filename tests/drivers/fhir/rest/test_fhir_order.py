@@ -13,7 +13,7 @@ from gateway.core.document_transport import HoldQueue
 from gateway.core.errors import LinkError
 from gateway.features.documents.ordering import BLOCKED_MAX
 from tests.declared_limits import reaches
-from tests.features.documents.test_sender_at_once import sending
+from tests.features.documents.sending_rig import sending
 
 
 def transaction(*patients: str) -> bytes:

@@ -11,7 +11,6 @@ from pathlib import Path
 from urllib.parse import parse_qsl
 
 import pytest
-from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from joserfc import jwt as other_jwt
 from joserfc.jwk import ECKey, KeySet, OctKey, RSAKey
@@ -29,15 +28,10 @@ from tests.drivers.fhir.rest.fhir_servers import (
     outgoing,
     serving,
 )
+from tests.drivers.fhir.rest.keys import pem
 
 NOW_S = 1_770_000_000
 CLAIMS = {"iss": "https://login.example", "aud": "https://gw.example/fhir", "sub": "emr", "exp": NOW_S + 300}
-
-
-def pem(key: ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey) -> bytes:
-    return key.private_bytes(
-        serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
-    )
 
 
 KEYS = {"ES384": ec.generate_private_key(ec.SECP384R1()), "RS384": rsa.generate_private_key(65537, 2048)}

@@ -30,7 +30,7 @@ from tests.drivers.fhir.rest.fhir_servers import (
     outgoing,
     serving,
 )
-from tests.drivers.fhir.rest.test_fhir_tokens import pem
+from tests.drivers.fhir.rest.keys import pem
 
 CAPABLE = {
     "resourceType": "CapabilityStatement", "fhirVersion": "4.0.1",

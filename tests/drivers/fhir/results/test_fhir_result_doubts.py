@@ -6,16 +6,8 @@ from typing import Any
 
 import pytest
 
-from tests.drivers.fhir.results.test_fhir_result_identity import (
-    FRIDAY,
-    MONDAY,
-    MONDAY_LATER,
-    after,
-    header,
-    obx,
-    oru,
-)
-from tests.drivers.fhir.validation.test_fhir_maps import bundle
+from tests.drivers.fhir.results.result_messages import FRIDAY, MONDAY, MONDAY_LATER, after, header, obx, oru
+from tests.drivers.fhir.validation.map_rig import bundle
 
 JUNE, DAY = "202006100750+0100", "20200106"
 CORRECTED = {25: "C"}

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import json
 from pathlib import Path
 from typing import Any
@@ -11,37 +10,20 @@ import pytest
 
 from drivers.fhir.results.identity import observed_value
 from gateway.config.documents import load_document_map
-from tests.drivers.fhir.rest.fhir_servers import destination, outgoing, serving
-from tests.drivers.fhir.server.test_fhir_keeping import found, kept
-from tests.drivers.fhir.updates.update_rig import NULL, segment
-from tests.drivers.fhir.validation.test_fhir_maps import bundle, conditions, errors_in, resources
-from tests.system.hospital.server import MemoryServer
-
-LEGACY = str(Path(__file__).with_name("legacy-oru-to-fhir"))
-MONDAY, MONDAY_LATER, FRIDAY = "202001060750+0100", "202001060755+0100", "202001100750+0100"
-WRONG = "entered-in-error"
-Fields = dict[int, str]
-
-
-def obx(value: str, status: str = "F", code: str = "K", more: Fields | None = None) -> str:
-    return segment("OBX", {2: "TX", 3: code, 5: value, 11: status, **(more or {})})
-
-
-def header(type_: str, minute: int = 0) -> str:
-    return f"MSH|^~\\&|LAB|CLINIC|||2020020108{minute:02}00+0100||{type_}|M{minute}|P|2.5"
-
-
-def oru(
-    *lines: str,
-    patient: str = "A",
-    at: str = MONDAY,
-    obr: Fields | None = None,
-    sent: int = 0,
-    old: bool = False,
-) -> Any:
-    order = segment("OBR", {3: "17", 4: "E^Electrolytes", 7: at, **(obr or {})})
-    name = LEGACY if old else "hl7/oru-to-fhir"
-    return bundle(name, header("ORU^R01", sent), f"PID|||{patient}^^^CLINIC", order, *lines)
+from tests.drivers.fhir.results.result_messages import (
+    FRIDAY,
+    LEGACY,
+    MONDAY,
+    MONDAY_LATER,
+    WRONG,
+    after,
+    header,
+    obx,
+    oru,
+)
+from tests.drivers.fhir.server.stored_resources import found, kept
+from tests.drivers.fhir.updates.update_rig import NULL
+from tests.drivers.fhir.validation.map_rig import bundle, conditions, errors_in, resources
 
 
 def orm(*lines: str, patient: str = "A") -> Any:
@@ -50,43 +32,6 @@ def orm(*lines: str, patient: str = "A") -> Any:
 
 def merge(old: str, new: str, event: str = "A40") -> Any:
     return bundle("hl7/adt-to-fhir", header(f"ADT^{event}"), f"PID|||{new}^^^CLINIC", f"MRG|{old}^^^CLINIC")
-
-
-class Records(MemoryServer):
-    """A strict server that receives transactions through a FHIR destination."""
-
-    def send(self, *bundles: Any) -> list[str | None]:
-        async def work() -> list[str | None]:
-            async with serving(self.answer) as server, destination(server.port, timeout="60s") as client:
-                return [await client.send(outgoing(one, number)) for number, one in enumerate(bundles)]
-
-        return asyncio.run(work())
-
-    def of(self, type_: str) -> list[Any]:
-        return [resource for resource in self.resources.values() if resource["resourceType"] == type_]
-
-    def valid(self) -> list[str]:
-        """Return `patient value status` of each result that is not withdrawn."""
-        return sorted(
-            f"{self.resources[one['subject']['reference']]['identifier'][0]['value']} "
-            f"{one.get('valueString')} {one['status']}"
-            for one in self.of("Observation")
-            if one["status"] != WRONG
-        )
-
-    def reports(self) -> list[list[str | None]]:
-        """Return the values that each report lists."""
-        return [
-            [self.resources[result["reference"]].get("valueString") for result in report.get("result", ())]
-            for report in self.of("DiagnosticReport")
-        ]
-
-
-def after(*bundles: Any) -> Records:
-    records = Records()
-    assert records.send(*bundles) == [None] * len(bundles)
-    assert [errors_in(json.dumps(one).encode()) for one in records.of("Observation")[:1]] in ([], [[]])
-    return records
 
 
 def test_the_transaction_alone_separates_patients_and_times() -> None:

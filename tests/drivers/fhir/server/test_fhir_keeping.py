@@ -2,19 +2,14 @@
 
 from __future__ import annotations
 
-import asyncio
 import re
 from pathlib import Path
 
 import pytest
 
-from drivers.fhir.config import FhirDestination
-from drivers.fhir.definitions.resource import read_json
-from drivers.fhir.rest.destinations import make_destination
-from drivers.fhir.server.queries import read_query
 from drivers.fhir.server.search_parameters import PARAMETERS
-from drivers.fhir.server.store import ResourceStore
-from tests.drivers.fhir.rest.fhir_servers import observation, outgoing
+from tests.drivers.fhir.rest.fhir_servers import observation
+from tests.drivers.fhir.server.stored_resources import found, kept
 
 MRN = [{"system": "urn:mrn", "value": "4711"}]
 ORDER = [{"system": "urn:lab", "value": "O1"}]
@@ -22,24 +17,6 @@ ORDER = [{"system": "urn:lab", "value": "O1"}]
 
 def code(text: str) -> dict:
     return {"coding": [{"system": "http://loinc.org", "code": text}]}
-
-
-def kept(folder: Path, *resources: object, numbers: str = "") -> tuple[list[str | None], ResourceStore]:
-    async def work() -> list[str | None]:
-        one = make_destination(FhirDestination.model_validate({"driver": "fhir", "serve": True}))
-        one.store_in(folder)
-        try:
-            documents = zip(resources, numbers or range(len(resources)), strict=True)
-            return [await one.send(outgoing(resource, int(number))) for resource, number in documents]
-        finally:
-            one.close()
-
-    return asyncio.run(work()), ResourceStore(folder / "fhir")
-
-
-def found(store: ResourceStore, type_: str) -> list[dict]:
-    page = store.search(read_query(type_, "", is_lenient=False))
-    return [read_json(one.content) for one in page.resources]
 
 
 def test_a_document_that_comes_again_is_the_same_resource(tmp_path: Path) -> None:

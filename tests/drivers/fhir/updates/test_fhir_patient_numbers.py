@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from tests.drivers.fhir.updates.test_fhir_real_servers import oru
+from tests.drivers.fhir.updates.timed_results import oru
 from tests.drivers.fhir.updates.update_rig import NULL, adt, local, remote
 
 A, B = "A^^^CLINIC", "B^^^CLINIC"

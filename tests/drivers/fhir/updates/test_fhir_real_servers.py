@@ -14,22 +14,9 @@ from drivers.fhir.rest.recent_writes import RESOURCES_MAX, RecentWrites
 from drivers.fhir.rest.transaction_updates import CONFLICT_S_MAX, ConflictTimer
 from drivers.fhir.server.http_session import Request, Response
 from gateway.core.errors import LinkError
+from tests.drivers.fhir.updates.timed_results import at, oru
 from tests.drivers.fhir.updates.update_rig import NULL, Server, adt, segment
-from tests.drivers.fhir.validation.test_fhir_maps import bundle, errors_in
-
-
-def at(hour: int) -> str:
-    return f"20200131{hour:02}0000+0100"
-
-
-def oru(hour: int, status: str, value: str, number: str = "A^^^CLINIC") -> Any:
-    return bundle(
-        "hl7/oru-to-fhir",
-        f"MSH|^~\\&|LAB|CLINIC|||{at(12)}||ORU^R01|{value}|P|2.5",
-        f"PID|||{number}",
-        segment("OBR", {3: "S1^LAB", 4: "BMP^Panel^L", 7: at(hour), 25: status}),
-        segment("OBX", {2: "ST", 3: "K^Potassium^L", 5: value, 11: status}),
-    )
+from tests.drivers.fhir.validation.map_rig import errors_in
 
 
 class SlowIndex(Server):

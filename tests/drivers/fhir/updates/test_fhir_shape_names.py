@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 
 from gateway.config.documents import load_document_map
-from tests.drivers.fhir.validation.test_fhir_maps import MAPS
+from tests.drivers.fhir.validation.map_rig import MAPS
 
 
 def test_no_shape_or_table_is_defined_in_two_files() -> None:

@@ -15,7 +15,7 @@ from drivers.fhir.updates.merging import merged
 from drivers.fhir.updates.parts import part_of, pieces_of
 from gateway.core.errors import LinkError
 from tests.drivers.fhir.updates.update_rig import NULL, Server, adt, local, remote, segment
-from tests.drivers.fhir.validation.test_fhir_maps import errors_in
+from tests.drivers.fhir.validation.map_rig import errors_in
 
 FIELDS = {
     "PID": {

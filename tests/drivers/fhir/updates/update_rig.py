@@ -15,8 +15,8 @@ from drivers.fhir.tools.simulation import SimulatedServer
 from gateway.aio.clock import SystemClock
 from gateway.aio.listener import Listener
 from tests.drivers.fhir.rest.fhir_servers import destination, outgoing
-from tests.drivers.fhir.server.test_fhir_keeping import found, kept
-from tests.drivers.fhir.validation.test_fhir_maps import bundle
+from tests.drivers.fhir.server.stored_resources import found, kept
+from tests.drivers.fhir.validation.map_rig import bundle
 
 NULL = '""'
 Fields = Mapping[int, str]

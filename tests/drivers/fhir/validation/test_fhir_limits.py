@@ -16,7 +16,7 @@ from drivers.fhir.validation import validate
 from drivers.fhir.validation.examination import FAULTS_MAX, REPEATED_MAX
 from drivers.fhir.validation.files import standard_validator
 from tests.declared_limits import reaches
-from tests.drivers.fhir.validation.test_fhir_faults import GOOD
+from tests.drivers.fhir.validation.valid_samples import GOOD
 
 PATIENT = b'{"resourceType":"Patient",'
 

@@ -14,7 +14,6 @@ from typing import Any
 
 import pytest
 
-from drivers.fhir.validation import validate
 from drivers.hl7.documents import KIND
 from drivers.hl7.wire.batches import split
 from gateway.config.documents import load_document_map
@@ -22,40 +21,23 @@ from gateway.core.document import BinaryKind, Document
 from gateway.core.patients import Patient
 from gateway.pipeline.maps.document_cases import PatientsOfCase
 from gateway.pipeline.plan.documents import as_bytes, document_translator
-from gateway.pipeline.translate.document import DocumentTranslator
-from tests.drivers.fhir.test_fhir_documents import faults
+from tests.drivers.fhir.validation.map_rig import (
+    MAPS,
+    ROOT,
+    bundle,
+    conditions,
+    errors_in,
+    faults,
+    resources,
+    translator,
+)
 from tests.patience import patience
 from tests.peers import require
 
-ROOT = Path(__file__).parents[4]
-MAPS = ROOT / "translation_maps" / "documents"
 SHARED = ROOT.parent / "shared" / "medical" / "hl7"
 SAMPLES = SHARED / "v2-to-fhir" / "samples"
 HEADER = r"MSH|^~\&|{app}|{facility}|GW||20260131080000||{type}|{id}|P|2.5.1"
 needs_messages = pytest.mark.skipif(not SHARED.is_dir(), reason="no messages beside the checkout")
-
-
-@cache
-def translator(name: str, **systems: str) -> DocumentTranslator:
-    return document_translator(
-        load_document_map(MAPS / f"{name}.yaml"), gateway="gw", site="site", systems=systems
-    )
-
-
-def bundle(name: str, *lines: str, **systems: str) -> Any:
-    """What the map makes of a message."""
-    data = "".join(f"{line}\r" for line in lines).encode()
-    (written,) = translator(name, **systems).forward(Document.of("hl7v2", data))
-    return json.loads(written.document.data or b"")
-
-
-def resources(made: Any, type_: str) -> list[Any]:
-    return [one["resource"] for one in made["entry"] if one["resource"]["resourceType"] == type_]
-
-
-def conditions(made: Any) -> list[str]:
-    """By what the server knows each resource again."""
-    return [one["request"].get("ifNoneExist") or one["request"]["url"].split("?")[1] for one in made["entry"]]
 
 
 def header(type_: str, *, id_: str = "1", facility: str = "CLINIC") -> str:
@@ -98,11 +80,6 @@ def test_every_message_becomes_a_transaction_that_holds_together() -> None:
         assert len(set(urls)) == len(urls), name
         assert {reference.decode() for reference in references} <= set(urls), name
         assert max(Counter(conditions(one)).values()) == 1, name
-
-
-def errors_in(data: bytes) -> list[str]:
-    """What is wrong by the definitions of R4, without warnings."""
-    return [f"{one.place}: {one.found}" for one in validate(data).findings if not one.is_warning]
 
 
 @needs_messages

@@ -7,16 +7,7 @@ import json
 from pathlib import Path
 
 from tests.drivers.fhir.server.fhir_callers import serving
-
-URL = "http://example.org/identified-patient"
-PROFILE = {
-    "resourceType": "StructureDefinition", "url": URL, "name": "IdentifiedPatient", "status": "active",
-    "kind": "resource", "abstract": False, "type": "Patient", "derivation": "constraint",
-    "baseDefinition": "http://hl7.org/fhir/StructureDefinition/Patient",
-    "differential": {
-        "element": [{"id": "Patient.identifier", "path": "Patient.identifier", "min": 1}],
-    },
-}  # fmt: skip
+from tests.drivers.fhir.validation.valid_samples import PROFILE, URL
 
 
 def test_a_resource_that_breaks_a_configured_profile_is_refused(tmp_path: Path) -> None:

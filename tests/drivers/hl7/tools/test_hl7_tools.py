@@ -21,6 +21,7 @@ from gateway.core.errors import GatewayError
 from gateway.features.demo.ports import free_port
 from gateway.terminal.document_audit import TerminalDocuments
 from tests.dead_port import dead_port
+from tests.drivers.hl7.input_rig import Intake
 from tests.drivers.hl7.receivers import Caller, message, receiving
 
 NOON = datetime(2026, 1, 31, 12, tzinfo=UTC)
@@ -121,17 +122,6 @@ def test_the_monitor_sends_to_the_simulated_receiver(capsys: pytest.CaptureFixtu
     said = capsys.readouterr().out
     assert "SIM1: accepted" in said
     assert "ORU^R01 SIM1" in said
-
-
-class Intake:
-    def __init__(self) -> None:
-        self.taken: list[bytes] = []
-
-    async def accept(self, chunks: bytes, **_more: object) -> None:
-        self.taken.append(chunks)
-
-    def accept_short(self, _data: bytes, **_more: object) -> bool:
-        return False  # which always may be said
 
 
 def test_a_character_set_of_the_connection_is_written_into_messages() -> None:

@@ -14,19 +14,8 @@ from drivers.iec104.wire.asdu import Asdu, Codec
 from drivers.iec104.wire.files import AcknowledgeQualifier, Fetch, LastQualifier, checksum
 from drivers.iec104.wire.terms import Cause, TypeId
 from gateway.core.errors import RemoteProtocolError
+from tests.drivers.iec104.driver_rig import TRACE
 
-TRACE = """
-T 68 11 08 00 18 00 7a 01 0d 00 01 00 00 00 00 01 00 00 01
-R 68 13 18 00 0a 00 78 01 0d 00 01 00 00 00 00 01 00 06 00 00 00
-T 68 11 0a 00 1a 00 7a 01 0d 00 01 00 00 00 00 01 00 01 02
-R 68 14 1a 00 0c 00 79 01 0d 00 01 00 00 00 00 01 00 01 06 00 00 00
-T 68 11 0c 00 1c 00 7a 01 0d 00 01 00 00 00 00 01 00 01 06
-R 68 17 1c 00 0e 00 7d 01 0d 00 01 00 00 00 00 01 00 01 06 31 32 33 34 35 36
-R 68 12 1e 00 0e 00 7b 01 0d 00 01 00 00 00 00 01 00 01 03 35
-T 68 11 0e 00 20 00 7c 01 0d 00 01 00 00 00 00 01 00 01 03
-R 68 12 20 00 10 00 7b 01 0d 00 01 00 00 00 00 01 00 01 01 35
-T 68 11 10 00 22 00 7c 01 0d 00 01 00 00 00 00 01 00 01 01
-"""
 CODEC = Codec()
 
 

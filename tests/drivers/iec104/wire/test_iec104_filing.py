@@ -9,7 +9,7 @@ from drivers.iec104.wire.asdu import Asdu, Codec
 from drivers.iec104.wire.file_transfer import SECTION_SIZE, FileSender, file_ready
 from drivers.iec104.wire.files import Call, Fetch
 from drivers.iec104.wire.terms import TypeId
-from tests.drivers.iec104.wire.test_iec104_files import TRACE
+from tests.drivers.iec104.driver_rig import TRACE
 
 CODEC = Codec()
 

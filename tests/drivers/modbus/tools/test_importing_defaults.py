@@ -6,7 +6,7 @@ import pytest
 
 from drivers.modbus.tools.importing import thingsboard
 from drivers.modbus.tools.importing.table.importer import read
-from tests.drivers.modbus.tools.test_importing_tables import tags_in
+from tests.drivers.modbus.driver_rig import tags_in
 
 
 def imported(orders, *tags):

@@ -14,7 +14,7 @@ from drivers.modbus.tools.importing.table.importer import read
 from gateway.cli.main import cli
 from gateway.config.draft import Draft
 from gateway.core.errors import ConfigError
-from tests.drivers.modbus.tools.test_importing_tables import tags_in, tags_of
+from tests.drivers.modbus.driver_rig import tags_in, tags_of
 
 EXCEPTIONS = (
     "Name,Register,Data type,Unit\nState,0,,\nCharge,1,8bit,%\nFault word,2,,\nHeat sink,3,int16,0.1°C\n"

@@ -24,18 +24,9 @@ from drivers.modbus.tools.importing.table.tables import table_of
 from drivers.modbus.tools.importing.table.types import type_of
 from drivers.modbus.wire.pdu import Table
 from gateway.cli.main import cli
-from gateway.config.draft import Draft
 from gateway.core.errors import ConfigError
 from tests.declared_limits import reaches
-
-
-def tags_of(text: str | bytes, **options: str) -> dict[str, dict[str, Any]]:
-    return tags_in(read(text.encode() if isinstance(text, str) else text, "list.csv", **options))
-
-
-def tags_in(draft: Draft) -> dict[str, dict[str, Any]]:
-    devices = (*draft.devices.values(), *draft.templates.values())
-    return {name: tag.keys for device in devices for name, tag in device.tags.items()}
+from tests.drivers.modbus.driver_rig import tags_in, tags_of
 
 
 def said_of(text: str | bytes) -> str:

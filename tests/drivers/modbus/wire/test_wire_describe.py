@@ -7,7 +7,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from drivers.modbus.wire.describe import exchange_words, frame_words, request_words, response_words
-from tests.drivers.modbus.wire.test_wire_pdu import EXAMPLES, example
+from tests.drivers.modbus.wire.pdu_rig import EXAMPLES, example, fuzz_words
 
 IN_WORDS = {
     "6.1": "read coils 19..37 → 19 bits 10110011 11010110 101",
@@ -87,13 +87,6 @@ def test_frames_in_words() -> None:
         frame_words("fault", 1, request, None, "no answer")[1] == "unit 1 read holding registers 0: no answer"
     )
     assert frame_words("fault", 0, b"", None, "wrong CRC") == ("", "wrong CRC")
-
-
-def fuzz_words(request: bytes, response: bytes) -> None:
-    """Any bytes have words, of a length that can be shown."""
-    for words in (request_words(request), response_words(response, request), response_words(response)):
-        assert 0 < len(words) < 6000
-        assert words.isprintable()
 
 
 function = st.sampled_from([*range(1, 9), 11, 12, 15, 16, 17, 20, 21, 22, 23, 24, 43, 65, 0x83])

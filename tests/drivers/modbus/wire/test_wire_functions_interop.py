@@ -21,9 +21,8 @@ from drivers.modbus.wire.pdu_line import Diagnostic
 from drivers.modbus.wire.server import ServerSession
 from tests.drivers.modbus import libmodbus
 from tests.drivers.modbus.pymodbus_server import pymodbus_server
-from tests.drivers.modbus.wire.test_wire_interop import Pump, dissect
-from tests.drivers.modbus.wire.test_wire_pdu import EXAMPLES, example
-from tests.drivers.modbus.wire.test_wire_respond import EXTENDED, Memory, prepared, responder
+from tests.drivers.modbus.wire.interop_rig import Pump, dissect
+from tests.drivers.modbus.wire.pdu_rig import EXAMPLES, EXTENDED, Memory, example, prepared, responder
 from tests.patience import patience
 from tests.peers import require
 

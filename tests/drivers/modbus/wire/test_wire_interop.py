@@ -8,11 +8,9 @@ import socket
 import struct
 import subprocess
 import threading
-import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Any
 
 import pytest
 
@@ -20,20 +18,17 @@ from drivers.modbus.decode import compile_block
 from drivers.modbus.encode import encode
 from drivers.modbus.field import ORDERS, DataType, Field
 from drivers.modbus.wire import mbap, pdu
-from drivers.modbus.wire.client import Answer, ClientSession, Event, Refused
+from drivers.modbus.wire.client import Answer, ClientSession, Refused
 from drivers.modbus.wire.pdu import ExceptionCode, Table
 from drivers.modbus.wire.respond import Responder
 from drivers.modbus.wire.server import ServerSession, UnknownUnit
 from gateway.core.errors import RemoteProtocolError
 from tests.drivers.modbus.pymodbus_server import pymodbus_server
+from tests.drivers.modbus.wire.interop_rig import LOOPBACK, PATIENCE_S, UNIT, Pump, dissect
 from tests.patience import patience
 from tests.peers import require
 
 pytestmark = pytest.mark.interop
-
-LOOPBACK = "127.0.0.1"
-PATIENCE_S = 10.0
-UNIT = 17
 
 
 # --- our client against pymodbus' server -------------------------------------------------------------------
@@ -46,35 +41,6 @@ def example_server() -> Iterator[int]:
     holding, readings = list(range(120)), [n * 100 for n in range(120)]
     with pymodbus_server(unit=UNIT, bits=[coils, inputs], words=[holding, readings]) as port:
         yield port
-
-
-class Pump:
-    """A client session on a plain socket."""
-
-    def __init__(self, port: int) -> None:
-        self.session = ClientSession()
-        self._socket = socket.create_connection((LOOPBACK, port), patience(PATIENCE_S))
-
-    def ask(self, request: bytes, unit: int = UNIT) -> Event:
-        now_ns = time.monotonic_ns()
-        self.session.request(unit, request, token=request, timeout_ns=10 * 10**9, now_ns=now_ns)
-        for frame in self.session.to_send(now_ns):
-            self._socket.sendall(frame)
-        while True:
-            data = self._socket.recv(4096)
-            assert data, "pymodbus closed the connection"
-            if events := self.session.receive(data, time.monotonic_ns()):
-                (event,) = events
-                assert event.token is request
-                return event
-
-    def read(self, table: Table, start: int, count: int) -> bytes:
-        event = self.ask(pdu.read(table, start=start, count=count))
-        assert isinstance(event, Answer), event
-        return event.data
-
-    def close(self) -> None:
-        self._socket.close()
 
 
 @pytest.fixture(scope="module")
@@ -252,26 +218,6 @@ def test_mbpoll_meets_silence_of_an_unknown_unit() -> None:
 
 
 # --- Wireshark as judge of our bytes -----------------------------------------------------------------------
-
-
-def dissect(folder: Path, conversation: list[tuple[str, bytes]]) -> list[dict[str, Any]]:
-    """What Wireshark sees in segments to port 502 (O) and from it (I)."""
-    dump = "".join(f"{way}\n000000 {data.hex(' ')}\n" for way, data in conversation)
-    capture = folder / "frames.pcap"
-    subprocess.run(
-        [require("text2pcap"), "-q", "-D", "-T", "502,40000", "-", str(capture)],
-        input=dump.encode(),
-        check=True,
-        capture_output=True,
-        timeout=patience(30),
-    )
-    output = subprocess.run(
-        [require("tshark"), "-r", str(capture), "-T", "json", "-J", "mbtcp modbus _ws.expert"],
-        check=True,
-        capture_output=True,
-        timeout=patience(60),
-    ).stdout
-    return [packet["_source"]["layers"] for packet in json.loads(output)]
 
 
 def test_wireshark_understands_what_we_send(tmp_path: Path) -> None:

@@ -3,71 +3,20 @@
 from __future__ import annotations
 
 import random
-from typing import Any
 
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from drivers.modbus.wire import pdu
-from drivers.modbus.wire.client import Answer, Broadcast, Event, Lost, Mismatched, Refused, TimedOut
+from drivers.modbus.wire.client import Answer, Broadcast, Lost, Mismatched, Refused, TimedOut
 from drivers.modbus.wire.line import Mode, Timing
-from drivers.modbus.wire.line_client import LineClientSession
 from drivers.modbus.wire.pdu import Table
 from gateway.core.errors import LocalProtocolError
+from tests.drivers.modbus.wire.line_rig import DATA, GOOD, MS, READ, TIMEOUT, Line, fuzz_line_client
 
-MS = 1_000_000
-TIMEOUT = 1000 * MS
-READ = pdu.read(Table.HOLDING_REGISTERS, start=0, count=2)
 OTHER = pdu.read(Table.HOLDING_REGISTERS, start=40, count=2)
 LONGER = pdu.read(Table.HOLDING_REGISTERS, start=80, count=3)
-DATA = bytes.fromhex("0001 0002")
-GOOD = bytes((3, 4)) + DATA
-
-
-class Line:
-    """A session and its clock. `say` is the slave, `wait` lets time pass as the pump does."""
-
-    def __init__(self, mode: Mode = Mode.RTU, *, timing: Timing | None = None, **more: Any) -> None:
-        self.timing = timing or Timing.serial(mode, baud=19_200)
-        self.mode = mode
-        self.session = LineClientSession(mode=mode, timing=self.timing, **more)
-        self.now = 10**12
-        self.sent: list[tuple[int, bytes]] = []
-        self.events: list[Event] = []
-
-    def ask(self, unit: int = 1, request: bytes = READ, token: object = None) -> None:
-        self.session.request(unit, request, token=token or request, timeout_ns=TIMEOUT, now_ns=self.now)
-        self._flush()
-
-    def say(self, data: bytes, *, apart_ns: int = 0) -> list[Event]:
-        before = len(self.events)
-        pieces = [data] if not apart_ns else [data[at : at + 1] for at in range(len(data))]
-        for piece in pieces:
-            self.events += self.session.receive(piece, self.now)
-            self._flush()
-            self.wait(apart_ns)
-        return self.events[before:]
-
-    def answer(self, body: bytes = GOOD, unit: int = 1) -> list[Event]:
-        return self.say(self.mode.encode(unit, body))
-
-    def wait(self, ns: int) -> list[Event]:
-        before, end = len(self.events), self.now + ns
-        for _ in range(1000):
-            due = self.session.deadline_ns()
-            if due is None or due > end:
-                break
-            self.now = max(self.now, due)
-            self.events += self.session.on_deadline(self.now)
-            self._flush()
-        else:
-            raise AssertionError("a deadline that never passes")
-        self.now = end
-        return self.events[before:]
-
-    def _flush(self) -> None:
-        self.sent += [(self.now, frame) for frame in self.session.to_send(self.now)]
 
 
 @pytest.fixture(params=list(Mode))
@@ -400,22 +349,6 @@ def test_a_link_that_takes_nothing_does_not_spin(line: Line) -> None:
             break
     else:
         raise AssertionError("more than two deadlines for one request")
-
-
-def fuzz_line_client(data: bytes) -> None:
-    """Any bytes, cut anyhow: one event for each request at most, never an exception, never a spin."""
-    for mode in Mode:
-        line = Line(mode, has_echo=bool(data[:1] > b"\x80"))
-        asked = 0
-        for at in range(0, len(data), 7):
-            if line.session.capacity():
-                asked += 1
-                line.ask(at % 4, pdu.write_single_register(3, 4) if at % 4 == 0 else READ)
-            line.say(data[at : at + 7])
-            line.wait(data[at] * 8 * MS)
-        line.wait(3 * TIMEOUT)
-        assert len(line.events) == asked
-        assert line.session.capacity() == 1
 
 
 frames = [mode.encode(unit, GOOD) for mode in Mode for unit in (1, 2, 3)]

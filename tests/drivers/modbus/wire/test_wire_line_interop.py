@@ -31,7 +31,7 @@ from drivers.modbus.wire.line_server_session import LineServerSession
 from drivers.modbus.wire.pdu import Table
 from drivers.modbus.wire.respond import Responder
 from tests.drivers.modbus.pymodbus_server import serving
-from tests.drivers.modbus.wire.test_wire_line_server import Registers
+from tests.drivers.modbus.wire.line_rig import Registers
 from tests.patience import Limit, patience
 from tests.peers import require
 

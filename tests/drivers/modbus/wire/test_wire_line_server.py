@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import random
-from typing import Any
 
 import pytest
 from hypothesis import given, settings
@@ -13,88 +12,15 @@ from drivers.modbus.wire import pdu
 from drivers.modbus.wire.line import Mode, Timing
 from drivers.modbus.wire.line_server import LineServer
 from drivers.modbus.wire.line_server_session import LineServerSession
-from drivers.modbus.wire.model import Later
 from drivers.modbus.wire.pdu import ExceptionCode, Table
 from drivers.modbus.wire.respond import Responder
 from drivers.modbus.wire.server import OPEN_MAX, Indication
 from gateway.core.errors import LocalProtocolError
+from tests.drivers.modbus.wire.line_rig import MS, OTHER, OURS, Registers, Slaves, fuzz_line_server
 
-MS = 1_000_000
-OURS, OTHER = 17, 3
 READ = pdu.read(Table.HOLDING_REGISTERS, start=1, count=2)
 ANSWER = bytes.fromhex("03 04 0001 0002")
 WRITE = pdu.write_single_register(5, 0xBEEF)
-
-
-class Registers:
-    """100 registers for each of two units; `is_slow`: writes are handed on."""
-
-    def __init__(self) -> None:
-        self.words = {
-            unit: bytearray(b"".join(n.to_bytes(2, "big") for n in range(100))) for unit in (OURS, 18)
-        }
-        self.is_slow = False
-
-    def has_unit(self, unit: int) -> bool:
-        return unit in self.words
-
-    def read_bits(self, unit: int, table: Table, start: int, count: int) -> bytes | ExceptionCode:
-        return ExceptionCode.ILLEGAL_DATA_ADDRESS
-
-    def read_registers(self, unit: int, table: Table, start: int, count: int) -> bytes | ExceptionCode:
-        data = bytes(self.words[unit][2 * start : 2 * (start + count)])
-        return data if len(data) == 2 * count else ExceptionCode.ILLEGAL_DATA_ADDRESS
-
-    def write_bits(self, unit: int, start: int, count: int, data: bytes) -> ExceptionCode | Later | None:
-        return ExceptionCode.ILLEGAL_DATA_ADDRESS
-
-    def write_registers(self, unit: int, start: int, data: bytes) -> ExceptionCode | Later | None:
-        if self.is_slow:
-            return Later(("write", unit, start))
-        self.words[unit][2 * start : 2 * start + len(data)] = data
-        return None
-
-
-class Slaves:
-    """A session with its clock on a wire that says what it is told to."""
-
-    def __init__(self, mode: Mode = Mode.RTU, *, timing: Timing | None = None, **more: Any) -> None:
-        self.mode = mode
-        self.timing = timing or Timing.serial(mode, baud=19_200)
-        self.model = Registers()
-        self.station = LineServer(Responder(self.model))
-        self.session = LineServerSession(
-            self.station, units=(OURS, 18), mode=mode, timing=self.timing, **more
-        )
-        self.now = 10**12
-        self.said: list[tuple[int, bytes]] = []
-        self.taken: list[Indication] = []
-
-    def hear(self, data: bytes) -> None:
-        self.taken += self.session.receive(data, self.now)
-        self.flush()
-
-    def hear_frame(self, unit: int, body: bytes) -> None:
-        self.hear(self.mode.encode(unit, body))
-
-    def wait(self, ns: int) -> None:
-        end = self.now + ns
-        for _ in range(1000):
-            due = self.session.deadline_ns()
-            if due is None or due > end:
-                break
-            self.now = max(self.now, due)
-            self.taken += self.session.on_deadline(self.now)
-            self.flush()
-        else:
-            raise AssertionError("a deadline that never passes")
-        self.now = end
-
-    def flush(self) -> None:
-        self.said += [(self.now, frame) for frame in self.session.to_send(self.now)]
-
-    def answers(self) -> list[bytes]:
-        return [frame for _, frame in self.said]
 
 
 @pytest.fixture(params=list(Mode))
@@ -259,19 +185,6 @@ def test_addresses_that_no_slave_has() -> None:
             LineServerSession(
                 LineServer(Responder(Registers())), units=(unit,), mode=Mode.RTU, timing=Timing.over_tcp()
             )
-
-
-def fuzz_line_server(data: bytes) -> None:
-    """Any bytes, cut anyhow: never an exception, never a spin, and nothing said but answers of our own."""
-    for mode in Mode:
-        slaves = Slaves(mode, has_echo=bool(data[:1] > b"\x80"))
-        for at in range(0, len(data), 9):
-            slaves.hear(data[at : at + 9])
-            slaves.wait(data[at] * MS // 8)
-        slaves.wait(2_000 * MS)
-        assert slaves.session.deadline_ns() is None
-        own = [mode.encode(unit, b"")[: 1 if mode is Mode.RTU else 3] for unit in (OURS, 18)]
-        assert all(frame.startswith(tuple(own)) for frame in slaves.answers())
 
 
 frames = [mode.encode(unit, body) for mode in Mode for unit in (0, 3, OURS) for body in (READ, WRITE, ANSWER)]

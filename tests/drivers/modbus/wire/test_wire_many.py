@@ -7,9 +7,15 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
-from tests.drivers.modbus.wire.test_wire_describe import fuzz_words
-from tests.drivers.modbus.wire.test_wire_pdu import EXAMPLES, example, fuzz_answer, fuzz_identity, fuzz_sizes
-from tests.drivers.modbus.wire.test_wire_respond import fuzz_server
+from tests.drivers.modbus.wire.pdu_rig import (
+    EXAMPLES,
+    example,
+    fuzz_answer,
+    fuzz_identity,
+    fuzz_server,
+    fuzz_sizes,
+    fuzz_words,
+)
 
 INPUTS = 50_000
 SEEDS = [part for name in EXAMPLES for part in example(name.split(maxsplit=1)[0])]

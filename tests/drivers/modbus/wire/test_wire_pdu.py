@@ -14,48 +14,7 @@ from drivers.modbus.wire.pdu_identity import IdentityReader, ReadDeviceId, Serve
 from drivers.modbus.wire.pdu_line import Diagnostic
 from drivers.modbus.wire.pdu_size import NEEDS_MORE, UNTOLD, request_size, response_size
 from gateway.core.errors import LocalProtocolError, RemoteProtocolError
-
-# Request, response: the example tables of MODBUS Application Protocol Specification V1.1b3, by clause.
-EXAMPLES = {
-    "6.1 read coils 20-38": ("01 0013 0013", "01 03 CD6B05"),
-    "6.2 read discrete inputs 197-218": ("02 00C4 0016", "02 03 ACDB35"),
-    "6.3 read holding registers 108-110": ("03 006B 0003", "03 06 022B 0000 0064"),
-    "6.4 read input register 9": ("04 0008 0001", "04 02 000A"),
-    "6.5 write coil 173 on": ("05 00AC FF00", "05 00AC FF00"),
-    "6.6 write register 2": ("06 0001 0003", "06 0001 0003"),
-    "6.7 read exception status": ("07", "07 6D"),
-    "6.8 return query data": ("08 0000 A537", "08 0000 A537"),
-    "6.9 get comm event counter": ("0B", "0B FFFF 0108"),
-    "6.10 get comm event log": ("0C", "0C 08 0000 0108 0121 20 00"),
-    "6.11 write ten coils from 20": ("0F 0013 000A 02 CD01", "0F 0013 000A"),
-    "6.12 write two registers from 2": ("10 0001 0002 04 000A 0102", "10 0001 0002"),
-    "6.14 read two spans of files 4 and 3": (
-        "14 0E 06 0004 0001 0002 06 0003 0009 0002",
-        "14 0C 05 06 0DFE 0020 05 06 33CD 0040",
-    ),
-    "6.15 write three registers of file 4": (
-        "15 0D 06 0004 0007 0003 06AF 04BE 100D",
-        "15 0D 06 0004 0007 0003 06AF 04BE 100D",
-    ),
-    "6.16 mask write register 5": ("16 0004 00F2 0025", "16 0004 00F2 0025"),
-    "6.17 write three registers from 15, read six from 4": (
-        "17 0003 0006 000E 0003 06 00FF 00FF 00FF",
-        "17 0C 00FE 0ACD 0001 0003 000D 00FF",
-    ),
-    "6.18 read the queue at 1246": ("18 04DE", "18 0006 0002 01B8 1284"),
-    # The texts of the example are longer than the lengths it gives: cut to these.
-    "6.21 basic identification": (
-        "2B 0E 01 00",
-        "2B 0E 01 01 00 00 03 00 16" + b"Company identification\1\x0dProduct code \2\5V2.11".hex(),
-    ),
-}
-
-
-def example(clause: str) -> tuple[bytes, bytes]:
-    (texts,) = (texts for name, texts in EXAMPLES.items() if name.startswith(clause + " "))
-    request, response = (bytes.fromhex(text) for text in texts)
-    return request, response
-
+from tests.drivers.modbus.wire.pdu_rig import EXAMPLES, example, fuzz_answer, fuzz_identity, fuzz_sizes
 
 COILS_20_TO_29 = (True, False, True, True, False, False, True, True, True, False)  # clause 6.11, written out
 
@@ -361,38 +320,6 @@ def test_a_real_device_says_who_it_is() -> None:
 
 
 # --- fuzz: any bytes at all, as plain functions that a longer campaign can call -----------------------------
-
-REQUESTS = [example(name.split(maxsplit=1)[0])[0] for name in EXAMPLES]
-
-
-def fuzz_answer(choice: int, data: bytes) -> None:
-    """Any answer to any request is right, or what is wrong with it is said."""
-    request = REQUESTS[choice % len(REQUESTS)]
-    head, _ = pdu.response_head(request)
-    assert isinstance(fault_of(request, len(head), head + data), str)
-
-
-def fuzz_sizes(data: bytes) -> None:
-    """Lengths are told from any bytes, and hold once they are told."""
-    for size_of in (request_size, response_size):
-        told = NEEDS_MORE
-        for cut in range(min(len(data), 270) + 1):
-            size = size_of(data[:cut])
-            assert size in {UNTOLD, NEEDS_MORE} or size > 0
-            assert told in {NEEDS_MORE, size}, "what was told does not change"
-            told = size
-
-
-def fuzz_identity(parts: list[bytes]) -> None:
-    """A device that answers anything is understood or refused, in 256 answers at most."""
-    reader = IdentityReader(ReadDeviceId.EXTENDED)
-    for part in parts:
-        if reader.request() is None:
-            break
-        try:
-            reader.take(part)
-        except RemoteProtocolError:
-            break
 
 
 @settings(deadline=None, max_examples=500)

@@ -8,89 +8,23 @@ from hypothesis import strategies as st
 
 from drivers.modbus.wire import mbap, pdu
 from drivers.modbus.wire.line_server import LineServer
-from drivers.modbus.wire.model import Later
-from drivers.modbus.wire.pdu import ExceptionCode, Table
+from drivers.modbus.wire.pdu import ExceptionCode
 from drivers.modbus.wire.pdu_answer import fault_of
-from drivers.modbus.wire.pdu_files import FileRecord
 from drivers.modbus.wire.pdu_identity import Identity, IdentityReader, ReadDeviceId
 from drivers.modbus.wire.respond import Open, Responder
 from drivers.modbus.wire.server import OPEN_MAX, ServerSession
 from gateway.core.errors import LocalProtocolError, RemoteProtocolError
 from tests.declared_limits import reaches
-from tests.drivers.modbus.wire.test_wire_pdu import EXAMPLES, example
-
-
-class Memory:
-    """Units 1 and 2 over one memory: all 65536 items of each table but item 60000. Files 1 to 10. Queues."""
-
-    HOLE = 60000
-
-    def __init__(self) -> None:
-        self.bits = bytearray(0x10000)
-        self.words = bytearray(0x20000)
-        self.files = {number: bytearray(20_000) for number in range(1, 11)}
-        self.queues: dict[int, bytes] = {}
-        self.later: list[int] | None = None  # tokens of writes handed on
-        self.writes = 0
-
-    def has_unit(self, unit: int) -> bool:
-        return unit in {1, 2}
-
-    def read_bits(self, unit: int, table: Table, start: int, count: int) -> bytes | ExceptionCode:
-        return self._refusal(start, count) or pdu.pack_bits(map(bool, self.bits[start : start + count]))
-
-    def read_registers(self, unit: int, table: Table, start: int, count: int) -> bytes | ExceptionCode:
-        return self._refusal(start, count) or bytes(self.words[2 * start : 2 * (start + count)])
-
-    def write_bits(self, unit: int, start: int, count: int, data: bytes) -> ExceptionCode | Later | None:
-        if refusal := self._refusal(start, count):
-            return refusal
-        self.writes += 1
-        self.bits[start : start + count] = bytes(pdu.unpack_bits(data, count))
-        return None
-
-    def write_registers(self, unit: int, start: int, data: bytes) -> ExceptionCode | Later | None:
-        if refusal := self._refusal(start, len(data) // 2):
-            return refusal
-        self.writes += 1
-        self.words[2 * start : 2 * start + len(data)] = data
-        if self.later is not None:
-            self.later.append(self.writes)
-            return Later(self.writes)
-        return None
-
-    def read_file(self, unit: int, file: int, record: int, count: int) -> bytes | ExceptionCode:
-        content = self.files.get(file)
-        if content is None:
-            return ExceptionCode.ILLEGAL_DATA_ADDRESS
-        return bytes(content[2 * record : 2 * (record + count)])
-
-    def write_files(self, unit: int, records: tuple[FileRecord, ...]) -> ExceptionCode | None:
-        if any(file not in self.files for file, _, _ in records):
-            return ExceptionCode.ILLEGAL_DATA_ADDRESS
-        for file, record, data in records:
-            self.files[file][2 * record : 2 * record + len(data)] = data
-        return None
-
-    def read_queue(self, unit: int, address: int) -> bytes | ExceptionCode:
-        return self.queues.get(address, ExceptionCode.ILLEGAL_DATA_ADDRESS)
-
-    def _refusal(self, start: int, count: int) -> ExceptionCode | None:
-        return ExceptionCode.ILLEGAL_DATA_ADDRESS if start <= self.HOLE < start + count else None
-
-
-OBJECTS = {0: b"Company identification", 1: b"Product codeX", 2: b"V2.11"}
-
-
-def responder(memory: Memory, objects: dict[int, bytes] | None = None) -> Responder:
-    return Responder(
-        memory,
-        identity=Identity(objects or OBJECTS, server_id=b"\x09\xffgateway"),
-        files=memory,
-        queues=memory,
-        exception_status=lambda unit: 0x6D if unit == 1 else ExceptionCode.SERVER_DEVICE_FAILURE,
-        custom={0x41: lambda unit, data: data[::-1] if data else ExceptionCode.ILLEGAL_DATA_VALUE},
-    )
+from tests.drivers.modbus.wire.pdu_rig import (
+    EXAMPLES,
+    EXTENDED,
+    OBJECTS,
+    Memory,
+    example,
+    fuzz_server,
+    prepared,
+    responder,
+)
 
 
 def ask(server: Responder | LineServer, request_hex: str, unit: int = 1) -> str:
@@ -101,18 +35,6 @@ def ask(server: Responder | LineServer, request_hex: str, unit: int = 1) -> str:
 
 def plain(text: str) -> str:
     return bytes.fromhex(text).hex(" ").upper()
-
-
-def prepared() -> Memory:
-    """The contents that the examples of the standard show."""
-    memory = Memory()
-    memory.bits[19:38] = bytes(pdu.unpack_bits(bytes.fromhex("CD6B05"), 19))
-    memory.bits[196:218] = bytes(pdu.unpack_bits(bytes.fromhex("ACDB35"), 22))
-    for address, words in ((107, "022B00000064"), (8, "000A"), (4, "0012"), (3, "00FE0ACD00010003000D00FF")):
-        memory.words[2 * address : 2 * address + len(words) // 2] = bytes.fromhex(words)
-    memory.files[4][2:6], memory.files[3][18:22] = bytes.fromhex("0DFE0020"), bytes.fromhex("33CD0040")
-    memory.queues[1246] = bytes.fromhex("01B81284")
-    return memory
 
 
 # 6.8 to 6.10 are answered by a line, below; conformity level 0x81: individual access is there as well.
@@ -239,8 +161,6 @@ def test_a_failed_execution_is_exception_4() -> None:
 
 
 # --- device identification ----------------------------------------------------------------------------------
-
-EXTENDED = {**OBJECTS, 3: b"http://example.org", 0x80: b"a" * 200, 0x81: b"b" * 244, 0xFF: b"last"}
 
 
 def identify(objects: dict[int, bytes], code: ReadDeviceId) -> tuple[IdentityReader, int]:
@@ -462,26 +382,6 @@ def test_the_delimiter_of_an_ascii_line_is_handed_on() -> None:
 
 
 # --- fuzz ---------------------------------------------------------------------------------------------------
-
-SERVER = LineServer(responder(Memory()), set_delimiter=lambda _: None)
-
-
-def fuzz_server(unit: int, request: bytes) -> None:
-    """Any request of at least a byte gets an answer that its client understands, an exception, or none."""
-    answer = SERVER.answer(unit, request)
-    if answer is None:
-        return
-    assert isinstance(answer, bytes)
-    assert 2 <= len(answer) <= pdu.PDU_SIZE_MAX
-    assert answer[0] & 0x7F == request[0] & 0x7F
-    if answer[0] & 0x80:
-        assert len(answer) == 2
-        assert 1 <= answer[1] <= 4
-        return
-    head, size = pdu.response_head(request)  # what a server takes, a client could have built
-    assert answer.startswith(head)
-    assert size in {0, len(answer)}
-    assert fault_of(request, len(head), answer) == ""
 
 
 function = st.sampled_from([*range(1, 9), 11, 12, 15, 16, 17, 20, 21, 22, 23, 24, 43, 65]).map(

@@ -11,7 +11,7 @@ from drivers.modbus.wire.client import Answer, ClientSession, TimedOut
 from drivers.modbus.wire.pdu import Table
 from drivers.modbus.wire.respond import Responder
 from drivers.modbus.wire.server import ServerSession
-from tests.drivers.modbus.wire.test_wire_line_server import Registers
+from tests.drivers.modbus.wire.line_rig import Registers
 
 READ = pdu.read(Table.HOLDING_REGISTERS, start=1, count=2)
 GOOD = mbap.encode(1, 17, bytes.fromhex("03 04 0001 0002"))

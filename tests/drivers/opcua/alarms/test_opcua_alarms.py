@@ -21,7 +21,7 @@ from gateway.api.users.store import Role
 from gateway.core.alarms import AlarmPriority, AlarmState
 from tests.drivers.opcua.alarm_list import AlarmList
 from tests.drivers.opcua.served import S, ServedSite, point
-from tests.drivers.opcua.test_opcua_subscribe import Client, pass_time
+from tests.drivers.opcua.subscription_rig import Client, pass_time
 
 SERVER = NodeId(0, 2253)
 HIGH, MODE, SILENT, FAULT = (

@@ -7,33 +7,17 @@ import json
 import logging
 import os
 import subprocess
-import time
 from typing import Any
 
 import pytest
 
-from gateway.core.alarms import AlarmState
-from tests.drivers.opcua.alarm_list import AlarmList
+from tests.drivers.opcua.event_rig import HIGH, SILENT, two_alarms
 from tests.drivers.opcua.live_plant import live_plant
 from tests.drivers.opcua.running_server import url_of
 from tests.patience import patience, within
 from tests.peers import require
 
 pytestmark = pytest.mark.interop
-
-HIGH, SILENT = "plant/Ramp:high", "plant:silent"
-
-
-def two_alarms() -> AlarmList:
-    alarms = AlarmList(
-        AlarmState(source="plant/Ramp", condition="high", limit=90.0),
-        AlarmState(source="plant", condition="silent"),
-        AlarmState(source="plant/Plain", condition="low", limit=1.0),
-        now_ns=time.time_ns,
-    )
-    alarms.change(HIGH, is_active=True)
-    alarms.change(SILENT, is_active=True)
-    return alarms
 
 
 @pytest.mark.long

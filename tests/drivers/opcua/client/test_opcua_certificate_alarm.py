@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Collection
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
 from types import SimpleNamespace
@@ -11,24 +11,9 @@ from typing import Any
 
 import pytest
 
-from gateway.core.alarms import Fault
+from tests.drivers.opcua.event_rig import DAY, Alarms
 from tests.drivers.opcua.reading_client import ReadingClient
 from tests.drivers.opcua.served import ServedSite
-
-DAY = 86_400 * 10**9
-
-
-class Alarms:
-    """Implements `ReportedAlarms`."""
-
-    def __init__(self) -> None:
-        self.sets: dict[tuple[str, str], list[str]] = {}
-
-    def report(self, device: str, faults: Collection[Fault], *, part: str = "") -> None:
-        self.sets[device, part] = [fault.text for fault in faults]
-
-    def lost(self, device: str) -> None:
-        raise AssertionError(device)
 
 
 @pytest.mark.parametrize(("days", "said"), [(91, ""), (89, " ends on "), (-1, " ended on ")])

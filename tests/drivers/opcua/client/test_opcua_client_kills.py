@@ -17,7 +17,7 @@ from drivers.opcua.client import driver as driver_module
 from drivers.opcua.client import gap
 from gateway.core.batch import Cause
 from tests.aio.memory import until
-from tests.drivers.opcua.client.test_opcua_client_gaps import RecordingServer
+from tests.drivers.opcua.client.recording_server import RecordingServer
 from tests.drivers.opcua.killed_gateway import KilledGateway
 from tests.drivers.opcua.scripted_server import tags
 from tests.virtual_time import run

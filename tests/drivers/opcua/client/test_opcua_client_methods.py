@@ -9,9 +9,9 @@ import pytest
 from drivers.opcua.client.explain import read_steps
 from drivers.opcua.wire.binary import write_data_value
 from gateway.core.command import Outcome, RefusalCause
-from tests.drivers.opcua.alarms.test_opcua_alarms_interop import two_alarms
 from tests.drivers.opcua.asyncua_server import machine
 from tests.drivers.opcua.broken_cable import cable_to
+from tests.drivers.opcua.event_rig import two_alarms
 from tests.drivers.opcua.live_plant import live_plant
 from tests.drivers.opcua.reading_client import reading
 from tests.drivers.opcua.running_server import url_of

@@ -14,7 +14,7 @@ from gateway.config.load import load
 from gateway.pipeline.plan.open_doors import open_doors
 from tests.config.kinds import kinds
 from tests.drivers.opcua.broken_cable import cable_to
-from tests.drivers.opcua.client.test_opcua_certificate_alarm import DAY, Alarms
+from tests.drivers.opcua.event_rig import DAY, Alarms
 from tests.drivers.opcua.live_plant import live_plant
 from tests.drivers.opcua.reading_client import ReadingClient, reading
 from tests.drivers.opcua.running_server import url_of

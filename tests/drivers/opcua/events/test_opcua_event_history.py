@@ -15,7 +15,7 @@ from gateway.core.command import Command, Outcome
 from gateway.pipeline.status.history import HistoryService
 from tests.disk.faulty import FaultyFileSystem
 from tests.drivers.opcua.alarm_list import AlarmList
-from tests.drivers.opcua.events.test_opcua_events import FAILURE, FIELDS, SERVER, clause, field, type_of
+from tests.drivers.opcua.event_rig import FAILURE, FIELDS, SERVER, clause, field, type_of
 from tests.drivers.opcua.served import NOW, SITE, S, ServedSite, Session, point
 from tests.pipeline.journal.historian_model import A
 from tests.pipeline.journal.support import Bench, N

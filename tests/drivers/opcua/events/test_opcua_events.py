@@ -8,34 +8,23 @@ from types import SimpleNamespace
 import pytest
 
 from drivers.opcua import structures
-from drivers.opcua.events.event import BASE, DEVICE_FAILURE, QUEUE_OVERFLOW, SYSTEM, make_event
+from drivers.opcua.events.event import BASE, DEVICE_FAILURE, QUEUE_OVERFLOW, SYSTEM
 from drivers.opcua.events.event_items import event_queue
 from drivers.opcua.events.like import like
 from drivers.opcua.events.where_clause import WhereClause
 from drivers.opcua.nodes.node import AttributeId
 from drivers.opcua.subscriptions.refusing import Refused
 from drivers.opcua.wire.status_codes import StatusCode
-from drivers.opcua.wire.values import BuiltInType, LocalizedText, NodeId, QualifiedName, Variant
+from drivers.opcua.wire.values import BuiltInType, LocalizedText, NodeId, QualifiedName
 from gateway.api.users.store import Role
 from gateway.core import quality as q
 from gateway.core.command import Command, Outcome
+from tests.drivers.opcua.event_rig import FAILURE, FIELDS, SERVER, clause, field, literal, type_of
 from tests.drivers.opcua.served import ServedSite, point
-from tests.drivers.opcua.test_opcua_subscribe import Client, pass_time
+from tests.drivers.opcua.subscription_rig import Client, pass_time
 
 Operator = structures.FilterOperator
-SERVER = NodeId(0, 2253)
 AUDIT = NodeId(0, 2052)
-FIELDS = ("EventType", "SourceName", "Message", "Severity")
-
-
-def field(*names, kind=BASE, attribute=13):
-    return structures.SimpleAttributeOperand(
-        type_definition_id=kind, browse_path=[QualifiedName(0, one) for one in names], attribute_id=attribute
-    )
-
-
-def literal(kind, value):
-    return structures.LiteralOperand(value=Variant(kind, value))
 
 
 def number(value):
@@ -46,21 +35,8 @@ def text(value):
     return literal(BuiltInType.STRING, value)
 
 
-def type_of(value):
-    return literal(BuiltInType.NODE_ID, value)
-
-
 def element(place):
     return structures.ElementOperand(index=place)
-
-
-def clause(*elements):
-    return structures.ContentFilter(
-        elements=[
-            structures.ContentFilterElement(filter_operator=operator, filter_operands=list(operands))
-            for operator, *operands in elements
-        ]
-    )
 
 
 @pytest.fixture(scope="module")
@@ -68,9 +44,6 @@ def site(tmp_path_factory):
     return ServedSite(tmp_path_factory.mktemp("site"))
 
 
-FAILURE = make_event(
-    DEVICE_FAILURE, id_=b"1", source=point("pump"), name="pump 1", at_ns=0, message="no answer", severity=900
-)
 SEVERITY = field("Severity")
 
 

@@ -6,8 +6,8 @@ from drivers.opcua import structures
 from drivers.opcua.history import past_values
 from drivers.opcua.wire.status_codes import CODE_MASK, StatusCode
 from drivers.opcua.wire.values import QualifiedName
-from tests.drivers.opcua.history import test_opcua_history as history
-from tests.drivers.opcua.history.test_opcua_history import numbers, run
+from tests.drivers.opcua.history import history_rig as history
+from tests.drivers.opcua.history.history_rig import numbers, run
 from tests.drivers.opcua.served import SITE, ServedSite, point
 
 NUMERIC = ("AVERAGE", "SLOPED", "TIME_AVERAGE", "TOTAL", "TOTAL_2", "MINIMUM", "MAXIMUM", "COUNT", "DELTA")

@@ -8,65 +8,9 @@ import pytest
 
 from drivers.opcua import structures
 from drivers.opcua.wire.status_codes import StatusCode
-from tests.drivers.opcua.attached import AttachedServer
-from tests.drivers.opcua.served import SITE, ServedSite, point
+from tests.drivers.opcua.subscription_rig import Plant, publish
 
 PAGE_BYTES = resource.getpagesize()
-TEXT = SITE.replace("driver: opcua", "driver: opcua, security: none, anonymous: operator")
-
-
-class Plant(AttachedServer):
-    """A server with points, and clients that subscribe to one of them."""
-
-    def __init__(self, folder):
-        def make(folder, *, launch, clock, **_):
-            self.site = ServedSite(folder, text=TEXT)
-            server = self.site.parts.make_server(
-                command_service=self.site.commands, launch=launch, clock=clock
-            )
-            server.bind(self.site.image.snapshot)
-            server.store_in(folder)
-            return server
-
-        super().__init__(folder, make=make)
-        self.site.clock = self.clock
-
-    def subscriber(self, *, lifetime=100):
-        """With the session that it began."""
-        client = self.connect()
-        client.log_in()
-        made = client.ask(
-            structures.CreateSubscriptionRequest(
-                requested_publishing_interval=1000.0,
-                requested_lifetime_count=lifetime,
-                requested_max_keep_alive_count=3,
-                publishing_enabled=True,
-            )
-        )
-        item = structures.MonitoredItemCreateRequest(
-            item_to_monitor=structures.ReadValueId(node_id=point("press-1/temp"), attribute_id=13),
-            monitoring_mode=2,
-            requested_parameters=structures.MonitoringParameters(queue_size=100),
-        )
-        request = structures.CreateMonitoredItemsRequest(
-            subscription_id=made.subscription_id, timestamps_to_return=2, items_to_create=[item]
-        )
-        assert client.ask(request).results[0].status_code == 0
-        return client
-
-    def again(self, lost):
-        """The client of a lost connection, with its session on another one."""
-        client = self.connect()
-        client.client.token, client.client.server_nonce = lost.client.token, lost.client.server_nonce
-        assert not isinstance(client.ask(client.client.activate_session()), int)
-        return client
-
-    def read(self, value):
-        self.site.put("press-1/temp", value)
-
-
-def publish(client, times=1):
-    return [one for _ in range(times) for one in client.say(client.client.ask(structures.PublishRequest()))]
 
 
 def values(answers):

@@ -6,7 +6,7 @@ from drivers.opcua import structures
 from drivers.opcua.wire.status_codes import StatusCode
 from drivers.opcua.wire.values import NodeId
 from tests.drivers.opcua.scripted_client import CLIENT_URI, WALL_NS
-from tests.drivers.opcua.wire.test_opcua_cuts import Plant, publish
+from tests.drivers.opcua.subscription_rig import Plant, publish
 
 ENABLED, SUMMARY, SUBSCRIPTIONS, SESSIONS, SECURITY = (
     NodeId(0, number) for number in (2294, 2275, 2290, 3707, 3708)

@@ -7,7 +7,7 @@ from drivers.opcua.wire.status_codes import StatusCode
 from drivers.opcua.wire.values import NodeId
 from tests.declared_limits import reaches
 from tests.drivers.opcua.served import ServedSite
-from tests.drivers.opcua.test_opcua_subscribe import Client
+from tests.drivers.opcua.subscription_rig import Client
 
 RAW = structures.ReadRawModifiedDetails(start_time=1, end_time=2)
 REQUESTS = {  # by the variable in OperationLimits

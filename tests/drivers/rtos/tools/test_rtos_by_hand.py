@@ -11,8 +11,8 @@ from drivers.rtos.tools.selftest import selftest
 from firmware_bridge.agent_client import GROUP
 from firmware_bridge.simulation.board import SimulatedBoard
 from gateway.core.errors import GatewayError
-from tests.firmware_bridge.test_signed_images import made
-from tests.firmware_bridge.test_simulated_board import asked, simulated
+from tests.firmware_bridge.agent_rig import made
+from tests.firmware_bridge.board_rig import asked, simulated
 
 SHOWN = {
     "agent": "boiler 1.4",

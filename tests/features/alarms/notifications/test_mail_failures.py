@@ -2,65 +2,18 @@
 
 from __future__ import annotations
 
-import contextlib
 import socket
 import ssl
-from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
 
 import pytest
 
-from gateway.features.alarms.config import MailServer
 from gateway.features.alarms.notifications import mail, webhook
 from gateway.features.alarms.notifications.mail import NotSent, send_mail
-from gateway.features.demo.ports import free_port
 from tests.certificates import Authority
 from tests.declared_limits import reaches
-from tests.patience import patience
+from tests.features.alarms.notifications.mail_rig import ANNA, mail_server, serving
 from tests.peers import LOOPBACK, require
-
-ANNA = "anna@plant.example"
-
-
-class Mailbox:
-    """Answers RCPT with the code in the address, as in `550@plant.example`, and fails at QUIT."""
-
-    def __init__(self) -> None:
-        self.delivered: list[list[str]] = []
-
-    async def handle_RCPT(
-        self, _server: Any, _session: Any, envelope: Any, address: str, _options: Any
-    ) -> str:
-        if address[:3].isdigit():
-            return f"{address[:3]} no"
-        envelope.rcpt_tos.append(address)
-        return "250 OK"
-
-    async def handle_DATA(self, _server: Any, _session: Any, envelope: Any) -> str:
-        self.delivered.append(envelope.rcpt_tos)
-        return "250 OK"
-
-    async def handle_QUIT(self, *_: Any) -> str:
-        return "421 going down"
-
-
-def mail_server(port: int, **keys: Any) -> MailServer:
-    return MailServer.model_validate({"server": f"{LOOPBACK}:{port}", "from": "gw1@plant.example", **keys})
-
-
-@contextlib.contextmanager
-def serving(**options: Any) -> Iterator[tuple[Mailbox, int]]:
-    require("aiosmtpd")
-    from aiosmtpd.controller import Controller
-
-    box = Mailbox()
-    controller = Controller(box, hostname=LOOPBACK, port=free_port(), ready_timeout=patience(10), **options)
-    controller.start()
-    try:
-        yield box, controller.port
-    finally:
-        controller.stop()
 
 
 @pytest.mark.interop

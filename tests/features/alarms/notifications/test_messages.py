@@ -15,14 +15,13 @@ from typing import Any
 
 import pytest
 
-from gateway.features.alarms.api import AlarmView
 from gateway.features.alarms.config import MailServer
 from gateway.features.alarms.notifications.mail import NotSent, send_mail
-from gateway.features.alarms.notifications.outbox import Piece
 from gateway.features.alarms.notifications.text import Sender, body, subject
 from gateway.features.alarms.notifications.webhook import post
 from gateway.features.demo.ports import free_port
 from tests.certificates import Authority
+from tests.features.alarms.notifications.mail_rig import piece
 from tests.peers import LOOPBACK, require
 
 SENDER = Sender(
@@ -31,16 +30,6 @@ SENDER = Sender(
     zone=datetime.timezone(datetime.timedelta(hours=2)),
     console="https://gw1:8443",
 )
-
-
-def piece(what: str = "new", **fields: Any) -> Piece:
-    known = {
-        "name": "tank/level:high", "state": "active", "priority": "high", "device": "tank", "tag": "level",
-        "condition": "high", "text": "Feed tank above 90 %", "active": True, "acknowledged": False,
-        "confirmed": False, "value": 91, "unit": "%", "limit": 90.0, "quality": "good",
-        "since": "2026-05-01T07:10:51.317Z", "changed": "2026-05-01T07:12:00Z", "sequence": 1,
-    }  # fmt: skip
-    return Piece(what=what, alarm=AlarmView(**{**known, **fields}))
 
 
 def test_people_read_what_where_and_since_when() -> None:

@@ -2,109 +2,17 @@
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import Coroutine
 from pathlib import Path
-from typing import Any
 
 import msgspec
 import pytest
 
-from gateway.config.load import check, load
-from gateway.core.alarms import AlarmPriority, AlarmState, Fault
+from gateway.config.load import check
 from gateway.core.errors import LinkError
-from gateway.disk.filesystem import RealFileSystem
-from gateway.features.alarms.notifications.service import Notifications
 from gateway.pipeline.plan.kinds import kinds
 from tests.declared_limits import reaches
-from tests.pipeline.flow.hub_rig import S, Told
+from tests.features.alarms.notifications.mqtt_rig import SITE, Plant, site
 from tests.virtual_time import run
-
-SITE = """
-version: 1
-gateway: {name: gw1, site: hall}
-links: {plc: {driver: modbus, host: 127.0.0.1}}
-uplinks:
-  cloud: {kind: mqtt, url: "mqtt://b"}
-  host: {kind: sparkplug, url: "mqtt://c", group: plant}
-devices: {tank: {link: plc, unit: 1, tags: {level: {at: "ir:1", type: uint16, alarm: {high: 90}}}}}
-"""
-BOARD = """notify:
-  to: {board: {mqtt: {uplink: cloud, topic: "board/{site}/{gateway}"}, repeat: 10m, priority: medium}}
-"""
-
-
-class Plant:
-    """Alarms, as the alarm service has them, and a broker."""
-
-    def __init__(self, state: Path) -> None:
-        self.clock = Told()
-        self.states: dict[str, AlarmState] = {}
-        self.faults: dict[str, Any] = {}
-        self.messages: list[tuple[str, Any]] = []
-        self.refusal: Exception | str | None = None
-        self.tried: list[bytes] = []
-        self.is_silent = False
-        self._told: Any = None
-        self._tasks: list[Coroutine[Any, Any, None]] = []
-        self.service = Notifications(
-            alarms=lambda: self,  # type: ignore[arg-type, return-value]  # as much of it as is used
-            clock=self.clock,
-            filesystem=RealFileSystem(),
-            state=state,
-            launch=lambda _name, work: self._tasks.append(work),
-            publish=self._publish,
-        )
-
-    async def _publish(self, uplink: str, topic: bytes, payload: bytes) -> str | None:
-        assert uplink == "cloud"
-        self.tried.append(payload)
-        if self.is_silent:
-            await asyncio.Event().wait()
-        if isinstance(self.refusal, Exception):
-            raise self.refusal
-        if self.refusal is None:
-            self.messages.append((topic.decode(), msgspec.json.decode(payload)))
-        return self.refusal
-
-    # As `Alarms`
-
-    def current(self) -> list[AlarmState]:
-        return list(self.states.values())
-
-    def find(self, name: str) -> AlarmState | None:
-        return self.states.get(name)
-
-    def subscribe(self, told: Any) -> Any:
-        self._told = told
-        return lambda: None
-
-    def report(self, source: str, faults: list[Fault], *, part: str = "") -> None:
-        self.faults[source + part] = [one.text for one in faults]
-
-    def lost(self, _device: str) -> None: ...
-
-    # What happens
-
-    def alarm(self, source: str = "tank/level", **fields: Any) -> None:
-        known = {"condition": "high", "priority": AlarmPriority.HIGH, "is_acknowledged": False, "sequence": 1}
-        state = AlarmState(
-            source=source, quality=0, onset_sequence=1, **{"is_active": True, **known, **fields}
-        )
-        self.states[state.name] = state
-        self._told(state)
-
-    async def seconds(self, count: int) -> None:
-        for _ in range(count):
-            self.clock.now_ns += S
-            self.service.each_second()
-            while self._tasks:
-                await self._tasks.pop()
-
-
-def site(tmp_path: Path, more: str = BOARD) -> Any:
-    (tmp_path / "gateway.yaml").write_text(SITE + more)
-    return load(tmp_path, kinds())
 
 
 def test_a_flood_is_one_message_and_reminders_follow_until_it_is_acknowledged(tmp_path: Path) -> None:

@@ -10,7 +10,7 @@ from click.testing import CliRunner
 from gateway.cli.check_cli import check
 from gateway.core.errors import ConfigError
 from gateway.features.alarms.history_routes import Notifier
-from tests.features.alarms.notifications.test_mqtt_recipient import BOARD, Plant, site
+from tests.features.alarms.notifications.mqtt_rig import BOARD, Plant, site
 from tests.virtual_time import run
 
 HEAD = """version: 1

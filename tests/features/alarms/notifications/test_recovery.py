@@ -28,9 +28,9 @@ from gateway.features.alarms.notifications.uplink_message import publish
 from gateway.features.alarms.register import AlarmRegister
 from gateway.pipeline.plan.kinds import kinds
 from tests.disk.faulty import FaultyFileSystem
-from tests.features.alarms.notifications.test_mail_failures import ANNA, mail_server, serving
-from tests.features.alarms.notifications.test_reconciliation import WALL_NS, Plant, S, alarm
-from tests.features.alarms.test_alarm_service import SITE, STATE, Room, compiled
+from tests.features.alarms.alarm_rig import SITE, STATE, Room, compiled
+from tests.features.alarms.notifications.mail_rig import ANNA, mail_server, serving
+from tests.features.alarms.notifications.recipient_rig import WALL_NS, Plant, S, alarm
 
 DAY = 86_400 * S
 
@@ -152,7 +152,7 @@ def test_smtp_replies_to_the_data(code: int, expected: type[NotSent]) -> None:
         return f"{code} no"
 
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr("tests.features.alarms.notifications.test_mail_failures.Mailbox.handle_DATA", refuse)
+        patch.setattr("tests.features.alarms.notifications.mail_rig.Mailbox.handle_DATA", refuse)
         with serving() as (_, port), pytest.raises(NotSent) as caught:
             send_mail(mail_server(port, tls="off"), [ANNA], "subject", "text")
     assert caught.type is expected

@@ -25,8 +25,8 @@ from gateway.features.alarms.notifications.text import Sender
 from gateway.pipeline.plan.kinds import kinds
 from tests.certificates import Authority
 from tests.declared_limits import reaches
-from tests.features.alarms.notifications.test_messages import piece
-from tests.features.alarms.test_alarm_docs import AROUND, DEVICES, blocks
+from tests.features.alarms.alarm_rig import AROUND, DEVICES, blocks
+from tests.features.alarms.notifications.mail_rig import piece
 from tests.peers import LOOPBACK
 
 AWKWARD = 'Tür "3" \\ {token} {text} <!channel> [a](b)\r\nX-Added: 1 ' + "€" * 30

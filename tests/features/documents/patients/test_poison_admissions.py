@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from gateway.features.documents.patients.assignments import Assignments
-from tests.features.documents.patients.test_assignments import Ward
+from tests.features.documents.patients.ward import Ward
 
 
 def test_a_transfer_that_raises_is_rolled_back(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -26,7 +26,7 @@ from gateway.uplink.mqtt.wire.properties import Properties
 from gateway.uplink.mqtt.wire.reasons import ReasonCode
 from gateway.uplink.mqtt.wire.terms import PacketType, Version
 from tests.uplink.mqtt.wire.script import Script, ack
-from tests.uplink.mqtt.wire.test_mqtt_session import BOTH, PUBCOMP, PUBREC, PUBREL
+from tests.uplink.mqtt.wire.session_rig import BOTH, PUBCOMP, PUBREC, PUBREL
 
 
 @BOTH

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import pytest
-from hypothesis import settings
 
 from gateway.core.errors import LocalProtocolError, RemoteProtocolError
 from gateway.uplink.mqtt.wire.events import (
@@ -28,13 +27,9 @@ from gateway.uplink.mqtt.wire.packets import (
 from gateway.uplink.mqtt.wire.properties import Properties
 from gateway.uplink.mqtt.wire.reasons import ReasonCode
 from gateway.uplink.mqtt.wire.session import ROUND_TRIPS_MAX, State
-from gateway.uplink.mqtt.wire.terms import PacketType, Version
+from gateway.uplink.mqtt.wire.terms import Version
 from tests.uplink.mqtt.wire.script import S, Script, ack
-
-relaxed = settings(deadline=None)  # others run on the same machine
-BOTH = pytest.mark.parametrize("version", Version)
-PUBREC, PUBREL, PUBCOMP = PacketType.PUBREC, PacketType.PUBREL, PacketType.PUBCOMP
-
+from tests.uplink.mqtt.wire.session_rig import BOTH
 
 # Handshake
 

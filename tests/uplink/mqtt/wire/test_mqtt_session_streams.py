@@ -19,7 +19,6 @@ from gateway.uplink.mqtt.wire.packets import (
     Pingresp,
     Publish,
     Suback,
-    Subscription,
 )
 from gateway.uplink.mqtt.wire.properties import Properties
 from gateway.uplink.mqtt.wire.session import ClientSession, State
@@ -27,7 +26,7 @@ from gateway.uplink.mqtt.wire.settings import Settings
 from gateway.uplink.mqtt.wire.terms import Version
 from tests.declared_limits import reaches
 from tests.uplink.mqtt.wire.script import Script, ack, feed, flat
-from tests.uplink.mqtt.wire.test_mqtt_session import BOTH, PUBCOMP, PUBREC, relaxed
+from tests.uplink.mqtt.wire.session_rig import BOTH, PUBCOMP, PUBREC, busy, relaxed
 
 
 def a_day_of_packets(version: Version) -> bytes:
@@ -49,16 +48,6 @@ def a_day_of_packets(version: Version) -> bytes:
         ack(11, PUBCOMP),
     ]
     return b"".join(encode(packet, version) for packet in packets)
-
-
-def busy(version: Version) -> ClientSession:
-    script = Script(version)
-    script.connect()
-    for token in range(12):
-        script.publish(token, qos=1 if token < 10 else 2)
-    script.session.subscribe([Subscription(filter="cmd/#", qos=1)], 0)
-    script.out()
-    return script.session
 
 
 @BOTH

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from contextlib import aclosing, asynccontextmanager
+from contextlib import aclosing
 
 import msgspec
 import pytest
@@ -19,32 +19,15 @@ from gateway.cluster.wire.changes import end_of
 from gateway.cluster.wire.commands import Check, Delete, Grant, Put, Transaction
 from gateway.core.errors import GatewayError
 from tests.cluster.storage.sites.agreement.agents import parts_with
+from tests.cluster.storage.sites.agreement.agreement_rig import plant_of
 from tests.cluster.storage.sites.agreement.histories import record
 from tests.cluster.storage.sites.plant import Plant, held
 from tests.virtual_time import run
-
-RULES = [
-    SiteRule(match="released/drafts/*", at=["north"]),
-    SiteRule(match="released/*", at=["north", "south"], all_or_none=True),
-    SiteRule(match="everywhere/*", at=["north", "south", "west"], all_or_none=True),
-]
-
-
-def parts(site):
-    return parts_with(RULES, site)
 
 
 def writer(site, **options):
     """As the platform writes at a member of the site."""
     return AskingEngine(site.engine, site.copy, **options)
-
-
-@asynccontextmanager
-async def plant_of(seed=1):
-    async with Plant(seed, parts) as plant:
-        await asyncio.sleep(1)
-        yield plant
-        assert not [failure for site in plant.sites.values() for failure in site.failures]
 
 
 def test_a_write_goes_to_all_sites_of_its_rule() -> None:

@@ -11,7 +11,7 @@ from gateway.cluster.storage.sites.agreement.lead_records import FOLLOWED, Curso
 from gateway.cluster.storage.sites.changes.records import SHARED
 from gateway.cluster.wire.commands import Delete, Put
 from gateway.core.errors import GatewayError
-from tests.cluster.storage.sites.agreement.test_lead_losses import (
+from tests.cluster.storage.sites.agreement.agreement_rig import (
     AUTOMATIC,
     MATCH,
     THREE,

@@ -10,74 +10,29 @@ import pytest
 
 from gateway.cluster.storage.entries import DETAILS
 from gateway.cluster.storage.set_aside import chunks_set_aside
-from gateway.cluster.storage.sites.agreement.asking_engine import programs_engine
 from gateway.cluster.storage.sites.agreement.lead_records import BESIDE, FOLLOWED, Cursor, Pull, encode
 from gateway.cluster.storage.sites.changes.records import IDENTITY, Identity
 from gateway.cluster.storage.sites.ports import SiteRefused
-from gateway.cluster.store import Store
 from gateway.cluster.wire.commands import Check, Delete, Put, Transaction
 from gateway.core.errors import GatewayError
 from tests.cluster.storage.sites import workload
-from tests.cluster.storage.sites.combination_trial import agent_of
-from tests.cluster.storage.sites.combinations import Kind, section_of
-from tests.cluster.storage.sites.plant import Plant, PlantSite, held
+from tests.cluster.storage.sites.agreement.agreement_rig import (
+    AUTOMATIC,
+    MATCH,
+    THREE,
+    TWO,
+    A,
+    B,
+    C,
+    Sites,
+    play,
+    set_aside,
+    warnings,
+)
+from tests.cluster.storage.sites.combinations import Kind
+from tests.cluster.storage.sites.plant import held
 from tests.cluster.storage.sites.recording import ask
 from tests.virtual_time import run
-
-MATCH = "orders/*"
-TWO, THREE = ["north", "south"], ["north", "south", "west"]
-AUTOMATIC = {"take_over": "automatic", "witness": "west", "send": "wait"}
-A, B, C = b"orders/a", b"orders/b", b"orders/c"
-
-
-class Sites(Plant):
-    """North leads at first."""
-
-    def __init__(self, at: list[str] = TWO, **options: object) -> None:
-        names = THREE if "witness" in options else at
-        rule = {"match": MATCH, "at": at, "lead": "north", **options}
-        self.sections = {name: section_of(name, names, [rule]) for name in names}
-        super().__init__(1, lambda site: agent_of(site, self.sections[site.own]), names=names)
-
-    async def write(self, name: str, operation: Put | Delete | Transaction) -> bool:
-        site = self[name]
-        engine = programs_engine(site.engine, site.copy, self.sections[name].rules, name, clock=site.clock)
-        return (await engine.change(operation)).is_done
-
-    async def restore(self, name: str, backup: bytes | None = None) -> None:
-        """Restart a site from a backup, or with an empty store."""
-        await self[name].crash()
-        self[name].engine.store = Store() if backup is None else Store.decode(backup)
-        await self[name].start()
-
-    def isolate(self, name: str) -> None:
-        for other in self[name].others:
-            self.cut(name, other)
-
-    async def take_over(self, name: str) -> None:
-        assert await ask(self[name], "leads", {"match": MATCH, "do": "take-over", "is_confirmed": True})
-
-    async def settle(self) -> None:
-        self.heal()
-        await asyncio.sleep(45)
-
-
-def play(story, at: list[str] = TWO, **options: object) -> None:
-    async def main() -> None:
-        async with Sites(at, **options) as sites:
-            await asyncio.sleep(2)
-            await story(sites)
-            assert not any(site.failures for site in sites.sites.values())
-
-    run(main())
-
-
-def warnings(site: PlantSite) -> list[str]:
-    return [text for part in site.parts for text in part.troubles()]
-
-
-async def set_aside(site: PlantSite) -> dict[str, str]:
-    return {write["key"]: write["kind"] for write in (await ask(site, "leads"))["set_aside"]}
 
 
 @pytest.mark.parametrize("options", [{}, {"send": "wait"}, AUTOMATIC])

@@ -17,7 +17,7 @@ from gateway.cluster.wire.commands import Put
 from gateway.core.errors import GatewayError
 from tests.cluster.storage.sites.agreement import leading
 from tests.cluster.storage.sites.agreement.agents import parts_with
-from tests.cluster.storage.sites.agreement.test_gateway_writes import GatewayMember
+from tests.cluster.storage.sites.agreement.agreement_rig import GatewayMember
 from tests.cluster.storage.sites.plant import Plant, held
 from tests.virtual_time import run
 

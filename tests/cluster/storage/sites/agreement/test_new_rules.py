@@ -25,8 +25,8 @@ from gateway.cluster.wire.changes import Item
 from gateway.cluster.wire.commands import Delete, Put
 from gateway.disk.filesystem import RealFileSystem
 from gateway.features.demo.ports import free_port
-from tests.cluster.embedded.test_cluster_begin import section_of, site
-from tests.cluster.storage.objects.test_object_service import refused, with_member
+from tests.cluster.embedded.cluster_site import section_of, site
+from tests.cluster.storage.objects.object_rig import refused, with_member
 from tests.cluster.storage.sites.agreement.agents import parts_with
 from tests.cluster.storage.sites.plant import Plant, held
 from tests.cluster.storage.sites.site_processes import RealSites

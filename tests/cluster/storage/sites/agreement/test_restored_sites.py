@@ -20,9 +20,9 @@ from gateway.cluster.storage.sites.agreement.records import (
 from gateway.cluster.storage.sites.changes.stream import ChangeStream
 from gateway.cluster.wire.commands import Put
 from gateway.core.errors import GatewayError
+from tests.cluster.storage.sites.agreement.agreement_rig import GatewayMember
 from tests.cluster.storage.sites.agreement.histories import observe, record
 from tests.cluster.storage.sites.agreement.programs import Sites, sites_with
-from tests.cluster.storage.sites.agreement.test_gateway_writes import GatewayMember
 from tests.cluster.storage.sites.combination_trial import try_seed
 from tests.cluster.storage.sites.plant import held
 from tests.virtual_time import run

@@ -1,0 +1,131 @@
+"""Logins and configuration editing without a running gateway."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+import msgspec
+
+from gateway.aio.clock import SystemClock
+from gateway.aio.threads import Worker
+from gateway.api.management.access import Access
+from gateway.api.management.access_log import AccessLog
+from gateway.api.management.configuration_files import ConfigurationFiles
+from gateway.api.management.configuration_secrets import SecretsResource
+from gateway.api.management.configuration_setup import configuration_resource
+from gateway.api.management.request import Answer, Caller, Refused, Request, Route
+from gateway.api.management.router import Router
+from gateway.config.credentials import credential_path
+from gateway.disk.filesystem import RealFileSystem
+from gateway.pipeline.flow.access_audit import AccessAudit, AccessLine
+from gateway.pipeline.plan.trial import TrialResult
+from tests.aio.memory import LoopClock
+from tests.change.stand_in import StandIn
+from tests.disk.faulty import FaultyFileSystem
+from tests.virtual_time import run
+
+PASSWORD = "long enough 1"
+
+
+class Calendar(SystemClock):
+    """The machine's clock, some days on."""
+
+    def __init__(self) -> None:
+        self.days = 0.0
+
+    def wall_ns(self) -> int:
+        return super().wall_ns() + int(self.days * 86_400e9)
+
+
+class Gate:
+    """Requests as the console hands them over."""
+
+    def __init__(self, state: Path) -> None:
+        self.disk = FaultyFileSystem()
+        self.clock = Calendar()
+        self.access = Access(state, clock=self.clock, filesystem=self.disk)
+        self.router = Router(self.access.routes())
+
+    async def ask(
+        self, route: str, content: object = None, *, credential: str = "", peer: str = "10.0.0.7"
+    ) -> tuple[int, Any]:
+        method, path = route.split()
+        try:
+            caller = await self.access.caller(credential, peer)
+        except Refused as refused:
+            return refused.problem.status, msgspec.to_builtins(refused.problem)
+        body = b"" if content is None else json.dumps(content).encode()
+        found: Answer = await self.router.answer(Request(caller=caller, method=method, path=path, body=body))
+        return found.code, json.loads(found.body or b"null")
+
+    async def log_in(self, name: str) -> str:
+        code, said = await self.ask("POST /session", {"name": name, "password": PASSWORD})
+        assert code == 200, said
+        return str(said["secret"])
+
+    def audited(self, stem: str = "access") -> list[AccessLine]:
+        texts = [
+            bytes(inode.content)
+            for path, inode in self.disk.entries.items()
+            if path.name.startswith(f"{stem}-0")
+        ]
+        return [msgspec.json.decode(line, type=AccessLine) for text in texts for line in text.splitlines()]
+
+
+class ClockOfThreads(LoopClock):
+    """Threads know the time of day too."""
+
+    def wall_ns(self) -> int:
+        return 1_700_000_000_000_000_000
+
+
+class Rig:
+    """The routes, as a gateway under systemd has them."""
+
+    def __init__(self, folder: Path) -> None:
+        self.given, self.home, self.state = folder / "given", folder / "etc", folder / "state"
+        self.given.mkdir()
+        self.home.mkdir()
+        (self.given / "gateway_root-pw").write_text("x")
+        self.environ = {"CREDENTIALS_DIRECTORY": str(self.given)}
+        self.audit = AccessAudit(RealFileSystem(), folder / "audit")
+        self.files = ConfigurationFiles(RealFileSystem(), self.home, self.state)
+
+    def routes(self) -> dict[str, Route]:
+        """Of secrets by method, and that which applies. Made anew, since each run has a loop of its own."""
+        clock, worker = ClockOfThreads(), Worker("test")
+        log = AccessLog(self.audit, clock=SystemClock(), worker=Worker("audit"))
+        self.gateway = StandIn(self.home, self.state, clock)
+        ports = self.gateway.configuration_ports(self.try_out)
+        whole = configuration_resource(
+            ports, lambda: self.files, state=self.state, clock=clock, worker=worker, log=log
+        )
+        secrets = SecretsResource(
+            self.home, self.state, worker=worker, take_over=whole.change_secret, environ=self.environ
+        )
+        apply = next(one for one in whole.routes() if one.path == "/config/apply")
+        return {**{route.method: route for route in secrets.routes()}, "apply": apply}
+
+    async def try_out(self, _files: Mapping[str, bytes | None]) -> TrialResult:
+        return TrialResult(errors=(), warnings=(), version="1", effect=None)
+
+    def ask(self, method: str, name: str = "", value: str = "", **body: object) -> Answer:
+        """Returns once nothing is on trial any more."""
+        data = msgspec.json.encode(body or {"value": value})
+        request = Request(
+            caller=Caller(name="erik"), method=method, path="", variables={"name": name}, body=data
+        )
+
+        async def main() -> Answer:
+            found = await self.routes()[method].handle(request)
+            await asyncio.gather(*self.gateway.tasks)
+            return found
+
+        return run(main())
+
+    def path(self, name: str) -> Path:
+        return credential_path(name, self.home, self.environ, own=self.state / "credentials")

@@ -1,0 +1,120 @@
+"""Write to and configure real cluster members."""
+
+from __future__ import annotations
+
+import socket
+import threading
+import time
+from pathlib import Path
+from typing import Any
+
+from tests.cluster.members import NAME, Members
+from tests.system.plant import Plant
+from tests.system.process import Gateway
+from tests.system.waiting import LOOPBACK
+
+
+async def put(members: Members, key: bytes, value: bytes) -> None:
+    async with members.client() as client:
+        await client.put(key, value)
+
+
+class Line:
+    """Passes bytes on to a member, at most so many a second, until it is cut."""
+
+    def __init__(self, host: str, port: int) -> None:
+        self._to = host, port
+        self._listener = socket.create_server((LOOPBACK, 0))
+        self.port: int = self._listener.getsockname()[1]
+        self._open: list[socket.socket] = []
+        self.is_cut = False
+        self.passed = 0
+        self.bytes_a_second = 0  # 0: all that come
+        threading.Thread(target=self._accept, daemon=True).start()
+
+    def _accept(self) -> None:
+        while True:
+            try:
+                near, _ = self._listener.accept()
+            except OSError:
+                return
+            if self.is_cut:
+                near.close()
+                continue
+            try:
+                far = socket.create_connection(self._to)
+            except OSError:
+                near.close()
+                continue
+            self._open += [near, far]
+            for pair in ((near, far), (far, near)):
+                threading.Thread(target=self._pass, args=pair, daemon=True).start()
+
+    def _pass(self, source: socket.socket, target: socket.socket) -> None:
+        try:
+            while data := source.recv(1 << 14):
+                self.passed += len(data)
+                if self.bytes_a_second:
+                    time.sleep(len(data) / self.bytes_a_second)
+                target.sendall(data)
+        except OSError:
+            pass
+        for one in (source, target):
+            one.close()
+
+    def cut(self) -> None:
+        """Nothing gets through until `mend`."""
+        self.is_cut = True
+        for one in self._open:
+            try:
+                one.shutdown(socket.SHUT_RDWR)
+            except OSError:
+                pass
+        self._open.clear()
+
+    def mend(self) -> None:
+        """As before."""
+        self.is_cut = False
+
+    def close(self) -> None:
+        """For good."""
+        self._listener.close()
+        self.cut()
+
+
+def outside(members: Members, folder: Path, lines: dict[int, Line], **section: Any) -> Gateway:
+    gateway = Gateway(folder)
+    cert, key = members.client_files.cert, members.client_files.key_file
+    for name, path in (("ca.pem", members.authority.file), ("own.pem", cert), ("own.key", key)):
+        target = gateway.config_dir / name
+        target.write_bytes(path.read_bytes())
+        target.chmod(0o600)
+    gateway.configure({
+        "version": 1, "gateway": {"name": "outside"}, "http": {"listen": "127.0.0.1:0"},
+        "cache": {
+            "cluster": NAME, "ca": "ca.pem", "cert": "own.pem", "key_file": "own.key", "members": "MEMBERS",
+            **section,
+        },
+    })  # fmt: skip
+    path = gateway.config_dir / "gateway.yaml"
+    places = ", ".join(f'{number}: "{LOOPBACK}:{line.port}"' for number, line in lines.items())
+    path.write_text(path.read_text().replace('"MEMBERS"', f"{{{places}}}"))
+    return gateway
+
+
+def site(plant: Plant, port: int) -> dict[str, Any]:
+    """What all three gateways do."""
+    return {
+        "links": {"plc": {"driver": "modbus", "host": f"127.0.0.1:{plant.port}"}},
+        "scan": {"fast": "500ms"},
+        "devices": {
+            "d1": {"link": "plc", "unit": 1, "tags": {
+                "sp": {"at": "hr:100", "type": "int16", "scan": "fast", "write": {}},
+            }},
+        },
+        "uplinks": {"broker": {"kind": "mqtt", "url": f"mqtt://127.0.0.1:{port}"}},
+        "commands": [{
+            "uplink": "broker", "topic": "plant/{device}/{tag}/set", "reply": "plant/{device}/{tag}/ack",
+            "when": "leading",
+        }],
+    }  # fmt: skip

@@ -1,0 +1,74 @@
+"""Restore simulated cluster members from a backup and run them."""
+
+from __future__ import annotations
+
+import pytest
+
+from gateway.cluster.consensus.strategy import NOBODY, Members, Snapshot
+from gateway.cluster.embedded.begin import _restore
+from gateway.cluster.memory_check import begin_runs
+from gateway.cluster.snapshots import Snapshots, encode_snapshot
+from gateway.cluster.store import Store
+from gateway.cluster.wire.commands import Put, Request
+from gateway.core.errors import GatewayError
+from gateway.disk.filesystem import RealFileSystem
+from tests.cluster.one_process import GROUP, Together
+
+
+def restore(
+    members: Together, *numbers: int, voters: tuple[int, ...] = (), more: dict[str, str] | None = None
+) -> None:
+    """Do what `gateway cluster restore` does, always with the same file."""
+    store, file, filesystem = Store(), members.folder / "store.snapshot", RealFileSystem()
+    for index, (key, value) in enumerate({"recipe": "saved", **(more or {})}.items(), 1):
+        store.apply(index, Request(index, Put(key.encode(), value.encode())))
+    file.write_bytes(encode_snapshot(Snapshot(store.applied, 1, Members(members.numbers)), store.encode()))
+    for number in numbers:
+        home = members.home(number)
+        if home.exists():
+            members.wipe(number)
+        home.mkdir()
+        origin = _restore(file, Snapshots(home / "snapshots", filesystem), voters or members.numbers)
+        begin_runs(filesystem, home, origin=origin)
+
+
+async def run_cluster(members: Together) -> None:
+    """Start all members and write, until each remembers all others."""
+    members.start()
+    await members.put(await members.led(), "recipe", "newer")
+    others = len(members.numbers) - 1
+    await members.until(
+        lambda: all(len(member.memory.to_save().seen) == others for member in members.running.values()),
+        "all know each other",
+    )
+
+
+async def until_out(members: Together, number: int) -> None:
+    member = members.running[number]
+    await members.until(lambda: "is out of the cluster" in member.absence, "it learns that it is out")
+    with pytest.raises(GatewayError, match="is out of the cluster"):
+        member.member(GROUP)
+
+
+def leader_at(members: Together, number: int) -> int:
+    try:
+        return members.running[number].member(GROUP).strategy.audit().leader
+    except GatewayError:
+        return NOBODY
+
+
+async def until_led(members: Together, *numbers: int) -> None:
+    await members.until(lambda: all(leader_at(members, number) in numbers for number in numbers), "led")
+
+
+async def join_again(members: Together, number: int) -> None:
+    """Follow the advice that an old member gives."""
+    await members.stop(number)
+    if members.algorithm == "pbft":  # `join` needs four others
+        restore(members, number)
+    else:
+        members.wipe(number)
+        members.home(number).mkdir()
+        begin_runs(RealFileSystem(), members.home(number), origin=None)
+    members.start(number, is_joining=members.algorithm != "pbft")
+    await members.until(lambda: leader_at(members, number), "it follows the new cluster")

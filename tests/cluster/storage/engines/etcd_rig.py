@@ -1,0 +1,72 @@
+"""Open, restore and add users to a real etcd."""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+import shutil
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from pathlib import Path
+from typing import Any
+
+from gateway.cluster.storage.engines.etcd_client import EtcdClient, Method
+from gateway.cluster.storage.engines.etcd_engine import EtcdEngine
+from gateway.cluster.storage.generated import etcd_pb2 as m
+from tests.cluster.storage.engines.etcd_members import EtcdMembers
+from tests.patience import patience
+
+_names = (f"plant-{number}" for number in itertools.count())
+
+
+@asynccontextmanager
+async def opened(etcd: EtcdMembers, name: str = "", **settings: Any) -> AsyncIterator[EtcdEngine]:
+    engine = EtcdEngine(etcd.settings(**settings), cluster=name or next(_names))
+    try:
+        async with asyncio.timeout(patience(30)):
+            yield engine
+    finally:
+        await engine.close()
+
+
+class Request:
+    """A message that only this test needs: text, bytes and numbers by their fields."""
+
+    def __init__(self, *fields: str | bytes | int) -> None:
+        self.data = b"".join(_field(number, value) for number, value in enumerate(fields, 1))
+
+    def SerializeToString(self) -> bytes:
+        return self.data
+
+
+def _field(number: int, value: str | bytes | int) -> bytes:
+    if isinstance(value, int):
+        return bytes((number << 3, value))
+    data = value.encode() if isinstance(value, str) else value
+    return bytes((number << 3 | 2, len(data))) + data
+
+
+async def add_users(etcd: EtcdMembers) -> None:
+    """root, and `gateway` with the rights that docs/storage.md names."""
+    client = EtcdClient(etcd.settings())
+    keys = Request(2, b"edge-gateway/plant/", b"edge-gateway/plant0").data  # reading and writing
+    try:
+        for method, request in (
+            ("UserAdd", Request("root", "secret")),
+            ("UserGrantRole", Request("root", "root")),
+            ("UserAdd", Request("gateway", "pässword")),
+            ("RoleAdd", Request("gateway")),
+            ("RoleGrantPermission", Request("gateway", keys)),
+            ("UserGrantRole", Request("gateway", "gateway")),
+            ("AuthEnable", Request()),
+        ):
+            await client.ask(Method[Any, Any](f"/etcdserverpb.Auth/{method}", m.LeaseResponse), request)
+    finally:
+        await client.close()
+
+
+def restore_etcd(etcd: EtcdMembers, file: Path) -> None:
+    etcd.kill(0)
+    shutil.rmtree(etcd.data(0))
+    etcd.control("snapshot", "restore", str(file), f"--data-dir={etcd.data(0)}")
+    etcd.start(0)

@@ -1,0 +1,27 @@
+"""Open a storage engine on a real NATS server."""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from typing import Any
+
+from gateway.cluster.storage.engines.nats_engine import NatsEngine
+from tests.cluster.storage.engines.nats_servers import NatsServers
+from tests.patience import patience
+
+_names = (f"plant-{number}" for number in itertools.count())
+
+
+@asynccontextmanager
+async def opened(
+    nats: NatsServers, name: str = "", *, log_bytes: int = 16 << 20, **settings: Any
+) -> AsyncIterator[NatsEngine]:
+    engine = NatsEngine(nats.settings(**settings), cluster=name or next(_names), log_bytes=log_bytes)
+    try:
+        async with asyncio.timeout(patience(60)):
+            yield engine
+    finally:
+        await engine.close()

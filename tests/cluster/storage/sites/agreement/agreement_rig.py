@@ -1,0 +1,136 @@
+"""Simulated sites that agree on keys, and a gateway member among them."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import asynccontextmanager
+from types import SimpleNamespace
+
+from gateway.cluster.embedded.agent_writes import AgentWrite
+from gateway.cluster.requests import Refusal
+from gateway.cluster.storage.sites.agreement.asking_engine import programs_engine
+from gateway.cluster.storage.sites.config import SiteRule
+from gateway.cluster.store import Store
+from gateway.cluster.watchers import Watchers
+from gateway.cluster.wire.commands import Delete, Put, Transaction
+from gateway.core.errors import GatewayError
+from tests.cluster.storage.sites.agreement.agents import parts_with
+from tests.cluster.storage.sites.combination_trial import agent_of
+from tests.cluster.storage.sites.combinations import section_of
+from tests.cluster.storage.sites.plant import Plant, PlantSite
+from tests.cluster.storage.sites.recording import ask
+from tests.virtual_time import run
+
+MATCH = "orders/*"
+TWO, THREE = ["north", "south"], ["north", "south", "west"]
+AUTOMATIC = {"take_over": "automatic", "witness": "west", "send": "wait"}
+A, B, C = b"orders/a", b"orders/b", b"orders/c"
+
+
+class Sites(Plant):
+    """North leads at first."""
+
+    def __init__(self, at: list[str] = TWO, **options: object) -> None:
+        names = THREE if "witness" in options else at
+        rule = {"match": MATCH, "at": at, "lead": "north", **options}
+        self.sections = {name: section_of(name, names, [rule]) for name in names}
+        super().__init__(1, lambda site: agent_of(site, self.sections[site.own]), names=names)
+
+    async def write(self, name: str, operation: Put | Delete | Transaction) -> bool:
+        site = self[name]
+        engine = programs_engine(site.engine, site.copy, self.sections[name].rules, name, clock=site.clock)
+        return (await engine.change(operation)).is_done
+
+    async def restore(self, name: str, backup: bytes | None = None) -> None:
+        """Restart a site from a backup, or with an empty store."""
+        await self[name].crash()
+        self[name].engine.store = Store() if backup is None else Store.decode(backup)
+        await self[name].start()
+
+    def isolate(self, name: str) -> None:
+        for other in self[name].others:
+            self.cut(name, other)
+
+    async def take_over(self, name: str) -> None:
+        assert await ask(self[name], "leads", {"match": MATCH, "do": "take-over", "is_confirmed": True})
+
+    async def settle(self) -> None:
+        self.heal()
+        await asyncio.sleep(45)
+
+
+def play(story, at: list[str] = TWO, **options: object) -> None:
+    async def main() -> None:
+        async with Sites(at, **options) as sites:
+            await asyncio.sleep(2)
+            await story(sites)
+            assert not any(site.failures for site in sites.sites.values())
+
+    run(main())
+
+
+def warnings(site: PlantSite) -> list[str]:
+    return [text for part in site.parts for text in part.troubles()]
+
+
+async def set_aside(site: PlantSite) -> dict[str, str]:
+    return {write["key"]: write["kind"] for write in (await ask(site, "leads"))["set_aside"]}
+
+
+RULES = [
+    SiteRule(match="released/drafts/*", at=["north"]),
+    SiteRule(match="released/*", at=["north", "south"], all_or_none=True),
+    SiteRule(match="everywhere/*", at=["north", "south", "west"], all_or_none=True),
+]
+
+
+def parts(site):
+    return parts_with(RULES, site)
+
+
+@asynccontextmanager
+async def plant_of(seed=1):
+    async with Plant(seed, parts) as plant:
+        await asyncio.sleep(1)
+        yield plant
+        assert not [failure for site in plant.sites.values() for failure in site.failures]
+
+
+class GatewayMember:
+    """A member of a site's cluster, as the gateway has it."""
+
+    def __init__(self, site) -> None:
+        self.store = site.engine.store
+        self.watchers = Watchers()
+        self._site = site
+        self._tasks = set()
+
+    def ask(self, operation, answered, _now_ns, *, until_ns) -> None:
+        assert until_ns
+
+        async def change():
+            try:
+                answered(await self._site.engine.change(operation))
+            except GatewayError as error:
+                answered(Refusal(str(error)))
+
+        task = asyncio.create_task(change())
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+
+    async def run(self) -> None:
+        while True:
+            await asyncio.sleep(0.05)
+            self.watchers.tell(self.store, self._site.clock.monotonic_ns(), str)
+
+    async def put(self, key, value):
+        answer = asyncio.get_running_loop().create_future()
+        AgentWrite(
+            self,
+            self.watchers,
+            Put(key, value),
+            answer.set_result,
+            clock=self._site.clock,
+            wake=SimpleNamespace,
+        ).begin()
+        return await answer

@@ -1,0 +1,54 @@
+"""Play changes between simulated sites and evaluate their policies."""
+
+from __future__ import annotations
+
+from gateway.cluster.storage.sites.changes.changes import Changes
+from tests.cluster.storage.sites.plant import Plant
+from tests.virtual_time import run
+
+TWO = ("north", "south")
+
+
+class ChunkShelf:
+    """Chunks of one site."""
+
+    def __init__(self):
+        self.chunks = {}
+        self.kept = 0
+
+    async def claim(self, digests):
+        return {digest for digest in digests if digest not in self.chunks}
+
+    async def read(self, digest):
+        return self.chunks.get(digest)
+
+    async def keep(self, digest, data):
+        self.chunks[digest] = data
+        self.kept += 1
+
+
+def play(rules, story, *, seed=1, names=TWO, shelves=None, send_policy=None, **other):
+    runs = iter(range(1_000_000))
+
+    def make_parts(site):
+        chunks = None if shelves is None else shelves[site.own]
+        name = f"run {next(runs)}"
+        known = {"clock": site.clock, "chunks": chunks, "send_policy": send_policy}
+        return [Changes(site.store, site, rules, run=name, **known, **other)]
+
+    async def main():
+        async with Plant(seed, make_parts, names=names) as plant:
+            await story(plant)
+            assert not [site.failures for site in plant.sites.values() if site.failures]
+
+    run(main())
+
+
+AT = ["north", "south"]
+
+
+def verdicts(explained, site="south"):
+    for one in explained["sites"]:
+        if one["site"] == site:
+            return {verdict["policy"]: verdict for verdict in one["decision"]["verdicts"]}
+    raise AssertionError(site)

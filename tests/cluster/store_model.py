@@ -1,0 +1,66 @@
+"""A model of the replicated store, and helpers that apply and watch changes."""
+
+from __future__ import annotations
+
+from hypothesis import strategies as st
+
+from gateway.cluster.queries import look_back
+from gateway.cluster.store import Store
+from gateway.cluster.wire.changes import end_of
+from gateway.cluster.wire.commands import Check, Delete, Operation, Put, Request, Transaction
+from gateway.cluster.wire.frames import Reply
+from gateway.cluster.wire.watch import Course, Update
+
+KEYS = st.sampled_from((b"a", b"b", b"c", b"d"))
+VALUES = st.sampled_from((b"", b"1", b"2"))
+PUTS = st.builds(Put, KEYS, VALUES)
+DELETES = st.builds(Delete, KEYS, st.sampled_from((b"", b"c", b"z")))
+CHANGES = st.lists(PUTS | DELETES, max_size=4).map(tuple)
+
+
+class Model:
+    """A dictionary of value and revision, and all that ever changed."""
+
+    def __init__(self) -> None:
+        self.revision = 0
+        self.items: dict[bytes, tuple[bytes, int]] = {}
+        self.changes: list[tuple[int, bytes, bytes | None]] = []
+
+    def apply(self, operation: Operation) -> tuple[bool, int]:
+        """(whether the checks held, keys that changed)."""
+        if not isinstance(operation, Transaction):
+            assert isinstance(operation, Put | Delete)
+            operation = Transaction((), (operation,))
+        holds = all(map(self._holds, operation.checks))
+        count, revision = 0, self.revision + 1
+        for one in operation.then if holds else operation.otherwise:
+            if isinstance(one, Put):
+                self.items[one.key] = (one.value, revision)
+                self.changes.append((revision, one.key, one.value))
+                count += 1
+                continue
+            for key in sorted(self.items):
+                if one.key <= key < one.end if one.end else one.key == key:
+                    del self.items[key]
+                    self.changes.append((revision, key, None))
+                    count += 1
+        self.revision += bool(count)
+        return holds, count
+
+    def _holds(self, check: Check) -> bool:
+        value, revision = self.items.get(check.key, (None, 0))
+        return check.revision in {None, revision} and check.value in {None, value}
+
+
+ALL = (b"", end_of(b""))
+
+
+def apply(store: Store, *operations: Operation) -> None:
+    for operation in operations:
+        store.apply(store.applied + 1, Request(0, operation))
+
+
+def hear(store: Store, course: Course) -> list[Update]:
+    """Ask once."""
+    outcome, changes = look_back(store, course.question())
+    return course.take(Reply(0, outcome, changes=changes))

@@ -1,0 +1,47 @@
+"""Browser scripts, timeouts and an API client for tests of console pages."""
+
+from __future__ import annotations
+
+import json
+import urllib.error
+import urllib.request
+from typing import Any, Final
+
+from tests.console.console_process import PASSWORD, Console
+from tests.patience import patience
+from tests.system.waiting import ROOT, until
+
+SCRIPT: Final = ROOT / "tests/console/peer/node_modules/axe-core/axe.min.js"
+FIND: Final = """async (rules) => {
+  const options = { resultTypes: ["violations"], ...(rules ? { runOnly: rules } : {}) };
+  return (await axe.run(document, options)).violations.map(
+    (fault) => `${location.pathname}: ${fault.help}: ${fault.nodes[0].html.slice(0, 200)}`);
+}"""
+
+WITHIN_MS = patience(20) * 1000
+
+
+class Client:
+    """A program with somebody's session."""
+
+    def __init__(self, console: Console, name: str) -> None:
+        self.url = console.url
+        self.secret = ""
+        self.secret = self.ask("POST", "session", {"name": name, "password": PASSWORD})["secret"]
+
+    def load(self, method: str, path: str, body: object = None) -> bytes:
+        data = body if isinstance(body, bytes) or body is None else json.dumps(body).encode()
+        request = urllib.request.Request(f"{self.url}/api/v1/{path}", data, method=method)
+        if self.secret:
+            request.add_header("Authorization", f"Bearer {self.secret}")
+        with urllib.request.urlopen(request, timeout=patience(30)) as reply:
+            return reply.read()
+
+    def ask(self, method: str, path: str, body: object = None) -> Any:
+        return json.loads(self.load(method, path, body) or b"null")
+
+    def finished(self, job: str) -> Any:
+        return until(
+            lambda: found if (found := self.ask("GET", f"jobs/{job}"))["state"] != "running" else None,
+            "the job",
+        )

@@ -1,0 +1,146 @@
+"""Compile and serve DNP3 outstations, and decode their frames with Wireshark."""
+
+from __future__ import annotations
+
+import re
+import subprocess
+from collections.abc import Awaitable, Callable
+from pathlib import Path
+from typing import Any
+
+from drivers.dnp3.wire import fragment as fragments
+from drivers.dnp3.wire import objects as codec
+from drivers.dnp3.wire import requests
+from drivers.dnp3.wire.controls import crob
+from drivers.dnp3.wire.events import Answered
+from drivers.dnp3.wire.fragment import Fragment
+from drivers.dnp3.wire.link import DIR, PRM, Frame, encode
+from drivers.dnp3.wire.master import Request
+from drivers.dnp3.wire.objects import Objects
+from drivers.dnp3.wire.terms import Function, Operation, Primary
+from drivers.dnp3.wire.transport import segments
+from drivers.dnp3.wire.update_keys import Authority, Credential
+from gateway.config.load import load
+from gateway.pipeline.plan.compiled import Compiled, compile_site
+from gateway.pipeline.plan.kinds import kinds
+from tests.drivers.dnp3.link_frames import data_frame
+from tests.drivers.dnp3.outstation_site import Centre, OutstationSite
+from tests.drivers.dnp3.pair import KEY, Pair
+from tests.patience import patience
+from tests.peers import require
+from tests.virtual_time import run
+
+SITE = """
+version: 1
+gateway: {name: g}
+links:
+  plc: {driver: modbus, host: 10.0.0.1}
+  scada: {driver: dnp3, role: outstation, listen: 10.0.0.9MORE}
+templates:
+  pump:
+    tags:
+      speed: {at: "hr:1", type: float32, write: {}}
+      state: {at: "hr:3", type: uint16, priority: alarm}
+      on: {at: "co:1", write: {}}
+      name: {at: "hr:4", type: string, length: 4}
+devices:
+  p1: {link: plc, unit: 1, use: pump}
+  p2: {link: plc, unit: 2, use: pump}
+expose:
+  - link: scada
+    points:
+"""
+POINTS = (
+    'p*/speed: {at: "ao:0", stride: 1, write: true}',
+    'p*/state: {at: "ctr:4", stride: 1}',
+    'p*/on: {at: "bo:0", stride: 1, write: true}',
+    'p*/name: {at: "os:0", stride: 1}',
+)
+
+
+def compiled(folder: Path, *points: str, more: str = "", entries: str = "") -> Compiled:
+    text = SITE.replace("MORE", more) + "".join(f"      {point}\n" for point in points) + entries
+    (folder / "gateway.yaml").write_text(text)
+    return compile_site(load(folder, kinds()))
+
+
+def freeze_at(utc_ms: int, interval_ms: int, *points: Objects) -> Request:
+    """Freeze at a time, and again after each interval where it is not 0."""
+    when = codec.single(50, 2, utc_ms, interval_ms)
+    return Request(function=Function.FREEZE_AT_TIME, objects=(when, *(points or (codec.everything(20),))))
+
+
+def served(
+    tmp_path: Path,
+    work: Callable[[OutstationSite, Centre], Awaitable[None]],
+    outstation: str = "",
+    **more: Any,
+) -> None:
+    """Run `work` with a gateway whose points were all read, and a master that has started up."""
+    site = OutstationSite(tmp_path, outstation=outstation and f", {outstation}", **more)
+
+    async def main() -> None:
+        async with site.serving():
+            centre = Centre(site)
+            await centre.start()
+            await centre.until(lambda: len(centre.events_of(22, 0)) > 2)
+            await work(site, centre)
+
+    run(main())
+
+
+def is_whole(counts: list[int]) -> bool:
+    """Every count once, in order."""
+    return counts == list(range(counts[0], counts[0] + len(counts)))
+
+
+def once(counts: list[int]) -> list[int]:
+    """Without what came again: a report that was on its way when the master asked for none."""
+    found = list(dict.fromkeys(counts))
+    assert len(counts) - len(found) < 200
+    return found
+
+
+def frame(request: Fragment, sequence: int = 0, *, to: int = 10) -> bytes:
+    """A request as a master without manners sends it."""
+    control = DIR | PRM | Primary.UNCONFIRMED_DATA
+    return b"".join(
+        encode(Frame(control, to, 1, part)) for part in segments(fragments.encode(request), sequence)
+    )
+
+
+AUTHORITY = Authority(bytes(range(32)), b"Bay 7")
+ALICE = Credential((KEY,), b"Alice")
+
+
+def controls(both: Pair) -> bool:
+    """Whether the master can still prove who it is."""
+    found = both.ask(requests.direct_operate(crob(1, Operation.LATCH_ON)))
+    return any(isinstance(one, Answered) for one in found)
+
+
+def dissect(folder: Path, octets: list[bytes]) -> list[str]:
+    """All that Wireshark says of each fragment, sent by an outstation."""
+    frames = [
+        b"".join(
+            data_frame(from_master=False, destination=1, source=10, segment=one) for one in segments(each, 0)
+        )
+        for each in octets
+    ]
+    capture = folder / "frames.pcap"
+    subprocess.run(
+        [require("text2pcap"), "-q", "-D", "-T", "20000,40000", "-", str(capture)],
+        input="".join(f"I\n000000 {frame.hex(' ')}\n" for frame in frames).encode(),
+        check=True,
+        capture_output=True,
+        timeout=patience(30),
+    )
+    output = subprocess.run(
+        [require("tshark"), "-r", str(capture), "-V", "-O", "dnp3"],
+        check=True,
+        capture_output=True,
+        timeout=patience(60),
+    ).stdout.decode()
+    packets = re.split(r"(?m)^Frame \d+:", output)[1:]
+    assert len(packets) == len(octets)
+    return packets

@@ -1,0 +1,22 @@
+"""HL7 result messages with a chosen time."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from tests.drivers.fhir.updates.update_rig import segment
+from tests.drivers.fhir.validation.map_rig import bundle
+
+
+def at(hour: int) -> str:
+    return f"20200131{hour:02}0000+0100"
+
+
+def oru(hour: int, status: str, value: str, number: str = "A^^^CLINIC") -> Any:
+    return bundle(
+        "hl7/oru-to-fhir",
+        f"MSH|^~\\&|LAB|CLINIC|||{at(12)}||ORU^R01|{value}|P|2.5",
+        f"PID|||{number}",
+        segment("OBR", {3: "S1^LAB", 4: "BMP^Panel^L", 7: at(hour), 25: status}),
+        segment("OBX", {2: "ST", 3: "K^Potassium^L", 5: value, 11: status}),
+    )

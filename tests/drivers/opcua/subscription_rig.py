@@ -1,0 +1,149 @@
+"""Clients and plants for OPC UA subscriptions."""
+
+from drivers.opcua import structures
+from drivers.opcua.wire.values import NodeId
+from tests.drivers.opcua.attached import AttachedServer
+from tests.drivers.opcua.served import SITE, S, ServedSite, Session, point
+from tests.drivers.opcua.subscribing import values_of
+
+VALUE = 13
+CURRENT_TIME = NodeId(0, 2258)
+
+
+class Client(Session):
+    """A session that keeps what it is sent."""
+
+    certificate = b"of the application"
+
+    def __init__(self, site, user="anna"):
+        super().__init__()
+        self.site = site
+        self.user = user
+
+    def ask(self, request):
+        return self.site.ask(request, self)
+
+    def subscribe(self, **more):
+        settings = {
+            "requested_publishing_interval": 1000.0,
+            "requested_lifetime_count": 100,
+            "requested_max_keep_alive_count": 10,
+            "publishing_enabled": True,
+        }
+        return self.ask(structures.CreateSubscriptionRequest(**(settings | more)))
+
+    def monitor(self, subscription, *nodes, **more):
+        """What became of each."""
+        answer = self.ask(self.items(subscription, *nodes, **more))
+        return answer if isinstance(answer, int) else answer.results
+
+    def items(self, subscription, *nodes, times=2, mode=2, attribute=VALUE, index_range=None, **parameters):
+        """The request for them."""
+        settings = {"client_handle": 7, "sampling_interval": 1000.0, "queue_size": 10, "discard_oldest": True}
+        asked = [
+            structures.MonitoredItemCreateRequest(
+                item_to_monitor=structures.ReadValueId(
+                    node_id=node, attribute_id=attribute, index_range=index_range
+                ),
+                monitoring_mode=mode,
+                requested_parameters=structures.MonitoringParameters(**(settings | parameters)),
+            )
+            for node in nodes
+        ]
+        return structures.CreateMonitoredItemsRequest(
+            subscription_id=subscription, timestamps_to_return=times, items_to_create=asked
+        )
+
+    def publish(self, *acknowledged, timeout=0):
+        """Its answer is in `answers` when it comes."""
+        request = structures.PublishRequest(
+            request_header=structures.RequestHeader(timeout_hint=timeout),
+            subscription_acknowledgements=[
+                structures.SubscriptionAcknowledgement(subscription_id=one, sequence_number=number)
+                for one, number in acknowledged
+            ],
+        )
+        now_ns = self.site.clock.wall_ns()
+        assert self.site.services[structures.PublishRequest](self, request, now_ns) is None
+
+    @property
+    def values(self):
+        """Of all answers, decoded as a client does."""
+        return [
+            value.value.value
+            for answer in self.answers
+            if isinstance(answer, structures.PublishResponse)
+            for _, value in values_of(_Message(answer.notification_message))
+        ]
+
+
+class _Message:
+    def __init__(self, message):
+        self.notifications = message.notification_data
+
+
+def pass_time(site, seconds):
+    for _ in range(seconds):
+        site.clock.now_ns += S
+        site.server.look_at_timers()
+        for one in site.server._sets:
+            due_ns = one.next_timer_ns()
+            if due_ns is not None and due_ns <= site.clock.monotonic_ns():
+                one.tick(site.clock.monotonic_ns())
+
+
+TEXT = SITE.replace("driver: opcua", "driver: opcua, security: none, anonymous: operator")
+
+
+class Plant(AttachedServer):
+    """A server with points, and clients that subscribe to one of them."""
+
+    def __init__(self, folder):
+        def make(folder, *, launch, clock, **_):
+            self.site = ServedSite(folder, text=TEXT)
+            server = self.site.parts.make_server(
+                command_service=self.site.commands, launch=launch, clock=clock
+            )
+            server.bind(self.site.image.snapshot)
+            server.store_in(folder)
+            return server
+
+        super().__init__(folder, make=make)
+        self.site.clock = self.clock
+
+    def subscriber(self, *, lifetime=100):
+        """With the session that it began."""
+        client = self.connect()
+        client.log_in()
+        made = client.ask(
+            structures.CreateSubscriptionRequest(
+                requested_publishing_interval=1000.0,
+                requested_lifetime_count=lifetime,
+                requested_max_keep_alive_count=3,
+                publishing_enabled=True,
+            )
+        )
+        item = structures.MonitoredItemCreateRequest(
+            item_to_monitor=structures.ReadValueId(node_id=point("press-1/temp"), attribute_id=13),
+            monitoring_mode=2,
+            requested_parameters=structures.MonitoringParameters(queue_size=100),
+        )
+        request = structures.CreateMonitoredItemsRequest(
+            subscription_id=made.subscription_id, timestamps_to_return=2, items_to_create=[item]
+        )
+        assert client.ask(request).results[0].status_code == 0
+        return client
+
+    def again(self, lost):
+        """The client of a lost connection, with its session on another one."""
+        client = self.connect()
+        client.client.token, client.client.server_nonce = lost.client.token, lost.client.server_nonce
+        assert not isinstance(client.ask(client.client.activate_session()), int)
+        return client
+
+    def read(self, value):
+        self.site.put("press-1/temp", value)
+
+
+def publish(client, times=1):
+    return [one for _ in range(times) for one in client.say(client.client.ask(structures.PublishRequest()))]

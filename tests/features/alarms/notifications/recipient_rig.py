@@ -1,0 +1,95 @@
+"""A real alarm register with a recipient that records its messages."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import msgspec
+
+from gateway.core.alarms import AlarmAction, AlarmPriority, AlarmState
+from gateway.features.alarms.actions import Request, changes, objection
+from gateway.features.alarms.alarm import AlarmSpec, ClockReading, Reading
+from gateway.features.alarms.config import Recipient
+from gateway.features.alarms.notifications.ledger import Now, SavedLedger
+from gateway.features.alarms.notifications.mail import Rejection
+from gateway.features.alarms.notifications.outbox import Piece
+from gateway.features.alarms.notifications.recipient import RecipientState
+from gateway.features.alarms.register import AlarmRegister
+
+S = 1_000_000_000
+WALL_NS = 1_800_000_000 * S
+ANNA, BEN = "anna@plant.example", "ben@plant.example"
+
+
+def alarm(source: str, **fields: Any) -> AlarmSpec:
+    return AlarmSpec(source=source, condition="high", **{"priority": AlarmPriority.HIGH, **fields})
+
+
+class Plant:
+    """Alarms and one recipient. The addresses in `down` reject everything."""
+
+    def __init__(self, *specs: AlarmSpec, **recipient: Any) -> None:
+        self.specs = list(specs or [alarm("tank")])
+        self.config: dict[str, Any] = {"mail": [ANNA], **recipient}
+        self.second = self.boot_second = 0
+        self.minute = 12 * 60
+        self.down: set[str] = set()
+        self.mails: list[tuple[str, tuple[Piece, ...]]] = []
+        self.attempts: list[int] = []
+        self.register = AlarmRegister(lambda *_: None)
+        self.start(b"{}")
+
+    @property
+    def now(self) -> Now:
+        return Now(WALL_NS + self.second * S, (self.second - self.boot_second) * S)
+
+    def start(self, saved: bytes) -> None:
+        self.boot_second = self.second
+        known, first = list(self.register.saved()), self.register.last + 1
+        self.register = AlarmRegister(lambda state, _: self.recipient.observe(state, self.now), first=first)
+        self.register.set(self.specs, ClockReading(*self.now), known=known)
+        config = Recipient.model_validate(self.config)
+        self.recipient = RecipientState(
+            "shift", config, msgspec.json.decode(saved, type=SavedLedger), self.now
+        )
+        self.recipient.reconcile([one.state for one in self.register.listed()], self.find, self.now)
+        self.recipient.set_local_time(weekday=0, minute=self.minute)
+
+    def restart(self, *, after_s: int = 0) -> None:
+        saved = msgspec.json.encode(self.recipient.saved(self.now))
+        self.second += after_s
+        self.start(saved)
+
+    def find(self, name: str) -> AlarmState | None:
+        found = self.register.find(name)
+        return None if found is None else found.shown()
+
+    def set(self, holds: bool, source: str = "tank") -> None:
+        reading = Reading(value=95 if holds else 0)
+        self.register.judge(
+            self.register.get(f"{source}:high"), reading, ClockReading(*self.now), holds=holds
+        )
+
+    def do(self, action: AlarmAction, source: str = "tank", **fields: Any) -> None:
+        found, now = self.register.get(f"{source}:high"), ClockReading(*self.now)
+        request = Request(action=action, by="anna", comment="seen", **fields)
+        if not objection(request, found.state, shelve_max_ns=3600 * S):
+            self.register.accept(self.register.proposed(found, now, **changes(request, now.wall_ns)), now)
+
+    def run(self, seconds: int, address: str = ANNA) -> list[str]:
+        """Let time pass, and return the mails that `address` gets meanwhile."""
+        first = len(self.mails)
+        for _ in range(seconds):
+            self.second += 1
+            self.register.each_second(ClockReading(*self.now))
+            self.recipient.set_local_time(weekday=0, minute=self.minute)
+            for ledger in list(self.recipient.ledgers):
+                ledger.advance(self.find, self.now)
+                if ledger.outbox.is_due(self.now.monotonic_ns):
+                    pieces = ledger.outbox.take(lambda _: True)
+                    self.attempts.append(self.second)
+                    self.mails += [(one, pieces) for one in ledger.addresses if one not in self.down]
+                    rejected = {one: Rejection(f"450 {one}") for one in ledger.addresses if one in self.down}
+                    self.recipient.finish(ledger, rejected, self.now)
+        mails = [pieces for to, pieces in self.mails[first:] if to == address]
+        return [" ".join(f"{one.what}:{one.alarm.device}" for one in pieces) for pieces in mails]

@@ -1,0 +1,85 @@
+"""Scripted destinations for the document sender."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import suppress
+
+from gateway.aio.threads import Worker
+from gateway.features.documents.sender import DocumentSender
+from tests.disk.faulty import FaultyFileSystem
+from tests.features.documents.support import Bench
+from tests.virtual_time import run
+
+
+class Peer:
+    """A destination that answers as it is told."""
+
+    def __init__(self, *answers: object) -> None:
+        self.answers = list(answers)  # an error, a refusal; None and nothing: it takes what comes
+        self.got: list[tuple[str, bool]] = []
+        self.at_s: list[float] = []
+
+    async def send(self, delivery) -> str | None:
+        answer = self.answers.pop(0) if self.answers else None
+        self.got.append((delivery.stored.document.data.decode(), delivery.may_be_repeated))
+        self.at_s.append(asyncio.get_running_loop().time())
+        if isinstance(answer, Exception):
+            raise answer
+        return answer
+
+
+async def while_sending(bench: Bench, peer: Peer, work, **more: object) -> DocumentSender:
+    """`work(sender)` beside a sender to the lab; the disk takes what waits each 10 ms."""
+    worker = Worker("documents")
+    sender = DocumentSender(bench.store, bench.store.queues["lab"], peer.send, worker=worker, **more)
+
+    async def write() -> None:
+        while True:
+            bench.store.journal.commit()
+            await asyncio.sleep(0.01)
+
+    tasks = [asyncio.create_task(write()), asyncio.create_task(sender.run())]
+    try:
+        await work(sender)
+    finally:
+        for task in tasks:
+            task.cancel()
+            with suppress(asyncio.CancelledError):
+                await task
+        worker.close()
+    return sender
+
+
+class SlowPeer:
+    """A destination that takes an hour for each document, unless a test answers before."""
+
+    def __init__(self) -> None:
+        self.got: list[str] = []
+        self.open: dict[str, asyncio.Future[str | None]] = {}
+        self.repeated: list[str] = []
+
+    async def send(self, delivery) -> str | None:
+        text = delivery.stored.document.data.decode()
+        self.got.append(text)
+        if delivery.may_be_repeated:
+            self.repeated.append(text)
+        answer = self.open[text] = asyncio.Future()
+        try:
+            async with asyncio.timeout(3600):
+                return await answer
+        finally:
+            del self.open[text]
+
+
+def sending(texts: str, work, **more: object) -> tuple[Bench, SlowPeer]:
+    """`work(sender, bench, peer)` while these wait for the lab, which gets three at once."""
+    bench, peer = Bench(FaultyFileSystem()), SlowPeer()
+    for text in texts:
+        bench.put(text, "lab")
+
+    async def main() -> None:
+        await while_sending(bench, peer, lambda sender: work(sender, bench, peer), at_once=3, **more)
+
+    run(main())
+    return bench, peer

@@ -1,0 +1,41 @@
+"""Run the document service with a source of files."""
+
+from __future__ import annotations
+
+import asyncio
+from pathlib import Path
+
+from drivers.folder.config import FolderSource
+from gateway.aio.clock import SystemClock
+from gateway.config.document_models import EndSpec
+from gateway.features.documents.ends import RunningSource
+from gateway.features.documents.fields import FieldReader
+from gateway.features.documents.route_translations import DocumentTranslations
+from gateway.features.documents.router import DocumentService
+from gateway.features.documents.routes import Route
+from gateway.features.documents.store import Destination
+from gateway.pipeline.plan.document_kinds import DocumentKinds
+from tests.features.documents.site import SMALL
+
+
+def service(directory: Path) -> DocumentService:
+    return DocumentService(directory / "journal", clock=SystemClock(), settings=SMALL)
+
+
+def source_of(service: DocumentService, *places: str) -> RunningSource:
+    words = {"driver": "folder", "path": "/nowhere", "type": "hl7v2", "split": True}
+    spec = EndSpec(name="ward", driver="folder", model=FolderSource.model_validate(words))
+    reader = FieldReader(DocumentKinds()["hl7v2"], places)
+    return RunningSource(spec, service, lambda: reader, DocumentTranslations({}))
+
+
+def run(directory: Path, work, max_bytes: int = 1 << 20) -> None:
+    async def main() -> None:
+        service = DocumentService(directory, clock=SystemClock(), settings=SMALL)
+        await service.start([Destination(name="lab", max_bytes=max_bytes)], [Route(to=("lab",))])
+        try:
+            await work(service)
+        finally:
+            await service.stop()
+
+    asyncio.run(main())

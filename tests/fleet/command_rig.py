@@ -1,0 +1,11 @@
+"""Run `gateway fleet` commands in this process."""
+
+from __future__ import annotations
+
+from click.testing import CliRunner
+
+from gateway.cli.main import cli
+
+
+def run(state, *words):
+    return CliRunner().invoke(cli, ["fleet", *words, "--state", str(state)], catch_exceptions=False)

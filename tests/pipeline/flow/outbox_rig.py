@@ -1,0 +1,174 @@
+"""An outbox in front of a real journal."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Sequence
+from typing import Any
+
+from gateway.core.batch import Batch
+from gateway.core.point import Priority
+from gateway.pipeline.delivery.deliveries import SpoolCursor, settled
+from gateway.pipeline.flow.outbox import Entry, Outbox, Position, Replay
+from gateway.pipeline.flow.spool import Spool
+from gateway.pipeline.journal.cursor import Cursor
+from gateway.pipeline.journal.reader import Reader
+from tests.disk.faulty import FaultyFileSystem
+from tests.pipeline.journal.support import LAYOUT, Bench, N, ToldClock
+
+
+class Later:
+    """The thread that reads: what it was asked is done when the test says so."""
+
+    def __init__(self) -> None:
+        self.jobs: deque[Callable[[], None]] = deque()
+
+    def submit(
+        self, work: Callable[[], Any], *, done: Callable[[Any], None], failed: Callable[[BaseException], None]
+    ) -> None:
+        assert not self.jobs, "one read at a time"
+        self.jobs.append(lambda: done(work()))
+
+    def step(self) -> None:
+        if self.jobs:
+            self.jobs.popleft()()
+
+
+class Setup:
+    """An outbox over the real journal on a disk in memory; uncommitted until `commit`."""
+
+    def __init__(self, replay: Replay) -> None:
+        self.replay = replay
+        self.disk = FaultyFileSystem()
+        self.bench = self._bench()
+        self.readers: list[Reader] = []
+        self.open_files = 0
+        self.failures: list[BaseException] = []
+        self._begin()
+
+    def _begin(self) -> None:
+        journal = self.bench.journal
+        self.cursor: Cursor = self.bench.cursor()
+        self.thread = Later()
+        self.wakes = 0
+        self.receipt: Any = None
+        end = journal.end(N)
+        self.outbox = Outbox(
+            cursor=self.cursor,
+            open_reader=self._open,
+            committed=lambda: journal.committed(N),
+            on_commit=self._on_commit,
+            background=self.thread,
+            holes=missing(self.cursor, end),
+            end=end,
+            replay=self.replay,
+            wake=self._wake,
+            fail=self.failures.append,
+        )
+
+    def _bench(self, clock: ToldClock | None = None) -> Bench:
+        return Bench(self.disk, clock=clock)
+
+    def _open(self, after: Position) -> Reader:
+        reader = self.bench.journal.reader(self.cursor, after)
+        self.readers.append(reader)
+        return reader
+
+    def _on_commit(self, callback: Callable[[], None]) -> None:
+        if self.receipt is None:
+            callback()
+        else:
+            self.receipt.on_commit(callback)
+
+    def _wake(self) -> None:
+        self.wakes += 1
+
+    def offer(self, *, stream: str = "a") -> Position:
+        """One record; of another stream it only takes a number."""
+        self.bench.seq += 1
+        journal = self.bench.journal
+        batch = Batch(
+            layout=LAYOUT,
+            values=(self.bench.seq, journal.epoch),
+            received_ns=0,
+            epoch=journal.epoch,
+            seq=self.bench.seq,
+        )
+        self.receipt = self._store(batch, stream)
+        if stream == "a":
+            self.outbox.offer(batch, stream)
+        return (batch.epoch, batch.seq)
+
+    def _store(self, batch: Batch, stream: str) -> Any:
+        return self.bench.journal.append(batch, lane=N, stream=stream)
+
+    def restart(self) -> None:
+        """An orderly one: everything offered is on disk, and so is the cursor."""
+        self.bench.journal.close()
+        self.bench = self._bench(self.bench.clock)
+        self._begin()
+
+    def drain(self) -> list[Entry]:
+        """Everything there is, acknowledged at once."""
+        found: list[Entry] = []
+        self.outbox.online()
+        for _ in range(200):
+            self.bench.journal.commit()
+            self.thread.step()
+            while (entry := self.outbox.take()) is not None:
+                found.append(entry)
+                entry.acknowledge()
+        return found
+
+
+def missing(cursor: Cursor, end: Position) -> Sequence[tuple[Position, Position]]:
+    """As the gateway finds it at a start."""
+    holes = []
+    after = cursor.low
+    for start, upto in cursor.ranges:
+        if start > after:
+            holes.append((after, start))
+        after = upto
+    if after < end:
+        holes.append((after, end))
+    return holes
+
+
+class SpillSetup(Setup):
+    """What is not acknowledged in time goes to a lane of its own."""
+
+    def _bench(self, clock: ToldClock | None = None) -> Bench:
+        return Bench(self.disk, clock=clock, lanes=(N, Priority.SPILLED))
+
+    def _begin(self) -> None:
+        super()._begin()
+        journal, clock = self.bench.journal, self.bench.clock
+        self.cursor = self.bench.cursor("s", lane=Priority.SPILLED)
+        self.spool = Spool(append=self._spill, monotonic_ns=clock.monotonic_ns, max_bytes=20_000)
+        end = journal.end(Priority.SPILLED)
+        self.outbox = Outbox(
+            cursor=SpoolCursor(self.cursor, self.spool),
+            open_reader=self._open,
+            committed=lambda: settled(journal, self.spool),
+            on_commit=self.spool.settle,
+            background=self.thread,
+            holes=missing(self.cursor, end),
+            end=end,
+            replay=self.replay,
+            wake=self._wake,
+            fail=self.failures.append,
+        )
+
+    def _spill(self, batch: Batch, stream: str) -> Any:
+        return self.bench.journal.append(batch, lane=Priority.SPILLED, stream=stream)
+
+    def _store(self, batch: Batch, stream: str) -> Any:
+        return self.spool.hold(batch, stream)
+
+    def restart(self) -> None:
+        self.spool.spill()
+        super().restart()
+
+
+def positions(entries: Sequence[Entry]) -> list[int]:
+    return [entry.position[1] for entry in entries]

@@ -1,0 +1,47 @@
+"""Feed series of values to the swinging door and the anomaly detectors."""
+
+from __future__ import annotations
+
+from gateway.core.batch import Batch
+from gateway.core.point import Layout, Point, ValueType
+from gateway.core.quality import GOOD
+from gateway.pipeline.flow.bends import BendReporter
+from gateway.pipeline.flow.detectors import DetectorAtWork, Setting
+from gateway.pipeline.flow.report import ReportOn, ReportPolicy
+
+S = 1_000_000_000
+
+
+def layout(*deadbands, kind=ValueType.FLOAT):
+    points = [Point(device="d", tag=f"t{n}", type=kind, deadband=band) for n, band in enumerate(deadbands)]
+    return Layout(device="d", scan="s", points=points)
+
+
+def scan(where, at_s, *values, quality=GOOD):
+    return Batch(layout=where, values=values, received_ns=at_s * S, monotonic_ns=at_s * S, quality=quality)
+
+
+def reported(where, rows, **policy):
+    """(second, tag, value) of all that goes out of a scan each second, as the hub asks."""
+    reporter = BendReporter(where, policy=ReportPolicy(on=ReportOn.BEND, **policy))
+    found = []
+    for second, row in enumerate(rows):
+        batch = row if isinstance(row, Batch) else scan(where, second, *row)
+        out = [reporter.offer(batch, second * S)]
+        if reporter.deadline_ns <= second * S:
+            out.append(reporter.due(second * S))
+        for one in filter(None, out):
+            found += [(one.received_ns // S, point.tag, value) for point, value, _, _ in one.rows()]
+    return found
+
+
+DAY_S, SECOND_NS = 86_400, 1_000_000_000
+
+
+def scores(function, rows, *, every_s, learn_s=7 * DAY_S, deadband=0.0):
+    """What it says of each row; None while it is not sure."""
+    at_work = DetectorAtWork(Setting(function, learn_s, deadband))
+    for number, row in enumerate(rows):
+        now_ns = int(number * every_s * SECOND_NS)
+        value, quality = at_work.judge(row, now_ns, now_ns)
+        yield None if quality else value

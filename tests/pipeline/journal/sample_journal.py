@@ -1,0 +1,27 @@
+"""Write a small real journal to inspect."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from gateway.core.point import Priority
+from gateway.disk.filesystem import RealFileSystem
+from gateway.pipeline.journal.journal import Journal, Writing
+from tests.pipeline.journal.support import SMALL, N, ToldClock
+
+
+def real_journal(state: Path) -> Journal:
+    made = Journal(
+        state / "journal",
+        filesystem=RealFileSystem(),
+        lanes=(N, Priority.ALARM),
+        config_version="v1",
+        settings=SMALL,
+        notify=lambda call: call(),
+        clock=ToldClock(),
+        boot_id="boot",
+        writing=Writing.CALLER,
+        first_epoch=7,
+    )
+    made.open()
+    return made

@@ -1,0 +1,124 @@
+"""A plant with calculated tags."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from pathlib import Path
+from typing import Any
+
+from gateway.config.load import load
+from gateway.core.batch import Batch, Cause
+from gateway.core.point import Layout, Priority, Value
+from gateway.core.quality import BAD, COMM_LOST
+from gateway.pipeline.flow.counters import Count
+from gateway.pipeline.flow.hub import Stream
+from gateway.pipeline.flow.report import ReportPolicy
+from gateway.pipeline.plan.compiled import Compiled, compile_site
+from gateway.pipeline.plan.kinds import kinds
+from gateway.pipeline.plan.virtual import compile_virtual
+from tests.pipeline.flow.hub_rig import Rig, S
+
+SITE = """\
+version: 1
+gateway: {name: gw1}
+scan: {fast: 200ms, slow: 10s, always: continuous}
+links:
+  plc: {driver: modbus, host: 10.0.0.11}
+devices:
+  pump-1:
+    link: plc
+    unit: 1
+    defaults: {type: uint16, scan: fast}
+    tags:
+      u: {at: "hr:0"}
+      i: {at: "hr:1"}
+      on: {at: "co:1", type: bool}
+  pump-2:
+    link: plc
+    unit: 2
+    tags:
+      u: {at: "hr:0", type: uint16}
+      max: {at: "hr:1", type: uint16}
+  hall:
+    tags:
+"""
+
+
+class Plant(Rig):
+    """A hub with everything of a configuration: batches go in by device, records come out."""
+
+    def __init__(self, directory: Path, *tags: str, site: str = SITE, counts: Iterable[Count] = ()) -> None:
+        self.directory = directory
+        self.compiled = compiled(directory, *tags, site=site)
+        super().__init__(self._stream(), layouts=tuple(self.compiled.layouts))
+        self.hub.derive(self.compiled.virtual, counts)
+
+    def reload(self, *tags: str, site: str = SITE) -> None:
+        """As the gateway does: links that stay keep their layouts."""
+        (self.directory / "gateway.yaml").write_text(site + "".join(f"      {tag}\n" for tag in tags))
+        before = self.compiled
+        after = compile_site(load(self.directory, kinds()), layouts_known=before.virtual.layouts)
+        after.links = before.links
+        read = [layout for parts in before.links.values() for layout in parts.layouts]
+        after.virtual, _ = compile_virtual(after.site, read, known=before.virtual.layouts)
+        self.compiled = after
+        self.connect(self._stream(), layouts=tuple(after.layouts))
+        self.hub.derive(after.virtual)
+
+    def _stream(self) -> Stream:
+        columns = {layout: tuple(range(len(layout))) for layout in self.compiled.layouts}
+        return Stream(name="all", policy=ReportPolicy(), lane=Priority.NORMAL, columns=columns)
+
+    def layout(self, device: str) -> Layout:
+        [found] = [layout for layout in self.compiled.layouts if layout.device == device]
+        return found
+
+    def read(self, device: str, *values: Value, **more: Any) -> None:
+        """Columns are in the order of the configuration."""
+        layout, now_ns = self.layout(device), self.clock.now_ns
+        places = [layout.index[tag] for tag in self.compiled.site.devices[device].as_read().tags]
+        if "columns" in more:
+            more["columns"] = tuple(places[column] for column in more["columns"])
+        else:
+            order = sorted(range(len(places)), key=places.__getitem__)
+            values = tuple(values[place] for place in order)
+            more = {
+                key: tuple(one[place] for place in order) if isinstance(one, tuple) else one
+                for key, one in more.items()
+            }
+        columns: dict[str, Any] = {
+            "layout": layout,
+            "values": values,
+            "received_ns": now_ns,
+            "monotonic_ns": now_ns,
+        }
+        self.hub.put(Batch(**(columns | more)))
+
+    def shown(self, name: str) -> tuple[Value, int]:
+        found = self.hub.image.find(*name.split("/"))
+        assert found is not None
+        return found.value, found.quality
+
+    def records(self, device: str) -> list[Batch]:
+        return [batch for _, _, batch in self.paper.records if batch.layout.device == device]
+
+
+def compiled(directory: Path, *tags: str, site: str = SITE) -> Compiled:
+    (directory / "gateway.yaml").write_text(site + "".join(f"      {tag}\n" for tag in tags))
+    return compile_site(load(directory, kinds()))
+
+
+LOST = BAD | COMM_LOST
+# These points do not become stale during a test, like those of a station that reports only changes.
+STATION = SITE.replace("fast: 200ms", "fast: 1d")
+INTEGRALS = ["prev + pump-1/u * dt", "prev + prev(pump-1/u) * dt"]
+
+
+def wait(plant: Plant, seconds: float) -> None:
+    plant.run_until(plant.clock.now_ns + int(seconds * S))
+
+
+def station(directory: Path, value: int, *tags: str) -> Plant:
+    plant = Plant(directory, *tags, site=STATION)
+    plant.read("pump-1", value, 0, True, cause=Cause.INTERROGATION)
+    return plant

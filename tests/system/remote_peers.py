@@ -1,0 +1,56 @@
+"""Peers of a real gateway: a line to its servers, and a cloud program for its shadows."""
+
+from __future__ import annotations
+
+import json
+import os
+import subprocess
+from pathlib import Path
+from typing import Any
+
+from examples.shadow import Shadow
+from tests.peers import Broker, require
+from tests.system.listeners import PahoListener
+from tests.system.waiting import until
+
+
+class Line:
+    """A wire with two ends, of which the gateway has one, by socat."""
+
+    def __init__(self, folder: Path, name: str) -> None:
+        self.near, self.far = folder / f"{name}-near", folder / f"{name}-far"
+        ends = [f"pty,raw,echo=0,link={path}" for path in (self.near, self.far)]
+        self._socat = subprocess.Popen([require("socat"), *ends])
+        until(lambda: self.near.exists() and self.far.exists(), "the line is there")
+
+    def open_far(self) -> Any:
+        """Not as the terminal of this process, which would be hung up on with the line."""
+        return open(os.open(self.far, os.O_RDWR | os.O_NOCTTY), "r+b", buffering=0)
+
+    def cut(self) -> None:
+        self._socat.terminate()
+        self._socat.wait()
+
+
+STATION = 47  # what c104_peer.py talks to
+
+TOPIC = "shadow/d1"
+
+
+class Cloud:
+    """The example program's shadow at a broker."""
+
+    def __init__(self, broker: Broker) -> None:
+        self.shadow = Shadow()
+        self.line = PahoListener(broker.port, TOPIC, name="cloud")
+        self._heard = 0
+
+    def talk(self) -> Shadow:
+        """Hear what came, and answer."""
+        for one in self.line.heard[self._heard :]:
+            self._heard += 1
+            self.shadow.hear(one.payload)
+        message = self.shadow.next_message()
+        if message is not None:
+            self.line.publish(f"{TOPIC}/set", json.loads(message))
+        return self.shadow

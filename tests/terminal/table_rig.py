@@ -1,0 +1,70 @@
+"""Draw the live table, and serve values to `gateway watch`."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import io
+import threading
+from collections.abc import Iterator
+
+from rich.console import Console
+
+from gateway.api.http import HttpServer
+from gateway.pipeline.views.source import Points, PointView, Status
+from gateway.terminal.table import TableView
+from tests.api.fake_source import FakeSource, plant_points, plant_status
+from tests.patience import patience
+
+
+def draw(view: TableView, *, width: int = 80, height: int = 24, has_colour: bool = False) -> str:
+    console = Console(
+        width=width,
+        height=height,
+        file=io.StringIO(),
+        record=True,
+        force_terminal=has_colour,
+        color_system="truecolor" if has_colour else None,
+        legacy_windows=False,
+    )
+    console.print(view)
+    return console.export_text(styles=has_colour)
+
+
+def fed(points: list[PointView] | None = None, status: Status | None = None, *, now_ns: int = 0) -> TableView:
+    view = TableView()
+    feed(view, points, status, now_ns=now_ns)
+    return view
+
+
+def feed(
+    view: TableView, points: list[PointView] | None = None, status: Status | None = None, *, now_ns: int
+) -> None:
+    points = plant_points() if points is None else points
+    view.update(
+        points=Points(epoch=3, counter=9, points=points), status=status or plant_status(), now_ns=now_ns
+    )
+
+
+@contextlib.contextmanager
+def served(source: FakeSource) -> Iterator[str]:
+    """An HTTP service on a free port for as long as the context lasts."""
+    ready, stop = threading.Event(), asyncio.Event()
+    found: dict[str, object] = {}
+
+    async def main() -> None:
+        server = HttpServer(source, host="127.0.0.1", port=0)
+        await server.start()
+        found["url"], found["loop"] = "http://{}:{}".format(*server.address), asyncio.get_running_loop()
+        ready.set()
+        await stop.wait()
+        await server.close()
+
+    thread = threading.Thread(target=lambda: asyncio.run(main()))
+    thread.start()
+    assert ready.wait(patience(10))
+    try:
+        yield str(found["url"])
+    finally:
+        found["loop"].call_soon_threadsafe(stop.set)  # type: ignore[attr-defined]  # a loop
+        thread.join(patience(10))

@@ -1,0 +1,270 @@
+"""A Sparkplug uplink at a scripted broker, in virtual time."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections import deque
+from collections.abc import Iterable
+from itertools import count
+
+from gateway.aio.endpoint import Backoff, Endpoint, RestoredWhen
+from gateway.core.batch import Batch, Cause
+from gateway.core.point import Layout, Point, ValueType
+from gateway.pipeline.flow.outbox import Entry
+from gateway.uplink.mqtt.wire.encode import encode
+from gateway.uplink.mqtt.wire.packets import Connack, Connect, Packet, Pingreq, Publish, Suback, Subscribe
+from gateway.uplink.mqtt.wire.properties import NONE, Properties
+from gateway.uplink.mqtt.wire.session import ClientSession
+from gateway.uplink.mqtt.wire.settings import Settings
+from gateway.uplink.mqtt.wire.terms import PACKET_BYTES_MAX, Version
+from gateway.uplink.pace import Pace
+from gateway.uplink.sparkplug.dead_store import DeadDeviceStore
+from gateway.uplink.sparkplug.uplink import SparkplugUplink
+from gateway.uplink.sparkplug.wire.columns import BirthRow
+from gateway.uplink.sparkplug.wire.node import About, EdgeNode
+from gateway.uplink.sparkplug.wire.payload import decode_payload
+from gateway.uplink.sparkplug.wire.topics import Address
+from tests.uplink.mqtt.flow_rig import FakeClock, FakeEndpoint
+from tests.uplink.mqtt.simulated import Broker, Clock, Line
+from tests.uplink.mqtt.wire.script import packets_in
+from tests.uplink.refused_store import refused_store
+from tests.virtual_time import now_ns
+
+
+def layout(device: str) -> Layout:
+    points = [Point(device=device, tag=tag, type=ValueType.STRING) for tag in ("a", "b")]
+    return Layout(device=device, scan="s", points=points)
+
+
+PUMP, VALVE = layout("pump"), layout("valve")
+
+
+class FakePlant:
+    """Two devices of which a test says what it likes."""
+
+    def __init__(self) -> None:
+        self.gone: set[str] = set()
+        self.silent: set[str] = set()
+        self.calculated: set[Layout] = set()
+        self.at = (1, 0)
+        self.value = "now"
+        self.backlog = 0
+
+    def known(self, layout: Layout) -> Iterable[BirthRow]:
+        return [BirthRow(column, self.value, 0, 1) for column in range(len(layout))]
+
+    def position(self) -> tuple[int, int]:
+        return self.at
+
+    def is_gone(self, device: str) -> bool:
+        return device in self.gone
+
+    def has_responded(self, device: str) -> bool:
+        return device not in self.silent
+
+    def is_calculated(self, layout: Layout) -> bool:
+        return layout in self.calculated
+
+    def about(self) -> About:
+        return {"Gateway/Backlog": self.backlog}
+
+
+class FakeOutbox:
+    """Hands out what a test puts in."""
+
+    def __init__(self) -> None:
+        self.waiting: deque[tuple[Batch, bool]] = deque()
+        self.acknowledged: list[int] = []
+        self.again: list[int] = []
+        self.is_online = False
+        self.is_behind = False
+        self.traffic, self.sent_bytes = ("", 1.0), 0
+
+    def put(
+        self,
+        seq: int,
+        *,
+        of: Layout = PUMP,
+        text: str = "x",
+        quality: int = 0,
+        stored: bool = False,
+        cause: Cause = Cause.CYCLIC,
+    ) -> None:
+        batch = Batch(
+            layout=of, values=(text, text), received_ns=1, epoch=1, seq=seq, quality=quality, cause=cause
+        )
+        self.waiting.append((batch, stored))
+
+    def online(self) -> None:
+        self.is_online = True
+
+    def offline(self) -> None:
+        self.is_online = False
+
+    def take(self) -> Entry | None:
+        if not self.waiting:
+            return None
+        batch, is_stored = self.waiting.popleft()
+        position = (1, batch.seq)
+        return Entry(
+            self,  # type: ignore[arg-type]  # a stand-in
+            after=(1, batch.seq - 1),
+            position=position,
+            batch=batch,
+            stream="s",
+            is_historical=is_stored,
+        )
+
+    def hold(self, entry: Entry) -> None: ...
+
+    def acknowledge(self, entry: Entry) -> None:
+        self.acknowledged.append(entry.position[1])
+
+    def send_again(self, entry: Entry) -> None:
+        self.again.append(entry.position[1])
+
+
+class Stage:
+    """An uplink and the broker's side of its link."""
+
+    def __init__(
+        self,
+        *,
+        primary_host: str | None = None,
+        in_flight_max: int = 3,
+        pace: Pace | None = None,
+        store: DeadDeviceStore | None = None,
+    ) -> None:
+        self.endpoint = FakeEndpoint()
+        self.plant = FakePlant()
+        self.outbox = FakeOutbox()
+        self.numbers = iter(range(256))
+        self.commands: list[object] = []
+        self.uplink = SparkplugUplink(
+            name="u",
+            endpoint=self.endpoint,  # type: ignore[arg-type]  # a stand-in
+            session=ClientSession(Settings(client_id="n", clean_start=True, keep_alive_s=0)),
+            is_v5=True,
+            clock=FakeClock(),
+            node=EdgeNode(Address("g", "n"), primary_host=primary_host, layouts={}),
+            number=lambda: next(self.numbers),
+            plant=self.plant,
+            store=store,
+            on_command=lambda told, _message: self.commands.append(told),
+            in_flight_max=in_flight_max,
+            packet_bytes_max=PACKET_BYTES_MAX,
+            pace=pace,
+        )
+        self.uplink.connect_outboxes([[self.outbox]], {PUMP: (0, 1), VALVE: (0, 1)})  # type: ignore[list-item]  # a stand-in
+
+    def out(self) -> list[Packet]:
+        """What the broker gets now."""
+        found = packets_in(b"".join(self.uplink.session.to_send(now_ns())), Version.V5)
+        events = self.uplink.session.sent(now_ns())
+        if events:
+            self.uplink.link_events(events)
+            found += packets_in(b"".join(self.uplink.session.to_send(now_ns())), Version.V5)
+        return found
+
+    def say(self, *packets: Packet) -> list[Packet]:
+        """The broker sends these; what comes back."""
+        data = b"".join(encode(packet, Version.V5) for packet in packets)
+        events = self.uplink.session.receive(data, now_ns())
+        if events:
+            self.uplink.link_events(events)
+        return self.out()
+
+    def connect(self, properties: Properties = NONE) -> list[Packet]:
+        """Up to the births, or to what is waited for."""
+        self.uplink.link_up()
+        (self.connected,) = self.out()
+        assert isinstance(self.connected, Connect)
+        (subscribe,) = self.say(Connack(session_present=False, reason=0, properties=properties))
+        assert isinstance(subscribe, Subscribe)
+        results = (1,) * len(subscribe.subscriptions)
+        return self.say(Suback(packet_id=subscribe.packet_id, reasons=results))
+
+    def send(self) -> list[Packet]:
+        """What the uplink sends when it is woken."""
+        self.uplink._sender.send()
+        return self.out()
+
+    def lose(self) -> None:
+        self.uplink.link_down("")
+        self.uplink.session.lost(now_ns())
+
+
+def told(packets: Iterable[Packet]) -> list[str]:
+    """`DDATA pump x` for each message; a ping is `?`."""
+    found = []
+    for packet in packets:
+        if isinstance(packet, Publish):
+            kind, _node, *device = packet.topic.split("/")[2:]
+            metrics = decode_payload(packet.payload).metrics
+            flag = " old" if metrics and metrics[0].is_historical else ""
+            value = f" {metrics[0].string_value}" if kind == "DDATA" else ""
+            found.append(" ".join((kind, *device)) + value + flag)
+        else:
+            found.append("?" if isinstance(packet, Pingreq) else type(packet).__name__)
+    return found
+
+
+class Silent(Broker):
+    """Drops topics with a forbidden prefix, and sends the others back if the client has subscribed."""
+
+    def __init__(self, *forbidden, delay_s=0.0):
+        super().__init__()
+        self.forbidden, self.delay_s = forbidden, delay_s
+
+    def is_taken(self, wire, topic, payload):
+        if topic.startswith(self.forbidden):
+            return False
+        if any(topic.startswith(name.removesuffix("+")) for name in self.subscribes[-1]):
+            body = len(topic).to_bytes(2) + topic.encode() + payload
+            size = [len(body)] if len(body) < 128 else [len(body) & 127 | 128, len(body) >> 7]
+            wire.answer(bytes([0x30, *size]) + body, self.delay_s)
+        return True
+
+
+PUMP_DATA, VALVE_DATA = "spBv1.0/g/DDATA/n/pump", "spBv1.0/g/DDATA/n/valve"
+
+
+class Journal(FakeOutbox):
+    def send_again(self, entry):
+        self.waiting.append((entry.batch, True))
+
+
+@contextlib.asynccontextmanager
+async def node(path, broker, packet_bytes_max=100_000, **options):
+    async with refused_store(path) as store:
+        backoff, outbox = Backoff(first_s=1, limit_s=60), Journal()
+        uplink = SparkplugUplink(
+            name="u",
+            endpoint=Endpoint(
+                "u", Line(broker), clock=Clock(), open_timeout_s=10, backoff=backoff, back=RestoredWhen.OWNER
+            ),
+            session=ClientSession(Settings(client_id="n", version=Version.V311, clean_start=True)),
+            is_v5=False,
+            clock=Clock(),
+            node=EdgeNode(Address("g", "n"), primary_host=None, layouts={}),
+            number=count().__next__,
+            plant=FakePlant(),
+            on_command=lambda _command, _message: None,
+            in_flight_max=10,
+            packet_bytes_max=packet_bytes_max,
+            refused=store,
+            **options,
+        )
+        uplink.connect_outboxes([[outbox]], {PUMP: (0, 1), VALVE: (0, 1)})
+        store.attach(uplink.wake, {})
+        task = asyncio.ensure_future(uplink.run())
+        try:
+            yield uplink, outbox, store
+        finally:
+            task.cancel()
+            await asyncio.wait([task])
+
+
+def has(broker, topic, text):
+    return any(name == topic and text.encode() in payload for _, name, payload in broker.messages)
