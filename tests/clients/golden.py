@@ -66,6 +66,8 @@ MESSAGES: Final[list[tuple[str, str, str, dict[str, Any]]]] = [
         {"tag": "press/picture", "value": {"data": "gIGC"}, "quality": "good"},
         {"tag": "press/gone", "quality": "bad/comm-lost"},
     ]}),
+    ("an extension of 255 bytes, with a byte order mark", "entry", "StorageAddress",
+     {"key": "\ufeff" + "k" * 248}),
 ]  # fmt: skip
 
 

@@ -62,11 +62,16 @@ def test_whatever_a_plain_library_writes_is_read_and_skipped(more: Any) -> None:
     [
         (b"", "byte 0 cannot be read"),
         (b"\xc1", "found the byte 0xc1"),
+        (b"\x81\x01\xc1", "found the byte 0xc1 at 2"),
         (b"\x80\x80", "found 1 bytes behind the message"),
         (msgpack.packb({1: 5}), "these are not the fields of StorageAddress"),
-        (b"\x91" * 80, "found more than 64"),
-        (b"\x81\x01\xd9\x05ab", "found 2 bytes at the end, expected 5"),
+        (b"\x91" * 80 + b"\x00", "found more than 64"),
+        (b"\x81" + b"\x91" * 80 + b"\x00\x00", "found more than 64"),
+        (b"\xdc\xff\xff" * 30_000, "found more than 64"),
+        (b"\x81\x01\xa1\xff", "found a value that cannot be read as MessagePack: 'utf-8'"),
+        (b"\x81\x01\xd9\x05ab", "byte 6 cannot be read as MessagePack: the data ends early"),
     ],
+    ids=lambda value: value[:6].hex() if isinstance(value, bytes) else "",
 )
 def test_what_is_no_message_is_told_why(data: bytes, says: str) -> None:
     with pytest.raises(ValueError) as wrong:

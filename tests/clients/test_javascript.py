@@ -17,6 +17,10 @@ def test_it_reads_and_writes_the_golden_bytes() -> None:
     assert found == [{"name": one["name"], "fault": ""} for one in json.loads(FILE.read_text())]
 
 
+def test_malformed_message_pack_is_rejected() -> None:
+    run(node(), FOLDER / "test/malformed.mjs")
+
+
 @pytest.mark.long
 def test_programs_in_typescript_are_checked() -> None:
     run(node(), FOLDER / "node_modules/typescript/bin/tsc", "-p", FOLDER / "test/tsconfig.json")

@@ -73,7 +73,7 @@ func TestWhatIsNoMessageIsToldWhy(t *testing.T) {
 		"":                                "found 0 bytes at the end, expected 1",
 		"c1":                              "found the byte 0xc1 at 0",
 		"8080":                            "found 1 bytes behind the message",
-		"8101d9056162":                    "found 2 bytes at the end, expected 5",
+		"8101d9056162":                    "found 4 bytes at the end, expected more",
 		"810105":                          "StorageAddress.key: found int64, expected string",
 		"8101a1ff":                        "found a text at 3 that is not UTF-8",
 		strings.Repeat("91", depthMax+20): "found more than 64",

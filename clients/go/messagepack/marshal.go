@@ -1,16 +1,15 @@
 // Package messagepack writes and reads messages of the schema as small devices send them over HTTP.
 //
-// A message is a map from field numbers to values; what is not set is left out, what is not known is skipped.
+// A message is a map from field numbers to values. Unset fields are omitted and unknown fields are skipped.
 // StorageAddress and ObjectIdentity are extension types 1 and 2, whose data is their map.
 package messagepack
 
 import (
-	"encoding/binary"
 	"fmt"
 	"math"
-	"math/bits"
 	"slices"
 
+	"github.com/tinylib/msgp/msgp"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
@@ -20,7 +19,7 @@ var extensions = map[protoreflect.FullName]int8{
 	"edgegateway.v1.ObjectIdentity": 2,
 }
 
-// Marshal gives the bytes of a message.
+// Marshal returns the message as MessagePack.
 func Marshal(message proto.Message) []byte { return appendMessage(nil, message.ProtoReflect()) }
 
 func appendMessage(data []byte, message protoreflect.Message) []byte {
@@ -29,21 +28,21 @@ func appendMessage(data []byte, message protoreflect.Message) []byte {
 		fields = append(fields, field)
 		return true
 	})
-	slices.SortFunc(fields, func(one, other protoreflect.FieldDescriptor) int { return int(one.Number() - other.Number()) })
+	slices.SortFunc(fields, func(a, b protoreflect.FieldDescriptor) int { return int(a.Number() - b.Number()) })
 	code, isExtension := extensions[message.Descriptor().FullName()]
-	found := data
+	content := data
 	if isExtension {
-		found = nil
+		content = nil
 	}
-	found = appendHead(found, len(fields), 0x80, 16, 0xde)
+	content = msgp.AppendMapHeader(content, uint32(len(fields)))
 	for _, field := range fields {
-		found = appendUnsigned(found, uint64(field.Number()))
-		found = appendField(found, field, message.Get(field))
+		content = msgp.AppendUint64(content, uint64(field.Number()))
+		content = appendField(content, field, message.Get(field))
 	}
 	if isExtension {
-		return appendExtension(data, code, found)
+		return appendExtension(data, code, content)
 	}
-	return found
+	return content
 }
 
 func appendField(data []byte, field protoreflect.FieldDescriptor, value protoreflect.Value) []byte {
@@ -55,13 +54,13 @@ func appendField(data []byte, field protoreflect.FieldDescriptor, value protoref
 			return true
 		})
 		slices.Sort(keys)
-		data = appendHead(data, len(keys), 0x80, 16, 0xde)
+		data = msgp.AppendMapHeader(data, uint32(len(keys)))
 		for _, key := range keys {
-			data = appendText(data, key)
+			data = msgp.AppendString(data, key)
 			data = appendSingle(data, field.MapValue(), value.Map().Get(protoreflect.ValueOfString(key).MapKey()))
 		}
 	case field.IsList():
-		data = appendHead(data, value.List().Len(), 0x90, 16, 0xdc)
+		data = msgp.AppendArrayHeader(data, uint32(value.List().Len()))
 		for at := range value.List().Len() {
 			data = appendSingle(data, field, value.List().Get(at))
 		}
@@ -72,92 +71,45 @@ func appendField(data []byte, field protoreflect.FieldDescriptor, value protoref
 }
 
 func appendSingle(data []byte, field protoreflect.FieldDescriptor, value protoreflect.Value) []byte {
-	switch one := value.Interface().(type) {
+	switch typed := value.Interface().(type) {
 	case protoreflect.Message:
-		return appendMessage(data, one)
+		return appendMessage(data, typed)
 	case protoreflect.EnumNumber:
-		return appendSigned(data, int64(one))
+		return appendSigned(data, int64(typed))
 	case bool:
-		if one {
-			return append(data, 0xc3)
-		}
-		return append(data, 0xc2)
+		return msgp.AppendBool(data, typed)
 	case int32, int64:
 		return appendSigned(data, value.Int())
 	case uint32, uint64:
-		return appendUnsigned(data, value.Uint())
+		return msgp.AppendUint64(data, value.Uint())
 	case float32, float64:
-		return binary.BigEndian.AppendUint64(append(data, 0xcb), math.Float64bits(value.Float()))
+		return msgp.AppendFloat64(data, value.Float())
 	case string:
-		return appendText(data, one)
+		return msgp.AppendString(data, typed)
 	case []byte:
-		if len(one) < 256 {
-			return append(append(data, 0xc4, byte(len(one))), one...)
-		}
-		return append(appendHead(data, len(one), 0, 0, 0xc5), one...)
+		return msgp.AppendBytes(data, typed)
 	}
 	panic(fmt.Sprintf("%s has a type that the schema did not have", field.FullName()))
 }
 
-func appendUnsigned(data []byte, value uint64) []byte {
-	switch {
-	case value < 128:
-		return append(data, byte(value))
-	case value < 1<<8:
-		return append(data, 0xcc, byte(value))
-	case value < 1<<16:
-		return binary.BigEndian.AppendUint16(append(data, 0xcd), uint16(value))
-	case value < 1<<32:
-		return binary.BigEndian.AppendUint32(append(data, 0xce), uint32(value))
-	}
-	return binary.BigEndian.AppendUint64(append(data, 0xcf), value)
-}
-
+// appendSigned writes a positive value in an unsigned format, which is the shortest.
 func appendSigned(data []byte, value int64) []byte {
-	switch {
-	case value >= 0:
-		return appendUnsigned(data, uint64(value))
-	case value >= -32:
-		return append(data, byte(value))
-	case value >= math.MinInt8:
-		return append(data, 0xd0, byte(value))
-	case value >= math.MinInt16:
-		return binary.BigEndian.AppendUint16(append(data, 0xd1), uint16(value))
-	case value >= math.MinInt32:
-		return binary.BigEndian.AppendUint32(append(data, 0xd2), uint32(value))
+	if value >= 0 {
+		return msgp.AppendUint64(data, uint64(value))
 	}
-	return binary.BigEndian.AppendUint64(append(data, 0xd3), uint64(value))
-}
-
-func appendText(data []byte, text string) []byte {
-	if size := len(text); size > 31 && size < 256 {
-		data = append(data, 0xd9, byte(size))
-	} else {
-		data = appendHead(data, size, 0xa0, 32, 0xda)
-	}
-	return append(data, text...)
-}
-
-// appendHead: `larger` is the first byte where 16 bits say the size; the next one is for 32 bits.
-func appendHead(data []byte, size int, small byte, smallEnd int, larger byte) []byte {
-	switch {
-	case size < smallEnd:
-		return append(data, small|byte(size))
-	case size < 1<<16:
-		return binary.BigEndian.AppendUint16(append(data, larger), uint16(size))
-	}
-	return binary.BigEndian.AppendUint32(append(data, larger+1), uint32(size))
+	return msgp.AppendInt64(data, value)
 }
 
 func appendExtension(data []byte, code int8, content []byte) []byte {
-	size := len(content)
-	switch {
-	case size <= 16 && bits.OnesCount(uint(size)) == 1:
-		data = append(data, 0xd4+byte(bits.TrailingZeros(uint(size))))
-	case size < 256:
-		data = append(data, 0xc7, byte(size))
-	default:
-		data = appendHead(data, size, 0, 0, 0xc8)
+	switch len(content) { // for these two sizes, msgp writes a longer header than the other SDKs
+	case math.MaxUint8:
+		return append(append(data, 0xc7, 0xff, byte(code)), content...)
+	case math.MaxUint16:
+		return append(append(data, 0xc8, 0xff, 0xff, byte(code)), content...)
 	}
-	return append(append(data, byte(code)), content...)
+	data, err := msgp.AppendExtension(data, &msgp.RawExtension{Type: code, Data: content})
+	if err != nil {
+		panic(err) // a RawExtension only copies its bytes
+	}
+	return data
 }

@@ -1,171 +1,129 @@
 package messagepack
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"math"
 	"unicode/utf8"
 
+	"github.com/tinylib/msgp/msgp"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-const depthMax = 64 // of lists and maps in each other
+const depthMax = 64 // of nested lists and maps
 
-// Unmarshal fills a message, which loses what it had.
+// Unmarshal resets the message and fills it from MessagePack data.
 func Unmarshal(data []byte, message proto.Message) error {
 	proto.Reset(message)
-	found, err := parse(data)
+	parsed, err := parse(data)
 	if err != nil {
 		return err
 	}
-	return fill(message.ProtoReflect(), found)
+	return fill(message.ProtoReflect(), parsed)
 }
 
 func parse(data []byte) (any, error) {
-	reader := reader{data: data}
-	found, err := reader.value(0)
-	if err == nil && reader.at < len(data) {
-		err = fmt.Errorf("found %d bytes behind the message", len(data)-reader.at)
+	reader := reader{size: len(data), rest: data}
+	parsed, err := reader.value(0)
+	if err == nil && len(reader.rest) > 0 {
+		err = fmt.Errorf("found %d bytes behind the message", len(reader.rest))
 	}
-	return found, err
+	return parsed, err
 }
 
 type (
 	pair      struct{ key, value any }
-	extension struct {
-		code int8
-		data []byte
-	}
+	extension msgp.RawExtension
 )
 
-// reader gives nil, bool, int64, uint64 (beyond int64), float64, string, []byte, []any, []pair or extension.
+// reader returns nil, bool, int64, uint64 (beyond int64), float64, string, []byte, []any, []pair or extension.
+// It is used instead of msgp.ReadIntfBytes, which only allows strings as keys.
 type reader struct {
-	data []byte
-	at   int
+	size int // of the whole input
+	rest []byte
 }
 
-func (reader *reader) take(size int) ([]byte, error) {
-	if left := len(reader.data) - reader.at; left < size {
-		return nil, fmt.Errorf("found %d bytes at the end, expected %d", left, size)
+// read consumes one value or header with a function of msgp.
+func read[T any](reader *reader, next func([]byte) (T, []byte, error)) (T, error) {
+	value, rest, err := next(reader.rest)
+	if errors.Is(err, msgp.ErrShortBytes) {
+		err = fmt.Errorf("found %d bytes at the end, expected more", len(reader.rest))
 	}
-	reader.at += size
-	return reader.data[reader.at-size : reader.at], nil
-}
-
-// number of 1, 2, 4 or 8 bytes.
-func (reader *reader) number(size int) (uint64, error) {
-	data, err := reader.take(size)
-	var wide [8]byte
-	copy(wide[8-size:], data)
-	return binary.BigEndian.Uint64(wide[:]), err
+	reader.rest = rest
+	return value, err
 }
 
 func (reader *reader) value(depth int) (any, error) {
 	if depth > depthMax {
 		return nil, fmt.Errorf("found more than %d lists and maps in each other", depthMax)
 	}
-	head, err := reader.number(1)
+	if len(reader.rest) == 0 {
+		return nil, errors.New("found 0 bytes at the end, expected 1")
+	}
+	switch msgp.NextType(reader.rest) {
+	case msgp.InvalidType:
+		return nil, fmt.Errorf("found the byte 0xc1 at %d, which MessagePack does not use", reader.size-len(reader.rest))
+	case msgp.NilType, msgp.BoolType, msgp.IntType:
+		return read(reader, msgp.ReadIntfBytes)
+	case msgp.UintType:
+		number, err := read(reader, msgp.ReadUint64Bytes)
+		if number > math.MaxInt64 {
+			return number, err
+		}
+		return int64(number), err
+	case msgp.Float32Type, msgp.Float64Type:
+		return read(reader, msgp.ReadFloat64Bytes)
+	case msgp.StrType:
+		text, err := read(reader, msgp.ReadStringBytes)
+		if err == nil && !utf8.ValidString(text) {
+			err = fmt.Errorf("found a text at %d that is not UTF-8", reader.size-len(reader.rest)-len(text))
+		}
+		return text, err
+	case msgp.BinType:
+		return read(reader, msgp.ReadBytesZC)
+	case msgp.ArrayType:
+		return reader.items(depth)
+	case msgp.MapType:
+		return reader.pairs(depth)
+	default: // including the extensions that msgp has its own types for
+		return read(reader, readExtension)
+	}
+}
+
+// readExtension reads an extension of any type. msgp reveals the type only in the error for a mismatch.
+func readExtension(data []byte) (extension, []byte, error) {
+	var raw msgp.RawExtension
+	rest, err := msgp.ReadExtensionBytes(data, &raw)
+	if mismatch, isMismatch := errors.AsType[msgp.ExtensionTypeError](err); isMismatch {
+		raw.Type = mismatch.Got
+		rest, err = msgp.ReadExtensionBytes(data, &raw)
+	}
+	return extension(raw), rest, err
+}
+
+func (reader *reader) items(depth int) (any, error) {
+	count, err := read(reader, msgp.ReadArrayHeaderBytes)
 	if err != nil {
 		return nil, err
 	}
-	switch first := byte(head); {
-	case first < 0x80 || first >= 0xe0:
-		return int64(int8(first)), nil
-	case first < 0x90:
-		return reader.pairs(uint64(first&15), depth)
-	case first < 0xa0:
-		return reader.items(uint64(first&15), depth)
-	case first < 0xc0:
-		return reader.text(uint64(first & 31))
-	case first == 0xc0:
-		return nil, nil
-	case first == 0xc1:
-		return nil, fmt.Errorf("found the byte 0xc1 at %d, which MessagePack does not use", reader.at-1)
-	case first <= 0xc3:
-		return first == 0xc3, nil
-	case first >= 0xca && first <= 0xd3:
-		return reader.numeric(first)
-	case first >= 0xd4 && first <= 0xd8:
-		return reader.extension(1 << (first - 0xd4))
-	default:
-		return reader.sized(first, depth)
-	}
-}
-
-func (reader *reader) numeric(first byte) (any, error) {
-	size := map[byte]int{0xca: 4, 0xcb: 8}[first]
-	if size == 0 {
-		size = 1 << ((first - 0xcc) & 3)
-	}
-	bits, err := reader.number(size)
-	switch {
-	case first == 0xca:
-		return float64(math.Float32frombits(uint32(bits))), err
-	case first == 0xcb:
-		return math.Float64frombits(bits), err
-	case first <= 0xcf && bits > math.MaxInt64:
-		return bits, err
-	case first <= 0xcf:
-		return int64(bits), err
-	}
-	shift := 64 - 8*size
-	return int64(bits<<shift) >> shift, err
-}
-
-// sized values say their size in 1, 2 or 4 bytes.
-func (reader *reader) sized(first byte, depth int) (any, error) {
-	width := map[byte]int{
-		0xc4: 1, 0xc5: 2, 0xc6: 4, 0xc7: 1, 0xc8: 2, 0xc9: 4, 0xd9: 1, 0xda: 2, 0xdb: 4, 0xdc: 2, 0xdd: 4, 0xde: 2, 0xdf: 4,
-	}[first]
-	size, err := reader.number(width)
-	switch {
-	case err != nil:
-		return nil, err
-	case first <= 0xc6:
-		return reader.take(int(size))
-	case first <= 0xc9:
-		return reader.extension(int(size))
-	case first <= 0xdb:
-		return reader.text(size)
-	case first <= 0xdd:
-		return reader.items(size, depth)
-	}
-	return reader.pairs(size, depth)
-}
-
-func (reader *reader) text(size uint64) (any, error) {
-	data, err := reader.take(int(size))
-	if err == nil && !utf8.Valid(data) {
-		err = fmt.Errorf("found a text at %d that is not UTF-8", reader.at-len(data))
-	}
-	return string(data), err
-}
-
-func (reader *reader) extension(size int) (any, error) {
-	code, err := reader.number(1)
-	if err != nil {
-		return nil, err
-	}
-	data, err := reader.take(size)
-	return extension{int8(code), data}, err
-}
-
-func (reader *reader) items(count uint64, depth int) (any, error) {
-	found := []any{}
+	items := []any{}
 	for range count {
-		one, err := reader.value(depth + 1)
+		item, err := reader.value(depth + 1)
 		if err != nil {
 			return nil, err
 		}
-		found = append(found, one)
+		items = append(items, item)
 	}
-	return found, nil
+	return items, nil
 }
 
-func (reader *reader) pairs(count uint64, depth int) (any, error) {
-	found := []pair{}
+func (reader *reader) pairs(depth int) (any, error) {
+	count, err := read(reader, msgp.ReadMapHeaderBytes)
+	if err != nil {
+		return nil, err
+	}
+	pairs := []pair{}
 	for range count {
 		key, err := reader.value(depth + 1)
 		if err != nil {
@@ -175,16 +133,16 @@ func (reader *reader) pairs(count uint64, depth int) (any, error) {
 		if err != nil {
 			return nil, err
 		}
-		found = append(found, pair{key, value})
+		pairs = append(pairs, pair{key, value})
 	}
-	return found, nil
+	return pairs, nil
 }
 
 func fill(message protoreflect.Message, found any) error {
 	kind := message.Descriptor()
-	if packed, isPacked := found.(extension); isPacked && packed.code == extensions[kind.FullName()] {
+	if packed, isPacked := found.(extension); isPacked && packed.Type == extensions[kind.FullName()] {
 		var err error
-		if found, err = parse(packed.data); err != nil {
+		if found, err = parse(packed.Data); err != nil {
 			return fmt.Errorf("%s: %w", kind.Name(), err)
 		}
 	}

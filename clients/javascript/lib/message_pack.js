@@ -1,218 +1,157 @@
 // Messages of the schema in MessagePack, as small devices send them over HTTP.
 //
-// A message is a map from field numbers to values; what is not set is left out, what is not known is skipped.
+// A message is a map from field numbers to values. Unset fields are omitted and unknown fields are skipped.
 // StorageAddress and ObjectIdentity are extension types 1 and 2, whose data is their map.
+//
+// @msgpack/msgpack encodes and decodes everything except the headers of lists and maps: it cannot write integer keys,
+// and it allocates the announced length of each list without a limit on nesting.
 import { ScalarType, create } from "@bufbuild/protobuf";
 import { reflect } from "@bufbuild/protobuf/reflect";
+import { Decoder, Encoder, ExtData } from "@msgpack/msgpack";
 
 const EXTENSIONS = { "edgegateway.v1.StorageAddress": 1, "edgegateway.v1.ObjectIdentity": 2 };
-const DEPTH_MAX = 64; // of lists and maps in each other
-const TEXT = new TextEncoder();
+const DEPTH_MAX = 64; // of nested lists and maps
 const FLOATS = [ScalarType.DOUBLE, ScalarType.FLOAT];
 const LARGE = [ScalarType.INT64, ScalarType.UINT64, ScalarType.SINT64, ScalarType.FIXED64, ScalarType.SFIXED64];
+const MAP = { fix: 0x80, size16: 0xde, size32: 0xdf }; // first bytes of the three header formats
+const LIST = { fix: 0x90, size16: 0xdc, size32: 0xdd };
+const NUMBER_BYTES = [4, 8, 1, 2, 4, 8, 1, 2, 4, 8]; // after the first bytes 0xca to 0xd3
 
-/** The bytes of one message. `kind`: as `schema.EntrySchema`. */
+const ENCODER = new Encoder({ useBigInt64: true });
+const FLOAT_ENCODER = new Encoder({ forceIntegerToFloat: true });
+const DECODER = new Decoder({
+  useBigInt64: true,
+  rawStrings: true, // the library accepts invalid UTF-8
+  extensionCodec: { decode: (data, type) => new ExtData(type, data) }, // leaves timestamps undecoded too
+});
+const UTF8 = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
+
+/** Returns the message as MessagePack. `kind` is its schema, such as `schema.EntrySchema`. */
 export function encode(kind, message) {
-  return Buffer.concat(packed(reflect(kind, message)));
+  return packMessage(reflect(kind, message));
 }
 
-/** The other way. Throws `RangeError` or `TypeError` where this is no such message. */
+/** Parses a message. Throws `RangeError` or `TypeError` if the data is not such a message. */
 export function decode(kind, data) {
   const reader = new Reader(data);
-  const found = reader.value(0);
+  const parsed = reader.value(0);
   if (reader.at !== data.length) throw new RangeError(`found ${data.length - reader.at} bytes behind the message`);
-  return messageOf(kind, found);
+  return messageOf(kind, parsed);
 }
 
 // Writing
 
-function packed(message) {
+function packMessage(message) {
   const fields = [...message.fields].filter((field) => message.isSet(field)).sort((a, b) => a.number - b.number);
-  const parts = [head(fields.length, 0x80, 16, 0xde)];
+  const parts = [header(MAP, fields.length)];
   for (const field of fields) {
     const value = message.get(field);
-    parts.push(integer(BigInt(field.number)));
+    parts.push(ENCODER.encode(field.number));
     if (field.fieldKind === "map") {
-      parts.push(head(value.size, 0x80, 16, 0xde));
-      const keys = [...value.keys()].sort((one, other) => Buffer.compare(TEXT.encode(one), TEXT.encode(other)));
-      for (const key of keys) parts.push(text(key), ...single(field, field.mapKind, value.get(key)));
+      parts.push(header(MAP, value.size));
+      const keys = [...value.keys()].sort((a, b) => Buffer.compare(Buffer.from(a), Buffer.from(b)));
+      for (const key of keys) parts.push(packText(key), packValue(field, field.mapKind, value.get(key)));
     } else if (field.fieldKind === "list") {
-      parts.push(head(value.size, 0x90, 16, 0xdc));
-      for (const one of value) parts.push(...single(field, field.listKind, one));
+      parts.push(header(LIST, value.size));
+      for (const item of value) parts.push(packValue(field, field.listKind, item));
     } else {
-      parts.push(...single(field, field.fieldKind, value));
+      parts.push(packValue(field, field.fieldKind, value));
     }
   }
   const code = EXTENSIONS[message.desc.typeName];
-  return code ? [extension(code, Buffer.concat(parts))] : parts;
+  const data = Buffer.concat(parts);
+  return code ? Buffer.from(ENCODER.encode(new ExtData(code, data))) : data;
 }
 
-function single(field, kind, value) {
-  if (kind === "message") return packed(value);
-  if (kind === "enum") return [integer(BigInt(value))];
-  if (FLOATS.includes(field.scalar)) return [number(">d", 0xcb, value)];
-  if (field.scalar === ScalarType.BOOL) return [Buffer.of(value ? 0xc3 : 0xc2)];
-  if (field.scalar === ScalarType.STRING) return [text(value)];
-  if (field.scalar !== ScalarType.BYTES) return [integer(BigInt(value))];
-  const size = value.length;
-  return [size < 256 ? Buffer.of(0xc4, size) : head(size, 0, 0, 0xc5), value];
+function packValue(field, kind, value) {
+  if (kind === "message") return packMessage(value);
+  if (FLOATS.includes(field.scalar)) return FLOAT_ENCODER.encode(value);
+  if (field.scalar === ScalarType.BOOL) return ENCODER.encode(Boolean(value));
+  if (field.scalar === ScalarType.STRING) return packText(value);
+  return field.scalar === ScalarType.BYTES ? ENCODER.encode(value) : packInteger(BigInt(value));
 }
 
-const WRITE = {
-  ">d": [8, "writeDoubleBE"],
-  ">B": [1, "writeUInt8"],
-  ">H": [2, "writeUInt16BE"],
-  ">I": [4, "writeUInt32BE"],
-  ">Q": [8, "writeBigUInt64BE"],
-  ">b": [1, "writeInt8"],
-  ">h": [2, "writeInt16BE"],
-  ">i": [4, "writeInt32BE"],
-  ">q": [8, "writeBigInt64BE"],
-};
-
-function number(how, first, value) {
-  const [size, write] = WRITE[how];
-  const data = Buffer.alloc(1 + size, first);
-  data[write](value, 1);
-  return data;
+/** The library would write a lone surrogate as invalid UTF-8. */
+function packText(text) {
+  return ENCODER.encode(String(text).toWellFormed());
 }
 
-function integer(value) {
-  if (value >= -32n && value < 128n) return Buffer.of(Number(value) & 0xff);
-  if (value >= 1n << 32n) return number(">Q", 0xcf, value);
-  if (value < -(1n << 31n)) return number(">q", 0xd3, value);
-  const small = Number(value);
-  if (small >= 0)
-    return small < 256
-      ? number(">B", 0xcc, small)
-      : small < 65536
-        ? number(">H", 0xcd, small)
-        : number(">I", 0xce, small);
-  return small >= -128
-    ? number(">b", 0xd0, small)
-    : small >= -32768
-      ? number(">h", 0xd1, small)
-      : number(">i", 0xd2, small);
+/** The library writes every bigint in 64 bits, and wraps around if it is larger. */
+function packInteger(value) {
+  if (value < -(1n << 63n) || value >= 1n << 64n) throw new RangeError(`found ${value}, expected at most 64 bits`);
+  return ENCODER.encode(value >= -(1n << 31n) && value < 1n << 32n ? Number(value) : value);
 }
 
-function text(value) {
-  const data = TEXT.encode(value);
-  const size = data.length;
-  return Buffer.concat([size > 31 && size < 256 ? Buffer.of(0xd9, size) : head(size, 0xa0, 32, 0xda), data]);
-}
-
-/** `larger`: first byte where 16 bits say the size; the next one is for 32 bits. */
-function head(size, small, smallEnd, larger) {
-  if (size < smallEnd) return Buffer.of(small | size);
-  return size < 65536 ? number(">H", larger, size) : number(">I", larger + 1, size);
-}
-
-function extension(code, data) {
-  const short = [1, 2, 4, 8, 16].indexOf(data.length);
-  if (short >= 0) return Buffer.concat([Buffer.of(0xd4 + short, code), data]);
-  const size = data.length < 256 ? Buffer.of(0xc7, data.length) : head(data.length, 0, 0, 0xc8);
-  return Buffer.concat([size, Buffer.of(code), data]);
+function header(format, size) {
+  if (size < 16) return Buffer.of(format.fix | size);
+  if (size < 65536) return Buffer.of(format.size16, size >> 8, size);
+  return Buffer.of(format.size32, size >> 24, size >> 16, size >> 8, size);
 }
 
 // Reading
 
-class Extension {
-  constructor(code, data) {
-    this.code = code;
-    this.data = data;
-  }
-}
-
-const NUMBERS = [
-  ...[
-    [4, "readFloatBE"],
-    [8, "readDoubleBE"],
-    [1, "readUInt8"],
-    [2, "readUInt16BE"],
-    [4, "readUInt32BE"],
-  ],
-  ...[
-    [8, "readBigUInt64BE"],
-    [1, "readInt8"],
-    [2, "readInt16BE"],
-    [4, "readInt32BE"],
-    [8, "readBigInt64BE"],
-  ],
-]; // from 0xca on
-const SIZED = { 0xc4: "bytes", 0xc7: "extension", 0xd9: "text" }; // the next two have longer sizes
-const SIZES = [
-  [1, "readUInt8"],
-  [2, "readUInt16BE"],
-  [4, "readUInt32BE"],
-];
-
-/** One value after the other: maps as Map, integers as number or bigint. */
+/** Returns maps as Map, integers as number or bigint, and floats as `{ float }`. */
 class Reader {
   constructor(data) {
     this.data = Buffer.from(data.buffer, data.byteOffset, data.length);
     this.at = 0;
   }
 
-  #number([size, read]) {
-    const found = this.data[read](this.at);
-    this.at += size;
-    return found;
-  }
-
   value(depth) {
     if (depth > DEPTH_MAX) throw new RangeError(`found more than ${DEPTH_MAX} lists and maps in each other`);
-    const first = this.#number(SIZES[0]);
-    if (first < 0x80) return first;
-    if (first >= 0xe0) return first - 256;
-    if (first < 0x90) return this.#sized("map", first & 15, depth);
-    if (first < 0xa0) return this.#sized("list", first & 15, depth);
-    if (first < 0xc0) return this.#sized("text", first & 31, depth);
-    if (first === 0xc0) return undefined;
-    if (first === 0xc2 || first === 0xc3) return first === 0xc3;
-    if (first >= 0xca && first <= 0xd3) {
-      const found = this.#number(NUMBERS[first - 0xca]);
-      return first < 0xcc ? { float: found } : found;
+    const first = this.data.readUInt8(this.at);
+    let size = this.#header(LIST, first);
+    if (size !== undefined) {
+      const list = [];
+      while (size-- > 0) list.push(this.value(depth + 1));
+      return list;
     }
-    if (first >= 0xd4 && first <= 0xd8) return this.#sized("extension", 1 << (first - 0xd4), depth);
-    if (first >= 0xdc) return this.#sized(first < 0xde ? "list" : "map", this.#number(SIZES[1 + (first & 1)]), depth);
-    const begin = [0xc4, 0xc7, 0xd9].findLast((one) => one <= first);
-    if (begin === undefined)
-      throw new RangeError(`found the byte 0xc1 at ${this.at - 1}, which MessagePack does not use`);
-    return this.#sized(SIZED[begin], this.#number(SIZES[first - begin]), depth);
+    size = this.#header(MAP, first);
+    if (size === undefined) return this.#scalar(first);
+    const map = new Map();
+    while (size-- > 0) map.set(this.value(depth + 1), this.value(depth + 1));
+    return map;
   }
 
-  #sized(kind, size, depth) {
-    if (kind === "list") {
-      const found = [];
-      for (let count = 0; count < size; count++) found.push(this.value(depth + 1));
-      return found;
+  /** Consumes a header of this format and returns its size, or returns undefined if another type follows. */
+  #header(format, first) {
+    const width = first === format.size16 ? 2 : first === format.size32 ? 4 : 0;
+    if (width === 0 && (first & 0xf0) !== format.fix) return undefined;
+    const size = width === 0 ? first & 15 : this.data.readUIntBE(this.at + 1, width);
+    this.at += 1 + width;
+    return size;
+  }
+
+  #scalar(first) {
+    if (first === 0xc1) throw new RangeError(`found the byte 0xc1 at ${this.at}, which MessagePack does not use`);
+    let value;
+    try {
+      [value] = DECODER.decodeMulti(this.data.subarray(this.at));
+    } catch (cause) {
+      throw new RangeError(`found ${this.data.length - this.at} bytes at the end, expected more`, { cause });
     }
-    if (kind === "map") {
-      const found = new Map();
-      for (let count = 0; count < size; count++) found.set(this.value(depth + 1), this.value(depth + 1));
-      return found;
+    const bytes = value instanceof ExtData ? value.data : value;
+    if (bytes instanceof Uint8Array) {
+      this.at = bytes.byteOffset + bytes.length - this.data.byteOffset; // it is a view of the input
+      const isText = first < 0xc0 || first >= 0xd9;
+      return isText ? UTF8.decode(bytes) : value;
     }
-    const code = kind === "extension" ? this.#number([1, "readInt8"]) : 0;
-    const found = this.data.subarray(this.at, this.at + size);
-    if (found.length < size) throw new RangeError(`found ${found.length} bytes at the end, expected ${size}`);
-    this.at += size;
-    if (kind === "text") return new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(found);
-    return kind === "extension" ? new Extension(code, found) : found;
+    this.at += 1 + (NUMBER_BYTES[first - 0xca] ?? 0);
+    return first === 0xca || first === 0xcb ? { float: value } : (value ?? undefined);
   }
 }
 
-function messageOf(kind, found) {
-  const code = EXTENSIONS[kind.typeName];
-  if (code && found instanceof Extension && found.code === code) found = new Reader(found.data).value(0);
+function messageOf(kind, parsed) {
+  if (parsed instanceof ExtData && parsed.type === EXTENSIONS[kind.typeName]) parsed = new Reader(parsed.data).value(0);
   const message = reflect(kind, create(kind));
-  for (const [number, value] of expect(found, Map, kind.name)) {
-    const field = kind.fields.find((one) => one.number === number);
+  for (const [number, value] of expect(parsed, Map, kind.name)) {
+    const field = kind.fields.find((candidate) => candidate.number === number);
     if (field === undefined || value === undefined) continue;
     if (field.fieldKind === "map") {
-      for (const [key, one] of expect(value, Map, field.name))
-        message.get(field).set(key, valueOf(field, field.mapKind, one));
+      for (const [key, item] of expect(value, Map, field.name))
+        message.get(field).set(key, valueOf(field, field.mapKind, item));
     } else if (field.fieldKind === "list") {
-      for (const one of expect(value, Array, field.name)) message.get(field).add(valueOf(field, field.listKind, one));
+      for (const item of expect(value, Array, field.name)) message.get(field).add(valueOf(field, field.listKind, item));
     } else {
       message.set(field, valueOf(field, field.fieldKind, value));
     }
@@ -220,10 +159,10 @@ function messageOf(kind, found) {
   return message.message;
 }
 
-function expect(found, type, name) {
-  if (!(found instanceof type))
-    throw new TypeError(`${name}: found ${typeof found}, expected a ${type === Map ? "map" : "list"}`);
-  return found;
+function expect(value, type, name) {
+  if (!(value instanceof type))
+    throw new TypeError(`${name}: found ${typeof value}, expected a ${type === Map ? "map" : "list"}`);
+  return value;
 }
 
 function valueOf(field, kind, value) {

@@ -1,18 +1,20 @@
 //! Messages of the schema in MessagePack, as small devices send them over HTTP.
 //!
-//! A message is a map from field numbers to values; what is not set is left out, what is not known is skipped.
+//! A message is a map from field numbers to values. Unset fields are omitted and unknown fields are skipped.
 //! StorageAddress and ObjectIdentity are extension types 1 and 2, whose data is their map.
+use std::io;
 use std::sync::LazyLock;
 
 use prost::{Message, Name};
 use prost_reflect::{
     DescriptorPool, DynamicMessage, FieldDescriptor, Kind, MapKey, MessageDescriptor, ReflectMessage, Value,
 };
+use rmp::{Marker, decode as read, encode as write};
 
 use crate::errors::{self, Error, Result};
 use crate::schema::DESCRIPTORS;
 
-const DEPTH_MAX: u32 = 64; // of lists and maps in each other
+const DEPTH_MAX: u32 = 64; // of nested lists and maps
 static SCHEMA: LazyLock<DescriptorPool> =
     LazyLock::new(|| DescriptorPool::decode(DESCRIPTORS).expect("script/generate-stubs wrote them"));
 
@@ -32,15 +34,16 @@ fn descriptor_of<M: Name>() -> Result<MessageDescriptor> {
     SCHEMA.get_message_by_name(&M::full_name()).ok_or_else(|| wrong(format!("{} is not in the schema", M::full_name())))
 }
 
-/// The bytes of one message.
+/// Returns the message as MessagePack.
 pub fn encode<M: Message + Name>(message: &M) -> Result<Vec<u8>> {
     let message = DynamicMessage::decode(descriptor_of::<M>()?, message.encode_to_vec().as_slice());
     let mut data = Vec::new();
-    write_message(&mut data, &message.map_err(|error| wrong(error.to_string()))?);
+    let message = message.map_err(|error| wrong(error.to_string()))?;
+    write_message(&mut data, &message).map_err(|error| wrong(error.to_string()))?;
     Ok(data)
 }
 
-/// The other way. It fails with `Invalid` where this is no such message.
+/// Parses a message. Fails with `Invalid` if the data is not such a message.
 pub fn decode<M: Message + Name + Default>(data: &[u8]) -> Result<M> {
     let message = message_of(&descriptor_of::<M>()?, parse(data)?)?;
     M::decode(message.encode_to_vec().as_slice()).map_err(|error| wrong(error.to_string()))
@@ -48,121 +51,50 @@ pub fn decode<M: Message + Name + Default>(data: &[u8]) -> Result<M> {
 
 // Writing
 
-fn write_message(data: &mut Vec<u8>, message: &DynamicMessage) {
+fn write_message(data: &mut Vec<u8>, message: &DynamicMessage) -> io::Result<()> {
     let mut fields: Vec<_> = message.fields().collect();
     fields.sort_by_key(|(field, _)| field.number());
-    let mut own = Vec::new();
-    write_head(&mut own, fields.len(), 0x80, 16, 0xde);
+    let mut content = Vec::new();
+    write::write_map_len(&mut content, fields.len() as u32)?;
     for (field, value) in fields {
-        write_unsigned(&mut own, field.number().into());
-        write_value(&mut own, value);
+        write::write_uint(&mut content, field.number().into())?;
+        write_value(&mut content, value)?;
     }
-    match extension_of(&message.descriptor()) {
-        Some(code) => write_extension(data, code, &own),
-        None => data.append(&mut own),
+    if let Some(code) = extension_of(&message.descriptor()) {
+        write::write_ext_meta(data, content.len() as u32, code)?;
     }
+    data.append(&mut content);
+    Ok(())
 }
 
-fn write_value(data: &mut Vec<u8>, value: &Value) {
+fn write_value(data: &mut Vec<u8>, value: &Value) -> io::Result<()> {
     match value {
-        Value::Message(message) => write_message(data, message),
-        Value::Bool(truth) => data.push(0xc2 + u8::from(*truth)),
-        Value::I32(number) | Value::EnumNumber(number) => write_signed(data, (*number).into()),
-        Value::I64(number) => write_signed(data, *number),
-        Value::U32(number) => write_unsigned(data, (*number).into()),
-        Value::U64(number) => write_unsigned(data, *number),
-        Value::F32(number) => write_value(data, &Value::F64((*number).into())),
-        Value::F64(number) => {
-            data.push(0xcb);
-            data.extend(number.to_be_bytes());
-        }
-        Value::String(text) => write_text(data, text),
-        Value::Bytes(bytes) => {
-            write_size(data, bytes.len(), 0xc4);
-            data.extend(bytes);
-        }
+        Value::Message(message) => write_message(data, message)?,
+        Value::Bool(truth) => write::write_bool(data, *truth)?,
+        Value::I32(number) | Value::EnumNumber(number) => _ = write::write_sint(data, (*number).into())?,
+        Value::I64(number) => _ = write::write_sint(data, *number)?,
+        Value::U32(number) => _ = write::write_uint(data, (*number).into())?,
+        Value::U64(number) => _ = write::write_uint(data, *number)?,
+        Value::F32(number) => write::write_f64(data, (*number).into())?,
+        Value::F64(number) => write::write_f64(data, *number)?,
+        Value::String(text) => write::write_str(data, text)?,
+        Value::Bytes(bytes) => write::write_bin(data, bytes)?,
         Value::List(items) => {
-            write_head(data, items.len(), 0x90, 16, 0xdc);
-            items.iter().for_each(|one| write_value(data, one));
+            write::write_array_len(data, items.len() as u32)?;
+            items.iter().try_for_each(|item| write_value(data, item))?;
         }
         Value::Map(pairs) => {
-            let text = |key: &MapKey| key.as_str().unwrap_or_default().to_owned(); // the schema has no others
-            let mut pairs: Vec<_> = pairs.iter().map(|(key, value)| (text(key), value)).collect();
-            pairs.sort_by(|(one, _), (other, _)| one.cmp(other));
-            write_head(data, pairs.len(), 0x80, 16, 0xde);
-            for (key, value) in pairs {
-                write_text(data, &key);
-                write_value(data, value);
+            // All maps of the schema have string keys.
+            let mut pairs: Vec<_> = pairs.iter().map(|(key, item)| (key.as_str().unwrap_or_default(), item)).collect();
+            pairs.sort_by_key(|(key, _)| *key);
+            write::write_map_len(data, pairs.len() as u32)?;
+            for (key, item) in pairs {
+                write::write_str(data, key)?;
+                write_value(data, item)?;
             }
         }
     }
-}
-
-fn write_unsigned(data: &mut Vec<u8>, value: u64) {
-    let bytes = value.to_be_bytes();
-    let (first, width) = match value {
-        0..0x80 => return data.push(bytes[7]),
-        0x80..0x100 => (0xcc, 1),
-        0x100..0x1_0000 => (0xcd, 2),
-        0x1_0000..0x1_0000_0000 => (0xce, 4),
-        _ => (0xcf, 8),
-    };
-    data.push(first);
-    data.extend(&bytes[8 - width..]);
-}
-
-fn write_signed(data: &mut Vec<u8>, value: i64) {
-    let bytes = value.to_be_bytes();
-    let (first, width) = match value {
-        0.. => return write_unsigned(data, value as u64),
-        -32..0 => return data.push(bytes[7]),
-        -0x80..-32 => (0xd0, 1),
-        -0x8000..-0x80 => (0xd1, 2),
-        -0x8000_0000..-0x8000 => (0xd2, 4),
-        _ => (0xd3, 8),
-    };
-    data.push(first);
-    data.extend(&bytes[8 - width..]);
-}
-
-fn write_text(data: &mut Vec<u8>, text: &str) {
-    match text.len() {
-        size @ 0..32 => data.push(0xa0 | size as u8),
-        size => write_size(data, size, 0xd9),
-    }
-    data.extend(text.as_bytes());
-}
-
-/// `first`: the byte where 8 bits say the size; the next ones are for 16 and 32.
-fn write_size(data: &mut Vec<u8>, size: usize, first: u8) {
-    match size {
-        0..0x100 => data.extend([first, size as u8]),
-        _ => write_head(data, size, 0, 0, first + 1),
-    }
-}
-
-/// `larger`: the first byte where 16 bits say the size; the next one is for 32.
-fn write_head(data: &mut Vec<u8>, size: usize, small: u8, small_end: usize, larger: u8) {
-    match size {
-        _ if size < small_end => data.push(small | size as u8),
-        0..0x1_0000 => {
-            data.push(larger);
-            data.extend((size as u16).to_be_bytes());
-        }
-        _ => {
-            data.push(larger + 1);
-            data.extend((size as u32).to_be_bytes());
-        }
-    }
-}
-
-fn write_extension(data: &mut Vec<u8>, code: i8, content: &[u8]) {
-    match content.len() {
-        size @ (1 | 2 | 4 | 8 | 16) => data.push(0xd4 + size.trailing_zeros() as u8),
-        size => write_size(data, size, 0xc7),
-    }
-    data.push(code as u8);
-    data.extend(content);
+    Ok(())
 }
 
 // Reading
@@ -180,104 +112,76 @@ enum Found {
     Extension(i8, Vec<u8>),
 }
 
+/// Builds values with rmp. The crate rmpv would do that too, but it reads the invalid byte 0xc1 as nil.
 struct Reader<'a> {
-    data: &'a [u8],
-    at: usize,
+    size: usize, // of the whole input
+    rest: &'a [u8],
 }
 
 fn parse(data: &[u8]) -> Result<Found> {
-    let mut reader = Reader { data, at: 0 };
-    let found = reader.value(0)?;
-    match data.len() - reader.at {
-        0 => Ok(found),
+    let mut reader = Reader { size: data.len(), rest: data };
+    let parsed = reader.value(0)?;
+    match reader.rest.len() {
+        0 => Ok(parsed),
         left => Err(wrong(format!("found {left} bytes behind the message"))),
     }
 }
 
-impl Reader<'_> {
-    fn take(&mut self, size: usize) -> Result<&[u8]> {
-        let left = &self.data[self.at..];
-        if left.len() < size {
-            return Err(wrong(format!("found {} bytes at the end, expected {size}", left.len())));
-        }
-        self.at += size;
-        Ok(&left[..size])
+impl<'a> Reader<'a> {
+    /// Consumes one value or header with a function of rmp. The type was checked, so only the data can run out.
+    fn read<T, E>(&mut self, next: impl FnOnce(&mut &'a [u8]) -> std::result::Result<T, E>) -> Result<T> {
+        let left = self.rest.len();
+        next(&mut self.rest).map_err(|_| wrong(format!("found {left} bytes at the end, expected more")))
     }
 
-    fn unsigned(&mut self, width: usize) -> Result<u64> {
-        Ok(self.take(width)?.iter().fold(0, |number, one| number << 8 | u64::from(*one)))
-    }
-
-    fn signed(&mut self, width: usize) -> Result<i64> {
-        let shift = 64 - 8 * width;
-        Ok((self.unsigned(width)? << shift) as i64 >> shift)
+    fn take(&mut self, size: u32) -> Result<Vec<u8>> {
+        let left = self.rest.len();
+        let bytes = self.rest.split_off(..size as usize);
+        bytes.map(Vec::from).ok_or_else(|| wrong(format!("found {left} bytes at the end, expected {size}")))
     }
 
     fn value(&mut self, depth: u32) -> Result<Found> {
+        use Marker::*;
         if depth > DEPTH_MAX {
             return Err(wrong(format!("found more than {DEPTH_MAX} lists and maps in each other")));
         }
-        let first = self.unsigned(1)? as u8;
-        let widths = [1, 2, 4]; // of sizes
-        Ok(match first {
-            0..0x80 => Found::Integer(first.into()),
-            0x80..0x90 => self.map(usize::from(first & 15), depth)?,
-            0x90..0xa0 => self.list(usize::from(first & 15), depth)?,
-            0xa0..0xc0 => self.text(usize::from(first & 31))?,
-            0xc0 => Found::Nothing,
-            0xc1 => {
-                let at = self.at - 1;
+        let first = self.rest.first().ok_or_else(|| wrong("found 0 bytes at the end, expected 1"))?;
+        Ok(match Marker::from_u8(*first) {
+            Reserved => {
+                let at = self.size - self.rest.len();
                 return Err(wrong(format!("found the byte 0xc1 at {at}, which MessagePack does not use")));
             }
-            0xc2 | 0xc3 => Found::Truth(first == 0xc3),
-            0xc4..=0xc6 => {
-                let size = self.unsigned(widths[usize::from(first - 0xc4)])?;
-                Found::Bytes(self.take(size as usize)?.to_vec())
+            Null => self.read(read::read_nil).map(|()| Found::Nothing)?,
+            True | False => Found::Truth(self.read(read::read_bool)?),
+            FixPos(_) | FixNeg(_) | U8 | U16 | U32 | U64 | I8 | I16 | I32 | I64 => {
+                Found::Integer(self.read(read::read_int)?)
             }
-            0xc7..=0xc9 => {
-                let size = self.unsigned(widths[usize::from(first - 0xc7)])?;
-                self.extension(size as usize)?
+            F32 => Found::Number(self.read(read::read_f32)?.into()),
+            F64 => Found::Number(self.read(read::read_f64)?),
+            FixStr(_) | Str8 | Str16 | Str32 => {
+                let size = self.read(read::read_str_len)?;
+                let at = self.size - self.rest.len();
+                let text = String::from_utf8(self.take(size)?);
+                Found::Text(text.map_err(|_| wrong(format!("found a text at {at} that is not UTF-8")))?)
             }
-            0xca => Found::Number(f32::from_bits(self.unsigned(4)? as u32).into()),
-            0xcb => Found::Number(f64::from_bits(self.unsigned(8)?)),
-            0xcc..=0xcf => Found::Integer(self.unsigned(1 << (first - 0xcc))?.into()),
-            0xd0..=0xd3 => Found::Integer(self.signed(1 << (first - 0xd0))?.into()),
-            0xd4..=0xd8 => self.extension(1 << (first - 0xd4))?,
-            0xd9..=0xdb => {
-                let size = self.unsigned(widths[usize::from(first - 0xd9)])?;
-                self.text(size as usize)?
+            Bin8 | Bin16 | Bin32 => {
+                let size = self.read(read::read_bin_len)?;
+                Found::Bytes(self.take(size)?)
             }
-            0xdc | 0xdd => {
-                let count = self.unsigned(widths[usize::from(first - 0xdb)])?;
-                self.list(count as usize, depth)?
+            FixExt1 | FixExt2 | FixExt4 | FixExt8 | FixExt16 | Ext8 | Ext16 | Ext32 => {
+                let header = self.read(read::read_ext_meta)?;
+                Found::Extension(header.typeid, self.take(header.size)?)
             }
-            0xde | 0xdf => {
-                let count = self.unsigned(widths[usize::from(first - 0xdd)])?;
-                self.map(count as usize, depth)?
+            FixArray(_) | Array16 | Array32 => {
+                let count = self.read(read::read_array_len)?;
+                Found::List((0..count).map(|_| self.value(depth + 1)).collect::<Result<_>>()?)
             }
-            0xe0.. => Found::Integer((first as i8).into()),
+            FixMap(_) | Map16 | Map32 => {
+                let count = self.read(read::read_map_len)?;
+                let pairs = (0..count).map(|_| Ok((self.value(depth + 1)?, self.value(depth + 1)?)));
+                Found::Map(pairs.collect::<Result<_>>()?)
+            }
         })
-    }
-
-    fn text(&mut self, size: usize) -> Result<Found> {
-        let at = self.at;
-        match String::from_utf8(self.take(size)?.to_vec()) {
-            Ok(text) => Ok(Found::Text(text)),
-            Err(_) => Err(wrong(format!("found a text at {at} that is not UTF-8"))),
-        }
-    }
-
-    fn extension(&mut self, size: usize) -> Result<Found> {
-        let code = self.signed(1)? as i8;
-        Ok(Found::Extension(code, self.take(size)?.to_vec()))
-    }
-
-    fn list(&mut self, count: usize, depth: u32) -> Result<Found> {
-        (0..count).map(|_| self.value(depth + 1)).collect::<Result<_>>().map(Found::List)
-    }
-
-    fn map(&mut self, count: usize, depth: u32) -> Result<Found> {
-        (0..count).map(|_| Ok((self.value(depth + 1)?, self.value(depth + 1)?))).collect::<Result<_>>().map(Found::Map)
     }
 }
 
@@ -360,7 +264,7 @@ mod tests {
             let wanted = DynamicMessage::deserialize_with_options(kind.clone(), &golden["json"], &options).unwrap();
             let data = unhex(golden["message_pack"].as_str().unwrap());
             let mut written = Vec::new();
-            write_message(&mut written, &wanted);
+            write_message(&mut written, &wanted).unwrap();
             assert_eq!(written, data, "{}", golden["name"]);
             assert_eq!(message_of(&kind, parse(&data).unwrap()).unwrap(), wanted, "{}", golden["name"]);
             if let Some(also) = golden["also"].as_str() {
