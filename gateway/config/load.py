@@ -255,7 +255,17 @@ def _assemble(
         or faults
     ):
         return None
+    from gateway.features.alarms.config import AlarmsSpec
+
+    own: list[object] = [cluster, cache, storage, sites, notify, fleet, documents]
+    own += [analyze] if "analyze" in root.items else []
+    own += [AlarmsSpec(section=alarms, rules=alarm_rules)]
+    if shadows:
+        from gateway.features.shadows.config import SyncSpec
+
+        own.append(SyncSpec(shadows))
     return Site(
+        specs=tuple(spec for spec in own if spec is not None),
         version=version_of(root, known.entry),
         name=gateway.name,
         site=gateway.site or "",

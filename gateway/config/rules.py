@@ -22,7 +22,7 @@ from gateway.core.errors import PathPart
 from gateway.features.forecasts.config import AnalyzeSection
 
 if TYPE_CHECKING:  # a site without shadows or messages does not load their models
-    from gateway.features.alarms.config import MessageTopic
+    from gateway.features.alarms.notifications.config import MessageTopic
     from gateway.features.shadows.config import Sync
 
 TOPIC_BYTES_MAX: Final = 65_535  # MQTT 5.0 §1.5.4: the length of a string is two bytes

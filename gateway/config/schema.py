@@ -29,7 +29,7 @@ from gateway.config.publish import Publish
 from gateway.config.repeat import REPEAT_SCHEMA
 from gateway.config.values import DURATION_SCHEMA, NAME
 from gateway.config.virtual import VirtualDevice, VirtualTag
-from gateway.features.alarms.config import NotifySection
+from gateway.features.alarms.notifications.config import NotifySection
 from gateway.features.forecasts.config import AnalyzeSection
 from gateway.features.shadows.config import Sync
 from gateway.fleet.config import FleetSection

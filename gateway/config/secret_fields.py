@@ -23,7 +23,7 @@ from gateway.config.models import Commands, GatewaySection, HttpSection, ScanSec
 from gateway.config.publish import Publish
 from gateway.config.secret_marks import NotSecret, Secret, SecretMark
 from gateway.config.values import FileRef
-from gateway.features.alarms.config import NotifySection
+from gateway.features.alarms.notifications.config import NotifySection
 from gateway.features.forecasts.config import AnalyzeSection
 from gateway.features.shadows.config import Sync
 from gateway.fleet.config import FleetSection

@@ -21,7 +21,7 @@ from gateway.config.values import NAME_EXPECTED, is_name
 if TYPE_CHECKING:
     from gateway.cluster.storage.config import StorageSection
     from gateway.cluster.storage.sites.config import SitesSpec
-    from gateway.features.alarms.config import NotifySpec
+    from gateway.features.alarms.notifications.config import NotifySpec
     from gateway.fleet.config import FleetSpec
 
 DEFAULT_SCAN: Final = ScanClass(name="normal", every_ns=1_000_000_000)
@@ -118,7 +118,10 @@ def read_section(model: type[Model], key: str, root: Mapping, faults: Collector)
 
 def read_notify(root: Mapping, rules: Rules, faults: Collector) -> NotifySpec | None:
     """`notify`: who is told of alarms."""
-    from gateway.features.alarms.config import NotifySection, notify_spec  # for sites where somebody is told
+    from gateway.features.alarms.notifications.config import (
+        NotifySection,
+        notify_spec,
+    )  # for sites where somebody is told
 
     section = read_section(NotifySection, "notify", root, faults)
     return None if section is None else notify_spec(section, root.items["notify"], faults, rules.notify)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, TypeVar
 
 import msgspec
 
@@ -39,12 +39,13 @@ if TYPE_CHECKING:  # a site without documents does not load their models
     from gateway.cluster.storage.config import StorageSection
     from gateway.cluster.storage.sites.config import SitesSpec
     from gateway.config.document_models import DocumentsSpec
-    from gateway.features.alarms.config import NotifySpec
+    from gateway.features.alarms.notifications.config import NotifySpec
     from gateway.features.shadows.config import ShadowSpec
     from gateway.fleet.config import FleetSpec
 
 Path_ = tuple[PathPart, ...]
 CONTINUOUS = 0
+Spec = TypeVar("Spec")
 
 
 class LinkSpec(msgspec.Struct, frozen=True, kw_only=True):
@@ -235,10 +236,15 @@ class Site(msgspec.Struct, frozen=True, kw_only=True):
     notify: NotifySpec | None = None  # who is told of alarms
     fleet: FleetSpec | None = None
     documents: DocumentsSpec | None = None
+    specs: tuple[object, ...] = ()
     sections: frozenset[str] = frozenset()  # the top-level keys that are present, even if empty
     sources: Sources
     texts: DeviceTexts  # what the devices were made from
     locate: Callable[[Iterable[Problem]], list[str]]
+
+    def section(self, kind: type[Spec]) -> Spec | None:
+        """Return a feature's section by its type, or None if the site has none."""
+        return next((spec for spec in self.specs if isinstance(spec, kind)), None)
 
     def devices_of(self, link: str) -> list[DeviceSpec]:
         """What a link's driver has to do with."""
@@ -257,7 +263,12 @@ class Site(msgspec.Struct, frozen=True, kw_only=True):
     def without_text(self) -> Site:
         """To be kept: with all worked out nobody asks for lines any more, and the files' tree is large."""
         documents = None if self.documents is None else self.documents.without_text()
-        return msgspec.structs.replace(self, locate=_no_lines, documents=documents)
+        return msgspec.structs.replace(
+            self,
+            locate=_no_lines,
+            documents=documents,
+            specs=tuple(documents if spec is self.documents else spec for spec in self.specs),
+        )
 
     def located(self, problems: Iterable[Problem]) -> list[str]:
         """Problems that a room found, as `file:line:column: found …, expected …`, once for each place.

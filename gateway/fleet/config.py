@@ -22,7 +22,7 @@ from gateway.config.slow_lines import DayHours
 from gateway.config.tree import Mapping, Node, Sequence
 from gateway.config.values import Duration, FileRef, Host, HostPort, Size, Text
 from gateway.core.errors import Problem
-from gateway.features.alarms.config import MessageTopic
+from gateway.features.alarms.notifications.config import MessageTopic
 
 SERVER_PORT: Final = 7443
 STREAM_PORT: Final = 7444

@@ -15,7 +15,7 @@ from gateway.config.document_models import DocumentsSpec, ProbeTarget
 from gateway.config.site import Site
 from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError
-from gateway.features.alarms.config import NotifySpec, port_fault
+from gateway.features.alarms.notifications.config import NotifySpec, port_fault
 from gateway.fleet.locations import Locations
 from gateway.runtime.probes import Check, check_target
 

@@ -12,7 +12,7 @@ from gateway.config.faults import Collector, locate, validate
 from gateway.config.model import Model, Name
 from gateway.config.publish import Patterns
 from gateway.config.scalars import choice, clip, one_of, shown
-from gateway.config.site import DeviceSpec, ExposeRule, TagSpec, UplinkSpec
+from gateway.config.site import DeviceSpec, ExposeRule, Site, TagSpec, UplinkSpec
 from gateway.config.tree import FilePosition, Node, Sequence, plain
 from gateway.config.values import Duration, Text
 from gateway.core.errors import PathPart, Problem
@@ -106,6 +106,18 @@ class ShadowSpec(msgspec.Struct, frozen=True, kw_only=True):
     device: str = ""
     points: tuple[SyncedPoint, ...] = ()
     documents: Sync | None = None  # instead of a device
+
+
+class SyncSpec(msgspec.Struct, frozen=True):
+    """The section `sync`, with at least one shadow."""
+
+    shadows: tuple[ShadowSpec, ...]
+
+
+def shadows_of(site: Site) -> tuple[ShadowSpec, ...]:
+    """Return the site's shadows."""
+    spec = site.section(SyncSpec)
+    return () if spec is None else spec.shadows
 
 
 class SyncRules:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, TypeVar
 
 import msgspec
 
@@ -42,6 +42,8 @@ if TYPE_CHECKING:  # a site without alarms does not load their engine
     from gateway.pipeline.plan.windows import Grouped
     from gateway.pipeline.windows.plan import WindowPlan
 
+Plan = TypeVar("Plan")
+
 
 class Link(msgspec.Struct):
     """One wire as it runs."""
@@ -77,6 +79,10 @@ class Compiled(msgspec.Struct):
     alarms: AlarmPlan | None = None
     windows: WindowPlan | None = None
     sync: SyncPlan | None = None
+
+    def plan(self, kind: type[Plan]) -> Plan | None:
+        """Return a feature's plan by its type, or None if the site has none."""
+        return next((plan for plan in (self.alarms, self.sync) if isinstance(plan, kind)), None)
 
     @property
     def layouts(self) -> list[Layout]:

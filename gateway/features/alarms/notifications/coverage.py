@@ -12,7 +12,7 @@ from gateway.config.site import Site
 from gateway.config.tag import has_alarm
 from gateway.core.alarms import FLOOD, SILENT, AlarmPriority, uplink_source
 from gateway.core.errors import Problem
-from gateway.features.alarms.config import Recipient
+from gateway.features.alarms.notifications.config import Recipient
 from gateway.pipeline.translate.match import Match
 
 _NAMES_SHOWN: Final = 3

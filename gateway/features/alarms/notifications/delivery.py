@@ -11,7 +11,7 @@ import msgspec
 
 from gateway.aio.blocking_call import BlockingCall
 from gateway.core.alarms import AlarmPriority
-from gateway.features.alarms.config import MailServer, Recipient
+from gateway.features.alarms.notifications.config import MailServer, Recipient
 from gateway.features.alarms.notifications.mail import (
     ContentRefused,
     NotSent,

@@ -14,7 +14,7 @@ import msgspec
 from gateway.core.alarms import GONE, AlarmPriority, AlarmState
 from gateway.core.quality import BAD
 from gateway.features.alarms.api import alarm_view
-from gateway.features.alarms.config import Recipient
+from gateway.features.alarms.notifications.config import Recipient
 from gateway.features.alarms.notifications.coverage import AlarmFilter
 from gateway.features.alarms.notifications.outbox import Outbox, Piece, What
 

@@ -16,7 +16,7 @@ from gateway.aio.bounded_smtp import BoundedSmtp
 from gateway.aio.tls import trusting
 from gateway.config.whole_file import SECRET_BYTES_MAX, read_whole
 from gateway.core.errors import GatewayError
-from gateway.features.alarms.config import MailServer
+from gateway.features.alarms.notifications.config import MailServer
 
 # Limit (Notifications): Time for a whole SMTP session.
 # Beyond: The attempt fails and is retried.

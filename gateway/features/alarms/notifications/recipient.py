@@ -22,7 +22,7 @@ from gateway.core.components import (
     component_id,
 )
 from gateway.features.alarms.api import RecipientStatus
-from gateway.features.alarms.config import Recipient
+from gateway.features.alarms.notifications.config import Recipient
 from gateway.features.alarms.notifications.ledger import Find, Ledger, Now, SavedLedger
 from gateway.features.alarms.notifications.mail import Rejection
 from gateway.pipeline.views.source import rfc3339

@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable
 from typing import Final, TypeAlias
 
 from gateway.core.errors import LinkError
-from gateway.features.alarms.config import MessageTopic
+from gateway.features.alarms.notifications.config import MessageTopic
 from gateway.features.alarms.notifications.mail import ContentRefused, NotSent, UplinkUnavailable
 
 # Limit (Notifications): Time for a broker to acknowledge a notification.

@@ -8,7 +8,7 @@ from urllib.parse import urlsplit
 
 from gateway.config.webhook_template import TOKEN
 from gateway.core.errors import Problem
-from gateway.features.alarms.config import MailServer, NotifySpec, Recipient, port_fault
+from gateway.features.alarms.notifications.config import MailServer, NotifySpec, Recipient, port_fault
 from gateway.features.alarms.notifications.coverage import Coverage
 
 _IMPLICIT_TLS_PORT: Final = 465  # RFC 8314 §7.3

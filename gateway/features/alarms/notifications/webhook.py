@@ -15,7 +15,7 @@ from urllib.parse import quote, unquote_to_bytes, urlsplit
 
 from gateway.aio.outgoing import send
 from gateway.config.whole_file import SECRET_BYTES_MAX, read_whole
-from gateway.features.alarms.config import port_fault
+from gateway.features.alarms.notifications.config import port_fault
 from gateway.features.alarms.notifications.mail import ContentRefused, NotSent
 
 # Limit (Notifications): Time for a request to a webhook, from the name lookup to the response.

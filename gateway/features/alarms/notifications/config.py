@@ -1,0 +1,222 @@
+"""What users write of `notify`: who is told of alarms by mail, webhook and MQTT."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterable, Mapping
+from typing import Annotated, Any, Final, Literal
+from urllib.parse import urlsplit
+
+import msgspec
+from pydantic import Field
+
+from gateway.config.alarms import Priority
+from gateway.config.faults import Collector
+from gateway.config.links import with_files
+from gateway.config.model import Model, Name
+from gateway.config.publish import Patterns
+from gateway.config.secret_marks import Secret, SecretEntries
+from gateway.config.slow_lines import DayHours
+from gateway.config.tree import Mapping as MappingNode
+from gateway.config.tree import Node
+from gateway.config.values import Duration, FileRef, Host, HostPort, Text
+from gateway.config.webhook_template import template_problems
+from gateway.core.errors import Problem
+
+_ADDRESS: Final = re.compile(r"[^@\s<>,;:\"]+@[^@\s<>,;:\"]+")
+_DAYS: Final = ("monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday")
+_SECRET_HEADERS: Final = Secret(
+    public_keys=frozenset({"accept", "content-type", "user-agent"}),
+    public_values=r"([A-Za-z]{1,12} )?\{\w+\}",  # such as `Bearer {token}`
+)
+
+
+class MailServer(Model):
+    """Where mails are handed in."""
+
+    server: Annotated[HostPort, Host(default_port=587, port_low=1)] = Field(
+        description="Host and port. Default port: 587."
+    )
+    tls: Literal["starttls", "always", "off"] = Field(
+        "starttls",
+        description="starttls: encrypted once connected, as on port 587; always: from the beginning, as on "
+        "port 465; off: never.",
+    )
+    sender: Text = Field(alias="from", description="Address of the sender.")
+    username: Text | None = Field(None, description="User name, if the server wants one.")
+    password_file: Annotated[str, FileRef(secret=True)] | None = Field(
+        None, description="File with the password, or credential:NAME."
+    )
+    ca: Annotated[str, FileRef()] | None = Field(
+        None, description="CA certificates that verify the server. Default: the system's."
+    )
+
+    def problems(self) -> Iterable[Problem]:
+        if not _ADDRESS.fullmatch(self.sender):
+            yield Problem(("from",), self.sender, "a mail address such as gw1@plant.example")
+        if self.password_file is not None and self.tls == "off":
+            yield Problem(("tls",), "a password without TLS", "starttls or always")
+        if (self.username is None) != (self.password_file is None):
+            missing = "username" if self.username is None else "password_file"
+            yield Problem((), f"no {missing}", "username and password_file together")
+
+
+class MessageTopic(Model):
+    """Where messages are published."""
+
+    uplink: Name = Field(description="Name of the uplink.")
+    topic: Text = Field(min_length=1, description="Topic. It can contain {gateway} and {site}.")
+
+
+class Recipient(Model):
+    """Who is told, of what, and when."""
+
+    mail: list[Text] = Field([], max_length=50, description="Mail addresses.")
+    webhook: Annotated[Text, Secret()] | None = Field(
+        None, description="Address to which messages are posted as JSON: `https://pager.example/gw1`."
+    )
+    secret_file: Annotated[str, FileRef(secret=True)] | None = Field(
+        None, description="File with the secret that signs what is sent to the webhook."
+    )
+    token_file: Annotated[str, FileRef(secret=True)] | None = Field(
+        None,
+        description="File with a token for the webhook. It is sent as `Authorization: Bearer`, or in the "
+        "headers that contain {token}.",
+    )
+    headers: Annotated[dict[str, Text], _SECRET_HEADERS] = Field(
+        default_factory=dict,
+        max_length=32,
+        description="HTTP headers for the webhook. Values can contain placeholders.",
+    )
+    body: Annotated[Any, SecretEntries()] = Field(
+        None,
+        description="Template for the webhook's body: a mapping or list is sent as JSON, a string as plain "
+        "text. Default: the standard JSON message.",
+    )
+    ca: Annotated[str, FileRef()] | None = Field(
+        None, description="CA certificates that verify the webhook. Default: the system's."
+    )
+    mqtt: MessageTopic | None = Field(
+        None,
+        description="Topic on which messages are published as JSON: `{uplink: cloud, topic: pager/gw1}`.",
+    )
+    priority: Priority = Field("high", description="Lowest priority of the alarms.")
+    match: Patterns = Field(("*/*",), description="Patterns of device/tag, as in `publish`.")
+    after_ns: Annotated[int, Duration(high="1d")] = Field(
+        "0s",
+        validate_default=True,
+        alias="after",
+        description="How long an alarm must stay unacknowledged before the recipient is notified.",
+    )
+    repeat_ns: Annotated[int, Duration("1m", "7d")] | None = Field(
+        None, alias="repeat", description="Time between reminders until it is acknowledged. Default: none."
+    )
+    hours: DayHours | None = Field(
+        None,
+        description="Hours of the day in which the recipient is notified, such as 06:00-18:00. Default: "
+        "always.",
+    )
+    days: list[Literal["monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday"]] = Field(
+        [], description="Days on which the recipient is notified. Default: every day."
+    )
+
+    def problems(self) -> Iterable[Problem]:
+        if len(self.ways) != 1:
+            found = " and ".join(self.ways) or "no mail, webhook or mqtt"
+            yield Problem((), found, "one of mail, webhook and mqtt")
+        for number, one in enumerate(self.mail):
+            if not _ADDRESS.fullmatch(one):
+                yield Problem(("mail", number), one, "a mail address such as anna@plant.example")
+        if self.webhook is None:
+            for key in ("secret_file", "token_file", "headers", "body", "ca"):
+                if getattr(self, key) not in (None, {}):
+                    yield Problem((key,), f"{key} without webhook", f"webhook, or no {key}")
+            return
+        if not _is_http_url(self.webhook):
+            yield Problem(("webhook",), self.webhook, "an address such as https://pager.example/gw1")
+        yield from template_problems(self.headers, self.body, has_token=self.token_file is not None)
+
+    @property
+    def ways(self) -> list[str]:
+        """Of mail, webhook and mqtt, those by which they are told. A sound recipient has one."""
+        given = {"mail": bool(self.mail), "webhook": self.webhook is not None, "mqtt": self.mqtt is not None}
+        return [way for way, is_given in given.items() if is_given]
+
+    def is_told_at(self, weekday: int, minute: int) -> bool:
+        """Whether now. `weekday`: 0 is Monday; `minute` of the day."""
+        if self.days and _DAYS[weekday] not in self.days:
+            return False
+        return self.hours is None or self.hours.has(minute)
+
+
+def _is_http_url(url: str) -> bool:
+    try:
+        parts = urlsplit(url)
+    except ValueError:  # such as an unclosed bracket
+        return False
+    return parts.scheme in {"http", "https"} and bool(parts.hostname)
+
+
+def port_fault(url: str) -> str:
+    """Return why no request can go to the port of a URL, or "" if one can."""
+    try:
+        is_valid = urlsplit(url).port != 0
+    except ValueError:
+        is_valid = False
+    return "" if is_valid else "the port is not a number from 1 to 65535"
+
+
+class NotifySection(Model):
+    """Who is told of alarms."""
+
+    server: MailServer | None = Field(None, description="The server for mails.")
+    console: Text = Field("", description="Address of the web console, for the links in messages.")
+    to: dict[Name, Recipient] = Field(
+        default_factory=dict, description="The recipients, by name: people, groups or services."
+    )
+
+    def problems(self) -> Iterable[Problem]:
+        if self.server is not None:
+            yield from (
+                Problem(("server", *one.path), one.found, one.expected) for one in self.server.problems()
+            )
+        for name, recipient in self.to.items():
+            yield from (
+                Problem(("to", name, *one.path), one.found, one.expected) for one in recipient.problems()
+            )
+            if recipient.mail and self.server is None:
+                yield Problem(
+                    ("to", name, "mail"), "mail without a server", "notify: {server: …} beside `to`"
+                )
+
+
+class NotifySpec(msgspec.Struct, frozen=True, kw_only=True):
+    """The section with the paths of its files made absolute."""
+
+    server: MailServer | None
+    console: str
+    to: Mapping[str, Recipient]
+
+
+def notify_spec(
+    section: NotifySection,
+    node: Node | None,
+    faults: Collector,
+    topic_of: Callable[[MessageTopic, str, Node], str],
+) -> NotifySpec | None:
+    """None for a site where nobody is told. `topic_of(mqtt, recipient, node)`: as it is on the wire."""
+    if not section.to or not isinstance(node, MappingNode):
+        return None
+    server, recipients = section.server, dict(section.to)
+    if server is not None:
+        server = with_files(server, node.items["server"], node.places["server"], faults)
+    listed = node.items["to"]
+    assert isinstance(listed, MappingNode)
+    for name, recipient in recipients.items():
+        written = listed.items[name]
+        if recipient.mqtt is not None and isinstance(written, MappingNode):
+            topic = topic_of(recipient.mqtt, name, written.items["mqtt"])
+            mqtt = recipient.mqtt.model_copy(update={"topic": topic})
+            recipient = recipient.model_copy(update={"mqtt": mqtt})
+        recipients[name] = with_files(recipient, written, listed.places[name], faults)
+    return NotifySpec(server=server, console=section.console.rstrip("/"), to=recipients)
