@@ -1,176 +1,149 @@
-"""CBOR (RFC 8949), as far as boards use it.
+"""CBOR (RFC 8949) as boards use it, on top of cbor2.
 
-Read are numbers in all sizes, half precision too, texts, bytes, lists, maps, with and without a length in
-front. Written is the shortest form with lengths, which every board reads.
+Decoding returns only plain values: tags are ignored, `undefined` is None, and integer keys become strings.
+Encoding uses definite lengths, the shortest integers and 64-bit floats, which every board can read.
 """
 
 from __future__ import annotations
 
 import struct
-from collections.abc import Mapping, Sequence
-from typing import Final, TypeAlias
+from collections.abc import Callable, Mapping, Sequence
+from io import BytesIO
+from typing import Any, Final, TypeAlias
+
+import cbor2
 
 Value: TypeAlias = "bool | int | float | str | bytes | Sequence[Value] | Mapping[str, Value] | None"
 
 # Limit (RTOS): Levels of nesting in a message of a board.
 # Beyond: The message is ignored and counted.
-DEPTH_MAX: Final = 16  # of maps and lists within each other
-_FLOATS: Final = {25: struct.Struct(">e"), 26: struct.Struct(">f"), 27: struct.Struct(">d")}
-_SIMPLE: Final[dict[int, bool | None]] = {20: False, 21: True, 22: None, 23: None}
+DEPTH_MAX: Final = 16  # of nested maps, lists and tags
+_LIST: Final = 4  # major types, RFC 8949 §3.1
+_MAP: Final = 5
+_TAG: Final = 6
+_INDEFINITE: Final = 31
 _BREAK: Final = 0xFF
-_ENDLESS: Final = 31
 
 
 class CborError(ValueError):
-    """No CBOR, or more of it than a board may send."""
+    """The data is not CBOR, or exceeds what a board may send."""
 
 
 class RepeatedKeys(dict[str, Value]):
-    """A map in which a key stands more than once, as tasks without a name do. `pairs` has them all."""
+    """A map with duplicate keys, such as Zephyr sends for unnamed tasks. `pairs` has all entries."""
 
     def __init__(self, pairs: list[tuple[str, Value]]) -> None:
         super().__init__(pairs)
         self.pairs: Final = pairs
 
 
-def pairs_of(found: Mapping[str, Value]) -> list[tuple[str, Value]]:
-    """All of a map, in the order in which the board sent it."""
-    return found.pairs if isinstance(found, RepeatedKeys) else list(found.items())
+class _IgnoredTags(dict[int, Callable[[Any, bool], Any]]):
+    """Overrides the decoder of every tag, so that a board cannot make cbor2 build patterns or cycles."""
+
+    def __missing__(self, tag: int) -> Callable[[Any, bool], Any]:
+        return lambda content, _immutable: content
+
+
+def pairs_of(mapping: Mapping[str, Value]) -> list[tuple[str, Value]]:
+    """Return all entries of a map, including duplicates, in the order in which the board sent them."""
+    return mapping.pairs if isinstance(mapping, RepeatedKeys) else list(mapping.items())
 
 
 def decode(data: bytes) -> Value:
-    """The one value in these bytes. Raises `CborError`."""
+    """Parse data that contains exactly one value. Raises `CborError`."""
+    stream = BytesIO(data)
     try:
-        found, end = _read(data, 0, DEPTH_MAX)
-    except IndexError:
+        value = _read(stream, data)
+    except cbor2.CBORDecodeEOF:
         raise CborError("it ends early") from None
-    if end != len(data):
-        raise CborError(f"{len(data) - end} bytes behind its end")
-    return found
+    except cbor2.CBORDecodeError as error:
+        is_too_deep = "nesting depth" in str(error)  # cbor2 has no exception class for it
+        raise CborError(f"more than {DEPTH_MAX} levels" if is_too_deep else str(error)) from None
+    if stream.tell() != len(data):
+        raise CborError(f"{len(data) - stream.tell()} bytes behind its end")
+    return value
 
 
 def encode(value: Value) -> bytes:
-    """As the shortest definite form."""
-    out = bytearray()
-    _write(out, value)
-    return bytes(out)
+    """Return the value as CBOR. Raises `CborError` for an integer beyond 64 bits."""
+    return cbor2.dumps(value, encoders={int: _encode_int, float: _encode_float})
 
 
-def _read(data: bytes, at: int, depth: int) -> tuple[Value, int]:
-    first = data[at]
-    kind, size = first >> 5, first & 0x1F
-    at += 1
-    if kind == 7:
-        return _read_simple(data, at, size)
-    if size == _ENDLESS and 2 <= kind <= 5:
-        return _read_endless(data, at, kind, depth)
-    if size >= 24:
-        if size > 27:
-            raise CborError(f"an item that begins with {first:02X}")
-        end = at + (1 << (size - 24))
-        if end > len(data):
-            raise CborError("it ends early")
-        size, at = int.from_bytes(data[at:end]), end
-    if kind == 0:
-        return size, at
-    if kind == 1:
-        return -1 - size, at
-    if kind <= 3:
-        end = at + size
-        if end > len(data):
-            raise CborError(f"a text of {size} bytes, of which {len(data) - at} are there")
-        return (data[at:end] if kind == 2 else data[at:end].decode(errors="replace")), end
-    if kind == 6:  # a tag says more about the item behind it
-        return _read(data, at, _deeper(depth))
-    if size > len(data) - at:  # each item takes a byte at least
-        raise CborError(f"{size} items in {len(data) - at} bytes")
-    depth = _deeper(depth)
-    items: list[Value] = []
-    for _ in range(size if kind == 4 else 2 * size):
-        item, at = _read(data, at, depth)
-        items.append(item)
-    return (items if kind == 4 else _map_of(items)), at
+def _encode_int(encoder: cbor2.CBOREncoder, value: int) -> None:
+    size = value if value >= 0 else -1 - value
+    if size >= 1 << 64:  # cbor2 would write a bignum
+        raise CborError(f"{size} is more than 64 bits hold")
+    encoder.encode_int(value)
 
 
-def _read_endless(data: bytes, at: int, kind: int, depth: int) -> tuple[Value, int]:
-    depth = _deeper(depth)
-    items: list[Value] = []
-    while data[at] != _BREAK:
-        if kind <= 3 and data[at] >> 5 != kind:
-            raise CborError("a text in parts that are none")
-        item, at = _read(data, at, depth)
-        items.append(item)
-    if kind == 2:
-        return b"".join(item for item in items if isinstance(item, bytes)), at + 1
-    if kind == 3:
-        return "".join(item for item in items if isinstance(item, str)), at + 1
-    return (items if kind == 4 else _map_of(items)), at + 1
+def _encode_float(encoder: cbor2.CBOREncoder, value: float) -> None:
+    encoder.write(struct.pack(">Bd", 0xFB, value))  # cbor2 would write NaN and infinity in half precision
 
 
-def _read_simple(data: bytes, at: int, size: int) -> tuple[Value, int]:
-    if size in _SIMPLE:
-        return _SIMPLE[size], at
-    form = _FLOATS.get(size)
-    if form is None:
-        raise CborError(f"a simple value {size}")
-    if at + form.size > len(data):
-        raise CborError("it ends early")
-    return form.unpack_from(data, at)[0], at + form.size
+def _decoder(stream: BytesIO, *, allow_duplicate_keys: bool, read_size: int = 4096) -> cbor2.CBORDecoder:
+    return cbor2.CBORDecoder(
+        stream,
+        semantic_decoders=_IgnoredTags(),
+        str_errors="replace",
+        read_size=read_size,
+        max_depth=DEPTH_MAX,
+        allow_duplicate_keys=allow_duplicate_keys,
+    )
 
 
-def _map_of(items: list[Value]) -> Mapping[str, Value]:
-    if len(items) % 2:
-        raise CborError("a key without a value")
-    keys = [key if isinstance(key, str) else _key(key) for key in items[::2]]
-    found = dict(zip(keys, items[1::2], strict=True))
-    return found if len(found) == len(keys) else RepeatedKeys(list(zip(keys, items[1::2], strict=True)))
+def _read(stream: BytesIO, data: bytes) -> Value:
+    """Read the first value from a stream of `data`."""
+    try:
+        return _plain(_decoder(stream, allow_duplicate_keys=False).decode())
+    except cbor2.CBORDecodeError:
+        stream.seek(0)
+    _decoder(stream, allow_duplicate_keys=True).decode()  # raises unless duplicates were the only problem
+    stream.seek(0)
+    return _read_with_duplicates(_decoder(stream, allow_duplicate_keys=True, read_size=1), data)
 
 
-def _key(key: Value) -> str:
-    """Some firmware numbers its keys."""
-    if isinstance(key, int):
+def _read_with_duplicates(decoder: cbor2.CBORDecoder, data: bytes) -> Value:
+    """Read a value that is known to be well-formed item by item, because cbor2 cannot keep duplicate keys."""
+    stream = decoder.fp
+    major_type, count = divmod(data[stream.tell()], 32)
+    if major_type not in {_LIST, _MAP, _TAG}:
+        return _plain(decoder.decode())
+    stream.read(1)
+    items = []
+    if count == _INDEFINITE:
+        while data[stream.tell()] != _BREAK:
+            items.append(_read_with_duplicates(decoder, data))
+        stream.read(1)
+    else:
+        if count >= 24:
+            count = int.from_bytes(stream.read(1 << (count - 24)))
+        if major_type == _TAG:
+            return _read_with_duplicates(decoder, data)
+        count *= 2 if major_type == _MAP else 1
+        items = [_read_with_duplicates(decoder, data) for _ in range(count)]
+    if major_type == _LIST:
+        return items
+    return _map_of([(_key(key), value) for key, value in zip(items[::2], items[1::2], strict=True)])
+
+
+def _plain(item: object) -> Value:
+    if isinstance(item, (int, str, bytes, float)):
+        return item
+    if isinstance(item, list):
+        return [_plain(element) for element in item]
+    if isinstance(item, dict):
+        return _map_of([(_key(key), _plain(value)) for key, value in item.items()])
+    if isinstance(item, cbor2.CBORSimpleValue):
+        raise CborError(f"a simple value {item.value}")
+    return None  # null or undefined
+
+
+def _map_of(pairs: list[tuple[str, Value]]) -> Mapping[str, Value]:
+    mapping = dict(pairs)
+    return mapping if len(mapping) == len(pairs) else RepeatedKeys(pairs)
+
+
+def _key(key: object) -> str:
+    if isinstance(key, (str, int)):  # some firmware numbers its keys
         return str(key)
     raise CborError("a key that is neither text nor number")
-
-
-def _deeper(depth: int) -> int:
-    if not depth:
-        raise CborError(f"more than {DEPTH_MAX} levels")
-    return depth - 1
-
-
-def _write(out: bytearray, value: Value) -> None:
-    if value is None or isinstance(value, bool):
-        out.append({False: 0xF4, True: 0xF5, None: 0xF6}[value])
-    elif isinstance(value, int):
-        _write_head(out, *((0, value) if value >= 0 else (1, -1 - value)))
-    elif isinstance(value, float):
-        out += b"\xfb" + struct.pack(">d", value)
-    elif isinstance(value, bytes):
-        _write_head(out, 2, len(value))
-        out += value
-    elif isinstance(value, str):
-        text = value.encode()
-        _write_head(out, 3, len(text))
-        out += text
-    elif isinstance(value, Mapping):
-        _write_head(out, 5, len(value))
-        for key, one in value.items():
-            _write(out, key)
-            _write(out, one)
-    else:
-        _write_head(out, 4, len(value))
-        for one in value:
-            _write(out, one)
-
-
-def _write_head(out: bytearray, kind: int, size: int) -> None:
-    if size < 24:
-        out.append(kind << 5 | size)
-        return
-    for more, octets in enumerate((1, 2, 4, 8)):
-        if size < 1 << (8 * octets):
-            out.append(kind << 5 | 24 + more)
-            out += size.to_bytes(octets)
-            return
-    raise CborError(f"{size} is more than 64 bits hold")

@@ -46,6 +46,28 @@ def test_tasks_without_a_name_are_all_there():
     assert pairs_of(found) == [("", 1), ("", 2), ("a", True)]
 
 
+@pytest.mark.parametrize("tasks", ["a260016002", "b80260016002", "bf60016002ff", "d863a260016002"])
+def test_duplicate_keys_are_kept_at_any_level(tasks):
+    message = decode(bytes.fromhex(f"bf61749f{tasks}f7ff6272630aff"))
+    assert pairs_of(message["t"][0]) == [("", 1), ("", 2)]
+    assert message == {"t": [{"": 2}, None], "rc": 10}
+
+
+@pytest.mark.parametrize(
+    ("octets", "value"),
+    [("c24101", b"\x01"), ("d8236128", "("), ("d81c81d81d00", [0]), ("d901028101", [1])],
+    ids=["bignum", "pattern", "cycle", "set"],
+)
+def test_tags_are_not_interpreted(octets, value):
+    assert decode(bytes.fromhex(octets)) == value
+
+
+def test_encoding_uses_no_half_precision_and_no_bignums():
+    assert encode([math.inf]).hex() == "81fb7ff0000000000000"
+    with pytest.raises(CborError, match="64 bits"):
+        encode({"a": 2**64})
+
+
 @pytest.mark.parametrize(
     "octets",
     [
@@ -64,6 +86,9 @@ def test_tasks_without_a_name_are_all_there():
         "7f01ff",
         "0000",
         "fb00",
+        "f0",
+        "a18000",
+        "a3600160026161",
     ],
 )
 def test_what_is_none_is_refused(octets):
