@@ -5,8 +5,6 @@ Only keys with two halves: a token is taken with the algorithm that its key is f
 
 from __future__ import annotations
 
-import base64
-import binascii
 import json
 from collections.abc import Mapping
 from typing import Any, Final, NamedTuple
@@ -16,6 +14,8 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, padding, rsa
 from cryptography.hazmat.primitives.asymmetric.types import PrivateKeyTypes
 from cryptography.hazmat.primitives.asymmetric.utils import decode_dss_signature, encode_dss_signature
+
+from gateway.core.jwt import MalformedTokenError, UnverifiedToken, base64url, decode_base64url, encode_token
 
 TOKEN_BYTES_MAX: Final = 16_384
 RSA_BITS_MIN: Final = 2048
@@ -56,14 +56,15 @@ def sign(claims: Mapping[str, Any], key: PrivateKeyTypes, *, kid: str) -> str:
     """A token signed with ES384 or RS384, whichever the key is for."""
     is_rsa = isinstance(key, rsa.RSAPrivateKey)
     head = {"alg": "RS384" if is_rsa else "ES384", "typ": "JWT", **({"kid": kid} if kid else {})}
-    signed = f"{_encoded(_json(head))}.{_encoded(_json(claims))}"
+    return encode_token(header=_json(head), claims=_json(claims), sign=lambda data: _signature(data, key))
+
+
+def _signature(data: bytes, key: PrivateKeyTypes) -> bytes:
     if isinstance(key, rsa.RSAPrivateKey):
-        signature = key.sign(signed.encode(), padding.PKCS1v15(), hashes.SHA384())
-    else:
-        assert isinstance(key, ec.EllipticCurvePrivateKey)
-        r, s = decode_dss_signature(key.sign(signed.encode(), ec.ECDSA(hashes.SHA384())))
-        signature = r.to_bytes(48, "big") + s.to_bytes(48, "big")  # RFC 7518, 3.4
-    return f"{signed}.{_encoded(signature)}"
+        return key.sign(data, padding.PKCS1v15(), hashes.SHA384())
+    assert isinstance(key, ec.EllipticCurvePrivateKey)
+    r, s = decode_dss_signature(key.sign(data, ec.ECDSA(hashes.SHA384())))
+    return r.to_bytes(48, "big") + s.to_bytes(48, "big")  # RFC 7518, 3.4
 
 
 class TokenVerifier:
@@ -82,27 +83,30 @@ class TokenVerifier:
     def knows(self, token: str) -> bool:
         """Whether the token names one of the keys, or none: else the issuer may have a new one."""
         try:
-            kid = _part(token.partition(".")[0]).get("kid")
-        except TokenRefused:
+            kid = _parse_object(decode_base64url(token.partition(".")[0])).get("kid")
+        except MalformedTokenError:
             return True
         return kid is None or any(one.kid == kid for one in self._keys)
 
     def verify(self, token: str, now_s: int) -> Mapping[str, Any]:
-        """Its claims. Raises `TokenRefused`."""
-        if len(token) > TOKEN_BYTES_MAX or token.count(".") != 2:
-            raise TokenRefused("it is no signed token (JWT)")
-        head_text, claims_text, signature_text = token.split(".")
-        head = _part(head_text)
-        algorithm, kid = head.get("alg"), head.get("kid")
-        if algorithm not in ALGORITHMS or "crit" in head:
-            raise TokenRefused(f"its algorithm is none of {', '.join(ALGORITHMS)}")
-        signature, signed = _decoded(signature_text), f"{head_text}.{claims_text}".encode()
-        able = [one for one in self._keys if kid is None or one.kid == kid]
-        if not any(_is_signed(one, algorithm, signature, signed) for one in able):
-            raise TokenRefused("no key of its issuer has signed it")
-        claims = _part(claims_text)
+        """Verify a token and return its claims. Raises `TokenRefused`."""
+        try:
+            claims = self._signed_claims(UnverifiedToken(token, characters_max=TOKEN_BYTES_MAX))
+        except MalformedTokenError:
+            raise TokenRefused("it is no signed token (JWT)") from None
         self._check(claims, now_s)
         return claims
+
+    def _signed_claims(self, token: UnverifiedToken) -> Mapping[str, Any]:
+        header = _parse_object(token.header)
+        algorithm, kid = header.get("alg"), header.get("kid")
+        if algorithm not in ALGORITHMS or "crit" in header:
+            raise TokenRefused(f"its algorithm is none of {', '.join(ALGORITHMS)}")
+        signature = token.signature
+        candidates = [key for key in self._keys if kid is None or key.kid == kid]
+        if not any(_is_signed(key, algorithm, signature, token.signing_input) for key in candidates):
+            raise TokenRefused("no key of its issuer has signed it")
+        return _parse_object(token.claims)
 
     def _check(self, claims: Mapping[str, Any], now_s: int) -> None:
         if claims.get("iss") != self._issuer:
@@ -169,7 +173,7 @@ def _public_key(jwk: object) -> _PublicKey | None:
             key = ec.EllipticCurvePublicNumbers(_number(jwk["x"]), _number(jwk["y"]), curve).public_key()
         else:
             return None
-    except (KeyError, TypeError, ValueError, AttributeError, TokenRefused):
+    except (KeyError, TypeError, ValueError, AttributeError):
         return None
     return _PublicKey(str(jwk.get("kid", "")), str(jwk.get("alg", "")), key)
 
@@ -183,39 +187,28 @@ def public_jwk(key: PrivateKeyTypes, *, kid: str) -> dict[str, str]:
     else:
         assert isinstance(public, ec.EllipticCurvePublicKey)
         point = public.public_numbers()
-        x, y = (_encoded(one.to_bytes(48, "big")) for one in (point.x, point.y))
+        x, y = (base64url(one.to_bytes(48, "big")) for one in (point.x, point.y))
         parts = {"kty": "EC", "alg": "ES384", "crv": "P-384", "x": x, "y": y}
     return {**parts, "use": "sig", **({"kid": kid} if kid else {})}
 
 
-def _part(text: str) -> Mapping[str, Any]:
+def _parse_object(data: bytes) -> Mapping[str, Any]:
     try:
-        found = json.loads(_decoded(text))
+        parsed = json.loads(data)
     except (ValueError, RecursionError):
-        raise TokenRefused("it is no signed token (JWT)") from None
-    if not isinstance(found, dict):
-        raise TokenRefused("it is no signed token (JWT)")
-    return found
+        raise MalformedTokenError from None
+    if not isinstance(parsed, dict):
+        raise MalformedTokenError
+    return parsed
 
 
 def _json(value: Mapping[str, Any]) -> bytes:
     return json.dumps(value, separators=(",", ":")).encode()
 
 
-def _encoded(data: bytes) -> str:
-    return base64.urlsafe_b64encode(data).decode().rstrip("=")
-
-
-def _decoded(text: str) -> bytes:
-    try:
-        return base64.b64decode(text + "=" * (-len(text) % 4), altchars=b"-_", validate=True)
-    except (binascii.Error, ValueError):
-        raise TokenRefused("it is no signed token (JWT)") from None
-
-
 def _number(text: str) -> int:
-    return int.from_bytes(_decoded(text), "big")
+    return int.from_bytes(decode_base64url(text), "big")
 
 
 def _integer(value: int) -> str:
-    return _encoded(value.to_bytes((value.bit_length() + 7) // 8, "big"))
+    return base64url(value.to_bytes((value.bit_length() + 7) // 8, "big"))

@@ -17,7 +17,6 @@ from hypothesis import strategies as st
 
 from gateway.aio.clock import SystemClock
 from gateway.cluster.storage import server as grpc_server
-from gateway.cluster.storage.applications.tokens import base64url
 from gateway.cluster.storage.copy import StoreCopy
 from gateway.cluster.storage.health import HealthService
 from gateway.cluster.storage.http import message_pack
@@ -26,8 +25,9 @@ from gateway.cluster.storage.http.message_size import exceeds
 from gateway.cluster.storage.http.rpc_endpoint import RpcEndpoint
 from gateway.cluster.storage.limits import ANONYMOUS_BYTES_MAX, LIST_ITEMS_MAX, MESSAGE_BYTES_MAX
 from gateway.cluster.storage.storage_service import StorageService
+from gateway.core.jwt import base64url
+from tests.cluster.storage.applications.application_rig import in_loop
 from tests.cluster.storage.applications.site import Member
-from tests.cluster.storage.applications.test_administration import in_loop
 from tests.cluster.storage.store_engine import StoreEngine
 from tests.declared_limits import reaches
 from tests.patience import patience

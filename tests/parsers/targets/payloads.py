@@ -9,14 +9,15 @@ from typing import Any
 import cbor2
 import msgpack
 
-from gateway.cluster.storage.applications.tokens import Claims, WrongToken, base64url, sign
+from gateway.cluster.storage.applications.tokens import Claims, WrongToken, sign
 from gateway.cluster.storage.generated import storage_service_pb2 as storage
 from gateway.cluster.storage.http import message_pack
+from gateway.core.jwt import base64url
 from gateway.features.shadows import messages as shadows
 from gateway.pipeline.translate.payload import Format
-from tests.cluster.storage.applications.test_tokens import CLAIMS, KEY, checked
+from tests.cluster.storage.applications.application_rig import CLAIMS, KEY, checked
 from tests.parsers.entry import SEPARATOR, Entry, joined, text
-from tests.pipeline.translate.test_command import MAPS, TAGS, parse
+from tests.pipeline.translate.command_rig import MAPS, TAGS, parse
 
 COVERS = (
     "gateway/pipeline/translate/command.py",

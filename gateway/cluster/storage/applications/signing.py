@@ -7,7 +7,6 @@ is signed by it, and stays until the last one has ended.
 from __future__ import annotations
 
 import asyncio
-import base64
 import contextlib
 import secrets
 from collections.abc import Callable
@@ -16,7 +15,7 @@ from typing import Final
 import msgspec
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey, Ed25519PublicKey
 
-from gateway.cluster.storage.applications.tokens import ALGORITHM, CLOCK_WRONG_S, LIFE_S, base64url
+from gateway.cluster.storage.applications.tokens import ALGORITHM, CLOCK_WRONG_S, LIFE_S
 from gateway.cluster.storage.engine import Engine
 from gateway.cluster.storage.entries import KEYS
 from gateway.cluster.wire.changes import end_of
@@ -24,6 +23,7 @@ from gateway.cluster.wire.commands import Delete, Put, Transaction
 from gateway.core.clock import Clock
 from gateway.core.decoding import DECODE_ERRORS
 from gateway.core.errors import GatewayError
+from gateway.core.jwt import base64url, decode_base64url
 
 PREFIX: Final = KEYS + b"tokens/"
 RENEW_AFTER_MS: Final = 12 * 3_600_000
@@ -41,7 +41,7 @@ class PublishedKey(msgspec.Struct, frozen=True):
 
     def public(self) -> Ed25519PublicKey:
         """Raises `ValueError`."""
-        return Ed25519PublicKey.from_public_bytes(base64.urlsafe_b64decode(self.x + "="))
+        return Ed25519PublicKey.from_public_bytes(decode_base64url(self.x))
 
 
 _KEY: Final = msgspec.json.Decoder(PublishedKey)

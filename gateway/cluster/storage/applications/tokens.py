@@ -5,8 +5,6 @@ There is one algorithm, and nothing in a token chooses another one.
 
 from __future__ import annotations
 
-import base64
-import binascii
 from collections.abc import Callable
 from typing import Final
 
@@ -15,6 +13,7 @@ from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey, Ed25519PublicKey
 
 from gateway.core.decoding import DECODE_ERRORS
+from gateway.core.jwt import MalformedTokenError, UnverifiedToken, encode_token
 
 ALGORITHM: Final = "EdDSA"
 LIFE_S: Final = 600
@@ -52,28 +51,19 @@ _CLAIMS: Final = msgspec.json.Decoder(Claims)
 
 
 def sign(claims: Claims, key: Ed25519PrivateKey, key_id: str) -> str:
-    """The token."""
+    """Return a signed token with these claims."""
     header = _Header(alg=ALGORITHM, kid=key_id, typ="at+jwt")
-    text = f"{base64url(_ENCODER.encode(header))}.{base64url(_ENCODER.encode(claims))}"
-    return f"{text}.{base64url(key.sign(text.encode()))}"
+    return encode_token(header=_ENCODER.encode(header), claims=_ENCODER.encode(claims), sign=key.sign)
 
 
 def check(
     token: str, *, audience: str, key_of: Callable[[str], Ed25519PublicKey | None], now_s: float
 ) -> Claims:
-    """What it says, if all of it holds. `now_s`: since 1970. Raises `WrongToken`."""
-    head, body, signature = _parts_of(token)
-    key = key_of(_header_of(head).kid)
-    if key is None:
-        raise WrongToken("its key is not known")
+    """Verify a token and return its claims. `now_s` counts from 1970. Raises `WrongToken`."""
     try:
-        key.verify(_bytes_of(signature), f"{head}.{body}".encode())
-    except InvalidSignature:
-        raise WrongToken("its signature is wrong") from None
-    try:
-        claims = _CLAIMS.decode(_bytes_of(body))
-    except DECODE_ERRORS:
-        raise WrongToken("it lacks what our tokens say") from None
+        claims = _signed_claims(UnverifiedToken(token, characters_max=TOKEN_CHARACTERS_MAX), key_of)
+    except MalformedTokenError:
+        raise WrongToken("it is no JSON Web Token") from None
     if audience not in ([claims.aud] if isinstance(claims.aud, str) else claims.aud):
         raise WrongToken("it is for somebody else")
     if max(claims.iat, claims.nbf or 0) > now_s + CLOCK_WRONG_S:
@@ -85,23 +75,25 @@ def check(
     return claims
 
 
-def base64url(data: bytes) -> str:
-    """RFC 7515 §2: without padding."""
-    return base64.urlsafe_b64encode(data).rstrip(b"=").decode()
-
-
-def _parts_of(token: str) -> tuple[str, str, str]:
-    parts = token.split(".", 3) if len(token) <= TOKEN_CHARACTERS_MAX else []
-    if len(parts) != 3 or not token.isascii():
-        raise WrongToken("it is no JSON Web Token")
-    return parts[0], parts[1], parts[2]
-
-
-def _header_of(text: str) -> _Header:
+def _signed_claims(token: UnverifiedToken, key_of: Callable[[str], Ed25519PublicKey | None]) -> Claims:
+    key = key_of(_header_of(token).kid)
+    if key is None:
+        raise WrongToken("its key is not known")
     try:
-        header = _HEADER.decode(_bytes_of(text))
+        key.verify(token.signature, token.signing_input)
+    except InvalidSignature:
+        raise WrongToken("its signature is wrong") from None
+    try:
+        return _CLAIMS.decode(token.claims)
     except DECODE_ERRORS:
-        raise WrongToken("it is no JSON Web Token") from None
+        raise WrongToken("it lacks what our tokens say") from None
+
+
+def _header_of(token: UnverifiedToken) -> _Header:
+    try:
+        header = _HEADER.decode(token.header)
+    except DECODE_ERRORS:
+        raise MalformedTokenError from None
     if header.alg.lower() == "none":
         raise WrongToken("it is not signed")
     if header.alg != ALGORITHM:
@@ -109,10 +101,3 @@ def _header_of(text: str) -> _Header:
     if header.crit is not None or header.typ not in _TYPES:  # RFC 7515 §4.1.11
         raise WrongToken("it is of another kind")
     return header
-
-
-def _bytes_of(text: str) -> bytes:
-    try:
-        return base64.b64decode(text + "=" * (-len(text) % 4), altchars=b"-_", validate=True)
-    except (binascii.Error, ValueError):
-        raise WrongToken("it is no JSON Web Token") from None

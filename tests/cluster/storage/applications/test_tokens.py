@@ -17,18 +17,13 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from gateway.cluster.storage.applications.signing import PublishedKey, key_set
-from gateway.cluster.storage.applications.tokens import Claims, WrongToken, base64url, check, sign
+from gateway.cluster.storage.applications.tokens import Claims, WrongToken, sign
+from gateway.core.jwt import base64url
+from tests.cluster.storage.applications.application_rig import CLAIMS, KEY, NOW_S, checked
 from tests.peers import require
 
-NOW_S = 1_800_000_000
-KEY = Ed25519PrivateKey.from_private_bytes(bytes(range(32)))
 STRANGER = Ed25519PrivateKey.from_private_bytes(bytes(32))
-CLAIMS = {"iss": "plant", "sub": "mes", "aud": "plant", "iat": NOW_S, "exp": NOW_S + 600, "gen": 7}
 PEER = Path(__file__).with_name("peer")
-
-
-def checked(token: str, *, now_s: float = NOW_S) -> Claims:
-    return check(token, audience="plant", key_of={"k1": KEY.public_key()}.get, now_s=now_s)
 
 
 def jwk_of(key: Ed25519PrivateKey) -> dict[str, str]:
