@@ -1,16 +1,32 @@
-"""`gateway frames LINK`: what goes over a wire of a running gateway, in words."""
+"""`gateway frames`: the decoded traffic of a link of a running gateway."""
 
 from __future__ import annotations
 
 import time
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
-from gateway.pipeline.views.source import Frames, FrameView
+import click
+
+from gateway.terminal.parameters import parse_duration_ns
 from gateway.terminal.text import echo
-from gateway.terminal.watch import GatewayClient, interrupted_by_sigterm
+from gateway.terminal.url_option import url_option
+
+if TYPE_CHECKING:
+    from gateway.pipeline.views.source import Frames, FrameView
 
 LOOK_S: Final = 0.2
 _SIGNS: Final = {"sent": ">", "received": "<", "fault": "!"}
+
+
+@click.command(short_help="Print the traffic of a link.")
+@click.argument("link")
+@click.option("--for", "duration", default="60s", show_default=True, help="How long, at most 10m.")
+@click.option("--hex", "with_hex", is_flag=True, help="Add the bytes of each frame.")
+@url_option
+def frames(link: str, duration: str, with_hex: bool, url: str) -> None:  # noqa: FBT001 - as click hands it over
+    """Print the traffic of LINK of a running gateway in words, until Ctrl-C."""
+
+    raise SystemExit(show_frames(link, for_s=parse_duration_ns(duration) / 1e9, with_hex=with_hex, url=url))
 
 
 def show_frames(link: str, *, for_s: float, with_hex: bool, url: str) -> int:
@@ -18,6 +34,8 @@ def show_frames(link: str, *, for_s: float, with_hex: bool, url: str) -> int:
 
     Raises `LinkError` when nothing listens at `url`, `NotAGateway` when it refuses, as for an unknown link.
     """
+    from gateway.terminal.watch import GatewayClient, interrupted_by_sigterm
+
     client = GatewayClient(url)
     try:
         since = client.watch_frames(link, for_s=for_s).last

@@ -12,7 +12,7 @@ from typing import Final
 import click
 
 from gateway.cli.driver_commands import Commands, probe
-from gateway.cli.import_command import import_command
+from gateway.cli.importing import import_command
 from gateway.cli.validate import validate_command
 from gateway.core.errors import ConfigError, GatewayError
 from gateway.terminal.parameters import EXIT_CONFIG
@@ -21,42 +21,42 @@ from gateway.terminal.text import echo
 # Each is MODULE:NAME below gateway, imported on demand: a running gateway loads no other command.
 _COMMANDS: Final = {
     "alarms": "features.alarms.cli:alarms",
-    "app": "cluster.cli.app_cli:app",
+    "app": "cluster.cli.applications:app",
     "backup": "features.backup.cli:backup",
-    "block": "cli.operators_cli:block",
-    "check": "cli.check_cli:check",
+    "block": "cli.operators:block",
+    "check": "cli.check:check",
     "cluster": "cluster.cli.group:cluster",
-    "console": "cli.console_cli:console",
+    "console": "cli.console:console",
     "demo": "features.demo.cli:demo",
-    "documents": "features.documents.cli:documents",
+    "documents": "features.documents.cli.queues:documents",
     "explain": "features.explain.cli:explain",
     "fleet": "fleet.cli.group:fleet",
     "forecast": "features.forecasts.cli:forecast",
-    "frames": "cli.frames_cli:frames",
-    "history": "cli.history_cli:history",
-    "inhibit": "cli.operators_cli:inhibit",
-    "journal": "cli.journal_cli:journal",
-    "maps": "cli.maps_cli:maps_",
+    "frames": "cli.frames:frames",
+    "history": "cli.history:history",
+    "inhibit": "cli.operators:inhibit",
+    "journal": "cli.journal:journal",
+    "maps": "cli.maps:maps_",
     "patients": "features.documents.patients.cli:patients",
-    "plan": "cli.plan_cli:plan",
-    "points": "cli.points_cli:points",
-    "release": "cli.operators_cli:release",
-    "restore": "features.backup.cli:restore",
-    "run": "cli.run_cli:run",
+    "plan": "cli.plan:plan",
+    "points": "cli.points:points",
+    "release": "cli.operators:release",
+    "restore": "features.backup.cli:restore_command",
+    "run": "cli.run:run",
     "scan": "cli.driver_commands:scan",
-    "schema": "cli.schema_cli:schema",
-    "service": "cli.service_cli:service",
+    "schema": "cli.schema:schema",
+    "service": "cli.service:service",
     "shadow": "features.shadows.cli:shadow",
     "simulate": "cli.driver_commands:simulate",
-    "status": "cli.status_cli:status",
-    "storage": "cluster.cli.storage_cli:storage",
-    "substitute": "cli.operators_cli:substitute",
-    "support": "cli.support_cli:support",
-    "test-maps": "cli.maps_cli:test_maps",
-    "uplinks": "cli.uplinks_cli:uplinks",
-    "user": "cli.users_cli:user",
-    "watch": "cli.watch_cli:watch",
-    "what-if": "features.explain.cli_what_if:what_if",
+    "status": "cli.status:status",
+    "storage": "cluster.cli.storage:storage",
+    "substitute": "cli.operators:substitute",
+    "support": "cli.support:support",
+    "test-maps": "cli.maps:test_maps",
+    "uplinks": "cli.uplinks:uplinks",
+    "user": "cli.user:user",
+    "watch": "cli.watch:watch",
+    "what-if": "features.explain.cli:what_if_command",
 }
 
 

@@ -1,33 +1,75 @@
-"""`gateway maps` and `gateway test-maps`: what there is, what is in it, and whether its cases hold."""
+"""`gateway maps` and `gateway test-maps`: list, show and test device maps and document maps."""
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
-from rich.table import Table
+import click
 
-from gateway.config.cases import DIRECTORY, case_files
-from gateway.config.document_maps import DocumentMaps
-from gateway.config.documents import is_document_map
-from gateway.config.files import MAIN_FILE
-from gateway.config.maps import OWN_DIRECTORY, MapFile, Maps, load_map
-from gateway.config.site import TagSpec
 from gateway.core.errors import ConfigError, GatewayError
-from gateway.pipeline.maps.difference import summary_line
-from gateway.pipeline.maps.document_cases import check_document_map
-from gateway.pipeline.maps.site_cases import check_site
-from gateway.pipeline.maps.trial import Trial, run_cases, try_map, untested
-from gateway.pipeline.plan.kinds import kinds
-from gateway.terminal.console import Console
+from gateway.terminal.parameters import configuration
 from gateway.terminal.text import echo
 
+if TYPE_CHECKING:
+    from gateway.config.maps import MapFile, Maps
+    from gateway.config.site import TagSpec
+    from gateway.pipeline.maps.coverage import MapCoverage
+    from gateway.pipeline.maps.trial import Trial
+
+_MAPS_CONFIG: Final = click.option(
+    "--config",
+    type=click.Path(path_type=Path),
+    metavar="DIR",
+    help="Configuration with maps of its own. Default: this directory, else /etc/edge-gateway.",
+)
 _EXAMPLES: Final = {"document": "from a source", "computed": "computed"}
+
+
+@click.command("maps", short_help="List the device maps that `use:` takes.")
+@click.argument("name", required=False)
+@click.argument("files", metavar="[FILE]...", nargs=-1, type=click.Path(dir_okay=False, path_type=Path))
+@_MAPS_CONFIG
+def maps_(name: str | None, files: tuple[Path, ...], config: Path | None) -> None:
+    """List the device maps that `use:` takes, or show the device map or document map called NAME.
+
+    With FILEs, list the places in these documents that the map NAME does not carry over. The exit code is 1
+    if it drops a place that it does not list as ignored, or refuses a document.
+    """
+
+    where = configuration(config)
+    if name is None:
+        print_maps(where)
+    elif files:
+        raise SystemExit(print_coverage(name, files, where))
+    elif not is_device_map(name, where) and (path := find_document_map(name, where)):
+        print_document_map(path)
+    else:
+        print_map(name, where)
+
+
+@click.command("test-maps", short_help="Run the test cases of maps and of a configuration.")
+@click.argument("names", metavar="[DIR|NAME|FILE.yaml]...", nargs=-1)
+@_MAPS_CONFIG
+def test_maps(names: tuple[str, ...], config: Path | None) -> None:
+    """Run the test cases of a configuration (without devices and brokers), of a map, or of a single file.
+
+    Default: all maps, and the configuration in this directory. The exit code is 1 if a case fails.
+    """
+
+    raise SystemExit(check_cases(names, configuration(config)))
 
 
 def print_maps(config: Path) -> None:
     """One line for each map that the configuration in `config` can use."""
+    from rich.table import Table
+
+    from gateway.config.maps import load_map
+    from gateway.pipeline.maps.trial import try_map
+    from gateway.terminal.console import Console
+
     maps = _maps(config)
     table = Table(box=None, pad_edge=False, header_style="bold")
     table.add_column("name", no_wrap=True, min_width=max(map(len, maps.paths), default=0))
@@ -65,6 +107,11 @@ def is_device_map(name: str, config: Path) -> bool:
 
 def print_map(name: str, config: Path) -> None:
     """One map: where it is from, what to know, and its tags."""
+    from rich.table import Table
+
+    from gateway.pipeline.maps.trial import try_map
+    from gateway.terminal.console import Console
+
     trial = try_map(_named(name, config))
     one = trial.map
     echo(f"{one.name}: {one.about.maker} {one.about.model}")
@@ -97,6 +144,15 @@ def print_map(name: str, config: Path) -> None:
 
 def check_cases(names: Sequence[str], config: Path) -> int:
     """Run the cases of the sites, maps and files named, else of all maps and `config`; 1 where one fails."""
+    from gateway.config.cases import DIRECTORY, case_files
+    from gateway.config.document_maps import DocumentMaps
+    from gateway.config.documents import is_document_map
+    from gateway.config.files import MAIN_FILE
+    from gateway.config.maps import OWN_DIRECTORY
+    from gateway.pipeline.maps.document_cases import check_document_map
+    from gateway.pipeline.maps.site_cases import check_site
+    from gateway.pipeline.plan.kinds import kinds
+
     documents = DocumentMaps(config, kinds().maps).paths
     if not names:
         failed = _check_maps((), config) + sum(map(check_document_map, documents.values()))
@@ -120,6 +176,10 @@ def check_cases(names: Sequence[str], config: Path) -> int:
 
 def _check_maps(names: Sequence[str], config: Path) -> int:
     """How many cases do not hold."""
+    from gateway.config.maps import load_map
+    from gateway.pipeline.maps.difference import summary_line
+    from gateway.pipeline.maps.trial import run_cases, try_map, untested
+
     maps = _maps(config)
     files = [_named(name, config) for name in names] or [load_map(path) for path in maps.paths.values()]
     failed = 0
@@ -143,10 +203,16 @@ def _missing(trial: Trial, missing: Sequence[str]) -> str:
 
 
 def _maps(config: Path) -> Maps:
+    from gateway.config.files import MAIN_FILE
+    from gateway.config.maps import Maps
+    from gateway.pipeline.plan.kinds import kinds
+
     return Maps.of_site(config / MAIN_FILE if config.is_dir() else config, kinds().maps)
 
 
 def _named(name: str, config: Path) -> MapFile:
+    from gateway.config.maps import load_map
+
     if name.endswith(".yaml"):
         return load_map(Path(name))
     maps = _maps(config)
@@ -193,3 +259,99 @@ def _write(write: Any) -> str:
     low, high = write.min, write.max
     ends = [f"{end:g}" if end is not None else "" for end in (low, high)]
     return "yes" if low is None and high is None else " to ".join(ends).strip()
+
+
+def find_document_map(name: str, config: Path) -> Path | None:
+    """Return the file of the document map with this name or path, if there is one."""
+    from gateway.config.documents import is_document_map
+
+    if name.endswith(".yaml"):
+        return Path(name) if is_document_map(Path(name)) else None
+    return _paths(config).get(name)
+
+
+def print_document_map(path: Path) -> None:
+    """Print a map's sources, its notes, and the places that it ignores."""
+    from gateway.config.documents import load_document_map
+
+    one = load_document_map(path)
+    echo(f"{path.stem}: {one.about.title}")
+    echo(f"file     {path}")
+    _print_section("sources", [f"{source.title}: {source.address}" for source in one.about.sources])
+    _print_section("notes", one.about.notes)
+    lines = []
+    for entry in one.shared.ignored:
+        parts = f" (parts {' '.join(entry.parts)})" if entry.parts else ""
+        when = "".join(f" if {place} is {' or '.join(texts)}" for place, texts in entry.when.items())
+        lines += [" ".join(entry.at) + parts + when, f"  {entry.why}"]
+    _print_section("ignored", lines or ["the map lists nothing"])
+
+
+def print_coverage(name: str, files: Sequence[Path], config: Path) -> int:
+    """Print the places that a map does not carry over, never their values. Return the exit code."""
+    from gateway.config.documents import load_document_map
+    from gateway.pipeline.maps.coverage import MapCoverage
+    from gateway.pipeline.translate.faults import nearest
+
+    path = find_document_map(name, config)
+    if path is None:
+        raise GatewayError(f"no map '{name}' for documents{nearest(name, _paths(config))}")
+    coverage = MapCoverage(load_document_map(path), systems=_systems(config))
+    is_complete = True
+    for file in files:
+        try:
+            documents = coverage.translator.kind.split(file.read_bytes())
+        except OSError as error:
+            raise GatewayError(f"{file}: {error.strerror}") from None
+        for number, data in enumerate(documents, 1):
+            title = f"{file}, document {number}" if len(documents) > 1 else str(file)
+            is_complete &= _print_document(coverage, title, data)
+    return 0 if is_complete else 1
+
+
+def _print_document(coverage: MapCoverage, title: str, data: bytes) -> bool:
+    from gateway.pipeline.maps.coverage import Outcome
+
+    try:
+        if not coverage.translator.takes(data):
+            echo(f"{title}: the map does not apply to it")
+            return True
+        findings = coverage.check(data)
+    except ValueError as error:
+        echo(f"{title}: refused: {error}")
+        return False
+    counts = Counter(finding.outcome for finding in findings)
+    echo(f"{title}: {', '.join(f'{counts[outcome]} {outcome.value}' for outcome in Outcome)}")
+    by_reason: dict[str, list[str]] = {}
+    for value, outcome, why in findings:
+        if outcome is not Outcome.CARRIED:
+            by_reason.setdefault(why, []).append(value.place)
+    if dropped := by_reason.pop("", None):
+        _print_section("dropped", [" ".join(dropped)])
+    lines = [line for why, places in by_reason.items() for line in (" ".join(places), f"  {why}")]
+    _print_section("ignored", lines)
+    return not dropped
+
+
+def _print_section(title: str, lines: Sequence[str]) -> None:
+    for index, line in enumerate(lines):
+        echo(f"{'' if index else title:8} {line}")
+
+
+def _paths(config: Path) -> dict[str, Path]:
+    from gateway.config.document_maps import DocumentMaps
+    from gateway.pipeline.plan.kinds import kinds
+
+    return DocumentMaps(config if config.is_dir() else config.parent, kinds().maps).paths
+
+
+def _systems(config: Path) -> dict[str, str]:
+    """Return `documents.systems` of the configuration, if there is one."""
+    from gateway.config.files import MAIN_FILE
+    from gateway.config.load import load
+    from gateway.pipeline.plan.kinds import kinds
+
+    if not (config / MAIN_FILE if config.is_dir() else config).is_file():
+        return {}
+    documents = load(config, kinds()).documents
+    return {} if documents is None else dict(documents.systems)

@@ -8,7 +8,7 @@ from typing import Final
 
 import msgspec
 
-from gateway.cli.service import (
+from gateway.cli.service_install import (
     CONSOLE_STATE,
     CONSOLE_UNIT,
     ENROL_UNIT,

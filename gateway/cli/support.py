@@ -1,38 +1,31 @@
-"""`gateway support`: what somebody who helps from afar has to see, in one file and without secrets."""
+"""`gateway support`: everything that remote support needs, in one file and without secrets."""
 
 from __future__ import annotations
 
-import http.client
 import os
 import platform
 import shutil
-import subprocess
 import sys
-import tempfile
 import time
-import zipfile
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from functools import partial
 from importlib.metadata import distributions
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
-from gateway.config.credentials import FOLDER, PREFIX, SERVICE_CREDENTIALS
-from gateway.config.files import main_file
-from gateway.config.hidden_secrets import STARS
-from gateway.config.inline_secrets import find_secrets, replace_secrets
-from gateway.config.inventory import Inventory, read_inventory
-from gateway.config.known_secrets import hide_known, secret_values
-from gateway.config.whole_file import SECRET_BYTES_MAX, read_regular, read_whole
+import click
+
 from gateway.core.errors import ConfigError, GatewayError
-from gateway.disk.gateway_user import GatewayUser
-from gateway.disk.root_reads import DENIED, RootReads
 from gateway.disk.state_directory import INSTALLED_CONFIG, usual_state
-from gateway.features.backup.cli_output import configuration
-from gateway.pipeline.plan.kinds import kinds
-from gateway.terminal.http_client import open_connection
+from gateway.terminal.parameters import config_option, configuration
 from gateway.terminal.text import echo
+from gateway.terminal.url_option import url_option
+
+if TYPE_CHECKING:
+    from gateway.config.inventory import Inventory
+    from gateway.disk.gateway_user import GatewayUser
+    from gateway.disk.root_reads import RootReads
 
 ANSWERS: Final = {
     "status.json": "/v1/status",
@@ -57,8 +50,25 @@ the same before you send it to somebody: it has names, addresses and values of t
 """
 
 
+@click.command(short_help="Pack everything that remote support needs, without secrets.")
+@click.argument("file", type=click.Path(path_type=Path, dir_okay=False))
+@config_option
+@url_option
+def support(file: Path, config: Path | None, url: str) -> None:
+    """Pack status, logs, versions and configuration into FILE (zip), without passwords and keys."""
+
+    write_support(file, config=config, url=url)
+
+
 def write_support(file: Path, *, config: Path | None, url: str) -> None:
     """Pack it into `file`, a zip archive. What cannot be had is said in it. Raises `GatewayError`."""
+    import zipfile
+
+    from gateway.config.inventory import Inventory, read_inventory
+    from gateway.config.known_secrets import hide_known, secret_values
+    from gateway.disk.root_reads import DENIED, RootReads
+    from gateway.pipeline.plan.kinds import kinds
+
     where = configuration(config)
     missing: list[str] = []
     names: list[str] = []
@@ -117,6 +127,10 @@ def _versions() -> Part:
 
 def _answers(url: str) -> Part:
     """Of the running gateway, one connection for each: a page that fails does not cost the others."""
+    import http.client
+
+    from gateway.terminal.http_client import open_connection
+
     for name, path in ANSWERS.items():
         connection, base = open_connection(url, timeout_s=ANSWER_TIMEOUT_S)
         try:
@@ -130,6 +144,9 @@ def _answers(url: str) -> Part:
 
 def _configuration(where: Path, inventory: Inventory | ConfigError, reads: RootReads) -> Part:
     """The files that are read as YAML, and what `gateway check` says. Nothing that they only name."""
+    from gateway.config.files import main_file
+    from gateway.config.inventory import Inventory
+
     files: tuple[Path, ...] = (main_file(where),)
     if isinstance(inventory, Inventory):
         files = inventory.files
@@ -146,6 +163,8 @@ def _configuration(where: Path, inventory: Inventory | ConfigError, reads: RootR
 
 def _check(where: Path, reads: RootReads) -> bytes | Exception:
     """Run `gateway check`. Its errors quote files, so root runs it as the gateway's user."""
+    from gateway.config.files import main_file
+
     command = (sys.executable, "-P", "-m", "gateway.cli.main", "check", str(where))
     if not reads.user.is_another:
         return _output(*command)
@@ -159,6 +178,11 @@ def _check(where: Path, reads: RootReads) -> bytes | Exception:
 @contextmanager
 def _handed_credentials(home: Path, reads: RootReads) -> Iterator[str]:
     """Yield a directory like the one in which systemd hands root's credentials to the gateway."""
+    import tempfile
+
+    from gateway.config.credentials import FOLDER, PREFIX, SERVICE_CREDENTIALS
+    from gateway.config.whole_file import SECRET_BYTES_MAX, read_regular
+
     files: dict[str, bytes] = {}
     running = [("", SERVICE_CREDENTIALS)] if home.absolute() == INSTALLED_CONFIG else []
     for prefix, source in (*running, (PREFIX, home / FOLDER)):
@@ -176,6 +200,11 @@ def _handed_credentials(home: Path, reads: RootReads) -> Iterator[str]:
 
 
 def _without_secrets(path: Path, reads: RootReads) -> bytes:
+    from gateway.config.hidden_secrets import STARS
+    from gateway.config.inline_secrets import find_secrets, replace_secrets
+    from gateway.config.whole_file import read_whole
+    from gateway.pipeline.plan.kinds import kinds
+
     with reads.applied():
         text = read_whole(path).decode(errors="surrogateescape")
     hidden = replace_secrets(text, find_secrets(text, kinds()), lambda _: STARS)
@@ -198,6 +227,8 @@ def _output(
     *command: str, user: GatewayUser | None = None, env: dict[str, str] | None = None
 ) -> bytes | Exception:
     """Both outputs of a command; its exit code is part of what it says."""
+    import subprocess
+
     if shutil.which(command[0]) is None:
         return GatewayError(f"{command[0]} is not there")
     try:

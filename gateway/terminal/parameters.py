@@ -17,6 +17,16 @@ config_option: Final = click.option(
 )
 
 
+def configuration(given: Path | None) -> Path:
+    """Return the value of `--config`, or its default: this directory, else that of the installed service."""
+    from gateway.config.files import MAIN_FILE
+    from gateway.disk.state_directory import INSTALLED_CONFIG
+
+    if given is not None:
+        return given
+    return Path() if Path(MAIN_FILE).exists() else INSTALLED_CONFIG
+
+
 def parse_duration_ns(text: str) -> int:
     """A duration such as 10ms. Raises `click.BadParameter`."""
     from pydantic_core import PydanticCustomError

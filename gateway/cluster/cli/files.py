@@ -19,7 +19,7 @@ from gateway.aio.control_socket import SOCKET
 from gateway.aio.exchange import ResponseTooLarge
 from gateway.api.answers import Refusal
 from gateway.cluster.api import FILES, Applied
-from gateway.cluster.cli.cluster_client import put_key, said
+from gateway.cluster.cli.store import put_key, said
 from gateway.cluster.wire.commands import VALUE_BYTES_MAX
 from gateway.cluster.wire.files import ANY_TYPE, FILE_BYTES_MAX, FileReference
 from gateway.core.errors import GatewayError

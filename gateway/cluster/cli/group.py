@@ -7,7 +7,7 @@ from typing import BinaryIO, Final
 
 import click
 
-from gateway.cluster.cli import agreement_cli, conflicts_cli, drain_cli, sites_cli
+from gateway.cluster.cli import agreement, conflicts, drain, sites
 from gateway.terminal.control_options import state_option
 from gateway.terminal.text import echo, write_out
 
@@ -76,7 +76,7 @@ def ask(config: Path, secret: Path, name: str, value: str | None) -> None:
 @_STATE
 def status(state: Path | None) -> None:
     """Show which members take part, who leads, and how many more may fail."""
-    from gateway.cluster.cli.cluster_client import show
+    from gateway.cluster.cli.store import show
 
     for line in show(state):
         echo(line)
@@ -92,8 +92,8 @@ def get(key: str, as_json: bool, output: Path | None, state: Path | None) -> Non
 
     `PREFIX*` shows a line for each key that begins with PREFIX, with the revision of its last change.
     """
-    from gateway.cluster.cli.cluster_client import get_json, get_key, get_keys
     from gateway.cluster.cli.files import get_file, is_file, show_file
+    from gateway.cluster.cli.store import get_json, get_key, get_keys
 
     if output is not None:
         echo(get_file(key, output, state))
@@ -119,8 +119,8 @@ def put(
     key: str, value: str | None, file: BinaryIO | None, content_type: str | None, state: Path | None
 ) -> None:
     """Set KEY to VALUE, or to what is in a file. When the command ends, a majority has it on disk."""
-    from gateway.cluster.cli.cluster_client import put_key
     from gateway.cluster.cli.files import put_file
+    from gateway.cluster.cli.store import put_key
 
     if (value is None) == (file is None):
         raise click.UsageError(
@@ -134,7 +134,7 @@ def put(
 @_STATE
 def delete(key: str, state: Path | None) -> None:
     """Remove KEY. When the command ends, a majority has removed it."""
-    from gateway.cluster.cli.cluster_client import change
+    from gateway.cluster.cli.store import change
 
     echo(change("DELETE", f"/keys/{key}", state))
 
@@ -165,7 +165,7 @@ def watch(keys: str, from_revision: int | None, as_json: bool, state: Path | Non
 @_STATE
 def transfer(member: int, state: Path | None) -> None:
     """Make MEMBER lead. Run this on the current leader."""
-    from gateway.cluster.cli.cluster_client import change
+    from gateway.cluster.cli.store import change
 
     echo(change("PUT", "", state, do="transfer", member=str(member)))
 
@@ -178,7 +178,7 @@ def remove(member: int, state: Path | None) -> None:
 
     With `algorithm: pbft`, run it on one gateway after the other until enough of them agree.
     """
-    from gateway.cluster.cli.cluster_client import change
+    from gateway.cluster.cli.store import change
 
     echo(change("PUT", "", state, do="remove", member=str(member)))
 
@@ -199,7 +199,7 @@ def snapshot(file: Path, state: Path | None, *, from_disk: bool) -> None:
 
         echo(save_from_disk(file, state or usual_state()))
         return
-    from gateway.cluster.cli.cluster_client import save_snapshot
+    from gateway.cluster.cli.store import save_snapshot
 
     echo(save_snapshot(file, state))
 
@@ -227,5 +227,5 @@ def demo(seconds: str | None, *, doubting: bool) -> None:
     raise SystemExit(cluster_demo(None if seconds is None else duration_ns(seconds) / 1e9, cast=cast))
 
 
-for command in (*sites_cli.COMMANDS, *conflicts_cli.COMMANDS, *agreement_cli.COMMANDS, *drain_cli.COMMANDS):
+for command in (*sites.COMMANDS, *conflicts.COMMANDS, *agreement.COMMANDS, *drain.COMMANDS):
     cluster.add_command(command)

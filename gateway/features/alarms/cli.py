@@ -2,19 +2,24 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import click
+import msgspec
 
 from gateway.terminal.control_options import BY_OPTION, JSON_OPTION, Command, state_option
-from gateway.terminal.text import tell_done, write_out
+from gateway.terminal.text import table, tell_done, write_out
+
+if TYPE_CHECKING:
+    from gateway.features.alarms.api import AlarmList, AlarmView
 
 _STATE: Final = state_option("directory")
 _NAMES: Final = click.argument("names", metavar="NAME...", nargs=-1, required=True)
 _WHY: Final = click.option("--why", default="", help="A comment, in a few words.")
 _REASON: Final = click.option("--why", required=True, help="The reason, in a few words.")
+_MISSING: Final = "this gateway has no alarms: see `alarm` of tags in its configuration"
 
 
 def _person(command: Command, why: Callable[[Command], Command] = _WHY) -> Command:
@@ -38,8 +43,6 @@ def alarms(context: click.Context, as_json: bool, directory: Path | None) -> Non
     alarms, and `*` for any text: 'tank-*'.
     """
     if context.invoked_subcommand is None:
-        from gateway.features.alarms.cli_client import listed
-
         write_out("\n".join(listed(directory, as_json=as_json)))
 
 
@@ -94,7 +97,55 @@ def in_service(names: tuple[str, ...], **person: Any) -> None:
 
 
 def _ask(action: str, names: tuple[str, ...], person: dict[str, Any], **fields: str) -> None:
-    from gateway.features.alarms.cli_client import ask
 
     directory = person.pop("directory")
     tell_done(*ask(action, names, directory, {**person, **fields}))
+
+
+def listed(state: Path | None, *, as_json: bool) -> Iterator[str]:
+    """The list of alarms, a line each. Raises `GatewayError`."""
+    from gateway.features.alarms.api import PATH, AlarmList
+    from gateway.terminal.control_client import call
+
+    body = call("GET", PATH, state, {}, missing=_MISSING)
+    found = msgspec.json.decode(body, type=AlarmList)
+    if as_json:
+        yield from (msgspec.json.encode(one).decode() for one in found.alarms)
+    else:
+        yield from lines_of(found)
+
+
+def lines_of(found: AlarmList) -> Iterator[str]:
+    """For people: those that are silenced are at the end."""
+    if found.flood:
+        yield "A flood of alarms: look at the urgent ones first."
+    if not found.alarms:
+        yield "no alarms"
+        return
+    heard, silenced = found.parts()
+    head = ("PRIORITY", "SINCE", "STATE", "NAME", "VALUE", "TEXT")
+    yield from table([head, *map(_row, (*heard, *silenced))])
+
+
+def _row(one: AlarmView) -> tuple[str, ...]:
+    cells = (one.priority, one.since, one.state, one.name, one.value_text(), one.notes())
+    return tuple([" ".join(text.split()) for text in cells])  # a device's text may have several lines
+
+
+def ask(
+    action: str, names: Sequence[str], state: Path | None, fields: Mapping[str, str]
+) -> tuple[list[str], tuple[str, ...]]:
+    """Have something done: what is so now, and why some were refused. Raises `GatewayError`."""
+    from gateway.features.alarms.api import PATH, AlarmsDone
+    from gateway.terminal.control_client import call
+
+    given = {name: text for name, text in fields.items() if text}
+    done = msgspec.json.decode(
+        call("PUT", PATH, state, {"do": action, "name": names, **given}, missing=_MISSING), type=AlarmsDone
+    )
+    return [_said(one) for one in done.alarms], done.refused
+
+
+def _said(one: AlarmView) -> str:
+    until = f" until {one.shelved_until}" if one.shelved_until else ""
+    return f"{one.name} is {one.state}{until}"

@@ -1,13 +1,23 @@
-"""`gateway backup` and `gateway restore` on the command line."""
+"""`gateway backup` and `gateway restore`."""
 
 from __future__ import annotations
 
+import os
+from collections.abc import Sequence
+from datetime import UTC, datetime
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 import click
 
-from gateway.terminal.parameters import config_option
+from gateway.disk.state_directory import usual_state
+from gateway.terminal.parameters import config_option, configuration
+from gateway.terminal.password import ask_passphrase, read_passphrase
+from gateway.terminal.text import echo
+
+if TYPE_CHECKING:
+    from gateway.features.backup.archive import Head
+    from gateway.features.backup.restore import Restored
 
 _STATE_OPTION: Final = click.option(
     "--state",
@@ -23,6 +33,9 @@ _PASSPHRASE_FILE: Final = click.option(
     metavar="FILE",
     help="Passphrase of an encrypted backup, as a line of text. Default: it is asked for.",
 )
+NICE: Final = 10  # the gateway's work goes first
+PASSPHRASE_CHARACTERS_MIN: Final = 8
+PERSONAL: Final = "documents and patients"
 
 
 @click.command(short_help="Copy configuration, journal and audit into one file.")
@@ -45,7 +58,6 @@ def backup(
     is_list: bool,  # noqa: FBT001
 ) -> None:
     """Copy configuration, journal and audit into FILE. The gateway can keep running."""
-    from gateway.features.backup.cli_output import back_up, list_backup
 
     if is_list:
         list_backup(file, passphrase_file=passphrase_file)
@@ -61,7 +73,7 @@ def backup(
         )
 
 
-@click.command(short_help="Restore a backup.")
+@click.command("restore", short_help="Restore a backup.")
 @click.argument("file", type=click.Path(path_type=Path), required=False)
 @config_option
 @_STATE_OPTION
@@ -70,7 +82,7 @@ def backup(
 @click.option("--finish", "is_finish", is_flag=True, help="Only finish an interrupted restore.")
 @click.option("--no-check", is_flag=True, help="Restore even if the gateway will not start.")
 @click.option("--finish-reset", is_flag=True, help="Only finish a factory reset, where that needs root.")
-def restore(
+def restore_command(
     file: Path | None,
     config: Path | None,
     state: Path | None,
@@ -81,7 +93,6 @@ def restore(
     finish_reset: bool,  # noqa: FBT001
 ) -> None:
     """Restore configuration and state from the backup FILE. The gateway must be stopped."""
-    from gateway.features.backup.cli_output import finish_factory_reset, put_back
 
     if finish_reset:
         finish_factory_reset(config=config, state=state)
@@ -95,3 +106,205 @@ def restore(
         is_checked=not no_check,
         passphrase_file=passphrase_file,
     )
+
+
+def back_up(
+    file: Path,
+    *,
+    config: Path | None,
+    state: Path | None,
+    with_secrets: bool,
+    encrypt: bool = False,
+    with_objects: bool = False,
+    passphrase_file: Path | None = None,
+) -> None:
+    """Make one and say what is in it. `encrypt`: the passphrase is asked for, if no file has it."""
+    from gateway.features.backup.save import save
+    from gateway.pipeline.status.own_version import own_version
+
+    passphrase = _new_passphrase(file, passphrase_file) if encrypt or passphrase_file else ""
+    os.nice(NICE)
+    where = configuration(config)
+    saved = save(
+        file,
+        config=where,
+        state=state or usual_state(where),
+        with_secrets=with_secrets,
+        version=own_version(),
+        passphrase=passphrase,
+        with_objects=with_objects,
+    )
+    echo(
+        f"{file}: {saved.head.gateway or 'a gateway'}, epoch {saved.head.epoch}: "
+        f"{saved.config_files} configuration files, {saved.state_files} state files, "
+        f"{size_text(saved.raw_bytes)} in {size_text(saved.size)}"
+    )
+    if passphrase:
+        echo("it is encrypted: without its passphrase nobody can restore it")
+    elif with_secrets:
+        echo("it holds secrets: keep it as you keep them")
+    _say_secrets(saved.head)
+    if saved.head.has_console is not False and not saved.has_console_certificate:
+        echo("the console's certificate and authority are not in it: they need --with-secrets, as root")
+    if with_objects:
+        echo(f"objects of the storage platform: {size_text(saved.objects.size)}")
+    if saved.objects.damaged:
+        echo(f"warning: {saved.objects.damaged} damaged chunks of objects are not in {file}", err=True)
+    if saved.head.objects_left_out:
+        echo(f"warning: {_objects(saved.head)} are not in {file}: use --with-objects", err=True)
+    if saved.head.personal:
+        echo(
+            f"warning: {PERSONAL} are not in {file}, because it is not encrypted: use --encrypt, or"
+            " --passphrase-file",
+            err=True,
+        )
+
+
+def _new_passphrase(file: Path, passphrase_file: Path | None) -> str:
+    from gateway.features.backup.archive import BackupError
+
+    found = read_passphrase(passphrase_file) if passphrase_file else ask_passphrase(file, is_new=True)
+    if len(found) < PASSPHRASE_CHARACTERS_MIN:
+        raise BackupError(
+            f"found a passphrase of {len(found)} characters, expected {PASSPHRASE_CHARACTERS_MIN} at least:"
+            " no backup was made"
+        )
+    return found
+
+
+def _passphrase(file: Path, passphrase_file: Path | None) -> str:
+    """Of a backup that is there; empty where it needs none."""
+    from gateway.features.backup.encryption import is_encrypted
+
+    try:
+        if not is_encrypted(file):
+            return ""
+    except OSError:  # said by who reads it
+        return ""
+    return read_passphrase(passphrase_file) if passphrase_file else ask_passphrase(file)
+
+
+def list_backup(file: Path, *, passphrase_file: Path | None = None) -> None:
+    """What is in one, after all of it was read and found sound."""
+    from gateway.features.backup.restore import verify
+
+    read = verify(file, passphrase=_passphrase(file, passphrase_file))
+    assert read.manifest is not None
+    head = read.head
+    echo(f"gateway  {head.gateway or '-'}")
+    echo(f"made     {_time(head.created_ns)} by version {head.version}")
+    echo(f"epoch    {head.epoch}")
+    echo(f"journal  {head.journal_directory or 'in the state directory'}")
+    items = read.manifest.files
+    echo(f"files    {len(items)}, {size_text(sum(item.size for item in items))}, all sound\n")
+    for item in items:
+        echo(f"{item.size:>12,}  {item.mode:03o}  {item.name}")
+    _say_secrets(head)
+    _say_data_left_out(head)
+
+
+def put_back(
+    file: Path | None,
+    *,
+    config: Path | None,
+    state: Path | None,
+    force: bool,
+    is_finish: bool,
+    is_checked: bool = True,
+    passphrase_file: Path | None = None,
+) -> None:
+    """Restore, or finish one that was stopped."""
+    from gateway.features.backup.archive import BackupError
+    from gateway.features.backup.restore import CannotStart, Check, restore
+    from gateway.features.backup.swap import finish_if_begun
+
+    where = configuration(config)
+    to_state = state or usual_state(where)
+    if is_finish:
+        intent = finish_if_begun(to_state)
+        echo("nothing to finish" if intent is None else f"the restore of {intent.backup} is finished")
+        return
+    if file is None:
+        raise BackupError("which backup? gateway restore FILE")
+    passphrase = _passphrase(file, passphrase_file)
+    check = Check.REPAIRABLE if is_checked else Check.NONE
+    try:
+        done = restore(file, config=where, state=to_state, force=force, passphrase=passphrase, check=check)
+    except CannotStart as error:
+        raise CannotStart(
+            f"{error}\nTo restore it anyway and correct it afterwards, add --no-check."
+        ) from error
+    _say_restored(done)
+
+
+def finish_factory_reset(*, config: Path | None, state: Path | None) -> None:
+    """Do root's part of a factory reset, if the gateway has requested it."""
+    from gateway.features.backup.archive import BackupError
+    from gateway.features.backup.as_delivered import finish_reset
+
+    where = configuration(config)
+    faults = finish_reset(where, state or usual_state(where))
+    if faults:
+        raise BackupError("\n  ".join(["the factory reset could not delete:", *faults]))
+    echo("nothing to finish" if faults is None else "the factory reset is finished")
+
+
+def _say_restored(done: Restored) -> None:
+    _say_list(
+        f"{done.head.gateway or 'a gateway'}, as of {_time(done.head.created_ns)}, is back:", done.places
+    )
+    _say_list("what was there before, until you remove it:", done.aside)
+    _say_list("secrets of this machine that the backup does not contain, and that stay:", done.kept)
+    echo(f"the next run's epoch is {done.epoch}, above every one used before")
+    for member, path in done.head.outside.items():
+        echo(f"{path} stood outside of the configuration: it is in {member} there, put it back yourself")
+    if done.has_console_certificate:
+        echo("restart the console, so that it uses the restored certificate")
+    _say_data_left_out(done.head)
+    _say_list("still missing:", done.missing)
+    for warning in done.warnings:
+        echo(f"warning: {warning}", err=True)
+    _say_list("warning: the gateway will not start until you correct this:", done.errors, err=True)
+
+
+def _say_list(title: str, lines: Sequence[str], *, err: bool = False) -> None:
+    if lines:
+        echo("\n  ".join([title, *lines]), err=err)
+
+
+def _say_data_left_out(head: Head) -> None:
+    if head.personal:
+        echo(f"{PERSONAL} are not in it, because it was not encrypted")
+    if head.objects_left_out:
+        echo(f"{_objects(head)} are not in it: it was made without --with-objects")
+
+
+def _objects(head: Head) -> str:
+    """How much of them is missing; nobody but root may know."""
+    size = "" if head.objects_left_out < 0 else f" ({size_text(head.objects_left_out)})"
+    return f"objects of the storage platform{size}"
+
+
+def _say_secrets(head: Head) -> None:
+    from gateway.features.backup.missing import lacks_fleet
+
+    files = [f"{path} ({key})" for path, key in head.secrets.items()]
+    inline = [f"{name.removeprefix('config/')}: {key}" for name, keys in head.inline.items() for key in keys]
+    _say_list("secrets that are not in it:", [*files, *inline])
+    if lacks_fleet(head):
+        echo("warning: this backup cannot restore the fleet on another machine: use --with-secrets")
+
+
+def _time(wall_ns: int) -> str:
+    return f"{datetime.fromtimestamp(wall_ns / 1e9, UTC):%Y-%m-%d %H:%M:%S} UTC"
+
+
+def size_text(size: float) -> str:
+    """`12.3 MB`; powers of 1000."""
+    if size < 1000:
+        return f"{size:.0f} bytes"
+    for unit in ("kB", "MB", "GB"):
+        size /= 1000
+        if size < 1000:
+            return f"{size:.1f} {unit}"
+    return f"{size / 1000:.1f} TB"

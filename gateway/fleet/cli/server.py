@@ -61,7 +61,7 @@ def pair(
     With --token-file no code is needed, and the token supplies the defaults for URL and --name. A gateway
     that is in the token's fleet already stays as it is. --name may contain {hostname} and {machine-id}.
     """
-    from gateway.fleet.cli.server_client import pair_gateway
+    from gateway.fleet.cli.pairing import pair_gateway
     from gateway.fleet.cli.token_pairing import pair_with_token
 
     if remove_token and token_file in {None, "-"}:
@@ -95,7 +95,7 @@ def admit(code: tuple[str, ...], group: str, name: str, state: Path | None, *, r
 
     Without a code, list the gateways that wait.
     """
-    from gateway.fleet.cli.server_client import admit_gateway, list_waiting
+    from gateway.fleet.cli.pairing import admit_gateway, list_waiting
 
     if not code:
         list_waiting(state)
@@ -121,7 +121,7 @@ def join(
     source: str, group: str, fingerprint: str, ca: Path | None, name: str, state: Path | None, *, again: bool
 ) -> None:
     """Join a fleet without a fleet server: updates come by stick, or from a plain web server. Needs root."""
-    from gateway.fleet.cli.server_client import join_fleet
+    from gateway.fleet.cli.pairing import join_fleet
 
     join_fleet(state, source, group=group, name=name, fingerprint=fingerprint, ca=ca, again=again)
 
@@ -131,7 +131,7 @@ def join(
 @_STATE
 def leave(state: Path | None, *, yes: bool) -> None:
     """Forget the fleet and this gateway's keys. What is installed stays. Needs root."""
-    from gateway.fleet.cli.server_client import leave_fleet
+    from gateway.fleet.cli.pairing import leave_fleet
 
     leave_fleet(state, is_sure=yes)
 

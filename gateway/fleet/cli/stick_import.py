@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Final
 
 from gateway.fleet.agent.views import AgentView
-from gateway.fleet.cli.agent_client import windows_waived
+from gateway.fleet.cli.agent import windows_waived
 from gateway.fleet.errors import FleetError
 from gateway.fleet.joining import read_identity
 from gateway.fleet.local_socket import NotRunning, Question, ask

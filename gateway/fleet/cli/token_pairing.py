@@ -9,7 +9,7 @@ from pathlib import Path
 from gateway.config.whole_file import read_whole
 from gateway.disk.filesystem import RealFileSystem
 from gateway.fleet import joining
-from gateway.fleet.cli.server_client import configured_name, report_joined
+from gateway.fleet.cli.pairing import configured_name, report_joined
 from gateway.fleet.errors import FleetError
 from gateway.fleet.identity import Identity
 from gateway.fleet.locations import Locations

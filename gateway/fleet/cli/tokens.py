@@ -46,8 +46,8 @@ def create(
     import msgspec
 
     from gateway.core.figures import counted
-    from gateway.fleet.cli.server_client import warn_of_unpublished_group
-    from gateway.fleet.cli.status_client import ask_server
+    from gateway.fleet.cli.pairing import warn_of_unpublished_group
+    from gateway.fleet.cli.status import ask_server
     from gateway.fleet.server.token_views import LIFE_S_MAX, USES_MAX, EnrolmentTokenView
 
     valid_s = valid_ns // 1_000_000_000
@@ -77,7 +77,7 @@ def list_tokens(*, as_json: bool, state: Path | None) -> None:
     """List the tokens, oldest first, and the last request that each one has rejected."""
     import msgspec
 
-    from gateway.fleet.cli.status_client import ask_server
+    from gateway.fleet.cli.status import ask_server
     from gateway.fleet.server.token_views import EnrolmentTokenView
 
     views = ask_server(state, "tokens", list[EnrolmentTokenView])
@@ -112,7 +112,7 @@ def list_tokens(*, as_json: bool, state: Path | None) -> None:
 def revoke(identifier: str, state: Path | None) -> None:
     """Revoke the token with this ID. Gateways that have paired with it stay in the fleet."""
     from gateway.core.figures import counted
-    from gateway.fleet.cli.status_client import ask_server
+    from gateway.fleet.cli.status import ask_server
     from gateway.fleet.server.token_views import EnrolmentTokenView
 
     view = ask_server(state, "token-revoke", EnrolmentTokenView, id=identifier)

@@ -1,0 +1,91 @@
+"""`gateway check`: the errors and warnings of a configuration."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import click
+
+from gateway.core.figures import counted
+from gateway.disk.state_directory import usual_state
+from gateway.terminal.parameters import EXIT_CONFIG, config_argument
+from gateway.terminal.text import echo
+
+if TYPE_CHECKING:
+    from gateway.config.site import Site
+
+
+@click.command(short_help="Report all errors of a configuration, with file and line.")
+@config_argument
+def check(config: Path) -> None:
+    """Report all errors of the configuration in DIR, with file, line and column. Opens no connection.
+
+    The exit code is 78 if there are errors.
+    """
+    from gateway.config.found_tags import origins
+    from gateway.config.load import ConfigErrors
+    from gateway.config.load import check as check_config
+    from gateway.core.driver import DoubtfulLink
+    from gateway.features.documents.disk_warning import unencrypted_documents
+    from gateway.pipeline.flow.uplink import HasRemark
+    from gateway.pipeline.plan.compiled import compile_site
+    from gateway.pipeline.plan.dead_ends import dead_ends
+    from gateway.pipeline.plan.kinds import kinds
+    from gateway.pipeline.plan.open_doors import open_doors
+    from gateway.pipeline.plan.plugins import plugin_faults
+    from gateway.pipeline.plan.uplink_plugins import uplink_faults
+
+    report = check_config(config, kinds())
+    errors = list(report.errors)
+    warnings = [*plugin_faults(), *uplink_faults(), *report.warnings]
+    notes = []
+    if report.site is not None:
+        try:
+            compiled = compile_site(report.site)
+            for link in compiled.links.values():
+                warnings += link.warnings if isinstance(link, DoubtfulLink) else ()
+            warnings += report.site.located(dead_ends(report.site, compiled.alarms))
+            for name, uplink in compiled.uplinks.items():
+                if isinstance(uplink, HasRemark) and (remark := uplink.remark()):
+                    notes.append(f"uplink {name}: {remark} (note)")
+        except ConfigErrors as found:
+            errors += found.errors
+    if report.site is not None:
+        warnings += report.site.located(open_doors(report.site))
+        warnings += report.site.located(unencrypted_documents(report.site, usual_state(config)))
+    for line in warnings:
+        echo(f"{line} (warning)")
+    for line in errors:
+        echo(line)
+    if errors:
+        echo(f"{len(errors)} {'error' if len(errors) == 1 else 'errors'}", err=True)
+        raise SystemExit(EXIT_CONFIG)
+    assert report.site is not None
+    for line in (*notes, *origins(report.site.devices.values())):
+        echo(line)
+    echo(f"{config}: no errors: {summary(report.site)} (version {report.site.version})")
+
+
+def summary(site: Site) -> str:
+    """`1 link, 3 devices, 28 tags, 2 publish rules`; what there is none of is left out."""
+    from gateway.core.point import INNER
+
+    devices = [device for device in site.devices.values() if not device.name.startswith(INNER)]
+    documents = site.documents
+    counts = (
+        (len(site.links), "link"),
+        (len(devices), "device"),
+        (sum(len(device.tags) for device in devices), "tag"),
+        (len(site.publish), "publish rule"),
+        (len(site.commands), "command rule"),
+        (len(site.bridge), "bridge"),
+        (len(documents.sources) if documents else 0, "document source"),
+        (len(documents.destinations) if documents else 0, "document destination"),
+    )
+    parts = [counted(count, name) for count, name in counts if count]
+    if site.cache is not None:
+        parts.append(f"a copy of the store of {site.cache.cluster}")
+    if site.cluster is not None:
+        parts.append(f"member {site.cluster.member} of {len(site.cluster.members)} of a cluster")
+    return ", ".join(parts) or "nothing to do yet"

@@ -1,0 +1,89 @@
+"""`gateway substitute`, `block`, `inhibit` and `release`: manual overrides of tags of a running gateway."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Final
+from urllib.parse import quote
+
+import click
+import msgspec
+
+from gateway.terminal.control_options import BY_OPTION, Command, state_option
+from gateway.terminal.text import echo
+
+_STATE: Final = state_option()
+_WHY: Final = click.option("--why", default="", help="The reason, in a few words.")
+_FOR: Final = click.option("--for", "duration", metavar="DURATION", help="End after this time, such as 8h.")
+
+
+def _options(command: Command) -> Command:
+    for option in (_STATE, BY_OPTION, _FOR, _WHY):
+        command = option(command)
+    return command
+
+
+@click.command(short_help="Replace the value of a tag by hand.")
+@click.argument("tag")
+@click.argument("value")
+@_options
+def substitute(tag: str, value: str, state: Path | None, **fields: str | None) -> None:
+    """Show VALUE instead of the device's value of TAG (DEVICE/TAG), until `gateway release`.
+
+    Its quality is uncertain/substituted. Write `--` in front of a negative number.
+    """
+    _ask("PUT", tag, state, do="substitute", value=value, **fields)
+
+
+@click.command(short_help="Take a tag out of service: no value, no commands.")
+@click.argument("tag")
+@_options
+def block(tag: str, state: Path | None, **fields: str | None) -> None:
+    """Take TAG (DEVICE/TAG) out of service until `gateway release`: bad/blocked, and no commands."""
+    _ask("PUT", tag, state, do="block", **fields)
+
+
+@click.command(short_help="Refuse commands to a tag.")
+@click.argument("tag")
+@_options
+def inhibit(tag: str, state: Path | None, **fields: str | None) -> None:
+    """Refuse all commands to TAG (DEVICE/TAG) until `gateway release`. Its value is still read."""
+    _ask("PUT", tag, state, do="inhibit", **fields)
+
+
+@click.command(short_help="List manual overrides, or end them.")
+@click.argument("tag", required=False)
+@click.option("--all", "is_all", is_flag=True, help="End all manual overrides.")
+@_WHY
+@BY_OPTION
+@_STATE
+def release(tag: str | None, is_all: bool, why: str, by: str, state: Path | None) -> None:  # noqa: FBT001 - click
+    """End the manual overrides of TAG (DEVICE/TAG). Without TAG: list all overrides."""
+    if tag is not None and is_all:
+        raise click.UsageError("found TAG and --all, expected one of them")
+    if tag is None and not is_all:
+        _ask("GET", None, state)
+    else:
+        _ask("DELETE", tag or "*/*", state, why=why, by=by)
+
+
+def _ask(method: str, tag: str | None, state: Path | None, **fields: str | None) -> None:
+
+    if "duration" in fields:
+        fields["for"] = fields.pop("duration")
+    for line in ask(method, tag, state, {name: text for name, text in fields.items() if text}):
+        echo(line)
+
+
+def ask(method: str, tag: str | None, state: Path | None, fields: Mapping[str, str]) -> list[str]:
+    """What holds then, a line each. Raises `GatewayError` with what the gateway says, or why it does not."""
+    from gateway.api.operators import PATH
+    from gateway.pipeline.views.interventions import InterventionList
+    from gateway.terminal.control_client import call
+
+    target = PATH if tag is None else f"{PATH}/{quote(tag)}"
+    held = msgspec.json.decode(call(method, target, state, fields), type=InterventionList).interventions
+    if not held:
+        return ["nothing is held" if tag in {None, "*/*"} else f"{tag} is free"]
+    return [one.said() for one in held]

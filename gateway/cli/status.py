@@ -1,0 +1,186 @@
+"""`gateway status`: the health of a running gateway, as a table or as JSON."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING, Final, Literal
+
+import click
+import msgspec
+from click.core import ParameterSource
+
+from gateway.core.errors import GatewayError
+from gateway.core.figures import count, counted, duration
+from gateway.terminal.control_options import JSON_OPTION, state_option
+from gateway.terminal.text import echo, table, write_out
+from gateway.terminal.url_option import url_option
+
+if TYPE_CHECKING:
+    from rich.console import RenderableType
+    from rich.text import Text
+
+    from gateway.pipeline.views.source import ComponentStatus, Status
+
+TIMEOUT_S: Final = 10.0
+EXIT_CODES: Final = {"ok": 0, "degraded": 1, "down": 1, "unreachable": 3}  # click uses 2
+
+_STYLES: Final = {
+    "ok": "green",
+    "degraded": "yellow",
+    "down": "bold red",
+    "starting": "cyan",
+    "standby": "dim",
+}
+_HEAD: Final = ("COMPONENT", "STATE", "PENDING", "LAST PROGRESS")
+
+
+@click.command(short_help="Show whether every component works, and why not.")
+@JSON_OPTION
+@url_option
+@state_option()
+def status(url: str, state: Path | None, *, as_json: bool) -> None:
+    """Show the state, pending work and last progress of every component of a running gateway.
+
+    The exit code is 0 if all components work, 1 if one is degraded or down, and 3 if the gateway is
+    unreachable.
+    """
+    from gateway.aio.control_socket import SOCKET
+
+    if state is not None:
+        if click.get_current_context().get_parameter_source("url") is not ParameterSource.DEFAULT:
+            raise click.UsageError("give either --url or --state")
+        url = f"unix:{(state / SOCKET).absolute()}"
+    raise SystemExit(show_status(url, as_json=as_json))
+
+
+class StatusReport(msgspec.Struct, frozen=True, kw_only=True):
+    """The output of `gateway status --json`."""
+
+    state: Literal["ok", "degraded", "down", "unreachable"]  # down: `/healthz` answers 503
+    error: str = ""  # why the gateway is unreachable
+    gateway: str = ""
+    site: str = ""
+    version: str = ""
+    uptime_s: float | None = None
+    reasons: tuple[str, ...] = ()  # as in `/healthz`
+    warnings: tuple[str, ...] = ()
+    components: tuple[ComponentStatus, ...] = ()
+
+
+def report_of(status: Status) -> StatusReport:
+    """Summarise the response of `/v1/status`."""
+    health = status.health
+    is_degraded = health.warnings or any(component.is_finding for component in status.components)
+    return StatusReport(
+        state="down" if not health.ok else "degraded" if is_degraded else "ok",
+        gateway=status.gateway,
+        site=status.site,
+        version=status.version,
+        uptime_s=status.uptime_s,
+        reasons=health.reasons,
+        warnings=health.warnings,
+        components=status.components,
+    )
+
+
+def render(report: StatusReport) -> Iterator[RenderableType]:
+    """Yield the output for a terminal: a headline, the table, and then the reason for each finding."""
+    from rich.padding import Padding
+    from rich.text import Text
+
+    site = f"site {report.site}, " if report.site else ""
+    facts = f"  ({site}version {report.version}, up {duration(report.uptime_s or 0)})"
+    yield Text.assemble(
+        (report.gateway, "bold"), " is ", (report.state, _STYLES[report.state]), (facts, "dim")
+    )
+    if not report.components:  # an older version has only these
+        yield from map(Text, (*report.reasons, *report.warnings))
+        return
+    quiet = [component for component in report.components if _is_quiet_service(component)]
+    listed = [component for component in report.components if not _is_quiet_service(component)]
+    yield Text()
+    yield from _table(listed, quiet)
+    for component in listed:
+        if component.reason or component.waiting_for:
+            yield Text()
+            yield Text.assemble(
+                (_title(component), "bold"), " is ", (component.state, _STYLES[component.state])
+            )
+            reason = component.reason or f"waiting for {component.waiting_for.replace('/', ' ', 1)}"
+            yield Padding(Text(reason), (0, 0, 0, 2), expand=False)
+
+
+def _table(listed: Sequence[ComponentStatus], quiet: Sequence[ComponentStatus]) -> Iterator[Text]:
+    from rich.text import Text
+
+    rows = [_row(component) for component in listed]
+    if quiet:
+        has_others = any(component.kind == "service" for component in listed)
+        rows.append((counted(len(quiet), "other service" if has_others else "service"), "ok", "", ""))
+    head, *lines = table([_HEAD, *rows])
+    yield Text(head, style="dim")
+    start = head.index("STATE")
+    for line, (_, state, *_) in zip(lines, rows, strict=True):
+        text = Text(line)
+        text.stylize(_STYLES[state], start, start + len(state))
+        yield text
+
+
+def _row(component: ComponentStatus) -> tuple[str, ...]:
+    pending = ""
+    if component.pending:
+        unit = component.pending_unit
+        pending = f"{count(component.pending)} {_singular(unit) if component.pending == 1 else unit}"
+    age_s = component.progress_age_s
+    progress = "" if age_s is None else "just now" if age_s < 1 else f"{duration(age_s)} ago"
+    return _title(component), component.state, pending, progress
+
+
+def _singular(plural: str) -> str:
+    if plural.endswith("ies"):
+        return f"{plural[:-3]}y"
+    return plural[:-2] if plural.endswith("ches") else plural.removesuffix("s")
+
+
+def _title(component: ComponentStatus) -> str:
+    return f"{component.kind} {component.name}"
+
+
+def _is_quiet_service(component: ComponentStatus) -> bool:
+    return component.kind == "service" and component.state == "ok" and not component.pending
+
+
+def _fetch(url: str) -> StatusReport:
+    from gateway.terminal.watch import GatewayClient
+
+    try:
+        client = GatewayClient(url, timeout_s=TIMEOUT_S)
+        try:
+            return report_of(client.status())
+        finally:
+            client.close()
+    except GatewayError as error:
+        return StatusReport(state="unreachable", error=str(error))
+
+
+def show_status(url: str, *, as_json: bool) -> int:
+    """Print the status of the gateway at `url`, and return the exit code."""
+    from rich.text import Text
+
+    from gateway.terminal.console import Console
+
+    report = _fetch(url)
+    if as_json:
+        write_out(msgspec.json.encode(report).decode())
+    elif report.error:
+        echo(f"The gateway is unreachable: {report.error}", err=True)
+        echo(
+            "Check that it runs (`systemctl status edge-gateway`), or select it with --url or --state.",
+            err=True,
+        )
+    else:
+        console = Console(highlight=False)
+        for part in render(report):
+            console.print(part, soft_wrap=isinstance(part, Text))
+    return EXIT_CODES[report.state]

@@ -1,0 +1,117 @@
+"""The part of `gateway cluster` that is about other sites."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Final
+
+import click
+
+from gateway.terminal.control_options import JSON_OPTION, state_option
+from gateway.terminal.text import echo, write_out
+
+_STATE: Final = state_option()
+
+
+@click.command(short_help="Show other sites, and how their lines are.")
+@_STATE
+def sites(state: Path | None) -> None:
+    """Show which other sites are reached, over which line, and how quick it is."""
+    from gateway.cluster.cli.storage_requests import show
+
+    for line in show(state):
+        echo(line)
+
+
+@click.command(short_help="Show what the policies decided for a key, and why.")
+@click.argument("key")
+@JSON_OPTION
+@_STATE
+def explain(key: str, state: Path | None, *, as_json: bool) -> None:
+    """Show what was decided for KEY, or for the keys PREFIX*, for each other site.
+
+    With it come the measured figures, and what fixed choices would have cost in the last days.
+    """
+    from gateway.cluster.cli.policies import explain as ask
+
+    write_out("\n".join(ask(key, state, as_json=as_json)))
+
+
+@click.command(short_help="Check that all sites store data as the rules say.")
+@JSON_OPTION
+@_STATE
+def report(state: Path | None, *, as_json: bool) -> None:
+    """Look through the stores of all sites: where data lies, and for how long, beside what the rules say.
+
+    Exits 1 if something is against a rule, if the sites unexpectedly have different keys, or if a site does
+    not answer.
+    """
+    from gateway.cluster.cli.policies import report as ask
+
+    lines, is_proven = ask(state, as_json=as_json)
+    write_out("\n".join(lines))
+    if not is_proven:
+        raise SystemExit(1)
+
+
+@click.command(short_help="Prove that all sites hold the same keys and content.")
+@click.argument("keys", metavar="[RULE|PREFIX]", default="*")
+@click.option(
+    "--repair", is_flag=True, help="Copy missing keys and content. Never deletes or replaces a value."
+)
+@JSON_OPTION
+@_STATE
+def verify(keys: str, state: Path | None, *, repair: bool, as_json: bool) -> None:
+    """Compare the keys, values and labels of all sites, and read all objects and files at each of them.
+
+    Lists each difference with its cause. Exits 0 only if all sites answered and agree, apart from `never`
+    labels and from paused or given-up copies.
+    """
+    import msgspec
+
+    from gateway.cluster.cli.verification import format_verification
+    from gateway.cluster.cli.verification import verify as run_verification
+    from gateway.cluster.storage.api.verification import Verdict, VerifyOptions
+
+    result = run_verification(VerifyOptions(keys=keys or "*", repair=repair), state)
+    if as_json:
+        write_out(msgspec.json.encode(result).decode())
+    else:
+        for line in format_verification(result):
+            echo(line)
+    if result.verdict is not Verdict.SAME:
+        raise SystemExit(1)
+
+
+@click.command(short_help="Create or renew the certificates of sites.")
+@click.argument("names", nargs=-1, required=True, metavar="SITE...")
+@click.option(
+    "--dir",
+    "directory",
+    type=click.Path(path_type=Path, file_okay=False),
+    required=True,
+    metavar="DIR",
+    help="The folder of the CA and the certificates.",
+)
+@click.option(
+    "--renew", is_flag=True, help="Replace the certificates of these sites. Their keys stay the same."
+)
+@click.option("--days", type=click.IntRange(1, 10_000), default=1825, show_default=True, help="Validity.")
+def certificates(directory: Path, names: tuple[str, ...], days: int, *, renew: bool) -> None:
+    """Create a key and a certificate for each SITE in DIR, and print the YAML that uses them.
+
+    The first call also creates the CA. Use the same DIR to add a site later. No key is ever overwritten.
+    """
+    from gateway.cluster.cli.site_certificates import issue
+
+    for line in issue(directory, names, days=days, renew=renew):
+        echo(line)
+
+
+COMMANDS: Final = (
+    sites,
+    explain,
+    report,
+    verify,
+    certificates,
+)

@@ -1,0 +1,117 @@
+"""Runs a verification of the sites through the local gateway, and formats its result."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from gateway.cluster.cli.storage_requests import ask
+from gateway.cluster.storage.api.verification import (
+    Cause,
+    RuleResult,
+    SiteCopy,
+    Verdict,
+    Verification,
+    VerifyOptions,
+)
+from gateway.core.figures import counted
+from gateway.terminal.access_audit import written_down
+from gateway.terminal.http_client import usual_state
+from gateway.terminal.text import table
+
+PATH: Final = "/verify"
+_STATES: Final = {"given_up": "copy given up", "no_rule": "has no such rule", "not_verified": "not verified"}
+
+
+def verify(options: VerifyOptions, state: Path | None) -> Verification:
+    """Start a verification, and wait for its result. Raises `GatewayError`."""
+    if options.repair:
+        with written_down(state or usual_state(), "repair-sites", options.keys):
+            response = ask("POST", PATH, state, options)
+    else:
+        response = ask("POST", PATH, state, options)
+    result = msgspec.json.decode(response, type=Verification)
+    while result.verdict is Verdict.RUNNING:  # each request waits for some seconds
+        result = msgspec.json.decode(ask("GET", PATH, state, result.id), type=Verification)
+    return result
+
+
+def format_verification(result: Verification) -> Iterator[str]:
+    """Yield a table of the copies, the differences by class, and the verdict."""
+    rows = [_row(rule, copy) for rule in result.rules for copy in rule.copies]
+    if rows:
+        yield from table([("RULE", "SITE", "KEYS", "SIZE", "NOTE"), *rows])
+    for title, is_repaired, is_expected in (
+        ("Repaired", True, False),
+        ("Expected differences", False, True),
+        ("Differences", False, False),
+    ):
+        listed = [
+            (f"  {difference.key}", difference.cause.value, difference.detail)
+            for difference in result.differences
+            if (difference.is_repaired, difference.is_expected) == (is_repaired, is_expected)
+        ]
+        total = _repaired(result) if is_repaired else _count(result, is_expected=is_expected).total()
+        if listed:
+            yield from ("", f"{title}:", *table(listed))
+        if total > len(listed):
+            yield f"  and {total - len(listed)} more"
+    yield ""
+    for match in result.elsewhere:
+        yield f"{match} is not shared with this site: verify it at one of its sites"
+    for site in result.unverified:
+        yield f"! {site.site} is not verifiable: {site.reason}"
+    yield summary(result)
+
+
+def summary(result: Verification, *, compared: str = "keys and content") -> str:
+    """Return the verdict in one line. `compared` names what was compared."""
+    expected, unexpected = _count(result, is_expected=True), _count(result, is_expected=False)
+    if result.verdict is Verdict.DIFFERENT:
+        lacking = [
+            rule.match for rule in result.rules if any(copy.state == "no_rule" for copy in rule.copies)
+        ]
+        problems = [f"in {_keys(unexpected)}"] if unexpected else []
+        problems += [f"in the rule {match}" for match in dict.fromkeys(lacking)]
+        return f"the sites differ {' and '.join(problems)}"
+    if result.verdict is Verdict.INCOMPLETE:
+        return f"not proven: {' and '.join(site.site for site in result.unverified)} could not be compared"
+    if result.verdict is Verdict.PENDING:
+        return f"the sites do not agree yet in {_keys(expected)}"
+    if not result.rules:
+        return "this site shares no keys"
+    exceptions = [_keys(expected)] if expected else []
+    if any(copy.state == "given_up" for rule in result.rules for copy in rule.copies):
+        exceptions.append("copies that were given up")
+    if any(copy.private for rule in result.rules for copy in rule.copies) and Cause.NEVER not in expected:
+        exceptions.append("keys with a `never` label")
+    apart = f", apart from {' and '.join(exceptions)}" if exceptions else ""
+    repaired = f" ({counted(_repaired(result), 'key')} repaired)" if _repaired(result) else ""
+    return f"all sites hold the same {compared}{apart}{repaired}"
+
+
+def _row(rule: RuleResult, copy: SiteCopy) -> tuple[str, ...]:
+    if copy.state in _STATES:
+        return rule.match, copy.site, "", "", copy.reason or _STATES[copy.state]
+    note = f"{counted(copy.private, 'more key')} with a `never` label" if copy.private else ""
+    return rule.match, copy.site, str(copy.keys), f"{copy.size / 1e6:.1f} MB", note
+
+
+def _count(result: Verification, *, is_expected: bool) -> Counter[Cause]:
+    counts = Counter[Cause]()
+    for rule in result.rules:
+        counts.update({cause: n for cause, n in rule.differences.items() if cause.is_expected is is_expected})
+    return counts
+
+
+def _repaired(result: Verification) -> int:
+    return sum(rule.repaired for rule in result.rules)
+
+
+def _keys(counts: Counter[Cause]) -> str:
+    causes = ", ".join(f"{count} {cause.value}" for cause, count in counts.most_common())
+    return f"{counted(counts.total(), 'key')} ({causes})"

@@ -1,0 +1,1 @@
+"""`gateway documents`, and what the documents feature adds to the commands of the gateway."""

@@ -1,0 +1,186 @@
+"""What `gateway fleet pair`, `admit`, `join` and `leave` do and say."""
+
+from __future__ import annotations
+
+import codecs
+import socket
+import sys
+import time
+from pathlib import Path
+from typing import Final
+
+import click
+import msgspec
+from cryptography import x509
+from cryptography.hazmat.primitives.serialization import Encoding
+
+from gateway.config.whole_file import read_whole
+from gateway.core.errors import GatewayError
+from gateway.core.figures import duration
+from gateway.fleet import joining
+from gateway.fleet.cli.status import ask_server
+from gateway.fleet.errors import FleetError
+from gateway.fleet.identity import Identity, Member
+from gateway.fleet.locations import Locations
+from gateway.fleet.pairing.code import VALID_S, PairingCode
+from gateway.fleet.pairing.connection import fleet_server_url, web_server_url
+from gateway.fleet.pairing.first_root import root_with_fingerprint, roots_at_url, roots_in_folder
+from gateway.fleet.pairing.names import expand_name
+from gateway.fleet.server import server_view
+from gateway.fleet.server.server_view import ServerView, WaitingGateway
+from gateway.fleet.stick.reports import member_fingerprint
+from gateway.fleet.trust.verify import require_tuf, root_fingerprint, trusted_root
+from gateway.terminal.control_client import call
+from gateway.terminal.http_client import usual_state
+from gateway.terminal.text import echo, table
+
+AUTHORITY_BYTES_MAX: Final = 1_000_000
+
+
+class _Status(msgspec.Struct):
+    gateway: str
+
+
+def pair_gateway(state: Path | None, typed_url: str, name: str, *, again: bool) -> None:
+    """Raises `FleetError`."""
+    require_tuf()
+    from gateway.fleet.pairing.pair import pair
+
+    locations, url = _locations(state), fleet_server_url(typed_url)
+    name = _name_for_joining(locations, name, again=again)
+
+    def show(code: PairingCode) -> None:
+        echo(f"The code of {name} is\n\n    {code}\n")
+        echo(f"It is valid once, for {VALID_S / 60:g} minutes.")
+        echo("Type it in the console of the fleet server, or run there:")
+        echo(f"\n    sudo gateway fleet admit {code} --group GROUP\n\nWaiting …")
+
+    report_joined(pair(locations, url, name, show=show), locations)
+
+
+def admit_gateway(state: Path | None, code: str, *, group: str, name: str, replace: bool) -> None:
+    """Raises `FleetError`."""
+    member = ask_server(
+        state, "admit", Member, code=code, group=group, name=name, replace="yes" if replace else "no"
+    )
+    echo(f"{member.gateway} is admitted to the group {member.group}.")
+    echo(f"Its fingerprint is {member_fingerprint(member)}.")
+    warn_of_unpublished_group(state, member.group)
+
+
+def warn_of_unpublished_group(state: Path | None, group: str) -> None:
+    """Warn if the group may be mistyped. Raises `FleetError`."""
+    groups = ask_server(state, server_view.ACTION, ServerView).groups
+    if groups and group not in groups:
+        echo(f"Nothing is published to {group} yet. The repository has: {', '.join(groups)}.", err=True)
+
+
+def list_waiting(state: Path | None) -> None:
+    """Raises `FleetError`."""
+    waiting = ask_server(state, "pairings", list[WaitingGateway])
+    if not waiting:
+        echo("No gateway waits. Run `sudo gateway fleet pair URL` at the new one.")
+        return
+    rows = [
+        (
+            one.gateway,
+            one.address,
+            f"{one.code_begins}-…",
+            duration(max(0, time.time() - one.since_ms / 1000)),
+        )
+        for one in waiting
+    ]
+    for line in table([("CALLS ITSELF", "ADDRESS", "CODE", "WAITS FOR"), *rows]):
+        echo(line)
+
+
+def join_fleet(
+    state: Path | None, source: str, *, group: str, name: str, fingerprint: str, ca: Path | None, again: bool
+) -> None:
+    """Raises `FleetError`."""
+    require_tuf()
+    locations = _locations(state)
+    url = web_server_url(source) if "://" in source else ""
+    if ca is not None and not url.startswith("https://"):
+        raise FleetError("found --ca without an address that begins with https://, expected both or neither")
+    identity = Identity(
+        gateway=_name_for_joining(locations, name, again=again),
+        group=joining.read_name("group", group),
+        url=url,
+    )
+    joining.check_can_join(locations)
+    authority = b"" if ca is None else _read_authority(ca)
+    roots = roots_at_url(url, authority, locations) if url else roots_in_folder(Path(source))
+    if fingerprint:
+        root = root_with_fingerprint(roots, fingerprint)
+    else:
+        root = roots[-1]
+        echo(f"The root of this repository has the fingerprint\n\n    {root_fingerprint(root)}\n")
+        echo("Whoever has its keys can replace all software on this gateway.")
+        _confirm("Is it the fingerprint that you got from the repository's owner?", "--fingerprint")
+    report_joined(joining.join(locations, identity, root=root, authority=authority), locations)
+
+
+def leave_fleet(state: Path | None, *, is_sure: bool) -> None:
+    """Raises `FleetError`."""
+    locations = _locations(state)
+    if not any(map(Path.exists, (locations.identity, *joining.enrolment_files(locations)))):
+        raise FleetError("this gateway is in no fleet")
+    if not is_sure:
+        _confirm("This gateway will get no more updates, and its keys are deleted. Leave the fleet?", "--yes")
+    joining.leave(locations)
+    echo("This gateway has left its fleet. If the fleet has a server, shut the gateway out there.")
+
+
+def _locations(state: Path | None) -> Locations:
+    return Locations.of(state or usual_state())
+
+
+def _name_for_joining(locations: Locations, typed: str, *, again: bool) -> str:
+    known = joining.read_identity(locations)
+    if known is not None and not again:
+        raise FleetError(
+            f"this gateway is in a fleet already, as {known.gateway} in the group {known.group}: "
+            "add --again, or run `sudo gateway fleet leave` first"
+        )
+    if typed:
+        return expand_name(typed)
+    if known is not None:
+        return known.gateway
+    return joining.read_name("name", configured_name(locations) or socket.gethostname())
+
+
+def configured_name(locations: Locations) -> str | None:
+    """Return `gateway: name` of the running gateway, or None if it does not answer."""
+    try:
+        return msgspec.json.decode(call("GET", "/v1/status", locations.state, {}), type=_Status).gateway
+    except GatewayError:
+        return None
+
+
+def _read_authority(file: Path) -> bytes:
+    """In plain PEM, however it was saved."""
+    try:
+        data = read_whole(file, AUTHORITY_BYTES_MAX)
+        if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
+            data = data.decode("utf-16").encode()
+        is_pem = b"-----BEGIN" in data
+        found = x509.load_pem_x509_certificates(data) if is_pem else [x509.load_der_x509_certificate(data)]
+    except OSError as error:
+        raise FleetError(f"{file} cannot be read: {error.strerror}") from error
+    except ValueError:
+        raise FleetError(f"{file}: found no certificate, expected one in PEM or DER") from None
+    return b"".join(one.public_bytes(Encoding.PEM) for one in found)
+
+
+def _confirm(question: str, option: str) -> None:
+    if not sys.stdin.isatty():
+        raise FleetError(f"found no terminal at which to ask, expected {option}")
+    click.confirm(question, abort=True)
+
+
+def report_joined(member: Member, locations: Locations) -> None:
+    """Print the name, the group and the fingerprints of a gateway that has just joined."""
+    echo(f"This gateway has joined the fleet as {member.gateway}, in the group {member.group}.")
+    echo(f"Its fingerprint is {member_fingerprint(member)}.")
+    echo(f"It trusts the root {root_fingerprint(trusted_root(locations.trust))}.")
