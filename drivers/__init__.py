@@ -1,0 +1,4 @@
+"""The protocol drivers, one package each. A site imports only those that it names.
+
+Start with `kinds`, the list of shipped drivers, then any driver's plugin.py.
+"""

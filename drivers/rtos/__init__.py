@@ -1,0 +1,4 @@
+"""The driver for microcontroller boards with a real-time operating system. It uses `firmware_bridge`.
+
+Start with `plugin`, then `driver`.
+"""

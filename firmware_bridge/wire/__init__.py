@@ -1,0 +1,4 @@
+"""SMP messages and their serial framing, without I/O.
+
+Start with `session`.
+"""

@@ -1,0 +1,4 @@
+"""Network and process I/O on the event loop: connections, listeners, TLS, HTTP, threads and child processes.
+
+Start with `supervisor`, which runs the tasks, and `pump`, which connects a protocol session to a socket.
+"""

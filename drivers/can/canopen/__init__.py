@@ -1,0 +1,4 @@
+"""CANopen on a CAN bus: nodes, PDOs, SDO polling, emergencies and EDS files.
+
+Start with `protocol`; `node` is the state of one node.
+"""

@@ -1,1 +1,4 @@
-"""CAN databases (DBC, KCD, SYM, ARXML): `model` has their messages and signals, `load` reads the files."""
+"""CAN databases: DBC, KCD, SYM and ARXML.
+
+Start with `model` for messages and signals; `load` reads a file.
+"""

@@ -1,1 +1,4 @@
-"""Signals in frames: decoding, encoding, and the protocol of plain messages, known by their identifier."""
+"""Signals in CAN frames: decoding, encoding, and the protocol of plain messages.
+
+Start with `protocol`, then `decoding`.
+"""

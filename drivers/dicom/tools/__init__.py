@@ -1,1 +1,4 @@
-"""Programs for people who connect DICOM devices."""
+"""The DICOM commands for commissioning: probe, search, fetch, simulate and the conformance statement.
+
+Start with `commands`.
+"""

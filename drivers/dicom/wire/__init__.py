@@ -1,0 +1,4 @@
+"""DICOM data sets and association messages, without I/O.
+
+Start with `dataset`.
+"""

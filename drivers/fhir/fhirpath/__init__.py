@@ -1,1 +1,4 @@
-"""FHIRPath: expressions over FHIR resources, compiled once for the types of some definitions."""
+"""FHIRPath: expressions over FHIR resources, compiled once for a set of definitions.
+
+Start with `compiler`.
+"""

@@ -1,1 +1,4 @@
-"""Users' packages of profiles, value sets and code systems. FHIR packages, "FHIR NPM Package Spec"."""
+"""Users' packages of profiles, value sets and code systems ("FHIR NPM Package Spec").
+
+Start with `reading`.
+"""

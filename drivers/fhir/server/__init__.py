@@ -1,0 +1,4 @@
+"""The FHIR server, a source of documents.
+
+Start with `source`; `requests` dispatches the interactions.
+"""

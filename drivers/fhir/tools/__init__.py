@@ -1,0 +1,4 @@
+"""The FHIR commands for commissioning: probe and simulate.
+
+Start with `commands`.
+"""

@@ -1,4 +1,7 @@
-"""Validates FHIR R4 resources."""
+"""Validates FHIR R4 resources. Resources nest, so the modules here import each other recursively.
+
+Start with `validator`.
+"""
 
 from __future__ import annotations
 

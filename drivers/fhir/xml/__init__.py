@@ -1,1 +1,4 @@
-"""FHIR's XML form: to the resources that JSON gives, and back. FHIR R4, "XML Representation"."""
+"""Converts between FHIR's XML representation and the resources of its JSON form.
+
+Start with `reading`.
+"""

@@ -1,0 +1,4 @@
+"""The HL7 commands for commissioning: probe and simulate.
+
+Start with `commands`.
+"""

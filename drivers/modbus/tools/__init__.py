@@ -1,0 +1,4 @@
+"""The Modbus commands for commissioning: probe, scan, import and simulate.
+
+Start with `commands`.
+"""

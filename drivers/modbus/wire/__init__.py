@@ -1,0 +1,4 @@
+"""Modbus without I/O: PDUs, the TCP, RTU and ASCII framings, and client and server sessions.
+
+Start with `pdu`, then `client`.
+"""

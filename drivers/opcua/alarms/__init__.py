@@ -1,1 +1,4 @@
-"""The gateway's alarms as conditions (Part 9): their events, their nodes, and what people do to them."""
+"""The gateway's alarms as OPC UA conditions (Part 9): events, nodes and methods.
+
+Start with `conditions`.
+"""

@@ -1,1 +1,4 @@
-"""Events for clients: what happens to devices, commands and the configuration (Part 3, 4.8; Part 5, 6.4)."""
+"""The server's events about devices, commands and the configuration (Parts 3 and 5).
+
+Start with `event_hub`.
+"""

@@ -1,1 +1,4 @@
-"""Past values for clients, from the gateway's own historian (Part 11 and Part 13)."""
+"""The server's historical access, from the gateway's historian (Parts 11 and 13).
+
+Start with `history_reading`.
+"""

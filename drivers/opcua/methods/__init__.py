@@ -1,1 +1,4 @@
-"""Methods that clients call (Part 4, 5.12)."""
+"""The server's methods (Part 4, 5.12).
+
+Start with `calling`.
+"""

@@ -1,0 +1,4 @@
+"""The OPC UA commands for commissioning, and the generators of the node and type tables.
+
+Start with `commands`.
+"""

@@ -1,0 +1,4 @@
+"""The S7 commands for commissioning.
+
+Start with `commands`.
+"""

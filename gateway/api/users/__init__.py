@@ -1,0 +1,4 @@
+"""The users of the console and of servers: passwords, certificates and roles.
+
+Start with `store`.
+"""

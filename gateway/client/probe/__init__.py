@@ -1,0 +1,4 @@
+"""What the drivers' `gateway probe` commands share.
+
+Start with `links`.
+"""

@@ -1,0 +1,4 @@
+"""What the drivers' `gateway simulate` commands share.
+
+Start with `command`.
+"""

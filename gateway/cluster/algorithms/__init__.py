@@ -1,0 +1,4 @@
+"""Adapts each consensus algorithm to a cluster member.
+
+Start with `raft`.
+"""

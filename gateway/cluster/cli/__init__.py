@@ -1,0 +1,4 @@
+"""The commands `gateway cluster`, `gateway app` and `gateway storage`.
+
+Start with `group`.
+"""

@@ -1,0 +1,4 @@
+"""Backup, restore and factory reset.
+
+Start with `feature`, then `save` and `restore`.
+"""

@@ -1,1 +1,4 @@
-"""A gateway's agent: it asks for updates, fetches and shares them, and reports."""
+"""The process on each gateway that polls for updates, downloads and shares them, and reports.
+
+Start with `agent`.
+"""

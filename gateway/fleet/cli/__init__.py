@@ -1,1 +1,4 @@
-"""`gateway fleet …`: a module for each kind of work. Each imports the fleet only when a command runs."""
+"""`gateway fleet`, with a module for each subject. Each imports the fleet only when a command runs.
+
+Start with `group`.
+"""

@@ -1,1 +1,4 @@
-"""Trees of files: packed into pieces and patches, and put together again in a store by hash."""
+"""Packs file trees into chunks and patches, and reassembles them in a content-addressed store.
+
+Start with `tree`, then `packing`.
+"""

@@ -1,1 +1,4 @@
-"""The installer: verifies, checks, switches, watches, and keeps an update or goes back."""
+"""The installer: verifies an update, applies it on trial, and keeps it or rolls it back.
+
+Start with `installer`.
+"""

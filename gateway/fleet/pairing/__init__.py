@@ -1,1 +1,4 @@
-"""How a gateway and its fleet server come to trust each other, and keep doing so."""
+"""Enrols a gateway at its fleet server, and renews its certificate.
+
+Start with `pair`.
+"""

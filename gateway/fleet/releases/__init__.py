@@ -1,1 +1,4 @@
-"""Releases of the gateway itself: how one is made, where it lies on a gateway, and how it is started."""
+"""Releases of the gateway itself: how they are built, installed and started.
+
+Start with `releases`; `launcher` chooses the one that starts.
+"""

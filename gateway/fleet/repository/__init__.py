@@ -1,1 +1,4 @@
-"""Makes, changes and signs a repository, on the machine of an engineer."""
+"""Creates, edits and signs an update repository on an engineer's machine.
+
+Start with `editor`.
+"""

@@ -1,1 +1,4 @@
-"""The fleet server: it carries the repository, pairs gateways, and tells each one when it is its turn."""
+"""The fleet server: serves the repository, enrols gateways and coordinates rollouts.
+
+Start with `service`; `coordinator` decides when each gateway updates.
+"""

@@ -1,1 +1,4 @@
-"""Updates for gateways without a network: a folder on a stick goes there, and reports come back on it."""
+"""Updates and reports on a USB stick, for gateways without a network.
+
+Start with `exporting`, then `importing`.
+"""

@@ -1,1 +1,4 @@
-"""What a gateway believes: it verifies a repository by TUF, and opens its configuration."""
+"""Verifies a repository with TUF, and decrypts a gateway's configuration.
+
+Start with `client`.
+"""

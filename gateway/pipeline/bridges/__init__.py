@@ -1,0 +1,4 @@
+"""Bridges, which write the values of one tag to a tag of another device.
+
+Start with `bridges`.
+"""

@@ -1,0 +1,4 @@
+"""Turns values into topics and payloads, and payloads into commands. Pure.
+
+Start with `translator`; `expression` evaluates expressions.
+"""

@@ -1,0 +1,4 @@
+"""Tags over time: aggregates in fixed and sliding windows.
+
+Start with `engine`.
+"""

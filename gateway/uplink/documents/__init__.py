@@ -1,0 +1,4 @@
+"""The uplink that turns published values into documents.
+
+Start with `uplink`.
+"""

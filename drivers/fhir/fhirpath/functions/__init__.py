@@ -1,4 +1,7 @@
-"""The functions of expressions by their names."""
+"""The FHIRPath functions, by name.
+
+Start with the table below; `existence` has the simplest functions.
+"""
 
 from __future__ import annotations
 

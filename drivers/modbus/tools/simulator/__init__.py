@@ -1,0 +1,4 @@
+"""Simulated Modbus devices, with injected faults.
+
+Start with `station`.
+"""

@@ -1,0 +1,4 @@
+"""Multi-Paxos, without I/O.
+
+Start with `multi`.
+"""

@@ -1,0 +1,4 @@
+"""Practical Byzantine Fault Tolerance, without I/O.
+
+Start with `pbft`.
+"""

@@ -1,0 +1,4 @@
+"""Raft, without I/O.
+
+Start with `raft`.
+"""

@@ -1,0 +1,4 @@
+"""The ZooKeeper Atomic Broadcast protocol, without I/O.
+
+Start with `zab`.
+"""

@@ -1,0 +1,4 @@
+"""The management routes of the storage platform: applications, conflicts, leaders and verification.
+
+Start with `applications`.
+"""

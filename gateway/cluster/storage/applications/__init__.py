@@ -1,1 +1,4 @@
-"""Applications: programs that use the site's store, each with a secret and rights of its own."""
+"""Applications: programs that use the site's store, each with its own secret and rights.
+
+Start with `directory`; `judge` authorises a call.
+"""

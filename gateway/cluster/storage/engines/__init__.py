@@ -1,1 +1,4 @@
-"""Other stores behind the interface `gateway.cluster.storage.engine.Engine`."""
+"""etcd and NATS behind the interface `gateway.cluster.storage.engine.Engine`.
+
+Start with `choice`.
+"""

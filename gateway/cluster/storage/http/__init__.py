@@ -1,1 +1,4 @@
-"""What the storage service answers over HTTPS."""
+"""The storage platform's HTTPS endpoints: tokens, and calls without gRPC.
+
+Start with `server`.
+"""

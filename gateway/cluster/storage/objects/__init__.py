@@ -1,0 +1,4 @@
+"""Large objects, stored in chunks on the members or in S3.
+
+Start with `object_service`.
+"""

@@ -1,0 +1,4 @@
+"""`gateway demo plant`: one simulated site with every driver.
+
+Start with `run`.
+"""

@@ -1,0 +1,4 @@
+"""Records which bedside device measured which patient, and when.
+
+Start with `service`.
+"""

@@ -1,0 +1,4 @@
+"""The MQTT client protocol, without I/O.
+
+Start with `session`.
+"""

@@ -1,0 +1,4 @@
+"""Sparkplug B payloads, topics and the edge node's state machine, without I/O.
+
+Start with `node`.
+"""

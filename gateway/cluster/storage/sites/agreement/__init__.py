@@ -1,1 +1,4 @@
-"""What sites agree on: writes at all of them or at none, and who leads."""
+"""Writes that apply at all sites or at none, and the choice of a leading site.
+
+Start with `agreement`.
+"""

@@ -1,1 +1,4 @@
-"""What changed at one site goes to the others that its rule names."""
+"""The stream that carries one site's changes to the other sites of their rule.
+
+Start with `changes`; `sender` and `receiver` are its two ends.
+"""

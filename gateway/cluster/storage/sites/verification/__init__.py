@@ -1,4 +1,4 @@
-"""`gateway cluster verify`: compares what the sites' stores hold, independently of the stream's records.
+"""`gateway cluster verify`: compares the sites' stores, independently of the stream's records.
 
-Start reading at `verifier.py`, which runs a verification. `inventory.py` answers its requests at each site.
+Start with `verifier`; `inventory` answers its requests at each site.
 """

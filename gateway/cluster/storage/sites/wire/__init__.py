@@ -1,0 +1,4 @@
+"""The frames and the session between two sites, without I/O.
+
+Start with `line_session`.
+"""
