@@ -119,20 +119,6 @@ class Leading(Protocol):
 
 
 @runtime_checkable
-class DocumentPublisher(Protocol):
-    """A service that sends documents through uplinks."""
-
-    async def publish_document(
-        self, uplink: str, topic: bytes, payload: bytes, *, is_alarm: bool = False
-    ) -> str | None:
-        """Return None once the receiver has it, or the reason if it refuses it for good.
-
-        Raises `LinkError` if it is to be sent again later. `is_alarm`: also when the data budget is used up.
-        """
-        ...
-
-
-@runtime_checkable
 class DocumentAcceptor(Protocol):
     """A service that takes what an uplink writes as documents."""
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import os
-from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 from urllib.parse import parse_qsl
@@ -12,11 +11,11 @@ from urllib.parse import parse_qsl
 import msgspec
 
 from gateway.api.answers import Response, refusal
+from gateway.api.ports import Configuration, Devices, Ports
 from gateway.config.site import Site
 from gateway.core.command import Outcome
 from gateway.core.firmware import FirmwareDriver, FirmwareLink, FirmwareState
 from gateway.core.quality import LEVEL_MASK
-from gateway.core.tasks import Launch
 from gateway.fleet.update_api import (
     CONFIGURATION_PATH,
     FIRMWARE_PATH,
@@ -25,11 +24,9 @@ from gateway.fleet.update_api import (
     LoadedConfiguration,
 )
 from gateway.pipeline.commands.dispatcher import CommandDispatcher
-from gateway.pipeline.flow.image import Reading
 from gateway.pipeline.status.recent_logs import keep_recent_logs
 from gateway.pipeline.translate.command import ParsedCommand
 from gateway.pipeline.views.source import rfc3339
-from gateway.runtime.links import Links
 
 ISSUER: Final = "fleet"  # as the audit has it
 
@@ -37,22 +34,13 @@ ISSUER: Final = "fleet"  # as the audit has it
 class InstallerRequests:
     """The routes of `gateway.fleet.update_api`."""
 
-    def __init__(
-        self,
-        *,
-        links: Links,
-        read: Callable[[str, str], Reading | None],
-        commands: CommandDispatcher,
-        launch: Launch,
-        restart: Callable[[], None],
-        site: Callable[[], Site],
-    ) -> None:
-        self._site: Final = site
-        self._links: Final = links
-        self._read: Final = read
-        self._commands: Final = commands
-        self._launch: Final = launch
-        self._restart: Final = restart
+    def __init__(self, ports: Ports) -> None:
+        self._site: Final = ports.site
+        self._links: Final = ports.host(Devices)
+        self._read: Final = ports.read
+        self._commands: Final = ports.host(CommandDispatcher)
+        self._launch: Final = ports.supervisor.launch
+        self._restart: Final = ports.host(Configuration).restart
         self._commanded: Final[set[str]] = set()  # devices whose command has no result yet
         self._refusals: Final[dict[str, str]] = {}  # of the last command, by device
 
@@ -82,7 +70,7 @@ class InstallerRequests:
         return Response(200, msgspec.json.encode(self._state(device, tag, driver.firmware_state())))
 
     def _firmware_tag(self, device: str) -> str:
-        links = (link.parts for link in self._links.running.values())
+        links = self._links.compiled_links()
         boards = (one for one in links if isinstance(one, FirmwareLink) and one.board_name == device)
         return next((one.firmware_tag for one in boards), "")
 

@@ -8,12 +8,12 @@ from typing import Final
 
 from gateway.aio.threads import Worker
 from gateway.api.management.configuration_kept import record_kept
+from gateway.api.ports import Configuration, Ports
 from gateway.change.snapshot import GatewaySnapshot, Probing
 from gateway.change.transaction import Transaction, TransactionPorts
 from gateway.change.trial_record import TrialRecord
 from gateway.disk.state_directory import journal_home
 from gateway.features.shadows.change_requests import ChangeRequests
-from gateway.runtime.ports import Ports
 
 
 class Changes:
@@ -26,7 +26,8 @@ class Changes:
         worker: Worker,
         snapshot: Callable[[Probing], Awaitable[GatewaySnapshot]],
     ) -> None:
-        home, state, filesystem = ports.configuration, ports.state, ports.filesystem
+        configuration = ports.host(Configuration)
+        home, state, filesystem = configuration.directory, ports.state, ports.filesystem
         own = TransactionPorts(
             home=home,
             record=TrialRecord(filesystem, state),
@@ -34,14 +35,16 @@ class Changes:
             worker=worker,
             launch=ports.supervisor.launch,
             snapshot=snapshot,
-            reload=ports.reload,
-            restart_pending=ports.restart_pending,
-            restart=ports.restart,
+            reload=configuration.reload,
+            restart_pending=configuration.restart_pending,
+            restart=configuration.restart,
             kept=partial(record_kept, filesystem=filesystem, home=home, state=state, clock=ports.clock),
             is_journal_moved=lambda: (
                 journal_home(state, ports.site().journal.directory).resolve()
-                != ports.journal.parent.resolve()
+                != configuration.journal.parent.resolve()
             ),
         )
         self.transaction: Final = Transaction(own)
-        self.requests: Final = ChangeRequests(self.transaction, own, state=state, try_out=ports.try_out)
+        self.requests: Final = ChangeRequests(
+            self.transaction, own, state=state, try_out=configuration.try_out
+        )

@@ -8,14 +8,13 @@ from typing import TYPE_CHECKING, Final
 
 from gateway.aio.threads import Worker
 from gateway.api.answers import Pending, Response
+from gateway.api.ports import Ports
 from gateway.api.reload import RELOAD_PATH, answer_reload
 from gateway.change.snapshot import SNAPSHOT_PATH
 from gateway.features.shadows.configuration_api import PATH as CHANGE_PATH
 from gateway.fleet.update_api import PATH as UPDATES_PATH
 from gateway.pipeline.status.status import Status
 from gateway.runtime.config_loader import ActiveConfiguration
-from gateway.runtime.core import Core
-from gateway.runtime.ports import Ports
 from gateway.runtime.reloader import Reloader
 from gateway.runtime.services import Services
 
@@ -33,7 +32,6 @@ class ControlRoutes:
         ports: Ports,
         *,
         active: ActiveConfiguration,
-        core: Core,
         services: Services,
         status: Status,
         reloader: Reloader,
@@ -43,7 +41,6 @@ class ControlRoutes:
     ) -> None:
         self._ports: Final = ports
         self._active: Final = active
-        self._core: Final = core
         self._services: Final = services
         self._status: Final = status
         self._reloader: Final = reloader
@@ -94,11 +91,4 @@ class ControlRoutes:
     def _installer_requests(self) -> InstallerRequests:
         from gateway.fleet.installer_requests import InstallerRequests  # for gateways of a fleet
 
-        return InstallerRequests(
-            site=self._ports.site,
-            links=self._core.links,
-            read=self._core.read,
-            commands=self._core.commands,
-            launch=self._ports.supervisor.launch,
-            restart=self._ports.restart,
-        )
+        return InstallerRequests(self._ports)

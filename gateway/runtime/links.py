@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -212,6 +212,10 @@ class Links(Part):
         """Of a device's link; None where it does not run."""
         link = self._link_of(device)
         return None if link is None else link.driver
+
+    def compiled_links(self) -> Iterable[object]:
+        """As `Devices.compiled_links`."""
+        return [link.parts for link in self._running.values()]
 
     def _link_of(self, device: str) -> Link | None:
         spec = self._compiled.site.devices.get(device)

@@ -14,13 +14,14 @@ from gateway.aio.supervisor import Supervisor
 from gateway.aio.threads import Worker
 from gateway.change.restart_state import RestartState
 from gateway.config.load import ConfigErrors
+from gateway.core.alarms import ReportedAlarms
 from gateway.core.errors import ConfigError
 from gateway.pipeline.plan.compiled import Compiled, have_same_uplinks, says_the_same
 from gateway.pipeline.plan.trial import changed_at_start, start_settings
 from gateway.pipeline.status.status import Status
 from gateway.runtime.config_loader import ActiveConfiguration, ConfigLoader
 from gateway.runtime.core import Core
-from gateway.runtime.service_lookup import ServiceLookup
+from gateway.runtime.services import Services
 from gateway.runtime.store import Store
 from gateway.runtime.systemd import notify_systemd
 
@@ -37,7 +38,7 @@ class Reloader:
         loader: ConfigLoader,
         core: Core,
         store: Store,
-        lookup: ServiceLookup,
+        services: Services,
         status: Status,
         restart_state: RestartState,
         supervisor: Supervisor,
@@ -55,7 +56,7 @@ class Reloader:
         self._loader: Final = loader
         self._core: Final = core
         self._store: Final = store
-        self._lookup: Final = lookup
+        self._services: Final = services
         self._status: Final = status
         self._restart_state: Final = restart_state
         self._supervisor: Final = supervisor
@@ -74,7 +75,7 @@ class Reloader:
             self._supervisor.launch("reload", self._run())
 
     async def reload(self) -> Sequence[str]:
-        """As `Ports.reload`."""
+        """As `Configuration.reload`."""
         done = asyncio.get_running_loop().create_future()
         self._waiters.append(done)
         self.request()
@@ -128,14 +129,16 @@ class Reloader:
             return
         self._status.refused = ()
         stopped = await self._core.links.stop_changed(compiled)
-        self._lookup.services.make(compiled)
-        ended = await self._lookup.services.release(compiled)
+        self._services.make(compiled)
+        ended = await self._services.release(compiled)
         for layout, shown in zip(compiled.layouts, compiled.shown, strict=True):  # no await from here …
             layout.show_as(shown)
         self._store.set_config(site.version, compiled.journaled)
         self._apply(compiled)  # … to the hub's new connections
-        self._core.links.start(self._core.hub, self._lookup.reported_alarms())
-        services = await self._lookup.services.reload(compiled, has_new_files=has_new_files)
+        self._core.links.start(
+            self._core.hub, next(iter(self._services.find(ReportedAlarms, running_only=False)), None)
+        )
+        services = await self._services.reload(compiled, has_new_files=has_new_files)
         later = (*changed_at_start(self._started_with, site), *services)
         self._restart_state.pending = later = tuple(dict.fromkeys(later))
         self._restart_state.fallback = ""
@@ -153,5 +156,5 @@ class Reloader:
 
     async def _unchanged(self) -> None:
         self._status.refused = ()
-        await self._lookup.services.start_failed(self._active.compiled)
+        await self._services.start_failed(self._active.compiled)
         _log.info("configuration is unchanged", extra={"version": self._active.site.version})

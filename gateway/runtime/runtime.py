@@ -13,38 +13,43 @@ from typing import TYPE_CHECKING, Final
 from gateway.aio.crashes import CrashLog
 from gateway.aio.supervisor import Supervisor
 from gateway.aio.threads import Worker
+from gateway.api.ports import Configuration, Devices, Ports, UplinkMessages
 from gateway.change import restart_state
 from gateway.config.files import main_file
 from gateway.config.site import Site
+from gateway.core.alarms import ReportedAlarms
 from gateway.core.bounded import Level
 from gateway.core.clock import Clock, TrustedClock
 from gateway.core.errors import GatewayError, InvariantError, StorageError
+from gateway.core.ports import DocumentAcceptor
 from gateway.core.service import Part
 from gateway.disk.state_directory import BACKLOG_AT_STOP, remove_fleet_settings
 from gateway.disk.whole import WholeFile
 from gateway.features.alarms.compiling import has_own_alarms
 from gateway.features.alarms.own_alarms import OwnAlarms
-from gateway.features.explain.service import ExplainService
-from gateway.pipeline.commands.dispatcher import REFUSED_AT_ONCE_MAX
+from gateway.pipeline.commands.dispatcher import REFUSED_AT_ONCE_MAX, CommandDispatcher
+from gateway.pipeline.commands.overrides import ManualOverrides
+from gateway.pipeline.delivery.deliveries import Deliveries
 from gateway.pipeline.flow.audit import Audit
+from gateway.pipeline.flow.hub import Hub
+from gateway.pipeline.journal.journal import Journal
 from gateway.pipeline.plan.compiled import Compiled, compile_site, says_the_same
 from gateway.pipeline.status.health import ClockAndCertificates
 from gateway.pipeline.status.history import HistoryService
-from gateway.pipeline.status.recent_logs import keep_recent_logs
+from gateway.pipeline.status.recent_logs import RecentLogs, keep_recent_logs
 from gateway.pipeline.status.status import Status
 from gateway.runtime import left_behind
 from gateway.runtime.config_loader import ActiveConfiguration, ConfigLoader
 from gateway.runtime.control_routes import ControlRoutes
 from gateway.runtime.core import Core
 from gateway.runtime.found_tags import FoundTagsWriter
-from gateway.runtime.ports import Ports
 from gateway.runtime.process import MAINTENANCE_TASK, WATCHDOG_TASK, Process
 from gateway.runtime.reloader import Reloader
 from gateway.runtime.service_list import SERVICES
-from gateway.runtime.service_lookup import ServiceLookup
 from gateway.runtime.services import Services
 from gateway.runtime.store import Store
 from gateway.runtime.systemd import Watchdog, notify_systemd, set_watchdog, watchdog_s
+from gateway.runtime.uplinks import Uplinks
 
 if TYPE_CHECKING:
     from gateway.change.startup import Startup
@@ -83,7 +88,7 @@ class Gateway:
         self._changing = Worker("change")
         self._startup = startup
         self._restart_state = restart_state.RestartState(fallback="" if startup is None else startup.fallback)
-        self._lookup = ServiceLookup()
+        self.services = Services(SERVICES, lambda: self._ports)
         self._is_started = False
         self._recent_logs = keep_recent_logs()
 
@@ -168,7 +173,7 @@ class Gateway:
         if self._startup is not None and self._startup.trial is not None:
             self._routes.changes.transaction.expect(self._startup.trial)
         await self.services.start(self.compiled, outlives_links=True)
-        self.links.start(self.hub, self._lookup.reported_alarms())
+        self.links.start(self.hub, self._ports.service(ReportedAlarms))
         self._supervisor.spawn(MAINTENANCE_TASK, self._maintain)  # a service may take its time
         self._supervisor.spawn(WATCHDOG_TASK, self._heart().run)
         await self.services.start(self.compiled, outlives_links=False)
@@ -222,8 +227,8 @@ class Gateway:
             run_in_thread=self._auditing.run,
             state=self._state,
             fail=self._fail,
-            leads=self._lookup.leads,
-            told=self._lookup.commanded,
+            leads=self.services.leads,
+            told=self.services.commanded,
         )
         self.hub, self.dispatcher, self.links = core.hub, core.commands, core.links
         self._surroundings = ClockAndCertificates(
@@ -232,8 +237,8 @@ class Gateway:
         self._own_alarms = OwnAlarms(
             site=lambda: self.site,
             report=lambda: self.status.model.report(),  # noqa: PLW0108 - the status is made below
-            service=self._lookup.status_of,
-            alarms=self._lookup.reported_alarms,
+            service=self.services.status_of,
+            alarms=lambda: self._ports.service(ReportedAlarms),
             clock=self._site_clock,
         )
         self._left_behind = left_behind.LeftBehind(
@@ -260,7 +265,7 @@ class Gateway:
             loader=loader,
             core=core,
             store=self._store,
-            lookup=self._lookup,
+            services=self.services,
             status=self.status,
             restart_state=self._restart_state,
             supervisor=self._supervisor,
@@ -269,12 +274,39 @@ class Gateway:
             on_applied=self._on_reloaded,
             on_loaded=self._loaded,
         )
-        ports = self._ports(core, compiled.site, loader)
-        self.services = self._lookup.services = Services(SERVICES, ports)
-        self._routes = ControlRoutes(
+        host = self._host_parts(compiled.site, loader)
+        ports = self._ports = Ports(
+            clock=self._clock,
+            site_clock=self._site_clock,
+            supervisor=self._supervisor,
+            run_in_thread=self._auditing.run,
+            filesystem=self._store.filesystem,
+            state=self._state,
+            site=lambda: self._active.compiled.site,
+            read=core.read,
+            _host=host,
+            _find=self.services.find,
+        )
+        host[UplinkMessages] = host[Uplinks] = Uplinks(
+            supervisor=self._supervisor,
+            clock=self._clock,
+            deliveries=core.deliveries,
+            hub=core.hub,
+            commands=core.commands,
+            committed=self._store.committed,
+            is_settled=core.is_settled,
+            run_in_thread=self._auditing.run,
+            filesystem=self._store.filesystem,
+            state=self._state,
+            documents=partial(ports.service, DocumentAcceptor),
+            alarms=partial(ports.service, ReportedAlarms, running_only=False),
+            shadows=lambda: self.services.named("sync"),
+            analysis=lambda: self.services.named("analyze"),
+            fleet=lambda: self.services.named("fleet"),
+        )
+        self._routes = host[ControlRoutes] = ControlRoutes(
             ports,
             active=self._active,
-            core=core,
             services=self.services,
             status=self.status,
             reloader=self._reloader,
@@ -285,9 +317,9 @@ class Gateway:
         self.services.make(compiled, is_start=True)
         self._apply(compiled)
 
-    def _ports(self, core: Core, site: Site, loader: ConfigLoader) -> Ports:
-        """Build the interfaces that services receive."""
-        store = self._store
+    def _host_parts(self, site: Site, loader: ConfigLoader) -> dict[object, object]:
+        """Return what `Ports.host` finds, by interface."""
+        core, store = self._core, self._store
         history = HistoryService(store.journal, clock=self._clock)
         core.links.recall_from(history)
         found = FoundTagsWriter(
@@ -301,61 +333,32 @@ class Gateway:
             reload=self._reloader.request,
         )
         core.links.report_tags_to(found.take)
-        return Ports(
-            clock=self._clock,
-            supervisor=self._supervisor,
-            run_in_thread=self._auditing.run,
-            filesystem=store.filesystem,
-            state=self._state,
-            journal=store.directory,
-            configuration=site.directory,
+        configuration = Configuration(
+            directory=site.directory,
             main_file=main_file(self._config),
-            site=lambda: self._active.compiled.site,
-            commands=core.commands,
-            read=core.read,
-            history=history,
-            windows=lambda: core.windows,
-            site_clock=self._site_clock,
-            hub=core.hub,
-            deliveries=core.deliveries,
-            records=store.journal,
-            committed=store.committed,
-            is_settled=core.is_settled,
-            server_events=core.server_events,
-            status=self.status,
-            explain=ExplainService(
-                configuration=lambda: (self.compiled, core.deliveries.routes),
-                hub=core.hub,
-                commands=core.commands,
-                overrides=core.overrides,
-                driver_of=core.links.driver_of,
-                clock=self._clock,
-                shadows=lambda: self.services.find("sync"),
-            ),
-            operators=core.overrides,
-            devices=core.links,
-            alarms=self._lookup.alarms,
-            connection=self._lookup.connection,
-            shadows=lambda: self.services.find("sync"),
-            leads=self._lookup.leads,
-            cluster=self._lookup.cluster,
-            member=lambda: self.services.find("cluster"),
-            storage=lambda: self.services.find("storage"),
+            journal=store.directory,
+            compiled=lambda: self._active.compiled,
             try_out=loader.try_out,
             reload=self._reloader.reload,
-            analysis=lambda: self.services.find("analyze"),
-            notifying=lambda: self.services.find("notify"),
-            documents=lambda: self.services.find("documents"),
-            fleet=lambda: self.services.find("fleet"),
-            logs=self._recent_logs,
             restart=self._restart,
             restart_pending=lambda: self._restart_state.pending,
+            start_failure=lambda: self._restart_state.fallback if self._is_started else None,
             transaction=lambda: self._routes.changes.transaction,
-            publish_document=self._lookup.publish_document,
-            publish_alarm=self._lookup.publish_alarm,
-            accept_document=self._lookup.accept_document,
-            answer=lambda method, path, query, who: self._routes.answer(method, path, query, who),  # noqa: PLW0108 - created later
         )
+        return {
+            Configuration: configuration,
+            Devices: core.links,
+            Hub: core.hub,
+            CommandDispatcher: core.commands,
+            ManualOverrides: core.overrides,
+            Deliveries: core.deliveries,
+            Journal: store.journal,
+            HistoryService: history,
+            Status: self.status,
+            RecentLogs: self._recent_logs,
+            Services: self.services,
+            Core: core,  # only for the host's own services
+        }
 
     def _parts(self) -> Mapping[str, Part]:
         """All that tell of themselves."""
@@ -417,11 +420,11 @@ class Gateway:
             self._core.maintain()
             self.status.each_second()
             if self._is_started and has_own_alarms(self.site):
-                self._restart_state.report_alarm(self.site.name, self._lookup.reported_alarms)
+                self._restart_state.report_alarm(self.site.name, lambda: self._ports.service(ReportedAlarms))
 
     async def _drain(self) -> None:
         """Stop reading, then give far ends a moment to acknowledge what is on its way."""
-        documents = left_behind.waiting_documents(self._lookup.status_of("documents"))
+        documents = left_behind.waiting_documents(self.services.status_of("documents"))
         await self.services.stop(outlives_links=False)
         await self._core.stop()
         await self.services.stop(outlives_links=True)

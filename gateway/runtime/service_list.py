@@ -7,18 +7,32 @@ Its module is imported where it is made: a site without the service never loads 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from gateway.aio.control_socket import SOCKET
 from gateway.api.http import HttpServer
 from gateway.api.http_commands import HttpCommands
 from gateway.api.http_service import HttpService
+from gateway.api.ports import Configuration, Devices, Ports, UplinkMessages
+from gateway.cluster.api import ClusterSource
+from gateway.core.alarms import Alarms
 from gateway.core.service import Service
 from gateway.disk.state_directory import console_socket, store_socket
+from gateway.features.explain.service import ExplainService
 from gateway.pipeline.bridges.bridges import Bridges
-from gateway.runtime.ports import Ports
+from gateway.pipeline.commands.dispatcher import CommandDispatcher
+from gateway.pipeline.commands.overrides import ManualOverrides
+from gateway.pipeline.delivery.deliveries import Deliveries
+from gateway.pipeline.flow.hub import Hub
+from gateway.pipeline.journal.journal import Journal
+from gateway.pipeline.status.history import HistoryService
+from gateway.pipeline.status.recent_logs import RecentLogs
+from gateway.pipeline.status.status import Status
+from gateway.runtime.control_routes import ControlRoutes
+from gateway.runtime.core import Core
 from gateway.runtime.servers import Servers
-from gateway.runtime.services import ServiceKind
+from gateway.runtime.services import ServiceKind, Services
 from gateway.runtime.uplinks import Uplinks
 
 if TYPE_CHECKING:
@@ -28,18 +42,24 @@ if TYPE_CHECKING:
     from gateway.cluster.rule_guards import RuleGuards
 
 
+def _named(ports: Ports, name: str) -> object:
+    return ports.host(Services).named(name)
+
+
 def _http(ports: Ports) -> Service[Any]:
     return HttpService(
         lambda listen: HttpServer(
-            ports.status,
+            ports.host(Status),
             host=listen.host,
             port=listen.port,
-            history=ports.history,
-            explain=ports.explain,
-            operators=ports.operators,
+            history=ports.host(HistoryService),
+            explain=ExplainService(ports),
+            operators=ports.host(ManualOverrides),
             control=ports.state / SOCKET,
-            commands=HttpCommands(ports.commands, clock=ports.clock, launch=ports.supervisor.launch),
-            others=ports.answer,
+            commands=HttpCommands(
+                ports.host(CommandDispatcher), clock=ports.clock, launch=ports.supervisor.launch
+            ),
+            others=ports.host(ControlRoutes).answer,
             time_zone=lambda: ports.site().time_zone,
         )
     )
@@ -53,13 +73,13 @@ def _management(ports: Ports) -> Service[Any]:
         from gateway.api.management.configuration_setup import ConfigurationPorts
 
         return ConfigurationPorts(
-            home=ports.configuration,
-            main_file=ports.main_file,
+            home=ports.host(Configuration).directory,
+            main_file=ports.host(Configuration).main_file,
             filesystem=ports.filesystem,
-            try_out=ports.try_out,
-            transaction=ports.transaction(),
-            restart_pending=ports.restart_pending,
-            restart=ports.restart,
+            try_out=ports.host(Configuration).try_out,
+            transaction=ports.host(Configuration).transaction(),
+            restart_pending=ports.host(Configuration).restart_pending,
+            restart=ports.host(Configuration).restart,
             launch=ports.supervisor.launch,
         )
 
@@ -67,33 +87,36 @@ def _management(ports: Ports) -> Service[Any]:
         from gateway.api.management.operation import OperationPorts
 
         return OperationPorts(
-            status=ports.status, history=ports.history, devices=ports.devices, journal=ports.records
+            status=ports.host(Status),
+            history=ports.host(HistoryService),
+            devices=ports.host(Devices),
+            journal=ports.host(Journal),
         )
 
     def system() -> SystemPorts:
         from gateway.api.management.system import SystemPorts
 
         return SystemPorts(
-            gateway=lambda: ports.status.status().gateway,
-            configuration=ports.configuration,
-            logs=ports.logs,
+            gateway=lambda: ports.host(Status).status().gateway,
+            configuration=ports.host(Configuration).directory,
+            logs=ports.host(RecentLogs),
             launch=ports.supervisor.launch,
-            restart=ports.restart,
+            restart=ports.host(Configuration).restart,
         )
 
     return ManagementService(
         socket=console_socket(ports.state),
         routes=lambda worker: Routes(
-            ports.status,
-            ports.history,
-            ports.explain,
-            ports.operators,
+            ports.host(Status),
+            ports.host(HistoryService),
+            ExplainService(ports),
+            ports.host(ManualOverrides),
             worker=worker,
-            others=ports.answer,
+            others=ports.host(ControlRoutes).answer,
             time_zone=lambda: ports.site().time_zone,
         ),
-        commands=ports.commands,
-        hub=ports.hub,
+        commands=ports.host(CommandDispatcher),
+        hub=ports.host(Hub),
         clock=ports.clock,
         state=ports.state,
         filesystem=ports.filesystem,
@@ -101,38 +124,21 @@ def _management(ports: Ports) -> Service[Any]:
         configuration=configuration,
         operation=operation,
         system=system,
-        alarms=ports.alarms,
-        notifying=ports.notifying,
-        documents=ports.documents,
-        storage=ports.storage,
-        analysis=ports.analysis,
-        restart_pending=ports.restart_pending,
-    )
-
-
-def _uplinks(ports: Ports) -> Service[Any]:
-    return Uplinks(
-        supervisor=ports.supervisor,
-        clock=ports.clock,
-        deliveries=ports.deliveries,
-        hub=ports.hub,
-        commands=ports.commands,
-        committed=ports.committed,
-        is_settled=ports.is_settled,
-        run_in_thread=ports.run_in_thread,
-        filesystem=ports.filesystem,
-        state=ports.state,
-        accept_document=ports.accept_document,
-        alarms=ports.alarms,
-        shadows=ports.shadows,
-        analysis=ports.analysis,
-        fleet=ports.fleet,
+        alarms=partial(ports.service, Alarms),
+        notifying=partial(_named, ports, "notify"),
+        documents=partial(_named, ports, "documents"),
+        storage=partial(_named, ports, "storage"),
+        analysis=partial(_named, ports, "analyze"),
+        restart_pending=ports.host(Configuration).restart_pending,
     )
 
 
 def _bridges(ports: Ports) -> Service[Any]:
     return Bridges(
-        commands=ports.commands, read=ports.read, clock=ports.clock, launch=ports.supervisor.launch
+        commands=ports.host(CommandDispatcher),
+        read=ports.read,
+        clock=ports.clock,
+        launch=ports.supervisor.launch,
     )
 
 
@@ -140,14 +146,14 @@ def _servers(ports: Ports) -> Service[Any]:
     return Servers(
         supervisor=ports.supervisor,
         clock=ports.site_clock,
-        commands=ports.commands,
-        deliveries=ports.deliveries,
-        event_log=ports.server_events,
-        image=lambda: ports.hub.image,
+        commands=ports.host(CommandDispatcher),
+        deliveries=ports.host(Deliveries),
+        event_log=ports.host(Core).server_events,
+        image=lambda: ports.host(Hub).image,
         state=ports.state,
-        history=ports.history,
-        devices=ports.devices,
-        alarms=ports.alarms,
+        history=ports.host(HistoryService),
+        devices=ports.host(Devices),
+        alarms=partial(ports.service, Alarms),
     )
 
 
@@ -169,7 +175,7 @@ def _cluster(ports: Ports) -> Service[Any]:
 
     return EmbeddedMember(
         guards=guards,
-        home=ports.configuration,
+        home=ports.host(Configuration).directory,
         state=ports.state,
         filesystem=ports.filesystem,
         clock=ports.clock,
@@ -178,12 +184,12 @@ def _cluster(ports: Ports) -> Service[Any]:
 
 
 def _storage(ports: Ports) -> Service[Any]:
-    from gateway.cluster.storage.service import StorageAccess
+    from gateway.cluster.storage.service import StorageAccess, StoreMember
     from gateway.pipeline.flow.access_audit import AccessAudit
 
     return StorageAccess(
         socket=store_socket(ports.state),
-        member=ports.member,
+        member=partial(ports.service, StoreMember),
         run_in_thread=ports.run_in_thread,
         clock=ports.clock,
         launch=ports.supervisor.launch,
@@ -195,7 +201,7 @@ def _cache(ports: Ports) -> Service[Any]:
     from gateway.cluster.cache.service import CacheService
 
     return CacheService(
-        home=ports.configuration,
+        home=ports.host(Configuration).directory,
         state=ports.state,
         filesystem=ports.filesystem,
         clock=ports.clock,
@@ -207,7 +213,7 @@ def _alarms(ports: Ports) -> Service[Any]:
     from gateway.features.alarms.service import AlarmService
 
     return AlarmService(
-        hub=ports.hub,
+        hub=ports.host(Hub),
         clock=ports.clock,
         filesystem=ports.filesystem,
         state=ports.state,
@@ -220,12 +226,12 @@ def _notify(ports: Ports) -> Service[Any]:
     from gateway.features.alarms.notifications.service import Notifications
 
     return Notifications(
-        alarms=ports.alarms,
+        alarms=partial(ports.service, Alarms),
         clock=ports.clock,
         filesystem=ports.filesystem,
         state=ports.state,
         launch=ports.supervisor.launch,
-        publish=ports.publish_alarm,
+        publish=partial(ports.host(UplinkMessages).publish, is_urgent=True),
     )
 
 
@@ -233,19 +239,25 @@ def _sync(ports: Ports) -> Service[Any]:
     from gateway.features.shadows.service import SyncService
     from gateway.pipeline.plan.kinds import kinds
 
+    def cluster() -> ClusterSource | None:
+        sources = ports.services(ClusterSource, running_only=False)
+        return sources[-1] if sources and sources[-1].view().state != "stopped" else None
+
     async def check(files: Mapping[str, str]) -> Sequence[str]:
-        return (await ports.try_out({name: text.encode() for name, text in files.items()})).errors
+        return (
+            await ports.host(Configuration).try_out({name: text.encode() for name, text in files.items()})
+        ).errors
 
     return SyncService(
-        commands=ports.commands,
+        commands=ports.host(CommandDispatcher),
         read=ports.read,
-        publish=ports.publish_document,
-        leads=ports.leads,
-        cluster=ports.cluster,
-        configuration=ports.configuration,
+        publish=ports.host(UplinkMessages).publish,
+        leads=ports.host(Services).leads,
+        cluster=cluster,
+        configuration=ports.host(Configuration).directory,
         check=check,
         kinds=kinds(),
-        connection=ports.connection,
+        connection=ports.host(UplinkMessages).connection,
         clock=ports.site_clock,
         filesystem=ports.filesystem,
         state=ports.state,
@@ -258,10 +270,10 @@ def _analysis(ports: Ports) -> Service[Any]:
     from gateway.features.forecasts.service import Analysis
 
     return Analysis(
-        history=ports.history,
+        history=ports.host(HistoryService),
         read=ports.read,
-        publish=ports.publish_document,
-        connection=ports.connection,
+        publish=ports.host(UplinkMessages).publish,
+        connection=ports.host(UplinkMessages).connection,
         launch=ports.supervisor.launch,
     )
 
@@ -269,7 +281,7 @@ def _analysis(ports: Ports) -> Service[Any]:
 def _windows(ports: Ports) -> Service[Any]:
     from gateway.pipeline.windows.filling import WindowFilling
 
-    return WindowFilling(ports.windows, ports.history)
+    return WindowFilling(lambda: ports.host(Core).windows, ports.host(HistoryService))
 
 
 def _documents(ports: Ports) -> Service[Any]:
@@ -277,18 +289,19 @@ def _documents(ports: Ports) -> Service[Any]:
     from gateway.pipeline.plan.document_kinds import DocumentKinds
 
     return Documents(
-        journal=ports.journal,
+        journal=ports.host(Configuration).journal,
         state=ports.state,
         filesystem=ports.filesystem,
         clock=ports.clock,
         supervisor=ports.supervisor,
         run_in_thread=ports.run_in_thread,
         types=DocumentKinds(),
-        publish=ports.publish_document,
+        publish=ports.host(UplinkMessages).publish,
     )
 
 
 def _fleet(ports: Ports) -> Service[Any]:
+    from gateway.cluster.storage.service import StoreMember
     from gateway.fleet.service import FleetService
 
     return FleetService(
@@ -297,8 +310,8 @@ def _fleet(ports: Ports) -> Service[Any]:
         clock=ports.clock,
         supervisor=ports.supervisor,
         run_in_thread=ports.run_in_thread,
-        publish=ports.publish_document,
-        member=ports.member,
+        publish=ports.host(UplinkMessages).publish,
+        member=partial(ports.service, StoreMember),
     )
 
 
@@ -306,7 +319,7 @@ SERVICES: Final = (
     ServiceKind(
         name="history",
         section=lambda compiled: compiled.site.journal,
-        make=lambda ports: ports.history,
+        make=lambda ports: ports.host(HistoryService),
         outlives_links=True,
     ),
     ServiceKind(
@@ -317,7 +330,12 @@ SERVICES: Final = (
         is_vital=True,
     ),
     ServiceKind(name="management", section=lambda compiled: compiled, make=_management, outlives_links=True),
-    ServiceKind(name="uplinks", section=lambda compiled: compiled, make=_uplinks, outlives_links=True),
+    ServiceKind(
+        name="uplinks",
+        section=lambda compiled: compiled,
+        make=lambda ports: ports.host(Uplinks),
+        outlives_links=True,
+    ),
     ServiceKind(name="alarms", section=lambda compiled: compiled.alarms, make=_alarms, outlives_links=True),
     ServiceKind(
         name="notify",

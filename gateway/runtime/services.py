@@ -9,23 +9,23 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from typing import Any, Final, TypeVar
+from typing import Any, Final, Protocol, TypeVar
 
 import msgspec
 
 from gateway.api.answers import Answering, Pending, Response, StatusPage
+from gateway.api.ports import Ports
 from gateway.core.abilities import implements
 from gateway.core.bounded import Level
 from gateway.core.command import Command, CommandResult
 from gateway.core.components import Component, ComponentKind, ComponentState
-from gateway.core.errors import GatewayError, InvariantError, LinkError, StorageError
+from gateway.core.errors import GatewayError, InvariantError
 from gateway.core.frames import FrameLog, FrameSource
 from gateway.core.metrics import Family
-from gateway.core.ports import CommandListener, DocumentAcceptor, DocumentPublisher, Leading
+from gateway.core.ports import CommandListener, Leading
 from gateway.core.service import HEALTHY, Part, Service, ServiceHealth
 from gateway.pipeline.flow.service import FlowService, Subscription
 from gateway.pipeline.plan.compiled import Compiled
-from gateway.runtime.ports import Ports
 
 _log = logging.getLogger("gateway.services")
 
@@ -134,10 +134,12 @@ class _Attached(Part):
 class Services:
     """All that are configured."""
 
-    def __init__(self, kinds: Sequence[ServiceKind], ports: Ports) -> None:
+    def __init__(self, kinds: Sequence[ServiceKind], ports: Callable[[], Ports]) -> None:
+        """`ports` is first called by `make`, so that the gateway's parts can be built with this object."""
         self._kinds: Final = kinds
         self._ports: Final = ports
         self._attached: dict[str, _Attached] = {}  # in the order of the list
+        self._by_interface: dict[tuple[object, bool], tuple[Any, ...]] = {}  # the cache of `find`
 
     @property
     def parts(self) -> Mapping[str, Part]:
@@ -148,10 +150,26 @@ class Services:
         """Those that do their work."""
         return (one.service for one in self._attached.values() if one.service is not None and one.is_running)
 
-    def find(self, name: str) -> Service[Any] | None:
-        """The service of this name; None where there is none."""
-        found = self._attached.get(name)
-        return None if found is None else found.service
+    def find(self, interface: Callable[..., T], *, running_only: bool = True) -> Sequence[T]:
+        """As `Ports.services`."""
+        matches = self._by_interface.get((interface, running_only))
+        if matches is None:
+            matches = self._by_interface[interface, running_only] = tuple(
+                attached.service
+                for attached in self._attached.values()
+                if (attached.is_running or not running_only) and _offers(attached.service, interface)
+            )
+        return matches
+
+    def named(self, name: str) -> Service[Any] | None:
+        """Return the service of this name."""
+        attached = self._attached.get(name)
+        return None if attached is None else attached.service
+
+    def status_of(self, name: str) -> object:
+        """Return the status of a service, or None if the site does not have it."""
+        part = self._attached.get(name)
+        return None if part is None else part.status()
 
     # Life
 
@@ -166,10 +184,11 @@ class Services:
             elif is_wanted:
                 attached[kind.name] = self._made(kind)
         self._attached = attached
+        self._by_interface.clear()
 
     def _made(self, kind: ServiceKind) -> _Attached:
         try:
-            return _Attached(kind, kind.make(self._ports))
+            return _Attached(kind, kind.make(self._ports()))
         except Exception as error:
             if kind.is_vital:
                 raise
@@ -201,6 +220,7 @@ class Services:
             section = one.kind.section(compiled)
             if section is None and not one.kind.comes_at_start:
                 del self._attached[name]
+                self._by_interface.clear()
                 await self._stop(one)
             elif isinstance(one.service, FlowService) and section is not None:
                 ended[name] = await one.service.release(section)
@@ -270,12 +290,14 @@ class Services:
 
     def _has(self, one: _Attached, section: Any) -> None:
         one.is_running, one.fault = True, ""
+        self._by_interface.clear()
         one.section = None if isinstance(one.service, FlowService) else section
 
     async def _stop(self, one: _Attached) -> None:
         if one.service is None or not one.is_running:
             return
         one.is_running = False
+        self._by_interface.clear()
         try:
             async with asyncio.timeout(STOP_S):
                 await one.service.stop()
@@ -286,24 +308,7 @@ class Services:
 
     async def leads(self) -> bool:
         """Whether this gateway carries out what only one of several may: so says its cluster."""
-        return any([await one.leads() for one in self.running() if implements(one, Leading)])
-
-    async def publish_document(
-        self, uplink: str, topic: bytes, payload: bytes, *, is_alarm: bool = False
-    ) -> str | None:
-        """As `DocumentPublisher.publish_document`."""
-        for one in self.running():
-            if implements(one, DocumentPublisher):
-                return await one.publish_document(uplink, topic, payload, is_alarm=is_alarm)
-        raise LinkError(f"uplink {uplink} does not run")
-
-    async def accept_document(self, uplink: str, topic: bytes, payload: bytes) -> None:
-        """As `DocumentAcceptor.accept_document`."""
-        for one in self.running():
-            if implements(one, DocumentAcceptor):
-                await one.accept_document(uplink, topic, payload)
-                return
-        raise StorageError("documents are not served now")
+        return any([await service.leads() for service in self.find(Leading)])
 
     def url(self) -> str:
         """Where people see the status; empty where nowhere."""
@@ -323,6 +328,12 @@ class Services:
                     if path.startswith(prefix):
                         return handle(method, path, query, who)
         return None
+
+
+def _offers(service: object, interface: Any) -> bool:
+    if service is not None and Protocol in interface.__bases__:
+        return implements(service, interface)
+    return service is not None and isinstance(service, interface)
 
 
 def _told(name: str, what: str, error: Exception) -> str:

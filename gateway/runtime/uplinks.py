@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from itertools import chain
 from pathlib import Path
@@ -21,9 +21,10 @@ from gateway.core.abilities import implements
 from gateway.core.bounded import Level
 from gateway.core.clock import Clock
 from gateway.core.components import JOURNAL_NAME, Component, ComponentKind, ComponentState, component_id
-from gateway.core.errors import LinkError
+from gateway.core.errors import LinkError, StorageError
 from gateway.core.metrics import Family, Sample
 from gateway.core.point import Layout
+from gateway.core.ports import DocumentAcceptor
 from gateway.core.rates import Rates, StateTimes
 from gateway.core.service import ServiceHealth
 from gateway.core.tasks import RunInThread
@@ -98,17 +99,13 @@ class Uplinks(FlowService[Compiled]):
         run_in_thread: RunInThread,
         filesystem: FileSystem,
         state: Path,
-        accept_document: Callable[[str, bytes, bytes], Awaitable[None]],
+        documents: Callable[[], DocumentAcceptor | None],
         alarms: Callable[[], object],
         shadows: Callable[[], object],
         analysis: Callable[[], object],
         fleet: Callable[[], object],
     ) -> None:
-        """`committed()`: what is surely on disk. `is_settled()`: nothing more comes by itself, at a stop.
-
-        `alarms()`: who takes commands for alarms; None for a site without alarms. `shadows()`: the same for
-        what the other ends of shadows say, `analysis()` for answers of analysts, `fleet()` for its news.
-        """
+        """`committed()`: what is surely on disk. `is_settled()`: nothing more comes by itself, at a stop."""
         self._supervisor: Final = supervisor
         self._clock: Final = clock
         self._deliveries: Final = deliveries
@@ -119,7 +116,8 @@ class Uplinks(FlowService[Compiled]):
         self._run_in_thread: Final = run_in_thread
         self._filesystem: Final = filesystem
         self._state: Final = state
-        self._accept_document: Final = accept_document
+        self._documents: Final = documents
+        self._is_stopping = False
         self._alarms: Final = alarms
         self._shadows: Final = shadows
         self._analysis: Final = analysis
@@ -199,6 +197,7 @@ class Uplinks(FlowService[Compiled]):
 
     async def stop(self) -> None:
         """Give far ends a moment to acknowledge what is on its way, then end all at once."""
+        self._is_stopping = True
         clock_s = asyncio.get_running_loop().time
         deadline_s = clock_s() + DRAIN_S
         while clock_s() < deadline_s and not (self._are_drained() and self._is_settled()):  # noqa: ASYNC110 - many have a say
@@ -210,23 +209,29 @@ class Uplinks(FlowService[Compiled]):
             await store.close()
 
     def connection(self, uplink: str) -> int:
-        """A number that no connection had before; 0 while there is none."""
+        """As `UplinkMessages.connection`."""
         found = self._running.get(uplink)
         report = None if found is None else found.uplink.report()
         if found is None or report is None or not report.is_up:
             return 0
         return found.number << 32 | report.connects
 
-    async def publish_document(
-        self, uplink: str, topic: bytes, payload: bytes, *, is_alarm: bool = False
+    async def publish(
+        self, uplink: str, topic: bytes, payload: bytes, *, is_urgent: bool = False
     ) -> str | None:
-        """As `DocumentPublisher.publish_document`."""
-        found = self._running.get(uplink)
-        if found is None or not implements(found.uplink, TakesDocuments):
+        """As `UplinkMessages.publish`."""
+        running = self._running.get(uplink)
+        if self._is_stopping or running is None or not implements(running.uplink, TakesDocuments):
             raise LinkError(f"uplink {uplink} does not run")
-        if self._policy.is_used_up(uplink) and not is_alarm:
+        if self._policy.is_used_up(uplink) and not is_urgent:
             raise LinkError(self._policy.reason(uplink))
-        return await found.uplink.publish_document(topic, payload)
+        return await running.uplink.publish_document(topic, payload)
+
+    async def _accept_document(self, uplink: str, topic: bytes, payload: bytes) -> None:
+        acceptor = self._documents()
+        if acceptor is None:
+            raise StorageError("documents are not served now")
+        await acceptor.accept_document(uplink, topic, payload)
 
     def _are_drained(self) -> bool:
         """Whether every far end that is there has acknowledged all there is for it."""

@@ -51,7 +51,7 @@ class Site:
         clock: Any = SimpleNamespace(monotonic_ns=lambda: self.now_ns)
         none: Any = None
         parts |= dict.fromkeys(
-            ("accept_document", "alarms", "analysis", "committed", "is_settled", "run_in_thread", "shadows"),
+            ("documents", "alarms", "analysis", "committed", "is_settled", "run_in_thread", "shadows"),
             none,
         )
         self.uplinks = Uplinks(**parts, clock=clock, fleet=none)
@@ -108,8 +108,8 @@ def test_messages_about_alarms_go_though_the_data_budget_is_used_up(
         monkeypatch.setattr(site.uplinks._policy, "is_used_up", lambda _uplink: True)
         monkeypatch.setattr(site.uplinks._policy, "reason", lambda _uplink: "the data budget is used up")
         with pytest.raises(LinkError, match="data budget"):
-            await site.uplinks.publish_document("one", b"t", b"a document")
-        await site.uplinks.publish_document("one", b"t", b"an alarm", is_alarm=True)
+            await site.uplinks.publish("one", b"t", b"a document")
+        await site.uplinks.publish("one", b"t", b"an alarm", is_urgent=True)
         assert sent == [b"an alarm"]
 
     asyncio.run(main())

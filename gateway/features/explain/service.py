@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from functools import partial
 from typing import Final
 
 import msgspec
 
-from gateway.core.clock import Clock
+from gateway.api.ports import Configuration, Devices, Ports
 from gateway.core.driver import LinkDriver
 from gateway.core.point import Layout
 from gateway.core.way import Step
@@ -18,11 +17,10 @@ from gateway.features.shadows.api import ShadowList, text_of
 from gateway.pipeline.commands.dispatcher import CommandDispatcher
 from gateway.pipeline.commands.interventions import Intervention
 from gateway.pipeline.commands.overrides import ManualOverrides
+from gateway.pipeline.delivery.deliveries import Deliveries
 from gateway.pipeline.flow.hub import Hub
 from gateway.pipeline.flow.image import Reading
 from gateway.pipeline.flow.report import PointReportState
-from gateway.pipeline.flow.uplink import Routes
-from gateway.pipeline.plan.compiled import Compiled
 from gateway.pipeline.translate.command import ParsedCommand
 
 ISSUER: Final = "explain"
@@ -31,38 +29,22 @@ ISSUER: Final = "explain"
 class ExplainService:
     """Implements `ExplainSource` and `LivePorts`. Reads memory, asks no device and writes nothing."""
 
-    def __init__(
-        self,
-        *,
-        configuration: Callable[[], tuple[Compiled, Routes]],
-        hub: Hub,
-        commands: CommandDispatcher,
-        overrides: ManualOverrides,
-        driver_of: Callable[[str], LinkDriver | None],
-        clock: Clock,
-        shadows: Callable[[], object],
-    ) -> None:
-        """`configuration()`: as it runs now, with what becomes of its messages.
-
-        `shadows()`: who knows what is wanted of devices; None for a site without shadows.
-        """
-        self._shadows: Final = shadows
-        self._configuration: Final = configuration
-        self._hub: Final = hub
-        self._commands: Final = commands
-        self._overrides: Final = overrides
-        self._driver_of: Final = driver_of
-        self._clock: Final = clock
+    def __init__(self, ports: Ports) -> None:
+        self._ports: Final = ports
+        self._hub: Final = ports.host(Hub)
+        self._commands: Final = ports.host(CommandDispatcher)
+        self._overrides: Final = ports.host(ManualOverrides)
+        self._driver_of: Final = ports.host(Devices).driver_of
+        self._clock: Final = ports.clock
 
     def explain(self, question: Question) -> Explanation:
         """As `Guide.explain`, with the configuration that runs now."""
         from gateway.features.explain.guide import Guide
 
-        compiled, routes = self._configuration()
         guide = Guide(
-            compiled,
+            self._ports.host(Configuration).compiled(),
             clock=self._clock,
-            routes=routes,
+            routes=self._ports.host(Deliveries).routes,
             objection=self._objection,
             command_topics=self._commands.topics_of,
             live=self,
@@ -76,8 +58,8 @@ class ExplainService:
 
     def _with_desired(self, tag: str, step: Step) -> Step:
         """A shadow with what is wanted, and why the device does not show it."""
-        known = self._shadows() if step.name == SHADOW else None
-        if not isinstance(known, ShadowList):
+        known = self._ports.service(ShadowList) if step.name == SHADOW else None
+        if known is None:
             return step
         view = next(iter(known.views([tag])), None)
         if view is None or (view.desired is None and not view.delta):
