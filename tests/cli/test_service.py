@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from gateway.cli.service import (
+from gateway.cli.service_install import (
     PACKAGED_UNIT,
     UNIT_FILE,
     Answer,

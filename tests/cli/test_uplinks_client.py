@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from gateway.api.lines import LineInterval, LineView
-from gateway.cli.uplinks_client import lines_of
+from gateway.cli.uplinks import lines_of
 from gateway.pipeline.views.source import BudgetStatus
 
 

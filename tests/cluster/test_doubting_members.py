@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from gateway.cluster.cli.cluster_client import change
+from gateway.cluster.cli.store import change
 from tests.cluster.doubters import CLIENT, Doubters
 from tests.cluster.members import role
 from tests.cluster.users import Users

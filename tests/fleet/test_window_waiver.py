@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from gateway.fleet import window_waiver
-from gateway.fleet.cli.agent_client import install_now
+from gateway.fleet.cli.agent import install_now
 from gateway.fleet.errors import FleetError
 from gateway.fleet.locations import Locations
 

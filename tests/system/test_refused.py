@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
-from gateway.cli.uplinks_cli import uplinks
+from gateway.cli.uplinks import uplinks
 from tests.patience import patience
 from tests.peers import mosquitto, require
 from tests.system.listeners import PahoListener

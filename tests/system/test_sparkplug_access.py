@@ -11,7 +11,7 @@ import pytest
 import yaml
 from click.testing import CliRunner
 
-from gateway.cli.check_cli import check
+from gateway.cli.check import check
 from tests.peers import mosquitto, require
 from tests.system.listeners import PahoListener
 from tests.system.plant import Plant

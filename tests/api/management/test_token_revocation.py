@@ -13,7 +13,7 @@ from gateway.aio.clock import SystemClock
 from gateway.api.management.tokens import Tokens
 from gateway.api.users import passwords
 from gateway.api.users.store import Role, UserStore
-from gateway.cli.users_cli import user
+from gateway.cli.user import user
 from tests.api.management.management_rig import PASSWORD, Gate
 
 

@@ -473,7 +473,7 @@ def test_what_the_commands_print(
     box: Box, other: Box, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     steps: list[int] = []
-    monkeypatch.setattr("gateway.features.backup.cli_output.os.nice", steps.append)
+    monkeypatch.setattr("gateway.features.backup.cli.os.nice", steps.append)
     file = tmp_path / "gw.backup"
     where = ["--config", str(box.config), "--state", str(box.state)]
     made = CliRunner().invoke(cli, ["backup", str(file), *where], catch_exceptions=False)

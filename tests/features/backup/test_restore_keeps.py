@@ -153,7 +153,7 @@ def test_a_replacement_lists_what_is_missing(old: Machine, spare: Machine, *, wi
 def test_the_backup_of_a_fleet_server_warns(
     old: Machine, options: list[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("gateway.features.backup.cli_output.NICE", 0)
+    monkeypatch.setattr("gateway.features.backup.cli.NICE", 0)
     old.write({"state/fleet-server/records.sqlite": "the registry"})
     words = ["backup", str(old.home / "b"), "--config", str(old.config), "--state", str(old.state), *options]
     output = CliRunner().invoke(cli, words, catch_exceptions=False).output

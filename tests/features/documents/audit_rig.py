@@ -12,7 +12,7 @@ import msgspec
 from gateway.aio.clock import SystemClock
 from gateway.core.document import Document
 from gateway.disk.filesystem import RealFileSystem
-from gateway.features.documents.cli_log import log_lines
+from gateway.features.documents.cli.log import log_lines
 from gateway.features.documents.router import DocumentService
 from gateway.features.documents.routes import Route
 from gateway.features.documents.store import Destination

@@ -16,8 +16,8 @@ from gateway.core.document import DOCUMENT_BYTES_MAX, Document, DocumentKind
 from gateway.core.errors import GatewayError, StorageError
 from gateway.disk.filesystem import RealFileSystem
 from gateway.features.documents.api import ContentForbidden, ContentRequest, DocumentRefusal, DocumentsView
-from gateway.features.documents.cli_client import as_text
-from gateway.features.documents.cli_log import log_lines
+from gateway.features.documents.cli.log import log_lines
+from gateway.features.documents.cli.queues import as_text
 from gateway.features.documents.fields import FieldReader
 from gateway.features.documents.operations import PART_BYTES
 from gateway.features.documents.operator_audit import DocumentAudit

@@ -11,7 +11,7 @@ import pytest
 from gateway.core.document import Document
 from gateway.core.errors import GatewayError, StorageError
 from gateway.features.documents import transfer_audit as document_trail
-from gateway.features.documents.cli_log import log_lines
+from gateway.features.documents.cli.log import log_lines
 from tests.declared_limits import reaches
 from tests.features.documents.audit_rig import Site, lines, run
 

@@ -10,7 +10,7 @@ import pytest
 
 from gateway.core.replica import News
 from gateway.features.shadows.api import ShadowView
-from gateway.features.shadows.cli_client import _row
+from gateway.features.shadows.cli import _row
 from gateway.features.shadows.messages import decode, encode_news
 from gateway.terminal.text import table
 from tests.pipeline.plan.site_errors import errors_in

@@ -15,7 +15,7 @@ from gateway.disk.filesystem import RealFileSystem
 from gateway.fleet.agent.drift import DriftDetector
 from gateway.fleet.agent.memory import write_record
 from gateway.fleet.agent.observation import Observer
-from gateway.fleet.cli.files_client import fetch_file, save_support_file
+from gateway.fleet.cli.status import fetch_file, save_support_file
 from gateway.fleet.errors import FleetError
 from gateway.fleet.install_request import InstallerStatus
 from gateway.fleet.installer.installer import Installer

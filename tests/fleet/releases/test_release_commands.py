@@ -7,7 +7,7 @@ import sys
 import pytest
 from click.testing import CliRunner
 
-from gateway.cli.service import Answer, HostSystem
+from gateway.cli.service_install import Answer, HostSystem
 from gateway.cli.service_status import look
 from gateway.config.installing import how_to_install
 from gateway.fleet.cli import releases as commands

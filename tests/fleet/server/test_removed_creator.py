@@ -9,7 +9,7 @@ import pytest
 from click.testing import CliRunner
 
 from gateway.api.users.store import Role, UserStore
-from gateway.cli.users_cli import user
+from gateway.cli.user import user
 from gateway.fleet.local_socket import Question, ask
 from tests.fleet.server.enrolment_rig import listed
 

@@ -17,7 +17,7 @@ from hypothesis import strategies as st
 from gateway.aio.control_socket import SOCKET
 from gateway.api.http import HttpServer
 from gateway.api.operators import InterventionList, OverrideRequest, override_request_of
-from gateway.cli.operators_client import ask
+from gateway.cli.operators import ask
 from gateway.core.errors import GatewayError
 from gateway.core.point import Layout, Point, ValueType
 from gateway.core.quality import BAD, BLOCKED, SUBSTITUTED, UNCERTAIN

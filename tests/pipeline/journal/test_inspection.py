@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
-from gateway.cli.journal_report import as_object
+from gateway.cli.journal import as_object
 from gateway.cli.main import cli
 from gateway.core.batch import Batch
 from gateway.core.errors import StorageError

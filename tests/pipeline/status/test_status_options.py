@@ -6,8 +6,7 @@ from pathlib import Path
 
 from click.testing import CliRunner
 
-from gateway.cli.status_cli import status
-from gateway.cli.status_client import StatusReport, render
+from gateway.cli.status import StatusReport, render, status
 
 
 def test_the_headline_names_a_site_only_if_there_is_one() -> None:

@@ -13,7 +13,7 @@ import msgspec
 import pytest
 
 from gateway.aio.clock import SystemClock
-from gateway.cluster.cli.app_client import _row
+from gateway.cluster.cli.applications import _row
 from gateway.cluster.storage.api.applications import PATH, ApplicationView
 from gateway.cluster.storage.applications.access import ApplicationAccess
 from gateway.cluster.storage.entries import CHUNK_BYTES

@@ -7,8 +7,8 @@ import hashlib
 
 import pytest
 
-from gateway.cluster.cli import policies_client
-from gateway.cluster.cli.verification_client import format_verification
+from gateway.cluster.cli import policies
+from gateway.cluster.cli.verification import format_verification
 from gateway.cluster.storage.api.verification import Verdict
 from gateway.cluster.storage.sites.changes.messages import Changed, Received, Taken
 from gateway.cluster.storage.sites.link import UNKNOWN_REQUEST
@@ -278,9 +278,9 @@ def test_report_does_not_accept_different_keys(monkeypatch, is_outdated, error):
         responses["verify"] = await plant.verify(content=False)
 
     plant.play(story)
-    monkeypatch.setattr(policies_client, "ask", lambda *_: responses["report"])
-    monkeypatch.setattr(policies_client, "verify", lambda *_: responses["verify"])
-    lines, is_proven = policies_client.report(None, as_json=False)
+    monkeypatch.setattr(policies, "ask", lambda *_: responses["report"])
+    monkeypatch.setattr(policies, "verify", lambda *_: responses["verify"])
+    lines, is_proven = policies.report(None, as_json=False)
     assert not is_proven
     assert error in "\n".join(lines)
     assert "all data lies as the rules say" not in lines

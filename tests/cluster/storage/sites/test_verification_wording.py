@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from gateway.cluster.cli.verification_client import format_verification
+from gateway.cluster.cli.verification import format_verification
 from gateway.core.errors import GatewayError
 from tests.cluster.storage.sites.monitored_sites import TWO, MonitoredPlant
 

@@ -13,7 +13,7 @@ from typing import Any
 
 from pydicom.filereader import dcmread
 
-from gateway.features.documents.cli_log import log_lines
+from gateway.features.documents.cli.log import log_lines
 from tests.drivers.dicom.peers import (
     ARCHIVE,
     documents,

@@ -10,7 +10,7 @@ import time
 from pathlib import Path
 from typing import Any
 
-from gateway.features.documents.cli_log import log_lines
+from gateway.features.documents.cli.log import log_lines
 from tests.drivers.dicom.peers import (
     ARCHIVE,
     PORT,

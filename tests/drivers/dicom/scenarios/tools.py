@@ -6,7 +6,7 @@ import json
 import sys
 from pathlib import Path
 
-from gateway.features.documents.cli_log import log_lines
+from gateway.features.documents.cli.log import log_lines
 from tests.drivers.dicom.peers import PORT, Archive, echo, images, run, site
 from tests.system.process import Gateway
 from tests.system.waiting import ROOT, until

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
-from gateway.cli.check_cli import check
+from gateway.cli.check import check
 from gateway.core.errors import ConfigError
 from gateway.features.alarms.history_routes import Notifier
 from tests.features.alarms.notifications.mqtt_rig import BOARD, Plant, site
