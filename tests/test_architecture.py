@@ -191,13 +191,13 @@ def test_a_pure_room_imports_and_calls_nothing_impure() -> None:
     assert not faults, "\n".join(faults)
 
 
-def test_every_init_above_a_pure_room_is_empty() -> None:
+def test_every_init_above_pure_code_has_only_a_docstring() -> None:
     above = {
         parent / "__init__.py" for path in pure_files() for parent in path.parents if ROOT in parent.parents
     }
     assert {ROOT / "gateway/__init__.py", ROOT / "drivers/__init__.py"} <= above
     above.remove(ROOT / "gateway/__init__.py")  # it installs the old import paths
-    assert [at(path, 1) for path in sorted(above) if not path.exists() or path.read_text().strip()] == []
+    assert [at(path, 1) for path in sorted(above) if len(tree_of(path).body) != 1] == []
 
 
 def test_drivers_never_import_each_other() -> None:

@@ -58,6 +58,10 @@ class ApiClient:
         headers = {"X-CSRF-Token": self._csrf, "Content-Type": "application/json"}
         return self._send(Request(f"{self._url}/api/v1/{path}", body, headers, method=method))
 
+    def page(self, path: str) -> Said:
+        """Get a page; `path` starts with a slash."""
+        return self._send(Request(f"{self._url}{path}"))
+
     def _send(self, request: Request) -> Said:
         try:
             with self._opener.open(request, timeout=patience(30)) as answer:

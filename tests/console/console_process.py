@@ -65,14 +65,22 @@ class Console:
 
     def start(self, *options: str) -> None:
         """Return once it listens and knows the gateway's tags."""
-        command = [sys.executable, "-m", "gateway.cli.main", "console", "--state", str(self.gateway.state)]
+        command = [
+            sys.executable,
+            "-P",
+            "-m",
+            "gateway.cli.main",
+            "console",
+            "--state",
+            str(self.gateway.state),
+        ]
         listen = self.url.removeprefix("http://") or "127.0.0.1:0"
         with self._log.open("wb") as log:
             self.process = subprocess.Popen(
                 [*command, "--listen", listen, *options],
                 stdout=log,
                 stderr=log,
-                env={**os.environ, "PYTHONPATH": str(ROOT)},
+                env={**os.environ, "PYTHONPATH": self.gateway.python_path},
                 start_new_session=True,
             )
         found = until(
@@ -111,12 +119,16 @@ class Console:
 
 
 def start_site(
-    folder: Path, plant: Plant, change: Callable[[dict[str, Any]], None] = lambda _: None
+    folder: Path,
+    plant: Plant,
+    change: Callable[[dict[str, Any]], None] = lambda _: None,
+    *,
+    python_path: str = str(ROOT),
 ) -> Console:
     """Gateway, people and console. `change(config)` before the start."""
     made = config(plant)
     change(made)
-    gateway = Gateway(folder, made)
+    gateway = Gateway(folder, made, env={"PYTHONPATH": python_path})
     users = UserStore(gateway.state)
     for name, role in PEOPLE.items():
         users.add(name, role, PASSWORD)

@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from gateway.api.users.store import Role, UserStore
-from gateway.console.page_list import PAGES
+from gateway.console.page_list import all_parts
 from gateway.fleet.locations import Locations
 from tests.console.console_process import CHROMIUM_ARGUMENTS, PASSWORD
 from tests.fleet.busy_fleet import busy_agent, served, served_at, troubled_fleet
@@ -101,7 +101,7 @@ def show(page: Any, path: str) -> None:
 def take_all(browser: Any, url: str, folder: Path) -> None:
     """Every page in its whole length, as PNG."""
     page = log_in(browser, url, WIDE)
-    for one in PAGES:
+    for one in all_parts().pages:
         path = re.sub(r"{\w+}", lambda found: EXAMPLES.get(found[0], found[0]), one.path[1:])
         if "{" not in path:
             show(page, path)

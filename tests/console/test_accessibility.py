@@ -8,7 +8,7 @@ from typing import Any, Final
 import pytest
 
 from gateway.api.users.store import UserStore
-from gateway.console.page_list import PAGES
+from gateway.console.page_list import all_parts
 from tests.console.console_process import Console
 from tests.console.page_rig import FIND, SCRIPT
 from tests.peers import require
@@ -57,7 +57,7 @@ def test_no_page_keeps_anybody_out(
             page.wait_for_selector("#clock:has-text(':')")
         faults.extend(page.evaluate(FIND, rules))
 
-    paths = [one.path.removeprefix("/") for one in PAGES if "{" not in one.path]
+    paths = [one.path.removeprefix("/") for one in all_parts().pages if "{" not in one.path]
     for path in (*paths, *with_names) if rules is None else ("", "alarms", "documents", *with_names):
         look(path)
     page.context.clear_cookies()

@@ -1,22 +1,28 @@
-"""The console is small, and can read no configuration: it does not load what does."""
+"""The console is small and cannot read the configuration, so it imports none of the code that does."""
 
 from __future__ import annotations
 
 import subprocess
 import sys
+from importlib.util import find_spec
 
 HEAVY = (
     "pydantic",
     "yaml",
-    "gateway.config",
+    "gateway.config.load",
     "gateway.pipeline.journal",
     "gateway.api.users",
     "cryptography",
     "drivers",
 )
+PROGRAM = f"""
+import sys, gateway.console.server, gateway.console.page_list
+assert not gateway.console.page_list.all_parts().errors
+print([name for name in {HEAVY} if name in sys.modules])
+"""
 
 
-def test_the_console_loads_nothing_that_reads_a_configuration_or_keys() -> None:
-    look = f"import sys, gateway.console.server; print([one for one in {HEAVY} if one in sys.modules])"
-    done = subprocess.run([sys.executable, "-c", look], capture_output=True, text=True, check=True)
+def test_the_console_and_all_pages_import_nothing_that_reads_a_configuration_or_keys() -> None:
+    assert all(map(find_spec, HEAVY))
+    done = subprocess.run([sys.executable, "-c", PROGRAM], capture_output=True, text=True, check=True)
     assert done.stdout.strip() == "[]"

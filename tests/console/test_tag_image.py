@@ -10,7 +10,7 @@ from gateway.api.management.recent_values import EVERY_MS
 from gateway.api.management.tag_image import TagImage
 from gateway.api.management.wire import Catalogue, ChangedGroup, Changes, GroupInfo, TagInfo
 from gateway.console.live import LiveTabs
-from gateway.console.static_files import DIRECTORY
+from gateway.console.page_list import all_parts
 from gateway.console.tag_list import TagQuery, find_tags
 from gateway.core.quality import BAD, COMM_LOST, REASON_NAMES
 
@@ -99,6 +99,8 @@ def test_small_lines_have_a_gap_where_nobody_looked() -> None:
 
 
 def test_pages_know_every_reason_of_a_quality() -> None:
-    found = re.search(r"REASONS = \[(.*?)\]", (DIRECTORY / "texts.js").read_text(), re.DOTALL)
+    found = re.search(
+        r"REASONS = \[(.*?)\]", (all_parts().packages[0] / "static/texts.js").read_text(), re.DOTALL
+    )
     assert found is not None
     assert re.findall(r'"([\w-]+)"', found[1]) == [REASON_NAMES[1 << bit] for bit in range(16)]

@@ -60,6 +60,7 @@ class Gateway:
         self.state: Final = folder / "state"
         self._env = {key: value for key, value in os.environ.items() if key not in _NOT_INHERITED}
         self._env.update({"PYTHONPATH": str(ROOT), **(env or {})})
+        self.python_path: Final = self._env["PYTHONPATH"]
         self.process: subprocess.Popen[bytes] | None = None
         self.runs = 0
         self._tells = False  # of documents, to whoever asks its HTTP service

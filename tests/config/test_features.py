@@ -1,0 +1,59 @@
+"""Finding features: their order, and the reason why one cannot be used."""
+
+import pytest
+
+from gateway.config.features import features
+from gateway.shipped_features import SHIPPED_FEATURES
+from tests.feature_packages import ROOT, on_path, write_metadata, write_package
+
+
+def declaring(arguments):
+    return {"feature.py": f"from gateway.core.feature import Feature\nFEATURE = Feature({arguments})\n"}
+
+
+def test_the_list_has_every_shipped_feature_with_its_sections():
+    modules = [*ROOT.glob("gateway/*/feature.py"), *ROOT.glob("gateway/features/*/feature.py")]
+    packages = {".".join(path.parent.relative_to(ROOT).parts) for path in modules} - {"gateway.core"}
+    assert packages == set(SHIPPED_FEATURES)
+    assert not features().unusable
+    assert {feature.package: set(feature.declared.sections) for feature in features().usable} == {
+        package: set(sections) for package, sections in SHIPPED_FEATURES.items()
+    }
+
+
+def test_a_feature_comes_after_those_that_it_requires(tmp_path):
+    write_package(tmp_path, "a", declaring("contract=1, requires=('z', 'alarms')"))
+    write_package(tmp_path, "z", declaring("contract=1"))
+    with on_path(tmp_path):
+        assert [feature.name for feature in features().usable][-2:] == ["z", "a"]
+
+
+@pytest.mark.parametrize(
+    ("files", "reason"),
+    [
+        ({"feature.py": "import no_such_library"}, "does not load: ModuleNotFoundError: No module named"),
+        ({"feature.py": "FEATURE = 3"}, "has int as its plugin, expected a Feature"),
+        (declaring("contract=2"), "is for version 2 of the feature contract, expected 1"),
+        (declaring("contract=1, requires=('other',)"), "needs other, but feature other is not installed"),
+        (declaring("contract=1, requires=('odd',)"), "needs odd, which requires itself"),
+        (declaring("contract=1, sections={'notify': 'config:X'}"), "'notify', which belongs to alarms"),
+    ],
+)
+def test_an_unusable_feature_has_a_reason_and_the_others_stay(tmp_path, files, reason):
+    write_package(tmp_path, "odd", files)
+    with on_path(tmp_path):
+        assert len(features().usable) == len(SHIPPED_FEATURES)
+        assert features().unusable["odd"].startswith("feature odd ")
+        assert reason in features().unusable["odd"]
+        assert not features().unusable_sections
+
+
+def test_a_package_cannot_replace_a_shipped_feature(tmp_path):
+    write_metadata(tmp_path, "other", {"alarms": "other.feature:FEATURE"})
+    with on_path(tmp_path):
+        assert [feature.package for feature in features().usable if feature.name == "alarms"] == [
+            "gateway.features.alarms"
+        ]
+        assert list(features().unusable.values()) == [
+            "feature alarms of package other 1.0 has the name of another feature"
+        ]

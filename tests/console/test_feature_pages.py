@@ -1,0 +1,94 @@
+"""Pages and panels of installed features, also those that fail."""
+
+import asyncio
+from contextlib import contextmanager
+
+import pytest
+
+from gateway.console.page_list import all_parts
+from tests.console.console_in_memory import Gateway, ask, console
+from tests.feature_packages import on_path, write_package
+
+FEATURE = "from gateway.core.feature import Feature\nFEATURE = Feature(contract=1, pages=('pages:PAGES',))"
+PAGES = """
+from gateway.console.page import Page, Panel
+
+async def show(request):
+    return {"text": %s}
+
+PAGES = (
+    Page(path="%s", template="note.html", show=show, menu="Note", section="note"),
+    Panel(slot="tag-details", template="note_panel.html", show=show),
+)
+"""
+FILES = {
+    "feature.py": FEATURE,
+    "pages.py": PAGES % ("'<b>'", "/note"),
+    "templates/note.html": '{% extends "layout.html" %}{% block content %}page {{ text }}{% endblock %}',
+    "templates/note_panel.html": "panel {{ text }} of {{ row.name }}",
+    "static/note.js": "// note",
+}
+STATUS = {
+    "version": "1",
+    "uptime_s": 1,
+    "config_version": "abc",
+    "interventions": [],
+    "changes": [],
+    "alarms": [],
+}
+
+
+@contextmanager
+def installed(folder, files):
+    write_package(folder, "note", FILES | files)
+    all_parts.cache_clear()
+    try:
+        with on_path(folder):
+            yield
+    finally:
+        all_parts.cache_clear()
+
+
+def get(folder, path, **settings):
+    async def main():
+        app = console(folder)
+        Gateway(lambda _: (200, STATUS)).meet(app, **settings)
+        response = await ask(app, "GET", path, cookie="gateway-session=of-anna")
+        return response.code, response.body.decode()
+
+    return asyncio.run(main())
+
+
+def test_a_feature_adds_a_page_a_panel_and_a_script(tmp_path):
+    with installed(tmp_path, {}):
+        assert "page &lt;b&gt;" in get(tmp_path, "/note")[1]
+        assert "panel &lt;b&gt; of oven/0" in get(tmp_path, "/tags/oven/0")[1]
+        assert get(tmp_path, "/static/0/note.js") == (200, "// note")
+        assert ">Note</a>" not in get(tmp_path, "/system")[1]
+        assert ">Note</a>" in get(tmp_path, "/system", sections=("note",))[1]
+
+
+@pytest.mark.parametrize(
+    ("files", "reason"),
+    [
+        ({"pages.py": "1 / 0"}, "feature note does not load: ZeroDivisionError"),
+        ({"pages.py": "PAGES = (1,)"}, "feature note has int among its pages"),
+        ({"pages.py": PAGES % ("''", "/tags")}, "feature note has the page /tags, which the console"),
+        ({"static/console.js": ""}, "feature note has the file static/console.js, which the console"),
+    ],
+)
+def test_pages_that_cannot_be_used_are_named_and_left_out(tmp_path, files, reason):
+    with installed(tmp_path, files):
+        assert get(tmp_path, "/note")[0] == 404
+        assert reason in get(tmp_path, "/system")[1]
+
+
+@pytest.mark.parametrize(
+    "files", [{"pages.py": PAGES % ("1 / 0", "/note")}, {"templates/note_panel.html": "{{ undefined }}"}]
+)
+def test_a_failing_panel_does_not_take_the_page_with_it(tmp_path, files, caplog):
+    with installed(tmp_path, files):
+        code, page = get(tmp_path, "/tags/oven/0")
+    assert code == 200
+    assert "The feature note failed here." in page
+    assert [record.feature for record in caplog.records if record.exc_info] == ["note"]

@@ -1,0 +1,68 @@
+"""Every package introduces itself, and the import paths of earlier releases keep working."""
+
+import ast
+import re
+import subprocess
+import sys
+from importlib import import_module
+from pathlib import Path
+
+import pytest
+
+from gateway import MOVED
+
+ROOT = Path(__file__).parents[1]
+SOURCE = ("gateway", "drivers", "firmware_bridge", "driver_conformance")
+
+
+def test_every_package_says_what_it_is_and_where_to_start():
+    errors = []
+    for init in (path for top in SOURCE for path in (ROOT / top).rglob("__init__.py")):
+        if init.parent.name == "generated":
+            continue
+        summary, _, start = (ast.get_docstring(ast.parse(init.read_text())) or "").partition("Start with")
+        if not summary or not start:
+            errors.append(f"{init} needs a summary, then 'Start with `module`'")
+        errors += [
+            f"{init} names `{name}`, which is not in the package"
+            for name in re.findall(r"`(\w+)`", start.partition(". ")[0])
+            if not (init.with_name(f"{name}.py").exists() or init.with_name(name).is_dir())
+        ]
+    assert not errors, "\n".join(errors)
+
+
+@pytest.mark.parametrize("old", MOVED)
+def test_an_old_name_is_the_same_module_as_the_new_one(old):
+    assert import_module(old) is import_module(MOVED[old])
+    assert import_module(old).__spec__.name == MOVED[old]
+
+
+@pytest.mark.parametrize(
+    "old",
+    [
+        "gateway.consensus.strategy",
+        "gateway.flow.delivery_queue",
+        "gateway.flow.uplink",
+        "gateway.plan.compiled",
+        "gateway.plan.kinds",
+        "gateway.probe.links",
+        "gateway.simulate.command",
+        "gateway.storage.engines.choice",
+    ],
+)
+def test_documented_modules_keep_their_old_names(old):
+    module = import_module(old)
+    assert module.__name__ != old
+    assert module is sys.modules[module.__name__]
+
+
+def test_a_module_that_never_existed_is_missing_under_the_name_that_was_imported():
+    with pytest.raises(ModuleNotFoundError, match=r"'gateway\.flow\.nothing'"):
+        import_module("gateway.flow.nothing")
+
+
+def test_an_old_name_can_be_run_as_a_program():
+    command = [sys.executable, "-m", "gateway.demo.server", "--help"]
+    done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
+    assert (done.returncode, done.stderr) == (0, "")
+    assert "--port" in done.stdout
