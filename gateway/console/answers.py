@@ -7,8 +7,8 @@ from typing import Final
 
 from starlette.responses import Response
 
-from gateway.api.management.request import PROBLEM, Refused
 from gateway.api.management.wire import Reply
+from gateway.api.request import PROBLEM, Refused
 
 COMPRESSED_ABOVE: Final = 1_000  # bytes
 COMPRESSED_BELOW: Final = 2_000_000  # more would hold up the pages of others

@@ -20,9 +20,9 @@ from starlette.websockets import WebSocket
 from gateway.api.management.attention import ChangeSubscription
 from gateway.api.management.gateway_link import ANSWER_S, BACKUP_S, GatewayGone, GatewayLink
 from gateway.api.management.openapi import merged
-from gateway.api.management.request import Refused
 from gateway.api.management.tag_image import TagImage
 from gateway.api.management.wire import NEXT, AlarmTally, Catalogue, Changes, Reply, Settings, Tags
+from gateway.api.request import Refused
 from gateway.api.server_tls import NoCertificate, ServerTls
 from gateway.api.web_connection import connected_ns
 from gateway.console.answers import problem, response_of

@@ -11,7 +11,7 @@ from starlette.routing import Route
 
 from gateway.api.certificates import CertificateInfo
 from gateway.api.management.gateway_link import GatewayLink
-from gateway.api.management.request import Refused
+from gateway.api.request import Refused
 from gateway.api.server_tls import NoCertificate, ServerTls
 from gateway.console.answers import response_of
 from gateway.console.request_bodies import read_body

@@ -16,8 +16,8 @@ from msgspec.structs import replace
 from starlette.requests import Request
 from starlette.responses import Response
 
-from gateway.api.management.request import Refused
 from gateway.api.management.tag_image import TagImage, shown
+from gateway.api.request import Refused
 from gateway.console.answers import COMPRESSED_ABOVE
 from gateway.console.page import FAILED_PANEL, FilledPanel
 from gateway.console.parts import Parts

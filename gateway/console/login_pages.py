@@ -12,8 +12,8 @@ from starlette.responses import RedirectResponse, Response
 from starlette.routing import Route
 
 from gateway.api.management.gateway_link import GatewayGone, GatewayLink
-from gateway.api.management.request import Refused
 from gateway.api.management.wire import Reply
+from gateway.api.request import Refused
 from gateway.console.answers import response_of
 from gateway.console.frame import Frame
 from gateway.console.page import later_of

@@ -10,7 +10,7 @@ from starlette.requests import Request
 from starlette.responses import Response
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
-from gateway.api.management.request import Refused
+from gateway.api.request import Refused
 from gateway.console.policy import content_policy
 from gateway.console.proxies import Proxies
 from gateway.console.request_rate import PER_S, RequestRate

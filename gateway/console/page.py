@@ -12,9 +12,9 @@ import msgspec
 from starlette.requests import Request
 
 from gateway.api.management.gateway_link import GatewayGone, GatewayLink
-from gateway.api.management.request import Refused
 from gateway.api.management.tag_image import TagImage
 from gateway.api.management.wire import Reply
+from gateway.api.request import Refused
 from gateway.console.visitors import Visitor, peer_of
 
 _log = logging.getLogger("gateway.console")

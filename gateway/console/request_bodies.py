@@ -11,8 +11,7 @@ from typing import Final
 import msgspec
 from starlette.requests import ClientDisconnect, Request
 
-from gateway.api.management.request import NESTED_TOO_DEEPLY, Refused
-from gateway.api.management.rights import ANYBODY, RIGHTS
+from gateway.api.request import NESTED_TOO_DEEPLY, Refused
 from gateway.console.visitors import api_path
 
 # Limit (Console): Body of an API request without a login.
@@ -30,6 +29,17 @@ BUDGET_BYTES: Final = 32 << 20
 # Beyond: 408.
 PAUSE_S: Final = 30.0
 _START_S: Final = 1.0  # for the start of an oversized body, which only decides between 400 and 413
+OPEN_ROUTES: Final = frozenset(
+    {
+        "GET /entry",
+        "POST /first-administrator",
+        "POST /session",
+        "POST /openid/begin",
+        "POST /openid/finish",
+        "GET /openapi.json",
+    }
+)
+"""The gateway's routes that need no login. A test compares them with the declarations."""
 
 
 class RequestBodies:
@@ -96,7 +106,7 @@ async def read_body(
 
 async def _read_anonymous(request: Request) -> bytes:
     route = f"{request.method} {api_path(request)}"
-    is_open = route in RIGHTS and RIGHTS[route] is ANYBODY
+    is_open = route in OPEN_ROUTES
     if is_open and _declared_size(request) > ANONYMOUS_BYTES_MAX and "expect" not in request.headers:
         await _check_nesting(request)
     try:

@@ -8,9 +8,10 @@ import msgspec
 from starlette.requests import HTTPConnection
 from starlette.responses import Response
 
-from gateway.api.management.request import Answer, Caller, Refused, Request, Route, answer
 from gateway.api.management.router import Router
 from gateway.api.management.tag_image import Row, TagImage
+from gateway.api.request import Answer, Caller, Refused, Request, answer
+from gateway.api.route import Route
 from gateway.console.live import TabSubscription, TabUpdate
 from gateway.console.tag_list import TagQuery, find_tags
 from gateway.console.visitors import Visitor, api_path
@@ -53,6 +54,7 @@ class TagRoutes:
             Route(
                 method="GET",
                 path="/tags",
+                role=Role.VIEWER,
                 handle=self._list,
                 summary="Tags with their newest values: searched, sorted, in pages.",
                 query=TagQuery,
@@ -61,6 +63,7 @@ class TagRoutes:
             Route(
                 method="GET",
                 path="/tags/{device}/{tag}",
+                role=Role.VIEWER,
                 handle=self._show,
                 summary="One tag with its newest value.",
                 gives=TagView,
@@ -68,6 +71,7 @@ class TagRoutes:
             Route(
                 method="GET",
                 path="/live",
+                role=Role.VIEWER,
                 handle=self._want_socket,
                 summary="A WebSocket with what changes of the tags, each second.",
                 messages=(TabSubscription, TabUpdate),

@@ -12,7 +12,7 @@ import msgspec
 from starlette.requests import HTTPConnection
 
 from gateway.api.management.gateway_link import GatewayLink
-from gateway.api.management.request import Refused
+from gateway.api.request import Refused
 from gateway.api.web_connection import mark_authenticated
 from gateway.core.role import Role
 

@@ -9,7 +9,9 @@ from typing import Annotated, Final, TypeAlias
 import msgspec
 
 from gateway.api.management.access_log import AccessLog
-from gateway.api.management.request import Answer, Refused, Request, Route
+from gateway.api.request import Answer, Refused, Request
+from gateway.api.route import Route
+from gateway.core.role import Role
 from gateway.fleet.agent.views import AgentView
 from gateway.fleet.diagnostics import FileContent, FileKind, FileView
 from gateway.fleet.errors import FleetError
@@ -82,6 +84,7 @@ class FleetRoutes:
             Route(
                 method="GET",
                 path="/fleet",
+                role=Role.VIEWER,
                 handle=self._fleet,
                 summary="Which gateway runs what, and how far each roll-out is.",
                 query=GatewayFilter,
@@ -90,6 +93,7 @@ class FleetRoutes:
             Route(
                 method="GET",
                 path="/fleet/audit",
+                role=Role.ENGINEER,
                 handle=lambda request: self._server.ask(request, "audit"),
                 summary="What people did to the fleet, and what its server decided; oldest first.",
                 gives=tuple[AuditLine, ...],
@@ -97,6 +101,7 @@ class FleetRoutes:
             Route(
                 method="POST",
                 path=f"{rollout}/stop",
+                role=Role.OPERATOR,
                 handle=lambda request: self._steer(request, "stop", FleetReason),
                 summary="Let no more gateways begin. Those under way end their update.",
                 body=FleetReason,
@@ -104,6 +109,7 @@ class FleetRoutes:
             Route(
                 method="POST",
                 path=f"{rollout}/resume",
+                role=Role.ENGINEER,
                 handle=lambda request: self._steer(request, "resume", Resumption),
                 summary="Let a stopped roll-out go on. Its failures count from zero again.",
                 body=Resumption,
@@ -111,6 +117,7 @@ class FleetRoutes:
             Route(
                 method="POST",
                 path=f"{rollout}/return",
+                role=Role.ENGINEER,
                 handle=lambda request: self._steer(request, "return", FleetReason),
                 summary="Send the gateways of a roll-out back to what they ran before.",
                 body=FleetReason,
@@ -118,6 +125,7 @@ class FleetRoutes:
             Route(
                 method="POST",
                 path="/fleet/gateways",
+                role=Role.ADMINISTRATOR,
                 handle=self._admit,
                 summary="Admit the gateway that shows this code.",
                 body=Admission,
@@ -125,6 +133,7 @@ class FleetRoutes:
             Route(
                 method="POST",
                 path="/fleet/gateways/{name}/shut-out",
+                role=Role.ADMINISTRATOR,
                 handle=self._shut_out,
                 summary="Shut a lost gateway out. It comes back only by pairing anew.",
                 body=FleetReason,
@@ -132,6 +141,7 @@ class FleetRoutes:
             Route(
                 method="GET",
                 path="/fleet/tokens",
+                role=Role.ADMINISTRATOR,
                 handle=lambda request: self._server.ask(request, "tokens"),
                 summary="List the enrolment tokens, without their secrets.",
                 gives=tuple[EnrolmentTokenView, ...],
@@ -139,6 +149,7 @@ class FleetRoutes:
             Route(
                 method="POST",
                 path="/fleet/tokens",
+                role=Role.ADMINISTRATOR,
                 handle=self._create_token,
                 summary="Create a token with which gateways pair unattended. It is returned only once.",
                 body=NewEnrolmentToken,
@@ -147,12 +158,14 @@ class FleetRoutes:
             Route(
                 method="DELETE",
                 path="/fleet/tokens/{id}",
+                role=Role.ADMINISTRATOR,
                 handle=self._revoke_token,
                 summary="Revoke an enrolment token. Gateways that have paired with it stay.",
             ),
             Route(
                 method="POST",
                 path="/fleet/gateways/{name}/files",
+                role=Role.ADMINISTRATOR,
                 handle=self._request_file,
                 summary="Request a gateway's log or support file. It arrives after its next report.",
                 body=FileOrder,
@@ -161,6 +174,7 @@ class FleetRoutes:
             Route(
                 method="GET",
                 path="/fleet/files",
+                role=Role.ADMINISTRATOR,
                 handle=lambda request: self._server.ask(request, "files"),
                 summary="List the requested logs and support files, newest first.",
                 gives=tuple[FileView, ...],
@@ -168,12 +182,14 @@ class FleetRoutes:
             Route(
                 method="GET",
                 path="/fleet/files/{id}",
+                role=Role.ADMINISTRATOR,
                 handle=self._download,
                 summary="Download a log or support file that has arrived.",
             ),
             Route(
                 method="GET",
                 path="/updates",
+                role=Role.VIEWER,
                 handle=lambda request: self._agent.ask(request, "status"),
                 summary="What this gateway runs, and which updates it waits for.",
                 gives=AgentView,
@@ -181,12 +197,14 @@ class FleetRoutes:
             Route(
                 method="POST",
                 path="/updates/check",
+                role=Role.OPERATOR,
                 handle=lambda request: self._change(request, self._agent, "ask-now", "", {}),
                 summary="Ask for updates now.",
             ),
             Route(
                 method="POST",
                 path="/updates/import",
+                role=Role.ENGINEER,
                 handle=self._import,
                 summary="Verify and install the updates on a stick that is plugged in.",
                 body=StickImport,
@@ -194,6 +212,7 @@ class FleetRoutes:
             Route(
                 method="POST",
                 path="/updates/{number}/install",
+                role=Role.ENGINEER,
                 handle=self._install,
                 summary="Install a roll-out now, without waiting for its turn. Its windows still apply.",
             ),

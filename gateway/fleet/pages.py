@@ -7,7 +7,7 @@ from urllib.parse import urlencode
 
 import msgspec
 
-from gateway.api.management.request import Refused
+from gateway.api.request import Refused
 from gateway.console.page import Page, PageRequest, SystemEntry
 from gateway.core.figures import duration, size
 from gateway.fleet.token_pages import show_fleet_tokens

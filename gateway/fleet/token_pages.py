@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from gateway.api.management.request import Refused
+from gateway.api.request import Refused
 from gateway.console.page import PageRequest
 
 

@@ -10,7 +10,6 @@ from urllib.parse import unquote
 
 import msgspec
 
-from gateway.api.management.request import PROBLEM
 from gateway.api.management.wire import (
     VERSION,
     Ask,
@@ -28,6 +27,7 @@ from gateway.api.management.wire import (
     Welcome,
     frame_of,
 )
+from gateway.api.request import PROBLEM
 from gateway.api.server_tls import ServerTls
 from gateway.console.app import ConsoleApp
 from tests.console.asking import Said

@@ -10,7 +10,7 @@ import pytest
 from starlette.requests import Request
 
 from gateway.api.management import request as management
-from gateway.api.management.request import Refused
+from gateway.api.request import Refused
 from gateway.console import request_bodies
 from gateway.console.request_bodies import ANONYMOUS_BYTES_MAX, BODY_BYTES_MAX, RequestBodies, read_body
 from tests.console.console_in_memory import Gateway, ask, console, settle

@@ -7,9 +7,10 @@ import re
 
 import pytest
 
-from gateway.api.management.request import Answer, Caller, Request, Route
 from gateway.api.management.rights import RIGHTS
 from gateway.api.management.router import Router
+from gateway.api.request import Answer, Caller, Request
+from gateway.api.route import Route
 from gateway.core.errors import InvariantError
 from gateway.core.role import Role
 from tests.console.asking import ask, log_in

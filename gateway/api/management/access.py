@@ -13,13 +13,14 @@ from gateway.api.management.accounts import Accounts
 from gateway.api.management.attempts import Source, network_of
 from gateway.api.management.logins import Logins
 from gateway.api.management.openid_routes import OpenIdRoutes
-from gateway.api.management.request import Caller, Refused, Route
 from gateway.api.management.session_routes import SessionRoutes
 from gateway.api.management.sessions import Sessions
 from gateway.api.management.token_revocation import revoke_fleet_tokens
 from gateway.api.management.token_routes import TokenRoutes
 from gateway.api.management.tokens import PREFIX, Token, Tokens
 from gateway.api.management.user_routes import UserRoutes
+from gateway.api.request import Caller, Refused
+from gateway.api.route import Route
 from gateway.api.users.first_code import FirstCode
 from gateway.api.users.store import UserStore, plain_name
 from gateway.config.console import ConsoleSection

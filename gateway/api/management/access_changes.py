@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Final
 
 from gateway.api.management.access_settings import AccessSettings, Key, read_access_settings, real_path
-from gateway.api.management.request import Caller, Refused
+from gateway.api.request import Caller, Refused
 from gateway.core.role import Role
 from gateway.pipeline.plan.kinds import kinds
 

@@ -6,7 +6,7 @@ import logging
 from typing import Final
 
 from gateway.aio.threads import Worker
-from gateway.api.management.request import Caller, Refused
+from gateway.api.request import Caller, Refused
 from gateway.core.clock import Clock
 from gateway.core.errors import StorageError
 from gateway.pipeline.flow.access_audit import AccessAudit, AccessLine

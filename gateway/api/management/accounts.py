@@ -8,7 +8,7 @@ from typing import Final, TypeVar
 
 from gateway.aio.threads import Worker
 from gateway.api.management.access_log import AccessLog
-from gateway.api.management.request import Caller, Refused
+from gateway.api.request import Caller, Refused
 from gateway.api.users.store import Account, Conflict, UnfitText, UnknownUser, UsersError, UserStore
 from gateway.core.role import Role
 

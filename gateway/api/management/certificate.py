@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 from gateway.api.management.access_log import AccessLog
-from gateway.api.management.request import Answer, Request, Route
+from gateway.api.request import Answer, Request
+from gateway.api.route import Route
+from gateway.core.role import Role
 
 
 def certificate_routes(log: AccessLog) -> tuple[Route, ...]:
@@ -21,12 +23,14 @@ def certificate_routes(log: AccessLog) -> tuple[Route, ...]:
         Route(
             method="PUT",
             path="/certificate",
+            role=Role.ADMINISTRATOR,
             handle=replace,
             summary="Use the site's own certificate for the console.",
         ),
         Route(
             method="DELETE",
             path="/certificate",
+            role=Role.ADMINISTRATOR,
             handle=go_back,
             summary="Go back to the certificate that the console makes for itself.",
         ),

@@ -9,7 +9,6 @@ import time
 from collections.abc import Callable
 from typing import Any, Final, Protocol
 
-from gateway.api.management.request import Answer, Refused, Request
 from gateway.api.management.wire import (
     VERSION,
     AccessNote,
@@ -25,6 +24,7 @@ from gateway.api.management.wire import (
     Welcome,
     frame_of,
 )
+from gateway.api.request import Answer, Refused, Request
 from gateway.core.errors import LinkError, RemoteProtocolError
 from gateway.core.peer_log import PeerLog
 from gateway.core.tasks import Launch

@@ -9,18 +9,20 @@ from typing import Annotated, Any, Final
 
 import msgspec
 
-from gateway.api.management.request import (
+from gateway.api.request import (
     APPLICATION,
     PROBLEM,
     Answer,
+    Listener,
     ProblemDetails,
     Refused,
     Request,
-    Route,
     answer,
 )
+from gateway.api.route import Route
 from gateway.core.clock import Clock
 from gateway.core.command import CommandResult, Outcome, RefusalCause
+from gateway.core.role import Role
 from gateway.pipeline.commands.dispatcher import CommandDispatcher
 from gateway.pipeline.commands.judgement import AgeProof, Arrival, Policy
 from gateway.pipeline.flow.image import Image
@@ -94,6 +96,8 @@ class ManualCommands:
             Route(
                 method="POST",
                 path="/commands/{device}/{tag}",
+                role=Role.VIEWER,
+                served=Listener.API | Listener.APPLICATION,
                 handle=self._set,
                 summary="Set a tag. 202: it is still under way.",
                 body=Setting,
@@ -103,6 +107,7 @@ class ManualCommands:
             Route(
                 method="GET",
                 path="/commands/{device}/{tag}/preview",
+                role=Role.VIEWER,
                 handle=self._preview,
                 summary="The value that a command would write after rounding. Nothing is sent to the device.",
                 query=PreviewQuery,
@@ -111,6 +116,8 @@ class ManualCommands:
             Route(
                 method="GET",
                 path="/commands/{id}",
+                role=Role.VIEWER,
+                served=Listener.API | Listener.APPLICATION,
                 handle=self._show,
                 summary="What has become of a command of one's own by now.",
                 gives=CommandView,

@@ -8,7 +8,7 @@ import json
 import re
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, TypeAlias
 
 import msgspec
 
@@ -30,18 +30,9 @@ from gateway.api.management.configuration_diff import diff_of
 from gateway.api.management.configuration_drafts import Draft, Drafts
 from gateway.api.management.configuration_files import ConfigurationFiles, Conflict, FileText, Versions
 from gateway.api.management.configuration_texts import digest_of, digest_of_all, text_of
-from gateway.api.management.request import (
-    PROBLEM,
-    Answer,
-    Caller,
-    Fault,
-    Handler,
-    Refused,
-    Request,
-    Route,
-    answer,
-)
 from gateway.api.management.revisions import Revision
+from gateway.api.request import PROBLEM, Answer, Caller, Fault, Refused, Request, answer
+from gateway.api.route import Handler, Route
 from gateway.change.transaction import (
     CONFIRM_S_MAX,
     CONFIRM_S_MIN,
@@ -52,6 +43,7 @@ from gateway.change.transaction import (
 )
 from gateway.core.clock import Clock
 from gateway.core.errors import StorageError
+from gateway.core.role import Role
 from gateway.pipeline.plan.trial import TrialResult
 
 CHECKS_MAX: Final = 3  # that wait; a page asks again
@@ -59,6 +51,7 @@ CLOSE: Final = (("Connection", "close"),)
 """Whoever confirms a configuration does so over a new connection: the next request needs one then."""
 _LINE: Final = re.compile(r"(?s)(.+?):(\d+):(\d+): found (.*?), expected (.*)")
 TryOut = Callable[[Mapping[str, bytes | None]], Awaitable[TrialResult]]
+_Handler: TypeAlias = Callable[[Request], Awaitable[Answer]]
 
 
 class ConfigurationResource:
@@ -95,8 +88,15 @@ class ConfigurationResource:
     def routes(self) -> tuple[Route, ...]:
         """Of the configuration."""
 
-        def route(method: str, path: str, handle: Handler, summary: str, **more: Any) -> Route:
-            return Route(method=method, path=f"/config{path}", handle=_told(handle), summary=summary, **more)
+        def route(method: str, path: str, handle: _Handler, summary: str, **more: Any) -> Route:
+            return Route(
+                method=method,
+                path=f"/config{path}",
+                role=Role.ENGINEER,
+                handle=_told(handle),
+                summary=summary,
+                **more,
+            )
 
         return (
             route("GET", "", self._show, "Files, and what is on trial.", gives=ConfigurationView),
@@ -405,7 +405,7 @@ def _as_refusal() -> Iterator[None]:
         raise Refused(422, str(error)) from error
 
 
-def _told(handle: Handler) -> Handler:
+def _told(handle: _Handler) -> Handler:
     """A disk that refuses is an answer."""
 
     async def answer_or_refuse(request: Request) -> Answer:

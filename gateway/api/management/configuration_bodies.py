@@ -8,8 +8,8 @@ import msgspec
 
 from gateway.api.management.configuration_diff import FileDiff
 from gateway.api.management.configuration_files import Conflict, FileView
-from gateway.api.management.request import Fault, ProblemDetails
 from gateway.api.management.revisions import Revision
+from gateway.api.request import Fault, ProblemDetails
 from gateway.change.transaction import CONFIRM_S, ChangeView
 from gateway.change.trial_record import Reverted
 from gateway.pipeline.plan.trial import Effect

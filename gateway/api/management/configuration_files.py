@@ -12,8 +12,8 @@ import msgspec
 
 from gateway.api.management.configuration_merge import Piece, merged
 from gateway.api.management.configuration_texts import Secrets, bytes_of, digest_of, digest_of_all, text_of
-from gateway.api.management.request import Refused
 from gateway.api.management.revisions import Revisions
+from gateway.api.request import Refused
 from gateway.config.credentials import FOLDER as CREDENTIALS
 from gateway.config.files import MAIN_FILE
 from gateway.config.whole_file import read_whole

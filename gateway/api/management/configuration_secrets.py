@@ -10,9 +10,11 @@ from typing import Final, Literal
 import msgspec
 
 from gateway.aio.threads import Worker
-from gateway.api.management.request import Answer, Caller, Refused, Request, Route, answer
+from gateway.api.request import Answer, Caller, Refused, Request, answer
+from gateway.api.route import Route
 from gateway.config.credentials import FOLDER, PREFIX, credential_path, is_credential_name
 from gateway.core.errors import StorageError
+from gateway.core.role import Role
 from gateway.disk.whole import UNFINISHED
 
 BYTES_MAX: Final = 100_000
@@ -57,6 +59,7 @@ class SecretsResource:
             Route(
                 method="GET",
                 path="/config/secrets",
+                role=Role.ENGINEER,
                 handle=self._list,
                 summary="Names of secrets, never what they are.",
                 gives=list[SecretView],
@@ -64,6 +67,7 @@ class SecretsResource:
             Route(
                 method="PUT",
                 path="/config/secrets/{name}",
+                role=Role.ENGINEER,
                 handle=self._set,
                 summary="Set a secret. If connections stay down with it, the one of before comes back.",
                 body=NewSecret,
@@ -71,6 +75,7 @@ class SecretsResource:
             Route(
                 method="DELETE",
                 path="/config/secrets/{name}",
+                role=Role.ENGINEER,
                 handle=self._delete,
                 summary="Forget a secret.",
             ),

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Mapping
 from difflib import SequenceMatcher
 from typing import Final
 
-from gateway.api.management.request import Refused
+from gateway.api.request import Refused
 from gateway.core.errors import ConfigError
 from gateway.pipeline.plan.kinds import kinds
 

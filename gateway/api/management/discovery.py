@@ -19,7 +19,8 @@ from gateway.api.management.discovery_options import Discovery, Tool, ToolOption
 from gateway.api.management.found_configuration import Joined, joined
 from gateway.api.management.job import DRAFT, JobView
 from gateway.api.management.jobs import Jobs
-from gateway.api.management.request import Answer, Refused, Request, Route, answer
+from gateway.api.request import Answer, Refused, Request, answer
+from gateway.api.route import Route
 from gateway.core.role import Role
 
 _NOT_IN_FILES: Final = re.compile(r"[^\w.-]+")
@@ -77,6 +78,7 @@ class DiscoveryResource:
             Route(
                 method="GET",
                 path="/discovery",
+                role=Role.ENGINEER,
                 handle=self._list,
                 summary="What can be scanned and imported, with which options.",
                 gives=Discovery,
@@ -84,6 +86,7 @@ class DiscoveryResource:
             Route(
                 method="POST",
                 path="/scan",
+                role=Role.ENGINEER,
                 handle=self._scan,
                 summary="Find devices and their addresses, without writing anything to them. 202: a job.",
                 body=Scan,
@@ -92,6 +95,7 @@ class DiscoveryResource:
             Route(
                 method="POST",
                 path="/import",
+                role=Role.ENGINEER,
                 handle=self._import,
                 summary="Convert a register list or a configuration of another program. 202: a job.",
                 query=Import,
@@ -100,6 +104,7 @@ class DiscoveryResource:
             Route(
                 method="POST",
                 path="/jobs/{id}/draft",
+                role=Role.ENGINEER,
                 handle=self._draft,
                 summary="Files of the configuration with what a job has found. Nothing is written.",
                 body=EditedTexts,

@@ -11,9 +11,11 @@ from typing import Annotated, Any, Final, Literal
 import msgspec
 
 from gateway.api.management.questions import HistoryRowsQuery, about
-from gateway.api.management.request import Answer, Refused, Request, Route
 from gateway.api.management.status_routes import StatusRoutes
+from gateway.api.request import Answer, Listener, Refused, Request
+from gateway.api.route import Route
 from gateway.cluster.api import Applied
+from gateway.core.role import Role
 from gateway.features.alarms.api import AlarmList, AlarmsDone
 from gateway.features.explain.api import Explanation
 from gateway.pipeline.views.history import HistoryAnswer
@@ -78,6 +80,7 @@ def handed_on(status: StatusRoutes, *, has_cluster: Callable[[], bool]) -> tuple
         Route(
             method="GET",
             path="/status",
+            role=Role.VIEWER,
             handle=status.at("/v1/status"),
             summary="The gateway at a glance.",
             gives=Status,
@@ -85,6 +88,8 @@ def handed_on(status: StatusRoutes, *, has_cluster: Callable[[], bool]) -> tuple
         Route(
             method="GET",
             path="/history/rows",
+            role=Role.VIEWER,
+            served=Listener.API | Listener.APPLICATION,
             handle=status.at("/v1/history"),
             summary="Past values one by one, or aggregates, in pages.",
             query=HistoryRowsQuery,
@@ -93,6 +98,7 @@ def handed_on(status: StatusRoutes, *, has_cluster: Callable[[], bool]) -> tuple
         Route(
             method="GET",
             path="/explain",
+            role=Role.VIEWER,
             handle=status.at("/v1/explain"),
             summary="A value's way.",
             query=ExplainQuery,
@@ -101,6 +107,7 @@ def handed_on(status: StatusRoutes, *, has_cluster: Callable[[], bool]) -> tuple
         Route(
             method="GET",
             path="/interventions",
+            role=Role.VIEWER,
             handle=status.at("/v1/interventions"),
             summary="What people did to tags.",
             gives=InterventionList,
@@ -108,6 +115,7 @@ def handed_on(status: StatusRoutes, *, has_cluster: Callable[[], bool]) -> tuple
         Route(
             method="PUT",
             path=_TAG,
+            role=Role.OPERATOR,
             handle=status.at(f"/v1{_TAG}"),
             summary="Substitute a value, take a tag out of service, or inhibit its commands.",
             body=InterventionBody,
@@ -116,6 +124,7 @@ def handed_on(status: StatusRoutes, *, has_cluster: Callable[[], bool]) -> tuple
         Route(
             method="DELETE",
             path=_TAG,
+            role=Role.OPERATOR,
             handle=status.at(f"/v1{_TAG}"),
             summary="Let go of a tag.",
             gives=InterventionList,
@@ -123,6 +132,7 @@ def handed_on(status: StatusRoutes, *, has_cluster: Callable[[], bool]) -> tuple
         Route(
             method="GET",
             path="/cluster",
+            role=Role.VIEWER,
             handle=cluster,
             summary="Members of the cluster, and who leads.",
             gives=ClusterView,
@@ -130,6 +140,7 @@ def handed_on(status: StatusRoutes, *, has_cluster: Callable[[], bool]) -> tuple
         Route(
             method="PUT",
             path="/cluster",
+            role=Role.ENGINEER,
             handle=cluster,
             summary="Hand the lead over, or take a member out.",
             body=ClusterBody,
@@ -138,6 +149,7 @@ def handed_on(status: StatusRoutes, *, has_cluster: Callable[[], bool]) -> tuple
         Route(
             method="GET",
             path="/alarms",
+            role=Role.VIEWER,
             handle=status.at("/v1/alarms"),
             summary="The list of alarms.",
             gives=AlarmList,
@@ -145,6 +157,7 @@ def handed_on(status: StatusRoutes, *, has_cluster: Callable[[], bool]) -> tuple
         Route(
             method="PUT",
             path="/alarms",
+            role=Role.OPERATOR,
             handle=status.at("/v1/alarms"),
             summary="Acknowledge, confirm, shelve or comment alarms, or take them out of service.",
             body=AlarmBody,

@@ -11,8 +11,10 @@ from typing import Annotated, Final
 import msgspec
 
 from gateway.api.management.catalogue import decimals_of
-from gateway.api.management.request import Answer, Refused, Request, Route, answer
+from gateway.api.request import Answer, Refused, Request, answer
+from gateway.api.route import Route
 from gateway.config.time_parsing import moment_ns
+from gateway.core.role import Role
 from gateway.core.single import shortest_floats
 from gateway.pipeline.journal.buckets import Bucket
 from gateway.pipeline.journal.historian import LIMIT_MAX, Page, Question
@@ -80,6 +82,7 @@ class HistoryResource:
             Route(
                 method="GET",
                 path="/history",
+                role=Role.VIEWER,
                 handle=self._columns,
                 summary="Past values for charts: lowest and highest of each step.",
                 query=HistoryQuery,

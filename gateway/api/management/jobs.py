@@ -18,8 +18,9 @@ import msgspec
 
 from gateway.aio.threads import Worker
 from gateway.api.management.job import EndedJob, Job, JobView
-from gateway.api.management.request import Answer, Refused, Request, Route, answer
 from gateway.api.management.wire import NEXT
+from gateway.api.request import Answer, Refused, Request, answer
+from gateway.api.route import Route
 from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError
 from gateway.core.role import Role
@@ -71,6 +72,7 @@ class Jobs:
             Route(
                 method="GET",
                 path="/jobs",
+                role=Role.ENGINEER,
                 handle=self._list,
                 summary="What runs, and what ran last.",
                 gives=JobList,
@@ -78,16 +80,22 @@ class Jobs:
             Route(
                 method="GET",
                 path="/jobs/{id}",
+                role=Role.ENGINEER,
                 handle=self._show,
                 summary="How far a job is.",
                 gives=JobView,
             ),
             Route(
-                method="DELETE", path="/jobs/{id}", handle=self._cancel, summary="Stop a job, or forget it."
+                method="DELETE",
+                path="/jobs/{id}",
+                role=Role.ENGINEER,
+                handle=self._cancel,
+                summary="Stop a job, or forget it.",
             ),
             Route(
                 method="GET",
                 path="/jobs/{id}/result",
+                role=Role.ADMINISTRATOR,
                 handle=self._load,
                 summary="The file that a job has made.",
                 query=_From,

@@ -9,9 +9,11 @@ import msgspec
 
 from gateway.aio.threads import Worker
 from gateway.api.management.questions import HistoryRowsQuery
-from gateway.api.management.request import Answer, Request, Route, answer
 from gateway.api.management.status_routes import StatusRoutes
+from gateway.api.request import Answer, Request, answer
+from gateway.api.route import Route
 from gateway.core.metrics import Family, Sample
+from gateway.core.role import Role
 from gateway.disk.record import Position
 from gateway.disk.segment import Segment
 from gateway.pipeline.journal.journal import Journal
@@ -114,6 +116,7 @@ class JournalResource:
             Route(
                 method="GET",
                 path="/journal",
+                role=Role.VIEWER,
                 handle=self._show,
                 summary="What the journal keeps, since when, and what each uplink still has to get.",
                 gives=JournalView,
@@ -121,6 +124,7 @@ class JournalResource:
             Route(
                 method="GET",
                 path="/journal/values",
+                role=Role.VIEWER,
                 handle=self._status.at("/v1/history"),
                 summary="Its values by tag and time, in pages.",
                 query=HistoryRowsQuery,
@@ -129,12 +133,14 @@ class JournalResource:
             Route(
                 method="GET",
                 path="/metrics",
+                role=Role.VIEWER,
                 handle=self._status.at("/metrics"),
                 summary="Metrics as text for Prometheus, which sends a token.",
             ),
             Route(
                 method="GET",
                 path="/metrics.json",
+                role=Role.VIEWER,
                 handle=self._metrics,
                 summary="The same as JSON.",
                 gives=tuple[MetricView, ...],

@@ -7,10 +7,12 @@ from typing import Final, Literal
 
 import msgspec
 
-from gateway.api.management.request import Answer, Refused, Request, Route, answer
 from gateway.api.management.status_routes import StatusRoutes
+from gateway.api.request import Answer, Refused, Request, answer
+from gateway.api.route import Route
 from gateway.core.clock import Clock
 from gateway.core.driver import DeviceReader
+from gateway.core.role import Role
 from gateway.pipeline.flow.hub import Hub
 from gateway.pipeline.views.source import DeviceStatus, Frames, LinkStatus, StatusSource
 
@@ -78,6 +80,7 @@ class LinkResource:
             Route(
                 method="GET",
                 path="/links",
+                role=Role.VIEWER,
                 handle=self._list_links,
                 summary="Connections to devices, with their counters.",
                 gives=Links,
@@ -85,6 +88,7 @@ class LinkResource:
             Route(
                 method="GET",
                 path="/devices",
+                role=Role.VIEWER,
                 handle=self._list_devices,
                 summary="Whether each device answers.",
                 gives=Devices,
@@ -92,6 +96,7 @@ class LinkResource:
             Route(
                 method="POST",
                 path="/devices/{device}/read",
+                role=Role.OPERATOR,
                 handle=self._read,
                 summary="Ask a device now, also one that is asked less often because it does not answer.",
                 gives=ReadResult,
@@ -99,6 +104,7 @@ class LinkResource:
             Route(
                 method="GET",
                 path=frames,
+                role=Role.ENGINEER,
                 handle=self._frames,
                 summary="What passed on a link while somebody looked.",
                 query=FramesQuery,
@@ -107,6 +113,7 @@ class LinkResource:
             Route(
                 method="PUT",
                 path=frames,
+                role=Role.ENGINEER,
                 handle=self._frames,
                 summary="Keep the frames of a link from now on, for some time.",
                 query=WatchQuery,

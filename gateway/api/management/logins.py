@@ -11,8 +11,9 @@ from gateway.aio.threads import Worker
 from gateway.api.management.access_log import AccessLog
 from gateway.api.management.accounts import Accounts, refused_for
 from gateway.api.management.attempts import Attempts, Source
-from gateway.api.management.request import Answer, Caller, Refused, Request, Route, answer
 from gateway.api.management.sessions import Sessions
+from gateway.api.request import Answer, Caller, Refused, Request, answer
+from gateway.api.route import ANYBODY, Route
 from gateway.api.users.first_code import FirstCode
 from gateway.api.users.store import Account, Conflict, UsersError, plain_name
 from gateway.core.clock import Clock
@@ -94,6 +95,7 @@ class Logins:
             Route(
                 method="GET",
                 path="/entry",
+                role=ANYBODY,
                 handle=self._entry,
                 summary="What people need to know before they log in.",
                 gives=EntryView,
@@ -101,6 +103,7 @@ class Logins:
             Route(
                 method="POST",
                 path="/first-administrator",
+                role=ANYBODY,
                 handle=self._begin,
                 summary="Make the first administrator, with the code that `gateway console code` prints.",
                 body=FirstLogin,
@@ -109,6 +112,7 @@ class Logins:
             Route(
                 method="POST",
                 path="/session",
+                role=ANYBODY,
                 handle=self._log_in,
                 summary="Log in. Ends the session with which it is asked.",
                 body=Login,
@@ -117,20 +121,26 @@ class Logins:
             Route(
                 method="GET",
                 path="/session",
+                role=Role.VIEWER,
                 handle=self._show,
                 summary="Who is logged in here.",
                 gives=SessionView,
             ),
-            Route(method="DELETE", path="/session", handle=self._log_out, summary="Log out."),
+            Route(
+                method="DELETE", path="/session", role=Role.VIEWER, handle=self._log_out, summary="Log out."
+            ),
             Route(
                 method="POST",
                 path="/session/activity",
+                role=Role.VIEWER,
+                for_displays=True,
                 handle=self._use,
                 summary="Its user is there: it is not locked for now.",
             ),
             Route(
                 method="POST",
                 path="/session/password",
+                role=Role.VIEWER,
                 handle=self._change_password,
                 summary="Change your password. Your other sessions end.",
                 body=NewPassword,

@@ -12,8 +12,10 @@ from typing import Final
 import msgspec
 
 from gateway.aio.threads import Worker
-from gateway.api.management.request import Answer, Request, Route, answer
+from gateway.api.request import Answer, Request, answer
+from gateway.api.route import Route
 from gateway.core.clock import Clock
+from gateway.core.role import Role
 
 FIRST_S: Final = 0.25  # between two looks at the processor's counters, where nobody looked before
 SHORTEST_NS: Final = 1_000_000_000
@@ -50,6 +52,7 @@ class MachineResource:
             Route(
                 method="GET",
                 path="/machine",
+                role=Role.VIEWER,
                 handle=self._show,
                 summary="Processor, memory, disk and temperature.",
                 gives=Machine,

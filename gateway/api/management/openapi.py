@@ -8,12 +8,12 @@ from typing import Any, Final
 
 import msgspec
 
-from gateway.api.management.request import PROBLEM, ProblemDetails, Route
-from gateway.api.management.rights import FOR_READERS, RIGHTS
+from gateway.api.request import PROBLEM, Listener, ProblemDetails
+from gateway.api.route import Route
+from gateway.api.route_table import API
 
 _TEMPLATE: Final = "#/components/schemas/{name}"
 _VARIABLE: Final = re.compile(r"{(\w+)(\*?)}")
-_PREFIX: Final = "/api/v1"
 _REASONS: Final = {
     "400": "The request cannot be understood: `field`, `found` and `expected` say why.",
     "401": "Nobody is logged in.",
@@ -28,7 +28,7 @@ _REASONS: Final = {
 
 def document(routes: Iterable[Route], *, version: str) -> dict[str, Any]:
     """All of it, as plain data."""
-    routes = tuple(routes)
+    routes = [route for route in routes if Listener.API in route.served]
     types: dict[Any, None] = {ProblemDetails: None}
     for route in routes:
         for kind in (route.query, route.body, route.gives, route.refuses_with, *(route.messages or ())):
@@ -38,7 +38,7 @@ def document(routes: Iterable[Route], *, version: str) -> dict[str, Any]:
     of_type = dict(zip(types, schemas, strict=True))
     paths: dict[str, dict[str, Any]] = {}
     for route in routes:
-        path = _PREFIX + _VARIABLE.sub(r"{\1}", route.path)
+        path = API + _VARIABLE.sub(r"{\1}", route.path)
         paths.setdefault(path, {})[route.method.lower()] = _operation(route, of_type, components)
     return {
         "openapi": "3.1.0",
@@ -77,11 +77,11 @@ def merged(body: bytes, routes: Iterable[Route]) -> bytes:
 
 
 def _operation(route: Route, of_type: Mapping[Any, Any], components: Mapping[str, Any]) -> dict[str, Any]:
-    role = RIGHTS[f"{route.method} {route.path}"]
+    role = route.role
     needs = (
         "Anybody may do this." if role is None else f"Needs the role {role.name.lower()}, or one above it."
     )
-    if f"{route.method} {route.path}" in FOR_READERS:
+    if route.reads_documents:
         needs += " Also needs the right to look at documents, which no role includes."
     refused = {PROBLEM: {"schema": of_type[ProblemDetails]}}
     if route.refuses_with is not None:

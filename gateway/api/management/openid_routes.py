@@ -11,7 +11,8 @@ from gateway.aio.threads import Worker
 from gateway.api.management.access_log import AccessLog
 from gateway.api.management.accounts import Accounts
 from gateway.api.management.logins import Login, SessionView
-from gateway.api.management.request import Answer, Caller, Refused, Request, Route, answer
+from gateway.api.request import Answer, Caller, Refused, Request, answer
+from gateway.api.route import ANYBODY, Route
 from gateway.api.users.store import Account
 from gateway.config.console import ConsoleOpenId
 from gateway.core.clock import Clock
@@ -61,6 +62,7 @@ class OpenIdRoutes:
             Route(
                 method="POST",
                 path="/openid/begin",
+                role=ANYBODY,
                 handle=self._begin,
                 summary="Begin to log in at the provider that the configuration names.",
                 gives=OpenIdBegun,
@@ -68,6 +70,7 @@ class OpenIdRoutes:
             Route(
                 method="POST",
                 path="/openid/finish",
+                role=ANYBODY,
                 handle=self._finish,
                 summary="Log in with what the provider gave to the browser.",
                 body=OpenIdReturn,

@@ -12,9 +12,9 @@ from gateway.api.management.history import HistoryResource
 from gateway.api.management.journal import JournalResource
 from gateway.api.management.links import LinkResource
 from gateway.api.management.machine import MachineResource
-from gateway.api.management.request import Route
 from gateway.api.management.status_routes import StatusRoutes
 from gateway.api.management.tag_changes import ChangeLog
+from gateway.api.route import Route
 from gateway.core.clock import Clock
 from gateway.core.driver import DeviceReader
 from gateway.pipeline.commands.dispatcher import CommandDispatcher

@@ -13,7 +13,9 @@ import msgspec
 
 from gateway.aio.threads import Worker
 from gateway.api.management.audit_lines import newest_lines
-from gateway.api.management.request import Answer, Request, Route, answer
+from gateway.api.request import Answer, Request, answer
+from gateway.api.route import Route
+from gateway.core.role import Role
 from gateway.pipeline.plan.spreadsheet import csv_table
 from gateway.pipeline.status.recent_logs import LogLine, RecentLogs
 
@@ -77,6 +79,7 @@ class Records:
             Route(
                 method="GET",
                 path="/logs",
+                role=Role.ENGINEER,
                 handle=self._log,
                 summary="The newest log lines.",
                 query=LogQuery,
@@ -85,6 +88,7 @@ class Records:
             Route(
                 method="GET",
                 path="/audit",
+                role=Role.ENGINEER,
                 handle=self._audit,
                 summary="Who did what to tags, alarms and users.",
                 query=AuditQuery,
@@ -93,6 +97,7 @@ class Records:
             Route(
                 method="GET",
                 path="/audit.csv",
+                role=Role.ENGINEER,
                 handle=self._table,
                 summary="The same for spreadsheets.",
                 query=AuditQuery,

@@ -18,11 +18,12 @@ from gateway.api.management.discovery import DiscoveryResource
 from gateway.api.management.handed_on import handed_on
 from gateway.api.management.jobs import Jobs
 from gateway.api.management.operation import OperationPorts, operation_routes
-from gateway.api.management.request import Answer, Request, Route, answer
 from gateway.api.management.router import Router
 from gateway.api.management.status_routes import StatusRoutes
 from gateway.api.management.system import SystemPorts, system_routes
 from gateway.api.management.translation import TranslationResource
+from gateway.api.request import Answer, Request, answer
+from gateway.api.route import ANYBODY, Route
 from gateway.api.routes import Routes
 from gateway.cluster.storage.api.applications import ApplicationRoutes, AskStorage
 from gateway.cluster.storage.api.lead_routes import LeadRoutes
@@ -134,6 +135,7 @@ class Resources:
             Route(
                 method="GET",
                 path="/openapi.json",
+                role=ANYBODY,
                 handle=self._describe,
                 summary="This API, as OpenAPI 3.1 describes it.",
             ),

@@ -10,8 +10,10 @@ from typing import Final
 import msgspec
 
 from gateway.api.management.access_log import AccessLog
-from gateway.api.management.request import Answer, Refused, Request, Route, answer
+from gateway.api.request import Answer, Refused, Request, answer
+from gateway.api.route import Route
 from gateway.change.transaction import Transaction, TransactionConflict
+from gateway.core.role import Role
 from gateway.core.tasks import Launch
 
 _log = logging.getLogger("gateway.management")
@@ -56,6 +58,7 @@ class RestartRoutes:
             Route(
                 method="GET",
                 path="/restart",
+                role=Role.VIEWER,
                 handle=self._show,
                 summary="Whether a restart is pending.",
                 gives=RestartView,
@@ -63,6 +66,7 @@ class RestartRoutes:
             Route(
                 method="POST",
                 path="/restart",
+                role=Role.ENGINEER,
                 handle=self._post,
                 summary="Restart the gateway. 409: a change is on trial. 422: the configuration has errors.",
                 body=RestartRequest,

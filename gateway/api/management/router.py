@@ -1,34 +1,24 @@
-"""Path → handler, for those who may."""
+"""Passes a request to `/api/v1` to its route, if the caller may call it."""
 
 from __future__ import annotations
 
 import logging
-import re
-from collections.abc import Iterable
-from typing import Final
+from collections.abc import Awaitable, Iterable
+from typing import Final, cast
 from urllib.parse import unquote
 
 import msgspec
 
 from gateway.aio.pacing import Pacer
-from gateway.api.management.request import APPLICATION, VALUES_MAX, Answer, Caller, Refused, Request, Route
-from gateway.api.management.rights import FOR_APPLICATIONS, FOR_DISPLAYS, FOR_LOCKED, RIGHTS
+from gateway.api.request import APPLICATION, VALUES_MAX, Answer, Caller, Listener, Refused, Request
+from gateway.api.route import Fallback, Route
+from gateway.api.route_table import API, FeatureRoutes, RouteTable
 from gateway.core.errors import InvariantError
 from gateway.core.large_json import count_values
 from gateway.core.role import Role
 
-_VARIABLE: Final = re.compile(r"{(\w+)\*?}")
 LOCKED: Final = "locked"  # what pages look for: they go on after the password
 _log = logging.getLogger("gateway.management")
-
-
-class _Branch(msgspec.Struct):
-    """What follows one part of a path."""
-
-    fixed: dict[str, _Branch] = {}
-    variable: _Branch | None = None
-    routes: dict[str, tuple[Route, Role | None]] = {}  # by method
-    rest_routes: dict[str, tuple[Route, Role | None]] = {}
 
 
 async def _has_too_many_values(body: bytes) -> bool:
@@ -43,28 +33,17 @@ async def _has_too_many_values(body: bytes) -> bool:
 
 
 class Router:
-    """Judges each request by the table of rights. Never raises for what somebody sends."""
+    """Checks each request against the declaration of its route. Never raises for what a client sends."""
 
-    def __init__(self, routes: Iterable[Route]) -> None:
-        self._root: Final = _Branch()
-        for route in routes:
-            self._add(route)
-
-    def _add(self, route: Route) -> None:
-        name = f"{route.method} {route.path}"
-        if name not in RIGHTS:
-            raise InvariantError(f"gateway/api/management/rights.py has no line for {name}")
-        branch = self._root
-        for part in route.path.strip("/").split("/"):
-            if part.endswith("*}"):
-                branch.rest_routes[route.method] = route, RIGHTS[name]
-                return
-            if part.startswith("{"):
-                branch.variable = branch.variable or _Branch()
-                branch = branch.variable
-            else:
-                branch = branch.fixed.setdefault(part, _Branch())
-        branch.routes[route.method] = route, RIGHTS[name]
+    def __init__(
+        self,
+        routes: Iterable[Route | Fallback],
+        of_features: Iterable[FeatureRoutes] = (),
+        *,
+        reserved: Iterable[str] = (),
+    ) -> None:
+        """The arguments are those of `RouteTable`."""
+        self.table: Final = RouteTable(API, routes, of_features, reserved=reserved)
 
     async def answer(self, request: Request) -> Answer:
         """What the route says, or why not."""
@@ -72,33 +51,28 @@ class Router:
             route, variables = self._find(request)
             if len(request.body) > VALUES_MAX and await _has_too_many_values(request.body):
                 request = msgspec.structs.replace(request, has_too_many_values=True)
-            return await route.handle(msgspec.structs.replace(request, variables=variables))
+            result = route.handle(msgspec.structs.replace(request, variables=variables))
+            if isinstance(result, Answer):
+                return result
+            if route.takes_upload:
+                raise TypeError(f"{route} takes an upload, which only the control socket can pass on")
+            return await cast("Awaitable[Answer]", result)
         except Refused as refused:
             return refused.answer()
         except InvariantError:
             raise
         except Exception:  # noqa: BLE001 - it is logged whole; the console goes on
-            _log.exception("cannot answer a request", extra={"method": request.method, "path": request.path})
+            where = {"method": request.method, "path": request.path}
+            if feature := self.table.feature_of(API + request.path):
+                where["feature"] = feature
+            _log.exception("cannot answer a request", extra=where)
             return Refused(500, "the log of the gateway has the details").answer()
 
     def _find(self, request: Request) -> tuple[Route, dict[str, str]]:
-        parts = [unquote(part) for part in request.path.strip("/").split("/")]
-        values: list[str] = []
-        branch, routes = self._root, self._root.routes
-        for number, part in enumerate(parts):
-            if part in branch.fixed:
-                branch = branch.fixed[part]
-            elif branch.variable is not None:
-                branch = branch.variable
-                values.append(part)
-            elif branch.rest_routes:
-                values.append("/".join(parts[number:]))
-                routes = branch.rest_routes
-                break
-            else:
-                raise Refused(404, f"nothing at {request.path:.200}")
-        else:
-            routes = branch.routes
+        segments = [unquote(segment) for segment in f"{API}/{request.path.strip('/')}".split("/")[1:]]
+        declared, values = next(iter(self.table.matches(segments)), ({}, []))
+        visible = Listener.API | Listener.APPLICATION if request.caller.kind == APPLICATION else Listener.API
+        routes = {method: route for method, route in declared.items() if route.served & visible}
         if not routes:
             raise Refused(404, f"nothing at {request.path:.200}")
         if request.method not in routes:
@@ -106,13 +80,13 @@ class Router:
             raise Refused(
                 405, f"{request.method} is not served here", expected=allowed, headers=(("Allow", allowed),)
             )
-        route, needed = routes[request.method]
-        if not (request.caller.is_locked and f"{route.method} {route.path}" in FOR_LOCKED):
-            _judge(request.caller, needed)
-        _judge_display(request.caller, route)
-        if request.caller.kind == APPLICATION and f"{route.method} {route.path}" not in FOR_APPLICATIONS:
-            raise Refused(403, f"{request.caller.name} is an application: it has no part in this")
-        return route, dict(zip(_VARIABLE.findall(route.path), values, strict=True))
+        route, caller = routes[request.method], request.caller
+        if not (caller.is_locked and route.for_locked):
+            _judge(caller, route.role)
+        _judge_display(caller, route)
+        if caller.kind == APPLICATION and Listener.APPLICATION not in route.served:
+            raise Refused(403, f"{caller.name} is an application: it has no part in this")
+        return route, self.table.variables(route, values)
 
 
 def _judge(caller: Caller, needed: Role | None) -> None:
@@ -131,9 +105,5 @@ def _judge(caller: Caller, needed: Role | None) -> None:
 
 def _judge_display(caller: Caller, route: Route) -> None:
     """Nobody stands in front of it whom the audit could name."""
-    if (
-        caller.kind == "display"
-        and route.method != "GET"
-        and f"{route.method} {route.path}" not in FOR_DISPLAYS
-    ):
+    if caller.kind == "display" and route.method != "GET" and not route.for_displays:
         raise Refused(403, f"{caller.name} is a display: it only looks", found="display", expected="a person")

@@ -15,7 +15,6 @@ from gateway.aio.control_socket import open_control_socket, uid_behind, user_beh
 from gateway.aio.threads import Worker
 from gateway.api.hosts import is_loopback
 from gateway.api.management.channel import Channel, ProgramRole, request_of
-from gateway.api.management.request import APPLICATION, Answer, Caller, Refused
 from gateway.api.management.wire import (
     AccessNote,
     AlarmTally,
@@ -26,6 +25,7 @@ from gateway.api.management.wire import (
     StorageState,
     Tags,
 )
+from gateway.api.request import APPLICATION, Answer, Caller, Refused
 from gateway.api.routes import Routes
 from gateway.config.site import Site
 from gateway.core.alarms import AlarmPriority, Alarms

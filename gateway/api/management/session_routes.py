@@ -8,8 +8,9 @@ from typing import Final
 import msgspec
 
 from gateway.api.management.access_log import AccessLog
-from gateway.api.management.request import Answer, Caller, Refused, Request, Route, answer
 from gateway.api.management.sessions import Session, Sessions
+from gateway.api.request import Answer, Caller, Refused, Request, answer
+from gateway.api.route import Route
 from gateway.core.clock import Clock
 from gateway.core.role import Role
 
@@ -49,12 +50,19 @@ class SessionRoutes:
             Route(
                 method="GET",
                 path="/sessions",
+                role=Role.VIEWER,
                 handle=self._list,
                 summary="Your sessions; `all=true` for those of everybody, which administrators may see.",
                 query=SessionsQuery,
                 gives=tuple[SessionLine, ...],
             ),
-            Route(method="DELETE", path="/sessions/{id}", handle=self._end, summary="End a session."),
+            Route(
+                method="DELETE",
+                path="/sessions/{id}",
+                role=Role.VIEWER,
+                handle=self._end,
+                summary="End a session.",
+            ),
         )
 
     async def _list(self, request: Request) -> Answer:

@@ -10,7 +10,8 @@ from urllib.parse import quote, urlencode
 import msgspec
 
 from gateway.api.answers import Pending, Refusal, Response
-from gateway.api.management.request import Answer, Handler, Refused, Request
+from gateway.api.request import Answer, Refused, Request
+from gateway.api.route import Handler
 from gateway.api.routes import Routes
 
 

@@ -14,8 +14,10 @@ from gateway.aio.threads import Worker
 from gateway.api.management.access_log import AccessLog
 from gateway.api.management.jobs import Jobs
 from gateway.api.management.records import Records
-from gateway.api.management.request import Answer, Request, Route, answer
+from gateway.api.request import Answer, Request, answer
+from gateway.api.route import Route
 from gateway.core.clock import Clock
+from gateway.core.role import Role
 from gateway.core.tasks import Launch
 from gateway.features.backup.api import Backups
 from gateway.pipeline.status.own_version import own_version
@@ -83,6 +85,7 @@ def system_routes(
         Route(
             method="GET",
             path="/about",
+            role=Role.VIEWER,
             handle=show,
             summary="Versions and licences of everything that runs here.",
             gives=SystemInfo,

@@ -10,7 +10,9 @@ import msgspec
 
 from gateway.aio.threads import Worker
 from gateway.api.management.audit_lines import newest_lines
-from gateway.api.management.request import Answer, Request, Route, answer
+from gateway.api.request import Answer, Request, answer
+from gateway.api.route import Route
+from gateway.core.role import Role
 from gateway.pipeline.flow.audit import AuditLine, InterventionLine
 
 
@@ -54,6 +56,7 @@ class ChangeLog:
             Route(
                 method="GET",
                 path="/changes",
+                role=Role.VIEWER,
                 handle=self._list,
                 summary="Who wrote to tags, substituted or blocked them. Newest first.",
                 query=ChangesQuery,

@@ -9,9 +9,10 @@ import msgspec
 
 from gateway.aio.threads import Worker
 from gateway.api.management.access_log import AccessLog
-from gateway.api.management.request import Answer, Refused, Request, Route, answer
 from gateway.api.management.tokens import TOKENS_MAX, Token, Tokens
 from gateway.api.management.user_routes import RoleWord
+from gateway.api.request import Answer, Refused, Request, answer
+from gateway.api.route import Route
 from gateway.api.users.store import NAME_MAX, plain_name
 from gateway.core.clock import Clock
 from gateway.core.errors import StorageError
@@ -63,6 +64,7 @@ class TokenRoutes:
             Route(
                 method="GET",
                 path="/tokens",
+                role=Role.ADMINISTRATOR,
                 handle=self._list,
                 summary="All tokens, without their secrets.",
                 gives=tuple[TokenView, ...],
@@ -70,12 +72,19 @@ class TokenRoutes:
             Route(
                 method="POST",
                 path="/tokens",
+                role=Role.ADMINISTRATOR,
                 handle=self._add,
                 summary="Make a token. It is shown this once.",
                 body=NewToken,
                 gives=TokenView,
             ),
-            Route(method="DELETE", path="/tokens/{name}", handle=self._remove, summary="Remove a token."),
+            Route(
+                method="DELETE",
+                path="/tokens/{name}",
+                role=Role.ADMINISTRATOR,
+                handle=self._remove,
+                summary="Remove a token.",
+            ),
         )
 
     async def _list(self, _request: Request) -> Answer:

@@ -12,7 +12,8 @@ from typing import Any, Final, Literal
 import msgspec
 
 from gateway.aio.threads import Worker
-from gateway.api.management.request import Answer, Refused, Request, Route, answer
+from gateway.api.request import Answer, Refused, Request, answer
+from gateway.api.route import Route
 from gateway.config.document_maps import DocumentMaps
 from gateway.config.documents import load_document_map
 from gateway.config.files import MAIN_FILE
@@ -21,6 +22,7 @@ from gateway.core.document import Document
 from gateway.core.errors import ConfigError
 from gateway.core.point import Value
 from gateway.core.quality import Quality, describe
+from gateway.core.role import Role
 from gateway.pipeline.maps.document_cases import PatientsOfCase, faults_of_cases
 from gateway.pipeline.maps.seen import seen
 from gateway.pipeline.maps.trial import run_cases, try_map, untested
@@ -131,7 +133,7 @@ class TranslationResource:
                 except (ConfigError, ValueError) as error:
                     raise Refused(422, str(error)) from None
 
-            return Route(method=method, path=path, handle=handle, summary=summary, **more)
+            return Route(method=method, path=path, role=Role.ENGINEER, handle=handle, summary=summary, **more)
 
         return (
             route("GET", "/maps", self._maps, "Device maps and maps for documents.", gives=list[MapView]),

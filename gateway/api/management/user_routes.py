@@ -9,8 +9,9 @@ from typing import Final, Literal
 import msgspec
 
 from gateway.api.management.accounts import Accounts
-from gateway.api.management.request import Answer, Caller, Refused, Request, Route, answer
 from gateway.api.management.sessions import Sessions
+from gateway.api.request import Answer, Caller, Refused, Request, answer
+from gateway.api.route import Route
 from gateway.api.users.store import Account, plain_name
 from gateway.core.role import Role
 
@@ -63,6 +64,7 @@ class UserRoutes:
             Route(
                 method="GET",
                 path="/users",
+                role=Role.ADMINISTRATOR,
                 handle=self._list,
                 summary="All users.",
                 gives=tuple[UserView, ...],
@@ -70,6 +72,7 @@ class UserRoutes:
             Route(
                 method="POST",
                 path="/users",
+                role=Role.ADMINISTRATOR,
                 handle=self._add,
                 summary="Add a user.",
                 body=NewUser,
@@ -78,6 +81,7 @@ class UserRoutes:
             Route(
                 method="PATCH",
                 path="/users/{name}",
+                role=Role.ADMINISTRATOR,
                 handle=self._change,
                 summary="Give a user another role or password, or the right to look at documents.",
                 body=UserChange,
@@ -86,6 +90,7 @@ class UserRoutes:
             Route(
                 method="DELETE",
                 path="/users/{name}",
+                role=Role.ADMINISTRATOR,
                 handle=self._remove,
                 summary="Remove a user and revoke the user's tokens.",
             ),

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from gateway.api.management.request import Refused
 from gateway.api.management.wire import Ask, Reply
+from gateway.api.request import Refused
 
 
 def refuse(ask: Ask, code: int, detail: str) -> Reply:

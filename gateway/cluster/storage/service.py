@@ -20,7 +20,6 @@ import msgspec
 from gateway.aio.control_socket import open_control_socket, uid_behind, user_behind
 from gateway.aio.pump import Pump
 from gateway.api.answers import Handler, Pending, Response, refusal
-from gateway.api.management.request import Answer, ProblemDetails, Refused
 from gateway.api.management.service import STORAGE_USER, WARN_BEFORE_MS, ending
 from gateway.api.management.wire import (
     AccessNote,
@@ -32,6 +31,7 @@ from gateway.api.management.wire import (
     StorageSettings,
     StorageState,
 )
+from gateway.api.request import Answer, ProblemDetails, Refused
 from gateway.cluster.storage.api.applications import PATH
 from gateway.cluster.storage.components import (
     OBJECTS_FULL,

@@ -8,8 +8,8 @@ from urllib.parse import quote
 
 from msgspec.structs import replace
 
-from gateway.api.management.request import Refused
 from gateway.api.management.tag_image import Row
+from gateway.api.request import Refused
 from gateway.console.page import PageRequest
 
 CHANGES: Final = 10

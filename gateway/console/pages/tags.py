@@ -8,7 +8,7 @@ from urllib.parse import urlencode
 
 import msgspec
 
-from gateway.api.management.request import Caller, Request
+from gateway.api.request import Caller, Request
 from gateway.console.page import PageRequest
 from gateway.console.tag_list import TagQuery, find_tags
 

@@ -8,10 +8,12 @@ from typing import Final, Protocol, runtime_checkable
 
 import msgspec
 
-from gateway.api.management.request import Answer, Refused, Request, Route, answer
+from gateway.api.request import Answer, Refused, Request, answer
+from gateway.api.route import Route
 from gateway.core.alarms import AlarmPriority
 from gateway.core.clock import Clock
 from gateway.core.errors import ConfigError
+from gateway.core.role import Role
 from gateway.features.alarms.api import AlarmCounts, NotificationWarnings, RecipientStatus
 
 TEN_MINUTES_MS: Final = 600_000
@@ -124,6 +126,7 @@ class AlarmRoutes:
             Route(
                 method="GET",
                 path="/alarms/history",
+                role=Role.VIEWER,
                 handle=self._history,
                 summary="What alarms did, and which came most often.",
                 query=_Asked,
@@ -132,6 +135,8 @@ class AlarmRoutes:
             Route(
                 method="GET",
                 path="/alarms/horn",
+                role=Role.VIEWER,
+                for_locked=True,
                 handle=self._horn,
                 summary="Whether an alarm is unacknowledged. A locked session may ask too.",
                 gives=HornView,
@@ -139,6 +144,7 @@ class AlarmRoutes:
             Route(
                 method="GET",
                 path="/notifications",
+                role=Role.VIEWER,
                 handle=self._recipients,
                 summary="Who is told of alarms, and whether that works.",
                 gives=tuple[RecipientStatus, ...],
@@ -146,6 +152,7 @@ class AlarmRoutes:
             Route(
                 method="GET",
                 path="/notifications/warnings",
+                role=Role.VIEWER,
                 handle=self._warnings,
                 summary="Alarms that can reach no recipient, and recipients that match no alarm.",
                 gives=NotificationWarnings,
@@ -153,6 +160,7 @@ class AlarmRoutes:
             Route(
                 method="POST",
                 path="/notifications/{name}/test",
+                role=Role.ENGINEER,
                 handle=self._test,
                 summary="Send somebody a message to see whether it arrives.",
             ),

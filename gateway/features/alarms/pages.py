@@ -6,7 +6,7 @@ import datetime
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
-from gateway.api.management.request import Refused
+from gateway.api.request import Refused
 from gateway.console.page import Page, PageRequest, Panel
 from gateway.core.alarms import SILENCED
 

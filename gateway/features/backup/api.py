@@ -18,8 +18,10 @@ from gateway.aio.threads import Worker
 from gateway.api.management.access_log import AccessLog
 from gateway.api.management.job import Job, JobView
 from gateway.api.management.jobs import FOUND, Jobs
-from gateway.api.management.request import Answer, Caller, Refused, Request, Route, answer
+from gateway.api.request import Answer, Caller, Refused, Request, answer
+from gateway.api.route import Route
 from gateway.core.clock import Clock
+from gateway.core.role import Role
 from gateway.disk.filesystem import RealFileSystem
 from gateway.disk.state_directory import RESTORE_REQUEST
 from gateway.disk.whole import replace_file
@@ -95,6 +97,7 @@ class Backups:
             Route(
                 method="POST",
                 path="/backup",
+                role=Role.ADMINISTRATOR,
                 handle=self._back_up,
                 summary="Make a backup. 202: a job, whose result is the file.",
                 body=BackupBody,
@@ -103,6 +106,7 @@ class Backups:
             Route(
                 method="PUT",
                 path="/restore/file",
+                role=Role.ADMINISTRATOR,
                 handle=self._upload,
                 summary="Upload a backup, in pieces of at most 8 MB.",
                 query=UploadPiece,
@@ -111,6 +115,7 @@ class Backups:
             Route(
                 method="POST",
                 path="/restore/look",
+                role=Role.ADMINISTRATOR,
                 handle=self._look,
                 summary="Read the uploaded backup whole. 202: a job, which says in `backup` what is in it.",
                 body=RestoreBody,
@@ -119,6 +124,7 @@ class Backups:
             Route(
                 method="POST",
                 path="/restore",
+                role=Role.ADMINISTRATOR,
                 handle=self._restore,
                 summary="Restore the uploaded backup. 202: a job, which can be stopped while it reads it. "
                 "Then the gateway begins again with it, and the job says how that went.",
@@ -128,6 +134,7 @@ class Backups:
             Route(
                 method="POST",
                 path="/reset",
+                role=Role.ADMINISTRATOR,
                 handle=self._reset,
                 summary="Back to as delivered: configuration, users and everything stored are deleted.",
                 body=ResetBody,

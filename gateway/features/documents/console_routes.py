@@ -7,12 +7,14 @@ from typing import Annotated, Final, Literal, TypeAlias, TypeVar
 
 import msgspec
 
-from gateway.api.management.request import Answer, Refused, Request, Route, answer
 from gateway.api.management.wire import NEXT
 from gateway.api.query import WHY_CHARACTERS_MAX
+from gateway.api.request import Answer, Refused, Request, answer
+from gateway.api.route import Route
 from gateway.config.time_parsing import moment_ns
 from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError, StorageError
+from gateway.core.role import Role
 from gateway.disk.record import Position
 from gateway.features.documents.api import (
     ContentForbidden,
@@ -101,6 +103,7 @@ class DocumentResource:
             Route(
                 method="GET",
                 path="/documents",
+                role=Role.VIEWER,
                 handle=self._list,
                 summary="Documents that came and what became of them, newest first, without content.",
                 query=DocumentFilter,
@@ -109,6 +112,8 @@ class DocumentResource:
             Route(
                 method="POST",
                 path="/documents/search",
+                role=Role.VIEWER,
+                for_displays=True,
                 handle=self._search,
                 summary="The same, also by texts in documents, which needs the right to look at them.",
                 body=DocumentSearch,
@@ -117,6 +122,7 @@ class DocumentResource:
             Route(
                 method="GET",
                 path="/documents/queues",
+                role=Role.VIEWER,
                 handle=self._queues,
                 summary="Sources, destinations, and what waits.",
                 gives=DocumentsView,
@@ -124,6 +130,7 @@ class DocumentResource:
             Route(
                 method="PUT",
                 path=queue,
+                role=Role.OPERATOR,
                 handle=self._change,
                 summary="Hold or release a queue, put its next document aside, or send documents again.",
                 body=QueueAction,
@@ -132,6 +139,7 @@ class DocumentResource:
             Route(
                 method="DELETE",
                 path=queue,
+                role=Role.ENGINEER,
                 handle=self._forget,
                 summary="Give up what waits for a destination that is not configured any more.",
                 gives=DocumentsDone,
@@ -139,6 +147,7 @@ class DocumentResource:
             Route(
                 method="DELETE",
                 path=f"{queue}/refused",
+                role=Role.ENGINEER,
                 handle=self._delete,
                 summary="Give up what a destination refused or what was put aside.",
                 query=DocumentsToGiveUp,
@@ -147,6 +156,7 @@ class DocumentResource:
             Route(
                 method="GET",
                 path=document,
+                role=Role.VIEWER,
                 handle=self._one,
                 summary="One document, without its content.",
                 gives=DocumentView,
@@ -154,6 +164,8 @@ class DocumentResource:
             Route(
                 method="GET",
                 path=f"{document}/content",
+                role=Role.VIEWER,
+                reads_documents=True,
                 handle=self._content,
                 summary="What is in a document, as named fields or text. The audit says who looked.",
                 gives=DocumentContent,
@@ -161,6 +173,8 @@ class DocumentResource:
             Route(
                 method="GET",
                 path=f"{document}/original",
+                role=Role.VIEWER,
+                reads_documents=True,
                 handle=self._original,
                 summary="The document as it came, byte for byte. The audit says who loaded it.",
                 query=PartOfFile,

@@ -10,7 +10,9 @@ from typing import Any, Final
 import msgspec
 
 from gateway.aio.threads import Worker
-from gateway.api.management.request import Answer, Refused, Request, Route, answer
+from gateway.api.request import Answer, Refused, Request, answer
+from gateway.api.route import Route
+from gateway.core.role import Role
 
 LINES_MAX: Final = 1000
 _SERIES: Final = ("traffic", "documents")
@@ -49,6 +51,7 @@ class DocumentHistory:
             Route(
                 method="GET",
                 path="/documents/{epoch}/{number}/history",
+                role=Role.ENGINEER,
                 handle=self._show,
                 summary="What happened to a document: from where it came, who has it, who looked at it.",
                 gives=DocumentEvents,

@@ -17,8 +17,9 @@ from gateway.api.management.access_log import AccessLog
 from gateway.api.management.configuration_files import ConfigurationFiles
 from gateway.api.management.configuration_secrets import SecretsResource
 from gateway.api.management.configuration_setup import configuration_resource
-from gateway.api.management.request import Answer, Caller, Refused, Request, Route
 from gateway.api.management.router import Router
+from gateway.api.request import Answer, Caller, Refused, Request
+from gateway.api.route import Route
 from gateway.config.credentials import credential_path
 from gateway.disk.filesystem import RealFileSystem
 from gateway.pipeline.flow.access_audit import AccessAudit, AccessLine

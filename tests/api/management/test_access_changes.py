@@ -13,7 +13,7 @@ from gateway.aio.threads import Worker
 from gateway.api.management.access_changes import AccessChanges
 from gateway.api.management.access_log import AccessLog
 from gateway.api.management.configuration_setup import configuration_resource
-from gateway.api.management.request import Answer, Caller, Refused, Request
+from gateway.api.request import Answer, Caller, Refused, Request
 from gateway.core.role import Role
 from tests.api.management.management_rig import ClockOfThreads, Rig
 from tests.change.stand_in import StandIn

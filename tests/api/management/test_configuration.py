@@ -20,9 +20,9 @@ from gateway.aio.threads import Worker
 from gateway.api.management.access_log import AccessLog
 from gateway.api.management.configuration_files import ConfigurationFiles
 from gateway.api.management.configuration_setup import configuration_resource
-from gateway.api.management.request import Caller, Request
 from gateway.api.management.rights import RIGHTS
 from gateway.api.management.router import Router
+from gateway.api.request import Caller, Request
 from gateway.api.users.store import Role
 from gateway.disk.filesystem import RealFileSystem
 from gateway.pipeline.flow.access_audit import AccessAudit

@@ -7,7 +7,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from gateway.api.management.request import Refused
+from gateway.api.request import Refused
 from tests.api.management.management_rig import Rig
 
 

@@ -6,7 +6,7 @@ import pytest
 
 from gateway.api.management.configuration_diff import diff_of
 from gateway.api.management.configuration_texts import Secrets, bytes_of, text_of
-from gateway.api.management.request import Refused
+from gateway.api.request import Refused
 
 
 def in_browser(data: bytes) -> str:

@@ -16,7 +16,7 @@ from gateway.aio.clock import SystemClock
 from gateway.aio.threads import Worker
 from gateway.api.management.job import EndedJob, Job
 from gateway.api.management.jobs import Jobs
-from gateway.api.management.request import Refused
+from gateway.api.request import Refused
 from gateway.core.role import Role
 
 

@@ -6,8 +6,8 @@ import msgspec
 import pytest
 
 from gateway.api.management.commands import Setting, _refused
-from gateway.api.management.request import Caller, Refused, Request
 from gateway.api.management.token_routes import NewToken
+from gateway.api.request import Caller, Refused, Request
 from gateway.core.command import CommandResult, Outcome, RefusalCause
 from gateway.features.alarms.history_routes import _Asked as HoursQuery
 

@@ -10,8 +10,8 @@ import msgspec
 import pytest
 
 from gateway.aio.threads import Worker
-from gateway.api.management.request import Caller, Refused, Request
 from gateway.api.management.translation import TranslationResource
+from gateway.api.request import Caller, Refused, Request
 from gateway.config.load import load
 from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.kinds import kinds

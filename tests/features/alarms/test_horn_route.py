@@ -7,8 +7,8 @@ import json
 from typing import Any
 
 from gateway.aio.clock import SystemClock
-from gateway.api.management.request import Caller, Request
 from gateway.api.management.router import Router
+from gateway.api.request import Caller, Request
 from gateway.core.role import Role
 from gateway.features.alarms.api import AlarmCounts
 from gateway.features.alarms.history_routes import AlarmRoutes

@@ -13,8 +13,9 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from drivers.fhir.definitions import resource
-from gateway.api.management.request import VALUES_MAX, Answer, Caller, Request, Route, answer
 from gateway.api.management.router import Router
+from gateway.api.request import VALUES_MAX, Answer, Caller, Request, answer
+from gateway.api.route import ANYBODY, Route
 from gateway.core import large_json
 from gateway.core.document import DocumentTooLarge
 from gateway.core.large_json import SLICE_BYTES, count_values, decode_in_slices
@@ -76,12 +77,12 @@ def test_too_many_containers_are_refused_but_can_be_split() -> None:
     assert json_document.KIND.split(data + b"\n{}") == [data, b"{}"]
 
 
-@reaches("gateway.api.management.request.VALUES_MAX")
+@reaches("gateway.api.request.VALUES_MAX")
 def test_the_api_refuses_too_many_values_before_it_decodes_them() -> None:
     async def handle(request: Request) -> Answer:
         return answer(len(request.json(list[Any])))
 
-    router = Router([Route(method="POST", path="/session", handle=handle, summary="")])
+    router = Router([Route(method="POST", path="/session", role=ANYBODY, handle=handle, summary="")])
 
     def code(value: object) -> int:
         request = Request(caller=Caller(), method="POST", path="/session", body=msgspec.json.encode(value))

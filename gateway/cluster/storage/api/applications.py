@@ -9,7 +9,9 @@ from urllib.parse import quote
 import msgspec
 
 from gateway.api.management.access_log import AccessLog
-from gateway.api.management.request import Answer, Request, Route
+from gateway.api.request import Answer, Request
+from gateway.api.route import Route
+from gateway.core.role import Role
 
 PATH: Final = "/applications"
 Count = Annotated[int, msgspec.Meta(ge=0, le=1 << 53)]
@@ -93,6 +95,7 @@ class ApplicationRoutes:
             Route(
                 method="GET",
                 path=PATH,
+                role=Role.ADMINISTRATOR,
                 handle=self._list,
                 summary="Applications, without their secrets.",
                 gives=tuple[ApplicationView, ...],
@@ -100,6 +103,7 @@ class ApplicationRoutes:
             Route(
                 method="POST",
                 path=PATH,
+                role=Role.ADMINISTRATOR,
                 handle=self._add,
                 summary="Add an application. Its secret is shown this once.",
                 body=NewApplication,
@@ -108,6 +112,7 @@ class ApplicationRoutes:
             Route(
                 method="PATCH",
                 path=one,
+                role=Role.ADMINISTRATOR,
                 handle=self._change,
                 summary="Change what an application may do, until when, or its limits.",
                 body=ApplicationChange,
@@ -116,6 +121,7 @@ class ApplicationRoutes:
             Route(
                 method="POST",
                 path=f"{one}/secret",
+                role=Role.ADMINISTRATOR,
                 handle=self._rotate,
                 summary="Make a new secret, also for one that was revoked. It is shown this once.",
                 body=NewSecret,
@@ -124,11 +130,18 @@ class ApplicationRoutes:
             Route(
                 method="DELETE",
                 path=f"{one}/secret",
+                role=Role.ADMINISTRATOR,
                 handle=self._revoke,
                 summary="End an application's secrets and tokens. It stays in the list.",
                 gives=ApplicationView,
             ),
-            Route(method="DELETE", path=one, handle=self._remove, summary="Remove an application."),
+            Route(
+                method="DELETE",
+                path=one,
+                role=Role.ADMINISTRATOR,
+                handle=self._remove,
+                summary="Remove an application.",
+            ),
         )
 
     async def _list(self, request: Request) -> Answer:

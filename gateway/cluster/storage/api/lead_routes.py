@@ -7,9 +7,11 @@ from typing import Final
 import msgspec
 
 from gateway.api.management.access_log import AccessLog
-from gateway.api.management.request import Answer, Request, Route
+from gateway.api.request import Answer, Request
+from gateway.api.route import Route
 from gateway.cluster.storage.api.agreement import LeadsView, SetAsideChange, SetAsideOutcome
 from gateway.cluster.storage.api.applications import AskStorage
+from gateway.core.role import Role
 
 LEADS: Final = "/sites/leads"
 SET_ASIDE: Final = "/sites/set-aside"
@@ -28,6 +30,7 @@ class LeadRoutes:
             Route(
                 method="GET",
                 path=LEADS,
+                role=Role.ENGINEER,
                 handle=self._list,
                 summary="Which site leads which keys, and the writes that are set aside at this site.",
                 gives=LeadsView,
@@ -35,6 +38,7 @@ class LeadRoutes:
             Route(
                 method="POST",
                 path=SET_ASIDE,
+                role=Role.ENGINEER,
                 handle=self._settle,
                 summary="Recover or dismiss the set-aside writes of one key, or of all keys.",
                 body=SetAsideChange,

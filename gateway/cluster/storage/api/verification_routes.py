@@ -7,9 +7,11 @@ from typing import Final
 import msgspec
 
 from gateway.api.management.access_log import AccessLog
-from gateway.api.management.request import Answer, Request, Route
+from gateway.api.request import Answer, Request
+from gateway.api.route import Route
 from gateway.cluster.storage.api.applications import AskStorage
 from gateway.cluster.storage.api.verification import PATH, Verification, VerifyOptions
+from gateway.core.role import Role
 
 
 class VerificationRoutes:
@@ -25,6 +27,7 @@ class VerificationRoutes:
             Route(
                 method="POST",
                 path=PATH,
+                role=Role.ENGINEER,
                 handle=self._start,
                 summary="Compare the keys and content of all sites, and optionally copy what is missing.",
                 body=VerifyOptions,
@@ -33,6 +36,7 @@ class VerificationRoutes:
             Route(
                 method="GET",
                 path=PATH + "/{id}",
+                role=Role.ENGINEER,
                 handle=self._poll,
                 summary="The result of a verification. Repeat the request while its verdict is `running`.",
                 gives=Verification,

@@ -9,7 +9,7 @@ from urllib.parse import unquote
 
 import msgspec
 
-from gateway.api.management.request import Answer, Caller, Refused, Request, answer
+from gateway.api.request import Answer, Caller, Refused, Request, answer
 from gateway.cluster.client import Found
 from gateway.cluster.storage.api.applications import (
     PATH,

@@ -5,7 +5,7 @@ from __future__ import annotations
 import msgspec
 
 from gateway.api.management.gateway_link import GatewayLink
-from gateway.api.management.request import ProblemDetails
+from gateway.api.request import ProblemDetails
 from gateway.cluster.replication.advice import Advice
 from gateway.core.decoding import DECODE_ERRORS
 from gateway.core.errors import GatewayError

@@ -1,11 +1,13 @@
-"""What a handler of the management API gets, and how it answers or refuses."""
+"""The request that a route's handler gets, and how the handler answers or refuses."""
 
 from __future__ import annotations
 
+import enum
+import os
 import re
-from collections.abc import Awaitable, Callable, Mapping
-from typing import Any, Final, TypeAlias, TypeVar, get_args
-from urllib.parse import parse_qs
+from collections.abc import Mapping
+from typing import Any, Final, TypeVar, get_args
+from urllib.parse import parse_qs, urlencode
 
 import msgspec
 
@@ -55,6 +57,19 @@ _SAID: Final = re.compile(  # how reasons are written everywhere: "for: found 'x
     r"(?:([a-z_]+): |[^:]{1,300}: )?(?:found|unknown parameter) '?([^\n]{1,300}?)'?, expected (.{1,500})",
     re.DOTALL,
 )
+
+
+class Listener(enum.Flag):
+    """Where a request arrives, and where a route is served."""
+
+    API = enum.auto()  # `/api/v1` of the console, with a login
+    APPLICATION = enum.auto()  # the same, from a process that has checked an application's rights itself
+    SOCKET = enum.auto()  # `/v1` on the control socket; its users have every role
+    LOOPBACK = enum.auto()  # `/v1` of the HTTP service from this machine, without a login
+    NETWORK = enum.auto()  # the same from another machine
+
+    HTTP = LOOPBACK | NETWORK
+    V1 = SOCKET | HTTP
 
 
 class Caller(msgspec.Struct, frozen=True, kw_only=True):
@@ -131,9 +146,31 @@ class Refused(GatewayError):
         self.headers: Final = headers
 
     def answer(self) -> Answer:
-        """For who asked."""
+        """Return the response for `/api/v1`: problem details."""
         problem = self.problem
         return Answer(problem.status, msgspec.json.encode(problem), PROBLEM, self.headers)
+
+    def v1_answer(self) -> Answer:
+        """Return the response for `/v1`: `{"error": …}`."""
+        problem = self.problem
+        return Answer(problem.status, msgspec.json.encode(ErrorBody(problem.detail)), headers=self.headers)
+
+
+class FileBody(msgspec.Struct, frozen=True):
+    """An open file, which is sent piece by piece and then closed."""
+
+    descriptor: int
+    size: int
+
+    def close(self) -> None:
+        """Close the file, whether or not it was sent."""
+        os.close(self.descriptor)
+
+
+class ErrorBody(msgspec.Struct, frozen=True):
+    """The body of an error on `/v1`."""
+
+    error: str
 
 
 class Answer(msgspec.Struct, frozen=True):
@@ -143,6 +180,7 @@ class Answer(msgspec.Struct, frozen=True):
     body: bytes
     content_type: str = "application/json"
     headers: tuple[tuple[str, str], ...] = ()
+    file: FileBody | None = None  # instead of `body`, only on `/v1`
 
 
 def answer(body: object, code: int = 200) -> Answer:
@@ -155,11 +193,13 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
 
     caller: Caller
     method: str
-    path: str
+    path: str  # after `/api/v1`; on other listeners the whole path
+    listener: Listener = Listener.API
     variables: Mapping[str, str] = {}
     query: str = ""
     body: bytes = b""
     content_type: str = ""
+    headers: Mapping[str, str] = {}  # by lower-case name; only on `/v1`
     if_match: str = ""  # the header: ETags of what somebody began with
     connected_ns: int = 0  # since when its connection is open, by the running time; 0: not known
     has_too_many_values: bool = False  # the router sets it, see `VALUES_MAX`
@@ -178,6 +218,20 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
             raise Refused(400, "the body is no UTF-8 text") from None
         except RecursionError:
             raise Refused(400, NESTED_TOO_DEEPLY) from None
+
+    def form(self) -> str:
+        """Return the query string with the fields of the body, for a route with a parser of its own.
+
+        The body is a JSON object on `/api/v1`. The control socket adds its web form to `query`.
+        """
+        if not self.body:
+            return self.query
+        fields = {
+            name: str(value).lower() if isinstance(value, bool) else value
+            for name, value in self.json(dict[str, Any]).items()
+            if value is not None
+        }
+        return "&".join(filter(None, [self.query, urlencode(fields, doseq=True)]))
 
     def fields(self, kind: type[T]) -> T:
         """The parameters behind `?`. One that comes several times is a list."""
@@ -235,20 +289,3 @@ def _choices(kind: Any) -> list[str]:
     return [
         word for one in get_args(kind) for word in ([one] if isinstance(one, str) else _choices(one)) if word
     ]
-
-
-Handler: TypeAlias = Callable[[Request], Awaitable[Answer]]
-
-
-class Route(msgspec.Struct, frozen=True, kw_only=True):
-    """One line of the API. `{name}` in the path is a variable; `{name*}` at its end takes the rest of it."""
-
-    method: str
-    path: str  # behind /api/v1
-    handle: Handler
-    summary: str  # for the documentation: what it does, in a sentence
-    query: type | None = None  # a Struct: each field is a parameter
-    body: type | None = None
-    gives: Any = None  # what a success answers: a type, or one with None
-    refuses_with: type | None = None  # what an answer from 400 on may be besides a problem
-    messages: tuple[type, type] | None = None  # of a WebSocket: what its client sends, and what it gets
