@@ -10,18 +10,17 @@ import asyncio
 import contextlib
 import logging
 import socket
+import ssl
 import time
 from collections.abc import Callable, Iterator
-from typing import TYPE_CHECKING, Any, Final, cast
+from typing import Any, Final, Protocol, cast
 
 import h11
+import uvicorn
 from starlette.types import Scope
 
 from gateway.api.lingering_http import LingeringHttp
-from gateway.core.admission import Phase
-
-if TYPE_CHECKING:
-    from gateway.api.web_server import WebServer
+from gateway.core.admission import ConnectionTable, Phase
 
 CONNECTION: Final = "connection"  # key in the ASGI state
 _AUTHENTICATED: Final = "authenticated"
@@ -44,10 +43,29 @@ def connected_ns(scope: Scope) -> int:
     return 0 if connection is None else connection.opened_ns
 
 
+class Server(Protocol):
+    """What a connection needs of its server. `WebServer` implements it."""
+
+    tls: ssl.SSLContext | None
+    uvicorn: uvicorn.Server
+    table: ConnectionTable[WebConnection]
+    buffering: ConnectionTable[WebConnection]
+    requests: int
+
+    def warn(self, host: str, message: str, reason: str = "") -> None:
+        """Log a warning once per peer."""
+
+    def evict(self, connection: WebConnection | None) -> None:
+        """Close a connection that a table has chosen, if any."""
+
+    def forget(self, connection: WebConnection) -> None:
+        """Free the place of a connection that has ended."""
+
+
 class WebConnection(asyncio.Protocol):
     """Stands between the transport and uvicorn's HTTP or WebSocket protocol."""
 
-    def __init__(self, server: WebServer, accepted: socket.socket, host: str) -> None:
+    def __init__(self, server: Server, accepted: socket.socket, host: str) -> None:
         self.host: Final = host
         self.opened_ns: Final = time.monotonic_ns()
         self._server: Final = server
@@ -108,8 +126,8 @@ class WebConnection(asyncio.Protocol):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast("asyncio.Transport", transport)
-        uvicorn = self._server.uvicorn
-        http = _Http(uvicorn.config, uvicorn.server_state, {CONNECTION: self})
+        server = self._server.uvicorn
+        http = _Http(server.config, server.server_state, {CONNECTION: self})
         http.attach(self._warn, self._upgraded)
         self._protocol = self._http = http
         http.connection_made(self._transport)

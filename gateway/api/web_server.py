@@ -59,9 +59,9 @@ class WebServer:
         **options: Any,
     ) -> None:
         """`load_changed()` is called while the server is full and when that ends. `options` go to uvicorn."""
-        self.tls: Final = tls
-        self.table: Final = ConnectionTable[WebConnection](limits.connections)
-        self.buffering: Final = ConnectionTable[WebConnection](BUFFERING_MAX)
+        self.tls = tls
+        self.table = ConnectionTable[WebConnection](limits.connections)
+        self.buffering = ConnectionTable[WebConnection](BUFFERING_MAX)
         self.requests = 0  # authenticated ones in progress
         self._app: Final = app
         self._limits: Final = limits
@@ -86,7 +86,7 @@ class WebServer:
             **options,
         )
         config.load()
-        self.uvicorn: Final = uvicorn.Server(config)
+        self.uvicorn = uvicorn.Server(config)
         self._listener: socket.socket | None = None
 
     async def serve(self, listener: socket.socket) -> None:
