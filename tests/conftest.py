@@ -18,12 +18,12 @@ from pytest_timeout import timeout_timer
 
 from gateway.aio.backports import correct_asyncio
 from tests.patience import Limit
-from tests.peers import in_ci
+from tests.peers import X86_ONLY, in_ci
 
 pytest_plugins = ["tests.costs", "tests.fuzz", "tests.planted_patients", "tests.turns"]
-pytest.register_assert_rewrite(
-    "tests.cluster.storage.service_checks", "tests.cluster.storage.objects.object_rig"
-)  # bodies of shared tests
+# These rigs contain whole tests, which several storage engines run.
+pytest.register_assert_rewrite("tests.cluster.storage.service_checks")
+pytest.register_assert_rewrite("tests.cluster.storage.objects.object_rig")
 
 # No property fails because the machine has something else to do.
 settings.register_profile("unhurried", deadline=None, suppress_health_check=[HealthCheck.too_slow])
@@ -69,8 +69,9 @@ class PeerCount:
         self.skipped: dict[str, str] = {}
 
     def missing(self) -> list[str]:
-        """Tests that were collected and of which nobody can say that they ran."""
-        return sorted(self.collected - self.ran)
+        """Tests that were collected and did not run, although this processor could run them."""
+        impossible = {nodeid for nodeid, reason in self.skipped.items() if reason.endswith(X86_ONLY)}
+        return sorted(self.collected - self.ran - impossible)
 
     def line(self) -> str:
         """The one line at the end of the session."""

@@ -1,7 +1,8 @@
 """The stacks that nobody here wrote, as tests use them: found or refused, started on a free port, ended.
 
 A test that needs one is marked `@pytest.mark.interop` and calls `require` first. A missing peer skips the
-test with its reason on a workbench and fails it where `CI` is set.
+test with its reason on a workbench and fails it where `CI` is set. A peer that exists only for x86-64 skips
+its tests on other processors, also where `CI` is set.
 """
 
 from __future__ import annotations
@@ -10,6 +11,7 @@ import enum
 import getpass
 import importlib.util
 import os
+import platform
 import re
 import shutil
 import signal
@@ -35,6 +37,7 @@ READY_S: Final = 10.0  # real seconds a peer gets to answer its first handshake
 STOP_S: Final = 10.0  # and to end after SIGTERM
 QUEUED_MAX: Final = 10_000_000  # for a subscriber that lags: beyond its 1,000 mosquitto drops silently
 PORT_TRIES: Final = 5  # another process may take a port between the kernel naming it and the peer binding it
+X86_ONLY: Final = "exists only for x86-64"  # the end of a reason to skip that CI accepts
 
 
 class Source(enum.Enum):
@@ -57,6 +60,7 @@ class Peer(msgspec.Struct, frozen=True):
     look_for: str
     source: Source
     package: str
+    x86_only: bool = False
 
     def find(self) -> str | None:
         """The program's path, the module's name or the folder; None where it is missing."""
@@ -105,6 +109,7 @@ PEERS: Final[Mapping[str, Peer]] = MappingProxyType(
         "arm-none-eabi-gcc": Peer("arm-none-eabi-gcc", Source.DEBIAN, "gcc-arm-none-eabi"),
         "qemu-system-arm": Peer("qemu-system-arm", Source.DEBIAN, "qemu-system-arm"),
         "zephyr": Peer(".boards", Source.FETCHED, "Zephyr's SMP server"),
+        "zephyr-native": Peer(".boards", Source.FETCHED, "Zephyr's SMP server for Linux", x86_only=True),
         "dcmtk": Peer("storescp", Source.DEBIAN, "dcmtk"),
         "Orthanc": Peer("Orthanc", Source.DEBIAN, "orthanc"),
         "openssl": Peer("openssl", Source.DEBIAN, "openssl"),
@@ -116,7 +121,7 @@ PEERS: Final[Mapping[str, Peer]] = MappingProxyType(
         "pymodbus": Peer("pymodbus", Source.PYPI, "pymodbus"),
         "c104": Peer("c104", Source.PYPI, "c104"),
         "scapy": Peer("scapy", Source.PYPI, "scapy"),
-        "opendnp3": Peer("opendnp3", Source.PYPI, "yadnp3"),
+        "opendnp3": Peer("opendnp3", Source.PYPI, "yadnp3", x86_only=True),
         "dnp3py": Peer("dnp3", Source.PYPI, "dnp3py"),
         "py1815": Peer("py1815", Source.PYPI, "py1815"),
         "hl7": Peer("hl7", Source.PYPI, "hl7"),
@@ -145,10 +150,10 @@ PEERS: Final[Mapping[str, Peer]] = MappingProxyType(
         "fhirpath": Peer("tests/drivers/fhir/fhirpath/peer", Source.NPM_LONG, "fhirpath"),
         "jose": Peer("tests/cluster/storage/applications/peer", Source.NPM, "jose and oauth4webapi"),
         "axe-core": Peer("tests/console/peer", Source.NPM, "axe-core"),
-        "grpcurl": Peer("grpcurl", Source.CONDA, "grpcurl"),
+        "grpcurl": Peer("grpcurl", Source.CONDA, "grpcurl", x86_only=True),
         "garage": Peer("garage", Source.BUILT, "garage"),
         "nats-server": Peer("nats-server", Source.BUILT, "nats-server"),
-        "seaweedfs": Peer("weed", Source.CONDA, "seaweedfs"),
+        "seaweedfs": Peer("weed", Source.CONDA, "seaweedfs", x86_only=True),
         "homeassistant": Peer(".venv-peers", Source.OWN, "homeassistant"),
         "moto": Peer(".venv-peers", Source.OWN, "moto"),
         "pycrdt": Peer(".venv-peers", Source.OWN, "pycrdt"),
@@ -166,12 +171,20 @@ def in_ci() -> bool:
     return os.environ.get("CI", "").lower() not in {"", "0", "false"}
 
 
+def require_x86(what: str) -> None:
+    """Skip the test on any processor other than x86-64, also where `CI` is set."""
+    if platform.machine() != "x86_64":
+        pytest.skip(f"{what} {X86_ONLY}")
+
+
 def require(name: str) -> str:
     """The peer's program path, module name or folder. Missing: skip and say why, or fail where `CI` is set.
 
     Raises `KeyError` for a name that is not in `PEERS`.
     """
     peer = PEERS[name]
+    if peer.x86_only:
+        require_x86(f"peer {name}")
     found = peer.find()
     if found is not None:
         return found

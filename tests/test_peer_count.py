@@ -21,6 +21,10 @@ def test_that_runs():
 def test_that_skips():
     pytest.skip("no such peer")
 
+@pytest.mark.interop
+def test_for_another_processor():
+    pytest.skip("peer x exists only for x86-64")
+
 def test_of_our_own():
     pytest.skip("not counted")
 """
@@ -39,6 +43,7 @@ def test_a_skipped_peer_test_fails_where_the_run_decides(tmp_path: Path, ci: str
         text=True,
         check=False,
     )  # fmt: skip
-    assert "peer tests: 1 ran, 1 skipped (1 x no such peer)" in done.stdout
+    assert "peer tests: 1 ran, 2 skipped (1 x no such peer, 1 x peer x exists only for x86-64)" in done.stdout
+    assert "did not run: test_one.py::test_for_another_processor" not in done.stdout
     assert done.returncode == exit_code, done.stdout + done.stderr
     assert ("peer test did not run: test_one.py::test_that_skips" in done.stdout) is bool(ci)

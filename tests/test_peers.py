@@ -62,6 +62,19 @@ def test_a_missing_peer_skips_here_and_fails_in_ci(monkeypatch: pytest.MonkeyPat
         require("nowhere")
 
 
+def test_an_x86_peer_is_skipped_on_arm64_even_in_ci(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(peers, "PEERS", {"shell": Peer("sh", Source.DEBIAN, "dash", x86_only=True)})
+    monkeypatch.setenv("CI", "true")
+    monkeypatch.setattr("platform.machine", lambda: "aarch64")
+    with pytest.raises(pytest.skip.Exception, match="peer shell exists only for x86-64"):
+        require("shell")
+    monkeypatch.setattr("platform.machine", lambda: "x86_64")
+    try:
+        assert require("shell").endswith("/sh")
+    except pytest.skip.Exception:
+        pytest.fail("skipped on x86-64")
+
+
 def test_an_unknown_peer_is_a_mistake() -> None:
     with pytest.raises(KeyError):
         require("mosqito")

@@ -8,13 +8,14 @@ import pytest
 
 from tests.drivers.can.linux_guest import GuestUnavailableError, run_in_guest
 from tests.drivers.can.linux_scenarios import MARK, SCENARIOS
-from tests.peers import in_ci
+from tests.peers import in_ci, require_x86
 
 pytestmark = [pytest.mark.interop, pytest.mark.long, pytest.mark.timeout(1800)]
 
 
 @pytest.fixture(scope="module")
 def console(tmp_path_factory: pytest.TempPathFactory) -> str:
+    require_x86("the guest with SocketCAN")
     try:
         return run_in_guest("tests.drivers.can.linux_scenarios", tmp_path_factory.mktemp("guest"))
     except GuestUnavailableError as error:

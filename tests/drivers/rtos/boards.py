@@ -36,7 +36,7 @@ def _started(command, folder):
 @contextmanager
 def linux_board(kind, folder):
     """Its serial port, or its log where `kind` is udp. Its flash memory is a file in the folder."""
-    program = Path(require("zephyr")) / f"{RELEASE}_native_sim_{kind}.exe"
+    program = Path(require("zephyr-native")) / f"{RELEASE}_native_sim_{kind}.exe"
     program.chmod(0o755)
     with _started([str(program)], folder) as log:
         said = until(lambda: _PORT.search(log.read_text(errors="replace")), "the board tells its serial port")

@@ -64,7 +64,7 @@ def test_its_files_are_copied(tmp_path):
 
 @pytest.mark.long
 def test_it_is_asked_over_udp(tmp_path):
-    require("zephyr")
+    require("zephyr-native")
     run_apart(ask_over_udp, tmp_path)
 
 
