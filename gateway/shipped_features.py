@@ -16,3 +16,9 @@ SHIPPED_FEATURES: Final = {
     "gateway.fleet": ("fleet",),
 }
 """Each package with its configuration sections, so that a missing package can be named in a warning."""
+
+SHIPPED_SECRETS: Final = {
+    "shadows": ("shadows", "shared"),
+    "fleet": ("fleet", "fleet-updates", "fleet-server"),
+}
+"""Entries of the state that can hold a feature's secrets. While it is missing, they are secret as a whole."""

@@ -16,6 +16,26 @@ CONTRACT: Final = 1
 """Version of `Feature` and of the types of its parts."""
 
 
+class Files(msgspec.Struct, frozen=True, kw_only=True):
+    """What backups and the factory reset must know about a feature's files.
+
+    Without any declaration, everything in the state directory is backed up, restored and reset. Keep a
+    feature's state in `features/NAME/` there: while the feature is missing, all of that folder counts as
+    secret. Paths are relative to the state directory, and `*` matches any text within one name.
+    """
+
+    # Files or folders that only a backup with secrets contains, each with what it holds.
+    secrets: Mapping[str, str] = {}
+    # The same for copies and history, which a replacement gateway does not need.
+    secret_copies: Mapping[str, str] = {}
+    # For each file that is partly secret, `(data: bytes, kinds: Kinds) -> bytes` returns the rest.
+    redact: Mapping[str, str] = {}
+    # `(site: Site) -> Iterable[str]`: what a restored configuration needs, and no backup contains.
+    lacking: str = ""
+    # `(state: Path) -> Iterable[Path]`: what root deletes outside the state of an installed gateway.
+    reset: str = ""
+
+
 class Feature(msgspec.Struct, frozen=True, kw_only=True):
     """The parts of one feature. Each is optional."""
 
@@ -27,4 +47,4 @@ class Feature(msgspec.Struct, frozen=True, kw_only=True):
     routes: tuple[str, ...] = ()
     commands: Mapping[str, str] = {}
     pages: tuple[str, ...] = ()  # each a tuple of `gateway.console.page.Page` and `Panel`
-    files: str = ""
+    files: Files = Files()

@@ -10,6 +10,7 @@ from typing import Final
 INSTALLED_CONFIG: Final = Path("/etc/edge-gateway")
 INSTALLED_STATE: Final = Path("/var/lib/edge-gateway")
 INSTALLED_STORAGE: Final = Path("/var/lib/edge-gateway-storage")
+INSTALLED_UPDATES: Final = Path("/var/lib/edge-gateway-updates")
 INSTALLED_RUNTIME: Final = Path("/run/edge-gateway")
 CONTROL: Final = "control"  # the socket of the gateway that runs
 CONSOLE: Final = "console"  # its socket for the console, unless there is a directory for sockets
@@ -40,6 +41,7 @@ FLEET_SERVER: Final = "fleet-server"
 FLEET_PROGRAMS: Final = "fleet-programs"  # of a gateway that is not the installed service
 FLEET_UPDATES: Final = "fleet-updates"  # as above
 FLEET_SETTINGS: Final = "settings.json"  # of the agent and of the fleet server
+FEATURES: Final = "features"  # has a folder for each feature of an installed package
 VERSION_CONTROL: Final = frozenset({".git", ".hg", ".svn"})
 
 
@@ -53,6 +55,11 @@ def usual_state(config: Path) -> Path:
     if "STATE_DIRECTORY" not in os.environ and config.absolute() == INSTALLED_CONFIG:
         return INSTALLED_STATE
     return state_directory()
+
+
+def is_installed(state: Path) -> bool:
+    """Return whether this is the state of the gateway that systemd runs as a service."""
+    return state.absolute() == INSTALLED_STATE
 
 
 def console_socket(state: Path) -> Path:
@@ -86,7 +93,7 @@ def storage_files(socket: Path) -> Path:
 
 def storage_home(state: Path) -> Path:
     """What `storage_files` says, for somebody who knows the gateway's state."""
-    return INSTALLED_STORAGE if state.absolute() == INSTALLED_STATE else state / STORAGE_FILES
+    return INSTALLED_STORAGE if is_installed(state) else state / STORAGE_FILES
 
 
 def configuration_change(state: Path) -> Path:

@@ -4,10 +4,19 @@ from __future__ import annotations
 
 from typing import Final
 
-from gateway.core.feature import Feature
+from gateway.core.feature import Feature, Files
 
 FEATURE: Final = Feature(
     contract=1,
     requires=("cluster", "alarms"),
     pages=("pages:PAGES",),
+    files=Files(
+        secrets={
+            "fleet": "the gateway's identity in its fleet",
+            "fleet-updates": "the key for configurations, and earlier configurations",
+            "fleet-server": "the fleet's authority and its records",
+        },
+        lacking="files:lacking",
+        reset="files:reset",
+    ),
 )

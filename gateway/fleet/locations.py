@@ -15,10 +15,10 @@ from gateway.disk.state_directory import (
     FLEET_UPDATES,
     INSTALLED_CONFIG,
     INSTALLED_STATE,
+    INSTALLED_UPDATES,
 )
 
 INSTALLED_PROGRAMS: Final = Path("/opt/edge-gateway")
-INSTALLED_UPDATES: Final = Path("/var/lib/edge-gateway-updates")
 INSTALLED_STICKS: Final = Path("/media/edge-gateway")
 
 

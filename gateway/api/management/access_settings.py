@@ -21,7 +21,7 @@ from gateway.config.kinds import Kinds
 from gateway.config.sources import Sources
 from gateway.config.tree import FilePosition, Mapping, Node, Scalar, Sequence, is_null, plain
 from gateway.core.errors import ConfigError
-from gateway.disk.secret_files import secret_file
+from gateway.disk.secret_files import declared_secrets, secret_file
 
 Key = tuple[str, ...]
 
@@ -125,7 +125,9 @@ def read_access_settings(
 
 
 def _is_state_secret(path: Path, state: Path) -> bool:
-    return path.is_relative_to(state) and secret_file(path.relative_to(state).as_posix()) is not None
+    if not path.is_relative_to(state):
+        return False
+    return secret_file(path.relative_to(state).as_posix(), declared_secrets({})) is not None
 
 
 def _resolve(scalar: Scalar, home: Path, state: Path) -> Path:

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Final
 
 from gateway.config.credentials import FOLDER as CREDENTIALS
+from gateway.config.features import features
 from gateway.config.files import MAIN_FILE
 from gateway.config.inventory import read_inventory
 from gateway.config.maps import FLEET_DIRECTORY
@@ -33,6 +34,7 @@ from gateway.disk.state_directory import (
     RESTORE_REQUEST,
     STAGED,
     STORE,
+    is_installed,
     journal_home,
     storage_home,
 )
@@ -43,14 +45,12 @@ from gateway.features.backup.replaced_configuration import readable_files, secre
 from gateway.features.backup.root_writes import open_file, pinned, real_path
 from gateway.features.backup.swap import locked, remove_tree
 from gateway.features.backup.without_secrets import copies_of
-from gateway.fleet.locations import Locations
 from gateway.pipeline.plan.kinds import kinds
 
 DELIVERED: Final = Path(__file__).with_name("as_delivered.yaml")
 FOR_ROOT: Final = f"{ASIDE}reset"  # suffix of what the gateway's user could rename but not delete
 _STAYS: Final = frozenset({LOCK, CONTROL, CONSOLE, CONSOLE_FILES, STORE, RESTORE_REQUEST})
 _COPY_OF_YAML: Final = re.compile(r"(?i).*\.ya?ml[\W_].*")  # x.yaml.bak, x.yaml~, .x.yaml.swp, #x.yaml#
-_OF_THE_IMAGE: Final = frozenset({"formats.env", "rauc.json"})  # of a system image on trial; no site data
 
 
 def back_to_as_delivered(config: Path, state: Path) -> list[str]:
@@ -60,7 +60,6 @@ def back_to_as_delivered(config: Path, state: Path) -> list[str]:
     Unrelated files in the configuration's directory stay too, except in that of the installed gateway.
     """
     home = real_path(config)
-    locations = Locations.of(state)
     with locked(state):
         files = list(_files(home, state))
         faults = _remove([*_stored(home, state), *files])
@@ -73,10 +72,10 @@ def back_to_as_delivered(config: Path, state: Path) -> list[str]:
         ]:
             if folder.is_dir() and not any(folder.iterdir()):
                 faults += _remove([folder])
-        if not locations.is_installed:
+        if not is_installed(state):
             faults += _remove([*_entries(state / CONSOLE_FILES), *_copies_of(home)])
         _replace(home / MAIN_FILE, DELIVERED.read_bytes(), 0o644)
-        if locations.is_installed or faults:
+        if is_installed(state) or faults:
             _replace(state / RESET_REQUEST, b"", 0o640)
     return faults
 
@@ -86,33 +85,34 @@ def finish_reset(config: Path, state: Path) -> list[str] | None:
     request = state / RESET_REQUEST
     if not os.path.lexists(request):
         return None
-    locations = Locations.of(state)
     try:
         home = real_path(config)
         paths = [*_copies_of(home), *home.glob(f"*{FOR_ROOT}*"), *state.glob(f"*{FOR_ROOT}*")]
-        if locations.is_installed:  # elsewhere these are inside the state
-            paths += [locations.identity, *_entries(real_path(locations.updates), but=_OF_THE_IMAGE)]
+        if is_installed(state):  # elsewhere these are inside the state
             paths += [*_entries(real_path(console_home(state))), *_entries(real_path(storage_home(state)))]
-            paths += [locations.agent, locations.firmware, locations.unpacked]
     except OSError as error:  # the request stays, so that the command can be repeated
         return [f"{error.filename}: {error.strerror}"]
     faults = _remove(paths)
-    if locations.is_installed and locations.store.is_dir():
-        faults += _collect_store(locations)
+    if is_installed(state):
+        faults += _reset_features(state)
     os.sync()  # after a power cut, nothing may return once the request is gone
     return faults + _remove([request])
 
 
-def _collect_store(locations: Locations) -> list[str]:
-    """Delete the site's maps and firmware from the store of updates. Releases stay."""
-    from gateway.fleet.content.store import FileStore
-    from gateway.fleet.releases.releases import Releases
-
-    try:
-        FileStore(locations.store).collect(Releases(locations).trees_in_use())
-    except (GatewayError, OSError) as error:
-        return [str(error)]
-    return []
+def _reset_features(state: Path) -> list[str]:
+    """Delete what features keep outside the state. Return what could not be deleted."""
+    found = features()
+    faults = [f"{reason}: its files outside {state}, if any, remain" for reason in found.unusable.values()]
+    for feature in found.usable:
+        reference = feature.declared.files.reset
+        try:
+            for path in feature.load(reference)(state) if reference else ():
+                faults += _remove([path])
+        except (GatewayError, OSError) as error:
+            faults.append(str(error))
+        except Exception as error:  # noqa: BLE001 - reported; the other features are still reset
+            faults.append(f"feature {feature.name} fails: {type(error).__name__}: {error}")
+    return faults
 
 
 def _replace(path: Path, data: bytes, mode: int) -> None:

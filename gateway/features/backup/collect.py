@@ -22,13 +22,14 @@ from typing import Final
 import msgspec
 
 from gateway.config.credentials import FOLDER as CREDENTIALS
+from gateway.config.features import features
 from gateway.config.inventory import Inventory
 from gateway.config.kinds import Kinds
 from gateway.config.left_out_secrets import leave_out as leave_out_inline
 from gateway.config.maps import FLEET_DIRECTORY, OWN_DIRECTORY
 from gateway.core.errors import StorageError
 from gateway.disk.root_reads import DENIED, RootReads
-from gateway.disk.secret_files import secret_file, with_drivers
+from gateway.disk.secret_files import declared_secrets, secret_file
 from gateway.disk.state_directory import (
     DOCUMENTS,
     JOBS,
@@ -46,10 +47,8 @@ from gateway.features.backup.without_secrets import (
     copies_of,
     has_private_key,
     is_yaml_name,
-    shadows_without_secrets,
     undeclared_secret,
 )
-from gateway.features.shadows.storage import FILE as SHADOWS
 
 DATABASE: Final = b"SQLite format 3\0"
 BESIDE_DATABASES: Final = ("-wal", "-shm")  # what they say is in the copy
@@ -211,7 +210,7 @@ def collect_state(
 
 def _leave_out_secrets(into: Collected, begin: int, kinds: Kinds) -> None:
     """Close the secret files of the state. The files before `begin` are the journal's."""
-    declared = with_drivers(kinds.secret_files())
+    declared = declared_secrets(kinds.secret_files())
     files, kept = into.files[begin:], []
     # A cluster's log and snapshots are valid only together, and a key can be anywhere in them.
     store = [file for file in files if _is_in(file.name, _STORE)]
@@ -237,16 +236,32 @@ def _leave_out_secrets(into: Collected, begin: int, kinds: Kinds) -> None:
     for name in list(into.directories) if is_store_secret else ():
         if _is_in(name, _STORE):
             del into.directories[name]
-    for index, file in enumerate(into.files):
-        if file.name == f"state/{SHADOWS}":
-            try:
-                data = shadows_without_secrets(b"".join(file.chunks()), kinds)
-            except StorageError:
-                into.secrets[file.name] = "is damaged, so it cannot be searched for secrets"
-                os.close(into.files.pop(index).descriptor)
-            else:
-                into.files[index] = _with_content(file, data)
-            break
+    _redact(into, kinds)
+
+
+def _redact(into: Collected, kinds: Kinds) -> None:
+    """Let features remove the secrets from their files. A file for which that fails is left out."""
+    redactors = {
+        f"state/{name}": (feature, reference)
+        for feature in features().usable
+        for name, reference in feature.declared.files.redact.items()
+    }
+    for file in [file for file in into.files if file.name in redactors]:
+        feature, reference = redactors[file.name]
+        content = b"".join(file.chunks())
+        try:
+            data = bytes(feature.load(reference)(content, kinds))
+        except StorageError:
+            into.secrets[file.name] = "is damaged, so it cannot be searched for secrets"
+        except Exception as error:  # noqa: BLE001 - listed in the backup; the text could quote a secret
+            into.secrets[file.name] = (
+                f"cannot be searched for secrets: feature {feature.name} fails with {type(error).__name__}"
+            )
+        else:
+            into.files[into.files.index(file)] = _with_content(file, data)
+            continue
+        into.files.remove(file)
+        os.close(file.descriptor)
 
 
 def _with_content(file: OpenFile, data: bytes) -> OpenFile:

@@ -13,9 +13,13 @@ from typing import Final
 import msgspec
 
 from gateway.disk.gateway_user import GatewayUser
-from gateway.disk.state_directory import CONSOLE_FILES, FLEET_SERVER, INSTALLED_STATE
-from gateway.fleet.identity import Identity
-from gateway.fleet.locations import Locations
+from gateway.disk.state_directory import (
+    CONSOLE_FILES,
+    FLEET_SERVER,
+    FLEET_UPDATES,
+    INSTALLED_STATE,
+    INSTALLED_UPDATES,
+)
 
 INSTALLED_CONSOLE: Final = Path("/var/lib/edge-gateway-console")
 # Below `state`, because earlier releases refuse a backup with any other top directory.
@@ -53,10 +57,21 @@ def origin(state: Path) -> str:
     return hashlib.sha256(machine + os.fsencode(state.resolve())).hexdigest()[:32] if machine else ""
 
 
-def fleet_identity(state: Path) -> Identity | None:
-    """Return the gateway's identity in its fleet; None if it has none that can be used."""
+class _Identity(msgspec.Struct, frozen=True):
+    """The part of the fleet's `identity.json` that the head of a backup records."""
+
+    gateway: str
+    encryption_key: str = ""
+
+
+def fleet_key(state: Path) -> str | None:
+    """Return the public key of the gateway's fleet identity; None if it has no usable identity.
+
+    The key is part of the backup's format, so it is read even where the fleet feature is missing.
+    """
+    updates = INSTALLED_UPDATES if state.absolute() == INSTALLED_STATE else state / FLEET_UPDATES
     try:
-        return msgspec.json.decode(Locations.of(state).identity.read_bytes(), type=Identity)
+        return msgspec.json.decode((updates / "identity.json").read_bytes(), type=_Identity).encryption_key
     except (OSError, msgspec.DecodeError):
         return None
 

@@ -10,7 +10,7 @@ from gateway.config.credentials import FOLDER as CREDENTIALS
 from gateway.config.credentials import credential_path
 from gateway.features.backup.archive import Head
 from gateway.features.backup.layout import CONFIG, CONSOLE, STATE, Layout, is_within
-from gateway.features.backup.machine import FLEET_MEMBER, FLEET_RECORDS, fleet_identity, origin
+from gateway.features.backup.machine import FLEET_MEMBER, FLEET_RECORDS, fleet_key, origin
 from gateway.features.backup.start_check import StartCheck
 
 
@@ -30,8 +30,7 @@ def still_missing(layout: Layout, head: Head, checked: StartCheck, inline: Colle
             "the fleet (its authority, gateways, roll-outs and audit): restore a backup made --with-secrets,"
             " or pair all gateways again"
         )
-    if checked.missing_repository:
-        yield f"the fleet's repository: copy it to {checked.missing_repository} from where you publish"
+    yield from checked.lacking
     has_certificate = any(name.startswith(f"{CONSOLE}/") for name in layout.targets)
     if not has_certificate and not is_same_machine(layout.state, head) and _had_console(head, checked):
         yield (
@@ -40,11 +39,11 @@ def still_missing(layout: Layout, head: Head, checked: StartCheck, inline: Colle
             + ": browsers and programs must trust new ones, unless root makes and restores a backup"
             " --with-secrets"
         )
-    identity = fleet_identity(layout.state)
+    key = fleet_key(layout.state)
     if head.fleet_key is None:  # an earlier release did not record it
-        is_lost = identity is None and bool(checked.has_fleet)
+        is_lost = key is None and bool(checked.has_fleet)
     else:
-        is_lost = bool(head.fleet_key) and (identity is None or identity.encryption_key != head.fleet_key)
+        is_lost = bool(head.fleet_key) and key != head.fleet_key
     if is_lost:
         yield "the fleet identity, which no backup contains: pair or join this gateway under its old name"
 

@@ -30,7 +30,7 @@ from gateway.features.backup.machine import (
     CONSOLE_MEMBER,
     console_certificates,
     console_home,
-    fleet_identity,
+    fleet_key,
     origin,
     owner_name,
 )
@@ -106,7 +106,6 @@ def save(
             leave_out=lambda path: path.resolve() in own,
         )
         has_console = _collect_console(collected, console_home(state), with_secrets=with_secrets)
-        identity = fleet_identity(state)
         if not passphrase:
             leave_out_personal(collected, known.documents)
         head = Head(
@@ -123,7 +122,7 @@ def save(
             origin=origin(state),
             service_user=owner_name(state.stat()) if state.exists() else "",
             has_console=has_console,
-            fleet_key="" if identity is None else identity.encryption_key,
+            fleet_key=fleet_key(state) or "",
         )
         objects = storage_home(state) if with_objects else None
         return _write(file, partial, head, collected, passphrase, objects, owners=_owners(collected, config))

@@ -12,7 +12,7 @@ import socket
 import subprocess
 import sys
 import tempfile
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Final
 
@@ -20,6 +20,11 @@ import msgspec
 
 from gateway.config.credentials import FOLDER as CREDENTIALS
 from gateway.config.credentials import PREFIX
+from gateway.config.faults import Collector
+from gateway.config.features import features
+from gateway.config.files import main_file, read_files
+from gateway.config.site import Site
+from gateway.config.tree import walk
 from gateway.config.yaml_files import SUFFIXES as YAML_SUFFIXES
 from gateway.disk.gateway_user import GatewayUser
 from gateway.disk.root_reads import STEP, is_roots
@@ -44,7 +49,7 @@ class StartCheck(msgspec.Struct, frozen=True, kw_only=True):
     errors: tuple[str, ...] = ()  # as `gateway check` prints them
     has_console: bool | None = None  # with TLS
     has_fleet: bool | None = None  # as a member
-    missing_repository: str = ""  # the folder that its fleet server is to serve, if that does not exist
+    lacking: tuple[str, ...] = ()  # see `Files.lacking`
 
     @property
     def lacks_only_files(self) -> bool:
@@ -168,14 +173,27 @@ def _answer(question: _Question, root: Path) -> StartCheck:
     except ConfigErrors as found:
         return StartCheck(errors=tuple(error.replace(str(root), "") for error in found.errors))
     fault = _listen_fault(site.http.host, site.http.port, starts_now=question.starts_now)
-    server = None if site.fleet is None else site.fleet.section.server
-    repository = "" if server is None or os.path.lexists(server.repository) else server.repository
     return StartCheck(
         errors=(fault,) if fault else (),
         has_console=site.console.tls == "auto" and site.console.listen.host not in _LOOPBACK,
-        has_fleet=site.fleet is not None and server is None,
-        missing_repository=repository.removeprefix(str(root)),
+        has_fleet=_is_fleet_member(view.of(Path(question.config))),
+        lacking=tuple(line.replace(str(root), "") for line in _lacking(site)),
     )
+
+
+def _lacking(site: Site) -> Iterator[str]:
+    for feature in features().usable:
+        if reference := feature.declared.files.lacking:
+            try:
+                yield from feature.load(reference)(site)
+            except Exception as error:  # noqa: BLE001 - reported; it must not prevent the restore
+                yield f"unknown files of feature {feature.name}, which fails: {type(error).__name__}: {error}"
+
+
+def _is_fleet_member(config: Path) -> bool:
+    """Return whether a configuration needs a fleet identity. Backups of earlier releases do not say."""
+    root = read_files(main_file(config), Collector(), [])
+    return len(list(walk(root, ("fleet", "server")))) == 1
 
 
 def _listen_fault(host: str, port: int, *, starts_now: bool) -> str:

@@ -4,19 +4,8 @@ from __future__ import annotations
 
 import os
 import re
-import tempfile
 from pathlib import Path
-from typing import Any, Final
-
-import msgspec
-
-from gateway.config.inline_secrets import find_secrets
-from gateway.config.kinds import Kinds
-from gateway.config.secret_placeholders import is_placeholder
-from gateway.config.yaml_files import SUFFIXES
-from gateway.disk.filesystem import RealFileSystem
-from gateway.disk.whole import WholeFile
-from gateway.features.shadows.storage import SavedShadows
+from typing import Final
 
 PRIVATE_KEY: Final = b"PRIVATE KEY-----"  # RFC 7468 §10, §11 and the older kinds
 KEY_SUFFIXES: Final = (".key", ".p12", ".pfx")  # of files that are a secret, whatever they hold
@@ -53,35 +42,3 @@ def has_private_key(descriptor: int, size: int) -> bool:
 def is_yaml_name(name: str) -> bool:
     """Return whether this is the name of a YAML file, or of a copy of one."""
     return _YAML_NAME.fullmatch(name) is not None
-
-
-def shadows_without_secrets(data: bytes, kinds: Kinds) -> bytes:
-    """Return the file of shadows without those that hold a configuration with inline secrets.
-
-    A cloud may have sent one. Such a shadow is synchronized again after a restore; the wanted values of tags
-    stay. Raises `StorageError` if the file is damaged.
-    """
-    with tempfile.TemporaryDirectory() as directory:
-        file = WholeFile(RealFileSystem(), Path(directory, "shadows"))
-        file.path.write_bytes(data)
-        saved = file.read_json(SavedShadows, default=SavedShadows())
-        sides = {
-            key: side
-            for key, side in saved.sides.items()
-            if not any(
-                _has_secret(change.value, kinds)
-                for path, changes in side.state.paths.items()
-                if path.endswith(tuple(SUFFIXES)) and not path.startswith("delta/")
-                for change in changes
-            )
-        }
-        if len(sides) == len(saved.sides):
-            return data
-        file.write(msgspec.json.encode(msgspec.structs.replace(saved, sides=sides)))
-        return file.path.read_bytes()
-
-
-def _has_secret(value: Any, kinds: Kinds) -> bool:
-    return isinstance(value, str) and not all(
-        is_placeholder(value[secret.start : secret.end]) for secret in find_secrets(value, kinds)
-    )

@@ -4,9 +4,13 @@ from __future__ import annotations
 
 from typing import Final
 
-from gateway.core.feature import Feature
+from gateway.core.feature import Feature, Files
 
 FEATURE: Final = Feature(
     contract=1,
     requires=("cluster",),
+    files=Files(
+        secret_copies={"shared/configuration*": "configurations that a cloud proposes"},
+        redact={"shadows": "files:shadows_without_secrets"},
+    ),
 )

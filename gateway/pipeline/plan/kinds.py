@@ -91,10 +91,10 @@ def _secret_files() -> dict[str, str]:
 
 
 def state_secrets() -> tuple[SecretFile, ...]:
-    """Return the secret files in the state directory, including those of the drivers."""
-    from gateway.disk.secret_files import with_drivers  # only for backups
+    """Return the secret files in the state directory, including those of features and drivers."""
+    from gateway.disk.secret_files import declared_secrets  # only for backups
 
-    return with_drivers(_secret_files())
+    return declared_secrets(_secret_files())
 
 
 def kinds(

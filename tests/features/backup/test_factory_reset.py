@@ -50,6 +50,7 @@ def test_root_finishes_the_reset_of_an_installed_gateway(
     locations = Locations(programs=tmp_path / "opt", updates=tmp_path / "updates", state=state)
     monkeypatch.setattr(Locations, "of", lambda _state: locations)
     monkeypatch.setattr(Locations, "is_installed", True)
+    monkeypatch.setattr("gateway.features.backup.as_delivered.is_installed", lambda _state: True)
     monkeypatch.setattr(as_delivered, "INSTALLED_CONFIG", config)
     monkeypatch.setattr(as_delivered, "console_home", lambda _state: tmp_path / "console")
     monkeypatch.setattr(as_delivered, "storage_home", lambda _state: tmp_path / "storage")

@@ -113,6 +113,7 @@ def test_roots_part_of_a_reset(machine: Machine, private: Path, monkeypatch: pyt
     locations = Locations(programs=home / "opt", updates=home / "updates", state=machine.state)
     monkeypatch.setattr(Locations, "of", lambda _state: locations)
     monkeypatch.setattr(Locations, "is_installed", True)
+    monkeypatch.setattr("gateway.features.backup.as_delivered.is_installed", lambda _state: True)
     monkeypatch.setattr("os.sync", lambda: None)
     machine.write({f"state/{RESET_REQUEST}": "", "disk/objects/ab/1": ""})
     link(machine.state / "fleet", private)

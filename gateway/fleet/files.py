@@ -1,0 +1,36 @@
+"""The fleet's files outside the state directory, for restores and the factory reset."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Final
+
+from gateway.config.site import Site
+from gateway.fleet.config import FleetSpec
+from gateway.fleet.locations import Locations
+
+_OF_THE_IMAGE: Final = frozenset({"formats.env", "rauc.json"})  # of a system image on trial; no site data
+
+
+def lacking(site: Site) -> Iterator[str]:
+    """Yield a line if the folder that the fleet server is to serve does not exist."""
+    fleet = site.section(FleetSpec)
+    server = None if fleet is None else fleet.section.server
+    if server is not None and not os.path.lexists(server.repository):
+        yield f"the fleet's repository: copy it to {server.repository} from where you publish"
+
+
+def reset(state: Path) -> Iterator[Path]:
+    """Yield the identity, keys, maps and firmware, then remove them from the store. Releases stay."""
+    locations = Locations.of(state)
+    yield locations.identity
+    if locations.updates.is_dir():
+        yield from sorted(path for path in locations.updates.iterdir() if path.name not in _OF_THE_IMAGE)
+    yield from (locations.agent, locations.firmware, locations.unpacked)
+    if locations.store.is_dir():
+        from gateway.fleet.content.store import FileStore
+        from gateway.fleet.releases.releases import Releases
+
+        FileStore(locations.store).collect(Releases(locations).trees_in_use())
