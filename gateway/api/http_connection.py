@@ -1,20 +1,17 @@
-"""One connection to the HTTP service: bytes, requests and answers, with a limit on each.
+"""One connection to the HTTP service: moves bytes, runs the timeouts and enforces the limits.
 
-h11 parses; this shell moves bytes, keeps time and enforces limits. It makes no tasks: a request is answered
-in the callback that completed it, or, where a disk must be read for it or the answer is long work for a
-thread, in the callback that says that it was.
+It creates no tasks. A request is answered in the callback that completes it or, if the response needs the
+disk or a thread, in the callback that delivers the result.
 """
 
 from __future__ import annotations
 
 import asyncio
 import time
-from http import HTTPStatus
 from typing import Final
 
-import h11
-
 from gateway.aio.control_socket import user_behind
+from gateway.aio.http.server_session import BadRequest, Event, RequestHead, ServerSession
 from gateway.aio.pacing import SLICE_NS
 from gateway.aio.threads import Worker
 from gateway.api.answers import Pending, Response, Upload, refusal
@@ -62,13 +59,12 @@ class HttpConnection(asyncio.Protocol):
         self._connections = connections
         self._table = table
         self._is_loopback = is_loopback
-        self._http = h11.Connection(h11.SERVER, max_incomplete_event_size=HEADER_BYTES_MAX)
+        self._http = ServerSession(header_bytes_max=HEADER_BYTES_MAX)
         self._transport: asyncio.Transport | None = None
         self._timer: asyncio.TimerHandle | None = None
         self._is_in_header = False
         self._is_paused = False
         self._heard_ns = time.monotonic_ns()  # when it was last accepted, or answered
-        self._request: h11.Request | None = None
         self._body = RequestBody()  # over the control socket: more fields, as of a web form
         self._pending: Pending | None = None
         self._upload: Upload | None = None  # of the request whose body comes now
@@ -93,24 +89,24 @@ class HttpConnection(asyncio.Protocol):
             )
 
     def data_received(self, data: bytes) -> None:
-        if self._transport is None or self._http.our_state is h11.MUST_CLOSE:
+        if self._transport is None or self._http.is_over:
             return
         if self._pending is not None:
-            self._http.receive_data(data)
-            if len(self._http.trailing_data[0]) > HEADER_BYTES_MAX:
+            self._http.receive(data)
+            if self._http.buffered_bytes > HEADER_BYTES_MAX:
                 self.abort()  # it talks on and on while it waits for an answer
             return
-        if not self._is_in_header and self._http.their_state is h11.IDLE:
+        if not self._is_in_header and self._http.is_between_requests:
             self._is_in_header = True
             self._arm(HEADER_TIMEOUT_S)
-        self._http.receive_data(data)
+        self._http.receive(data)
         self._work()
 
     def eof_received(self) -> bool:
         pending = self._pending
         if pending is not None and not pending.is_brief:
             return False  # who does not wait for the answer is gone
-        self._http.receive_data(b"")
+        self._http.receive(b"")
         self._work()
         return self._pending is not None or self._is_held  # half open until it is answered
 
@@ -181,46 +177,44 @@ class HttpConnection(asyncio.Protocol):
                 return
             try:
                 event = self._http.next_event()
-            except h11.RemoteProtocolError as error:
-                self._give_up(refusal(error.error_status_hint, str(error)))
+            except BadRequest as error:
+                self._give_up(refusal(error.status, str(error)))
                 return
-            if event is h11.NEED_DATA or event is h11.PAUSED:
+            if event is None:
                 return
-            if isinstance(event, h11.Request):
-                self._request = event
-                if _header_size(event) > HEADER_BYTES_MAX:  # h11 limits only what is incomplete
+            if event is Event.HEAD:
+                request = self._http.request
+                if _header_size(request) > HEADER_BYTES_MAX:  # the session limits only an incomplete head
                     self._give_up(refusal(431, f"header above {HEADER_BYTES_MAX} bytes"))
                     return
                 if (evicted := self._table.validate(self, time.monotonic_ns())) is not None:
                     evicted.close()
-                self._expect_body(event)
-            elif isinstance(event, h11.Data):
+                self._expect_body(request)
+            elif event is Event.BODY:
                 if self._upload is not None:
-                    self._take_piece(self._upload, bytes(event.data))
-                elif not self._body.add(event.data):
+                    self._take_piece(self._upload, self._http.take_body())
+                elif not self._body.add(self._http.take_body()):
                     self._give_up(refusal(413, self._body.fault))
                     return
-            elif isinstance(event, h11.EndOfMessage):
+            elif event is Event.END:
                 if self._upload is not None:
                     upload, self._upload = self._upload, None
-                    self._wait(upload, is_head=False)
+                    self._wait(upload)
                     upload.end()
                 else:
                     self._reply()
-            elif isinstance(event, h11.ConnectionClosed):
+            else:
                 self.close()
                 return
 
-    def _begin_upload(self, request: h11.Request) -> Response | None:
+    def _begin_upload(self, request: RequestHead) -> Response | None:
         """Why it is refused; else its body is taken piece by piece."""
         assert self._transport is not None
         who = user_behind(self._transport)
-        upload = self._routes.answer(request.method, request.target, "", who=who)
+        upload = self._routes.answer(request.method.encode(), request.target.encode(), "", who=who)
         if not isinstance(upload, Upload):
             return upload if isinstance(upload, Response) else refusal(405, "a body is not taken here")
-        fields = {name: value.decode("latin-1") for name, value in request.headers}
-        length = fields.get(b"content-length")
-        refused = upload.begin(fields.get(b"content-type", ""), None if length is None else int(length))
+        refused = upload.begin(request.headers.get("content-type", ""), request.content_length)
         if refused is None:
             self._upload = upload
         return refused
@@ -232,25 +226,24 @@ class HttpConnection(asyncio.Protocol):
         if self._is_held and self._transport is not None:
             self._transport.pause_reading()
 
-    def _expect_body(self, request: h11.Request) -> None:
-        if self._is_control and takes_upload(request.method, request.target):
+    def _expect_body(self, request: RequestHead) -> None:
+        target = request.target.encode()
+        if self._is_control and takes_upload(request.method.encode(), target):
             refused = self._begin_upload(request)
             if refused is not None:
                 self._give_up(refused)
                 return
-        is_command = self._commands is not None and is_for_commands(request.target)
+        is_command = self._commands is not None and is_for_commands(target)
         self._body.begin(FORM_BYTES_MAX if self._is_control else COMMAND_BYTES_MAX if is_command else 0)
-        if self._body.limit and self._http.they_are_waiting_for_100_continue and self._transport:
-            go_on = h11.InformationalResponse(status_code=100, headers=[], reason="Continue")
-            self._transport.write(self._http.send(go_on) or b"")
+        if self._body.limit and self._http.expects_continue and self._transport:
+            self._transport.write(self._http.send_continue())
 
     def _reply(self) -> None:
-        request, self._request = self._request, None
-        assert request is not None
-        target, body = request.target, self._body.take()
+        request = self._http.request
+        target, body = request.target.encode(), self._body.take()
         if body and self._is_control:
             target += (b"&" if b"?" in target else b"?") + body
-        fields = {name: value.decode("latin-1") for name, value in request.headers}
+        fields = {name.encode(): value for name, value in request.fields}
         host = fields.get(b"host", "")
         response: Response | Pending
         if self._body.fault:
@@ -261,7 +254,7 @@ class HttpConnection(asyncio.Protocol):
         elif self._commands is not None and is_for_commands(target):
             response = self._commands.answer(
                 CommandRequest(
-                    method=request.method.decode("ascii"),
+                    method=request.method,
                     target=target.decode("latin-1"),
                     fields=fields,
                     body=body,
@@ -272,14 +265,15 @@ class HttpConnection(asyncio.Protocol):
             accept = fields.get(b"accept", "")
             who = user_behind(self._transport) if self._is_control and self._transport is not None else ""
             is_local = self._is_control or is_loopback(self._peer())
-            response = self._routes.answer(request.method, target, accept, is_local=is_local, who=who)
-        is_head = request.method == b"HEAD"
+            response = self._routes.answer(
+                request.method.encode(), target, accept, is_local=is_local, who=who
+            )
         if isinstance(response, Pending):
-            self._wait(response, is_head=is_head)
+            self._wait(response)
         else:
-            self._finish(response, is_head=is_head)
+            self._finish(response)
 
-    def _wait(self, pending: Pending, *, is_head: bool) -> None:
+    def _wait(self, pending: Pending) -> None:
         """No more is read of this connection until it is answered; whoever answers keeps the time."""
         self._pending = pending
         if self._timer is not None:
@@ -288,13 +282,13 @@ class HttpConnection(asyncio.Protocol):
         def send(response: Response) -> None:
             self._pending = None
             if self._transport is not None:
-                self._finish(response, is_head=is_head)
+                self._finish(response)
                 self._work()
 
         pending.then(send)
 
-    def _finish(self, response: Response, *, is_head: bool) -> None:
-        self._send(response, is_head=is_head)
+    def _finish(self, response: Response) -> None:
+        self._send(response)
         if self._sender is None:
             self._end_answer()
         else:
@@ -302,54 +296,42 @@ class HttpConnection(asyncio.Protocol):
             self._sender.go_on()
 
     def _end_answer(self) -> None:
-        if self._http.our_state is h11.MUST_CLOSE:
+        if self._http.is_over:
             self.close()
             return
-        self._http.start_next_cycle()
         self._heard_ns = time.monotonic_ns()
         # What follows in the buffer is the next request's beginning: its time runs from here.
-        self._is_in_header = bool(self._http.trailing_data[0])
+        self._is_in_header = self._http.buffered_bytes > 0
         self._arm(HEADER_TIMEOUT_S if self._is_in_header else IDLE_TIMEOUT_S)
 
     def _peer(self) -> str:
         peer = self._transport.get_extra_info("peername") if self._transport is not None else None
         return str(peer[0]) if peer else ""  # a Unix socket has no peer address
 
-    def _send(self, response: Response, *, is_head: bool = False, is_last: bool = False) -> None:
+    def _send(self, response: Response, *, is_last: bool = False) -> None:
         headers = [
             ("Content-Type", response.content_type),
             ("Content-Length", str(len(response.body) if response.file is None else response.file.size)),
             ("Cache-Control", "no-store"),
             *response.headers,
         ]
-        if is_last:
-            headers.append(("Connection", "close"))
-        parts = [
-            self._http.send(
-                h11.Response(
-                    status_code=response.code, headers=headers, reason=HTTPStatus(response.code).phrase
-                )
-            ),
-        ]
-        if response.file is not None and not is_head:
+        if response.file is not None and self._http.has_response_body:
+            data = self._http.start_response(response.code, headers, close=is_last)
             self._sender = FileSender(
                 response.file, self._worker, piece=self._send_piece, ended=self._sent_file
             )
         else:
             if response.file is not None:
                 response.file.close()
-            parts += [
-                b"" if is_head else self._http.send(h11.Data(data=response.body)),
-                self._http.send(h11.EndOfMessage()),
-            ]
+            data = self._http.respond(response.code, headers, response.body, close=is_last)
         if self._transport is not None:
-            self._transport.write(b"".join(part for part in parts if part))
+            self._transport.write(data)
 
     def _send_piece(self, data: bytes) -> bool:
         """Whether the next one may follow."""
         if self._transport is not None:
             self._arm(IDLE_TIMEOUT_S)
-            self._transport.write(self._http.send(h11.Data(data=data)) or b"")
+            self._transport.write(self._http.send_body(data))
         return self._transport is not None and not self._is_paused
 
     def _sent_file(self, *, is_whole: bool) -> None:
@@ -359,15 +341,14 @@ class HttpConnection(asyncio.Protocol):
         if not is_whole:
             self.abort()
             return
-        self._transport.write(self._http.send(h11.EndOfMessage()) or b"")
+        self._transport.write(self._http.end_response())
         self._end_answer()
         self._work()
 
     def _give_up(self, response: Response) -> None:
         """Say why, and close: what follows on this connection cannot be trusted."""
-        if self._http.our_state in {h11.IDLE, h11.SEND_RESPONSE}:
-            is_head = self._request is not None and self._request.method == b"HEAD"
-            self._send(response, is_head=is_head, is_last=True)
+        if self._http.can_respond:
+            self._send(response, is_last=True)
         self.close()
 
     def _arm(self, timeout_s: float) -> None:
@@ -384,6 +365,6 @@ class HttpConnection(asyncio.Protocol):
             self._transport.abort()
 
 
-def _header_size(request: h11.Request) -> int:
-    fields = sum(len(name) + len(value) + 4 for name, value in request.headers)
+def _header_size(request: RequestHead) -> int:
+    fields = sum(len(name) + len(value) + 4 for name, value in request.fields)
     return len(request.method) + len(request.target) + fields
