@@ -5,11 +5,13 @@ A socket timeout applies to each read, so it never ends an exchange with a peer 
 
 from __future__ import annotations
 
+import contextlib
 import io
 import ipaddress
 import socket
 import threading
 import time
+from collections.abc import Callable, Iterator
 from concurrent.futures import Future
 from typing import Any, Final
 
@@ -39,14 +41,25 @@ class Exchange:
         """
         self.timeout_s: Final = timeout_s
         self._bytes_per_s_min: Final = bytes_per_s_min
-        self.bytes_max: Final = bytes_max
-        self._framing_bytes: Final = framing_bytes
+        self.bytes_max = bytes_max  # a new value applies from the next `restart`
+        self.framing_bytes = framing_bytes  # likewise
+        self.on_receive: Callable[[int, float], None] | None = None
+        """Called after each read with its size and the seconds it waited. It may sleep to limit the rate."""
         self.restart()
 
     def restart(self) -> None:
         """Begin the next exchange, or the next block of a stream."""
         self._deadline_s = time.monotonic() + self.timeout_s
-        self._bytes_left = self.bytes_max + self._framing_bytes
+        self._bytes_left = self.bytes_max + self.framing_bytes
+
+    @contextlib.contextmanager
+    def paused(self) -> Iterator[None]:
+        """Stop the clock while the client itself causes a delay."""
+        began_s = time.monotonic()
+        try:
+            yield
+        finally:
+            self._deadline_s += time.monotonic() - began_s
 
     def remaining_s(self) -> float:
         """Return the time until the deadline, which is always positive."""
@@ -90,11 +103,15 @@ class Exchange:
 
     def receive(self, sock: socket.socket, stream: io.RawIOBase, buffer: Any) -> int:
         """Read once from `stream`, the unbuffered file of `sock`."""
+        began_s = time.monotonic()
         sock.settimeout(self.remaining_s())
         try:
             size_bytes = stream.readinto(buffer) or 0
         except TimeoutError:
             raise self._timeout() from None
+        if self.on_receive is not None:
+            with self.paused():
+                self.on_receive(size_bytes, time.monotonic() - began_s)
         self._bytes_left -= size_bytes
         if self._bytes_left < 0:
             raise ResponseTooLarge(self.bytes_max)

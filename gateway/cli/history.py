@@ -14,6 +14,7 @@ from urllib.parse import urlencode
 import click
 import msgspec
 
+from gateway.aio.http.blocking import REQUEST_ERRORS, describe
 from gateway.core.errors import GatewayError, LinkError
 from gateway.terminal.text import echo
 from gateway.terminal.url_option import url_option
@@ -172,7 +173,6 @@ def _is_among(pattern: str, names: Iterable[str]) -> bool:
 
 def ask_gateway(url: str, tags: Sequence[str], words: Mapping[str, str]) -> Iterator[HistoryAnswer]:
     """Page after page. Raises `GatewayError` with what the gateway said, or why it cannot be asked."""
-    import http.client
 
     from gateway.terminal.http_client import open_connection
 
@@ -182,11 +182,9 @@ def ask_gateway(url: str, tags: Sequence[str], words: Mapping[str, str]) -> Iter
         while True:
             path = f"/v1/history?{urlencode(fields)}"
             try:
-                connection.request("GET", path)
-                response = connection.getresponse()
-                code, body = response.status, response.read()
-            except (OSError, http.client.HTTPException) as error:
-                reason = getattr(error, "strerror", None) or str(error) or type(error).__name__
+                code, _, body = connection.fetch("GET", path)
+            except REQUEST_ERRORS as error:
+                reason = describe(error)
                 raise LinkError(
                     f"no gateway answers at {base}: {reason}. `--url` says where it listens; where none "
                     "runs, `--state DIR` reads its journal"

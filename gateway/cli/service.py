@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Final
 import click
 import msgspec
 
+from gateway.aio.http.blocking import REQUEST_ERRORS
 from gateway.core.errors import ConfigError, GatewayError
 from gateway.terminal.text import echo
 
@@ -112,7 +113,6 @@ def reload_gateway(state: Path, pid: int) -> None:
 
     A gateway of an earlier release, or one without a control socket, gets SIGHUP and reports no result.
     """
-    import http.client
 
     from gateway.aio.control_socket import SOCKET
     from gateway.api.reload import RELOAD_PATH, ReloadResult
@@ -124,16 +124,14 @@ def reload_gateway(state: Path, pid: int) -> None:
         except OSError as error:
             return _send_sighup(pid, f"{state / SOCKET}: {error.strerror or error}")
         try:
-            connection.request("POST", RELOAD_PATH)
-            response = connection.getresponse()
-            body = response.read()
-        except (OSError, http.client.HTTPException) as error:
+            response = connection.fetch("POST", RELOAD_PATH)
+        except REQUEST_ERRORS as error:
             raise GatewayError(f"the result of the reload is unknown: {error}") from error
     if response.status in {404, 405}:
         return _send_sighup(pid, "the running release does not report it")
     if response.status != 200:
-        raise GatewayError(f"the reload failed: {body.decode(errors='replace')}")
-    if errors := msgspec.json.decode(body, type=ReloadResult).errors:
+        raise GatewayError(f"the reload failed: {response.body.decode(errors='replace')}")
+    if errors := msgspec.json.decode(response.body, type=ReloadResult).errors:
         raise ConfigError("\n".join((*errors, "the configuration is refused; the previous one still runs")))
     return None
 

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Final
 
 import click
 
+from gateway.aio.http.blocking import REQUEST_ERRORS
 from gateway.core.errors import ConfigError, GatewayError
 from gateway.disk.state_directory import INSTALLED_CONFIG, usual_state
 from gateway.terminal.parameters import config_option, configuration
@@ -127,16 +128,14 @@ def _versions() -> Part:
 
 def _answers(url: str) -> Part:
     """Of the running gateway, one connection for each: a page that fails does not cost the others."""
-    import http.client
 
     from gateway.terminal.http_client import open_connection
 
     for name, path in ANSWERS.items():
         connection, base = open_connection(url, timeout_s=ANSWER_TIMEOUT_S)
         try:
-            connection.request("GET", path)
-            yield name, connection.getresponse().read()
-        except (OSError, http.client.HTTPException) as error:
+            yield name, connection.fetch("GET", path).body
+        except REQUEST_ERRORS as error:
             yield name, GatewayError(f"no gateway answers at {base}: {error}")
         finally:
             connection.close()

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-import http.client
 from collections.abc import Mapping, Sequence
+from http import HTTPStatus
 from pathlib import Path
 from typing import Final
 from urllib.parse import urlencode
@@ -11,6 +11,7 @@ from urllib.parse import urlencode
 import msgspec
 
 from gateway.aio.control_socket import SOCKET
+from gateway.aio.http.blocking import REQUEST_ERRORS, describe
 from gateway.api.answers import Refusal
 from gateway.core.errors import GatewayError
 from gateway.terminal.http_client import SocketConnection, usual_state
@@ -50,22 +51,20 @@ def call(
     try:
         query = urlencode(fields, doseq=True)
         if len(query) > _TARGET_BYTES_MAX:
-            connection.request(method, target, query, _FORM)
+            response = connection.fetch(method, target, query, _FORM)
         else:
-            connection.request(method, f"{target}?{query}" if query else target)
-        response = connection.getresponse()
-        body = response.read()
+            response = connection.fetch(method, f"{target}?{query}" if query else target)
     except PermissionError as error:
         raise GatewayError(f"{path}: belongs to another user: try with sudo") from error
-    except (OSError, http.client.HTTPException) as error:
-        reason = getattr(error, "strerror", None) or str(error) or type(error).__name__
+    except REQUEST_ERRORS as error:
+        reason = describe(error)
         raise NoGateway(
             f"{path}: no gateway answers ({reason}): say where its state is with --state"
         ) from error
     finally:
         connection.close()
-    if missing and response.status == http.client.NOT_FOUND:
+    if missing and response.status == HTTPStatus.NOT_FOUND:
         raise GatewayError(missing)
     if response.status != 200:
-        raise Refused(response.status, msgspec.json.decode(body, type=Refusal).error)
-    return body
+        raise Refused(response.status, msgspec.json.decode(response.body, type=Refusal).error)
+    return response.body

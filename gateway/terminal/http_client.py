@@ -7,11 +7,11 @@ from pathlib import Path
 from typing import Final
 from urllib.parse import urlsplit
 
-from gateway.aio.bounded_http import BoundedHttp
 from gateway.aio.control_socket import SOCKET, address_of
+from gateway.aio.http.blocking import BoundedHttp
 from gateway.core.errors import GatewayError
 from gateway.disk.state_directory import INSTALLED_STATE, state_directory
-from gateway.terminal.url_option import DEFAULT_URL
+from gateway.terminal.default_url import DEFAULT_URL
 
 LOOK_S: Final = 0.5
 # Limit (Command line): One response of a running gateway to a command.

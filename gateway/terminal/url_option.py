@@ -2,14 +2,11 @@
 
 from __future__ import annotations
 
-from typing import Final
-
 import click
 from click.core import ParameterSource
 
 from gateway.terminal.control_options import Command
-
-DEFAULT_URL: Final = "http://127.0.0.1:8080"
+from gateway.terminal.default_url import DEFAULT_URL
 
 
 def _found(context: click.Context, parameter: click.Parameter, value: str) -> str:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import http.client
 import signal
 import time
 from collections.abc import Callable, Iterator
@@ -16,6 +15,7 @@ from rich.console import Console as RichConsole
 from rich.console import ConsoleOptions, RenderResult
 from rich.live import Live
 
+from gateway.aio.http.blocking import REQUEST_ERRORS, Reply, describe
 from gateway.api.answers import Refusal
 from gateway.api.lines import PATH as LINES_PATH
 from gateway.core.errors import GatewayError, LinkError
@@ -28,11 +28,11 @@ from gateway.features.forecasts.api import Advice
 from gateway.pipeline.views.lines import LineList
 from gateway.pipeline.views.source import Frames, Health, Points, Status
 from gateway.terminal.console import Console
+from gateway.terminal.default_url import DEFAULT_URL
 from gateway.terminal.http_client import NotAGateway, open_connection
 from gateway.terminal.options import PageName
 from gateway.terminal.pages import PageView, alarms_page, cluster_page, links_page
 from gateway.terminal.table import Glyphs, TableView, glyphs_for
-from gateway.terminal.url_option import DEFAULT_URL
 
 ANSWER_TIMEOUT_S: Final = 2.0
 LOOK_S: Final = 0.25
@@ -115,10 +115,10 @@ class GatewayClient:
 
     def _get(self, path: str, kind: type[T], *, method: str = "GET") -> T:
         try:
-            code, body = self._ask(path, method)
-        except (OSError, http.client.HTTPException) as error:
+            code, _, body = self._ask(path, method)
+        except REQUEST_ERRORS as error:
             self._connection.close()
-            reason = getattr(error, "strerror", None) or str(error) or type(error).__name__
+            reason = describe(error)
             raise LinkError(f"{self.url}{path}: {reason}") from error
         if code != 200 and kind is not Health:
             raise Refused(f"{self.url}{path}", code, _reason(body))
@@ -127,17 +127,12 @@ class GatewayClient:
         except msgspec.DecodeError as error:
             raise NotAGateway(f"{self.url}{path}: the answer is not that of a gateway: {error}") from error
 
-    def _ask(self, path: str, method: str) -> tuple[int, bytes]:
+    def _ask(self, path: str, method: str) -> Reply:
         try:
-            return self._ask_once(path, method)
-        except (http.client.RemoteDisconnected, BrokenPipeError, ConnectionResetError):
-            self._connection.close()  # a kept connection may have been closed while idle: once more, afresh
-            return self._ask_once(path, method)
-
-    def _ask_once(self, path: str, method: str) -> tuple[int, bytes]:
-        self._connection.request(method, path)
-        response = self._connection.getresponse()
-        return response.status, response.read()
+            return self._connection.fetch(method, path)
+        except (BrokenPipeError, ConnectionResetError):  # the gateway may have closed an idle connection
+            self._connection.close()
+            return self._connection.fetch(method, path)
 
 
 def _reason(body: bytes) -> str:

@@ -13,9 +13,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from gateway.aio.bounded_http import BoundedHttp
 from gateway.aio.bounded_smtp import BoundedSmtp
 from gateway.aio.exchange import Exchange, ResponseTooLarge
+from gateway.aio.http.blocking import BoundedHttp
 from gateway.aio.tls import trusting
 from tests.certificates import Authority
 from tests.declared_limits import reaches

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import base64
 import hashlib
-import http.client
 import json
 import secrets
 from collections.abc import Mapping
@@ -14,7 +13,8 @@ from urllib.parse import quote, urlencode, urlsplit
 
 import msgspec
 
-from gateway.aio.outgoing import send
+from gateway.aio.http.blocking import REQUEST_ERRORS
+from gateway.aio.http.single_request import send
 from gateway.config.console import ConsoleOpenId
 from gateway.config.whole_file import SECRET_BYTES_MAX, read_whole
 from gateway.core.clock import Clock
@@ -179,7 +179,7 @@ class OpenId:
                 ca=self.settings.ca,
             )
             found = json.loads(reply.body)
-        except (OSError, http.client.HTTPException, ValueError, RecursionError) as error:
+        except (*REQUEST_ERRORS, ValueError, RecursionError) as error:
             raise OpenIdRefused(f"{host} cannot be asked: {str(error) or type(error).__name__}") from error
         if reply.status != 200 or not isinstance(found, dict):
             why = found.get("error_description") or found.get("error") if isinstance(found, dict) else ""

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import hashlib
-import http.client
 import mimetypes
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
+from http import HTTPStatus
 from itertools import chain
 from pathlib import Path
 from typing import BinaryIO, Final
@@ -17,6 +17,7 @@ import msgspec
 
 from gateway.aio.control_socket import SOCKET
 from gateway.aio.exchange import ResponseTooLarge
+from gateway.aio.http.blocking import HttpError, StreamedResponse
 from gateway.api.answers import Refusal
 from gateway.cluster.api import FILES, Applied
 from gateway.cluster.cli.store import put_key, said
@@ -129,13 +130,7 @@ def _asked(state: Path | None) -> Iterator[SocketConnection]:
         yield connection
     except PermissionError as error:
         raise GatewayError(f"{path}: belongs to another user: try with sudo") from error
-    except (
-        ConnectionError,
-        FileNotFoundError,
-        TimeoutError,
-        ResponseTooLarge,
-        http.client.HTTPException,
-    ) as error:
+    except (ConnectionError, FileNotFoundError, TimeoutError, ResponseTooLarge, HttpError) as error:
         raise NoGateway(
             f"{path}: no gateway answers ({error}): say where its state is with --state"
         ) from error
@@ -143,8 +138,8 @@ def _asked(state: Path | None) -> Iterator[SocketConnection]:
         connection.close()
 
 
-def _answer(connection: SocketConnection) -> http.client.HTTPResponse:
+def _answer(connection: SocketConnection) -> StreamedResponse:
     response = connection.getresponse()
-    if response.status != http.HTTPStatus.OK:
+    if response.status != HTTPStatus.OK:
         raise Refused(response.status, msgspec.json.decode(response.read(), type=Refusal).error)
     return response

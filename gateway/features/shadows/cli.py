@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import time
 from collections.abc import Iterator, Mapping, Sequence
+from http import HTTPStatus
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -143,7 +144,6 @@ def apply_configuration(
     state: Path | None, config: Path | None, *, timeout_s: int, anyway: bool
 ) -> Iterator[str]:
     """Yield progress until the change is kept. Raises `GatewayError` if it is refused or rolled back."""
-    import http.client
 
     from gateway.config.files import main_file
     from gateway.features.shadows.configuration import NOTHING_STAGED, staged_files
@@ -164,7 +164,7 @@ def apply_configuration(
             lines = _write_for_next_start(configuration(config), state, wanted, timeout_s)
             progress = None
         except Refused as error:
-            if error.code not in {READ_ONLY, http.client.NOT_FOUND, http.client.METHOD_NOT_ALLOWED}:
+            if error.code not in {READ_ONLY, HTTPStatus.NOT_FOUND, HTTPStatus.METHOD_NOT_ALLOWED}:
                 raise
             why = str(error) if error.code == READ_ONLY else "it runs an earlier release"
             lines = _write_without_trial(configuration(config), state, wanted, why)

@@ -18,7 +18,7 @@ import msgspec
 from gateway.aio.blocking_call import BlockingCall
 from gateway.aio.control_socket import SOCKET
 from gateway.config.hidden_secrets import hide_secrets
-from gateway.fleet.agent.gateway_client import REQUEST_ERRORS, get
+from gateway.fleet.agent.gateway_client import GET_ERRORS, get
 from gateway.fleet.errors import FleetError
 from gateway.fleet.locations import Locations
 from gateway.fleet.update_api import LOG_PATH
@@ -51,7 +51,7 @@ async def collect_log(locations: Locations, main_file: str) -> bytes:
     if not text.strip():
         try:
             lines = await BlockingCall("gateway log", partial(get, locations, LOG_PATH, list[str])).result()
-        except REQUEST_ERRORS as error:
+        except GET_ERRORS as error:
             raise FleetError(f"the gateway does not provide its log ({error}), and {problem}") from error
         text = "".join(f"{line}\n" for line in lines)
     arguments = (str(locations.state), main_file)

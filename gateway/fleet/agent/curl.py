@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-import http.client
 import ssl
+from http import HTTPStatus
 from pathlib import Path
 from typing import Final
 from urllib.parse import quote
@@ -130,7 +130,7 @@ class _Answer:
         """0 ends the transfer."""
         self.received_bytes += len(data)
         try:
-            if self._status not in {http.client.OK, http.client.PARTIAL_CONTENT}:
+            if self._status not in {HTTPStatus.OK, HTTPStatus.PARTIAL_CONTENT}:
                 self._explanation += data
                 if len(self._explanation) > EXPLANATION_BYTES_MAX:
                     raise SourceUnavailable(f"{self._url}: found the status {self._status}, expected 200")

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from gateway.disk.filesystem import RealFileSystem
 from gateway.fleet.agent.backlog import Backlog, Component, RefusedMessages, Server, Services, total
 from gateway.fleet.agent.drift import DriftDetector
-from gateway.fleet.agent.gateway_client import REQUEST_ERRORS, get
+from gateway.fleet.agent.gateway_client import GET_ERRORS, get
 from gateway.fleet.agent.reporting import read_installer_status
 from gateway.fleet.condition import Condition, limit_lines
 from gateway.fleet.errors import FleetError
@@ -116,7 +116,7 @@ class Observer:
             status = get(self._locations, "/v1/status", Status)
         except (FileNotFoundError, ConnectionRefusedError):
             condition = Condition(process="stopped")
-        except REQUEST_ERRORS as error:
+        except GET_ERRORS as error:
             _log.debug("the gateway does not report its status", extra={"reason": str(error)})
             condition = Condition(process="unresponsive")
         else:
@@ -144,7 +144,7 @@ class Observer:
     def _loaded(self) -> LoadedConfiguration | None:
         try:
             return get(self._locations, CONFIGURATION_PATH, LoadedConfiguration)
-        except REQUEST_ERRORS as error:  # an older gateway does not have the route
+        except GET_ERRORS as error:  # an older gateway does not have the route
             _log.debug("the gateway does not report its files", extra={"reason": str(error)})
             return None
 
@@ -153,7 +153,7 @@ class Observer:
             return RefusedMessages()
         try:
             return get(self._locations, REFUSED_PATH, RefusedMessages)
-        except REQUEST_ERRORS as error:
+        except GET_ERRORS as error:
             _log.debug("the gateway does not report its refused messages", extra={"reason": str(error)})
             return None
 

@@ -8,11 +8,11 @@ gateways need not run the same version or ask at the same time.
 from __future__ import annotations
 
 import hashlib
-import http.client
 import logging
 import re
 import time
 from collections.abc import Iterable
+from http import HTTPStatus
 from typing import Final
 
 import msgspec
@@ -26,7 +26,7 @@ _log = logging.getLogger("gateway.fleet")
 
 CLAIMS_MAX: Final = 10_000
 CLAIM_BYTES_MAX: Final = 1000
-SOON: Final = http.client.SERVICE_UNAVAILABLE  # a neighbour is fetching the piece, or is busy
+SOON: Final = HTTPStatus.SERVICE_UNAVAILABLE  # a neighbour is fetching the piece, or is busy
 _URL: Final = re.compile(r"http://([A-Za-z0-9_.-]+|\[[0-9A-Fa-f:.]+\]):[0-9]{1,5}")
 _LOOKS_S: Final = (0.05, 2.0)  # first and longest pause between two requests for a piece that comes soon
 
@@ -115,7 +115,7 @@ class Swarm:
             return None
         client.close()
         holder = reply.body.decode(errors="replace")
-        if reply.status != http.client.OK or holder == missed:
+        if reply.status != HTTPStatus.OK or holder == missed:
             self._give_up(arbiter, f"it names nobody who delivers (status {reply.status})")
             return None
         return holder
@@ -137,9 +137,9 @@ class Swarm:
                 break
             time.sleep(pause_s)
             pause_s = min(2 * pause_s, _LOOKS_S[1])
-        if reply.status == http.client.OK and Piece.of(bytes(data)) == piece:
+        if reply.status == HTTPStatus.OK and Piece.of(bytes(data)) == piece:
             return bytes(data)
-        if reply.status != http.client.NOT_FOUND:
+        if reply.status != HTTPStatus.NOT_FOUND:
             why = "it sends altered bytes" if data else f"it does not deliver (status {reply.status})"
             self._give_up(holder, why)
         return None

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import http.client
 import importlib.util
 import logging
 import re
 import ssl
 from datetime import datetime
+from http import HTTPStatus
 from typing import Final
 
 import msgspec
@@ -31,7 +31,7 @@ ORDERS_BYTES_MAX: Final = 256_000
 # RFC 5280 §4.1.2.5: a sequence of two times, each a UTCTime or a GeneralizedTime.
 _VALIDITY: Final = re.compile(rb"\x30[\x1e\x20\x22](?:(?:\x17\x0d|\x18\x0f)(\d{12,14})Z){2}")
 _WRONG_DATES: Final = frozenset({9, 10})  # X509_V_ERR_CERT_NOT_YET_VALID, X509_V_ERR_CERT_HAS_EXPIRED
-_SUCCESS: Final = frozenset({http.client.OK, http.client.PARTIAL_CONTENT})
+_SUCCESS: Final = frozenset({HTTPStatus.OK, HTTPStatus.PARTIAL_CONTENT})
 
 
 class Upstream:
@@ -90,8 +90,8 @@ class Upstream:
             return
         self.protocol = client.protocol
         # Stores of objects answer 403 for what they do not have.
-        is_forbidden = reply.status == http.client.FORBIDDEN and not self._identity.is_paired
-        if reply.status == http.client.NOT_FOUND or is_forbidden:
+        is_forbidden = reply.status == HTTPStatus.FORBIDDEN and not self._identity.is_paired
+        if reply.status == HTTPStatus.NOT_FOUND or is_forbidden:
             raise NotPublished(f"{client.url} has no file {path} (status {reply.status})")
         if reply.status not in _SUCCESS:
             raise SourceUnavailable(f"{client.url}/{path}: {_refusal(reply)}")
@@ -100,14 +100,14 @@ class Upstream:
         """Renews the gateway's certificate where the fleet server says that it is time."""
         body = msgspec.json.encode(report)
         reply = self._client().post(CHECK_IN_PATH, body, bytes_max=ORDERS_BYTES_MAX)
-        if reply.status == http.client.UNAUTHORIZED and self._renew():
+        if reply.status == HTTPStatus.UNAUTHORIZED and self._renew():
             reply = self._client().post(CHECK_IN_PATH, body, bytes_max=ORDERS_BYTES_MAX)
         elif "renew-certificate" in reply.fields:
             try:
                 self._renew()
             except FleetError as error:  # the orders hold all the same, and the server will say it again
                 _log.warning("the certificate is not renewed", extra={"reason": str(error)})
-        if reply.status != http.client.OK:
+        if reply.status != HTTPStatus.OK:
             raise SourceUnavailable(f"{self._identity.url}: {_refusal(reply)}")
         try:
             return msgspec.json.decode(reply.body, type=Orders)
@@ -120,7 +120,7 @@ class Upstream:
         """Send a part of a file that the fleet server has requested."""
         path = UPLOAD_PATH.removeprefix("/")
         reply = self._client().post(path, msgspec.json.encode(chunk), bytes_max=ORDERS_BYTES_MAX)
-        if reply.status != http.client.NO_CONTENT:
+        if reply.status != HTTPStatus.NO_CONTENT:
             raise SourceUnavailable(f"{self._identity.url}: {_refusal(reply)}")
 
     def close(self) -> None:
@@ -182,4 +182,5 @@ def _refusal(reply: Reply) -> str:
         return f"it has moved to {reply.fields['location']:.200}: join again with the new address"
     is_text = reply.fields.get("content-type", "").startswith("text/plain")
     words = " ".join(reply.body.decode(errors="replace").split()) if is_text else ""
-    return f"{words or http.client.responses.get(reply.status, 'refused'):.500} (status {reply.status})"
+    phrase = next((status.phrase for status in HTTPStatus if status == reply.status), "refused")
+    return f"{words or phrase:.500} (status {reply.status})"

@@ -2,17 +2,17 @@
 
 from __future__ import annotations
 
-import http.client
-import io
-import socket
 import ssl
 import time
 from collections.abc import Callable, Mapping
-from typing import Any, Final, NamedTuple, Protocol, TypeAlias
+from http import HTTPStatus
+from typing import Final, NamedTuple, Protocol, TypeAlias
 from urllib.parse import SplitResult, quote, urlsplit
 
 import msgspec
 
+from gateway.aio.exchange import ResponseTooLarge
+from gateway.aio.http.blocking import REQUEST_ERRORS, BoundedHttp, StreamedResponse, is_not_http
 from gateway.core.figures import size
 from gateway.fleet.errors import SourceUnavailable, UpdateRefused
 from gateway.fleet.pairing.connection import proxy_login, reason_of
@@ -86,7 +86,7 @@ def too_long(url: str, bytes_max: int) -> UpdateRefused:
 
 def first_byte(reply: Reply, url: str, offset: int) -> int:
     """Where the body of a success begins in the file (RFC 9110 §14.4). Raises `SourceUnavailable`."""
-    if reply.status == http.client.OK:
+    if reply.status == HTTPStatus.OK:
         return 0
     found = reply.fields.get("content-range", "")
     if not found.lower().startswith(f"bytes {offset}-"):
@@ -114,10 +114,8 @@ class WebClient:
         self._proxy: Final = proxy
         self._throttle: Final = Throttle(bytes_per_s)
         self._patience: Final = patience
-        self._connection: http.client.HTTPConnection | None = None
+        self._connection: BoundedHttp | None = None
         self._session: ssl.SSLSession | None = None  # resuming it spares the certificates, 2 kB each time
-        self._bytes_left = 0  # of this answer, with its header
-        self._seconds_left = 0.0
 
     def download(self, path: str, sink: Sink, *, offset: int, bytes_max: int) -> Reply:
         """As `Downloader.download`."""
@@ -156,12 +154,11 @@ class WebClient:
         bytes_max: int,
     ) -> Reply:
         url = f"{self.url}/{path}"
-        self._bytes_left = 2 * bytes_max + HEADER_BYTES_MAX  # chunks have headers of their own
-        self._seconds_left = self._patience.silent_s
         try:
-            with self._send(method, path, body, fields) as response:
+            connection, response = self._send(method, path, body, fields, bytes_max)
+            with response:
                 reply = Reply(response.status, b"", {k.lower(): v for k, v in response.getheaders()})
-                if reply.status not in {http.client.OK, http.client.PARTIAL_CONTENT}:
+                if reply.status not in {HTTPStatus.OK, HTTPStatus.PARTIAL_CONTENT}:
                     reply = reply._replace(body=response.read(EXPLANATION_BYTES_MAX))
                     if not response.isclosed():
                         self.close()
@@ -170,14 +167,15 @@ class WebClient:
                 while data := response.read1(CHUNK_BYTES):
                     if position + len(data) > bytes_max:
                         raise too_long(url, bytes_max)
-                    sink(position, data)
+                    with connection.exchange.paused():  # a slow disk is not the fault of the server
+                        sink(position, data)
                     position += len(data)
                 if response.length:
                     raise SourceUnavailable(f"{url}: the connection ended after {size(position)}")
                 return reply
         except BaseException as error:
             self.close()
-            if isinstance(error, OSError | http.client.HTTPException | ValueError):
+            if isinstance(error, (*REQUEST_ERRORS, ValueError)):
                 way = "" if self._proxy is None else f" through the proxy {self._proxy.address}"
                 raise SourceUnavailable(f"{self.url}{way}: {self._in_words(error)}") from error
             raise
@@ -185,14 +183,16 @@ class WebClient:
     def _in_words(self, error: Exception) -> str:
         if isinstance(error, TimeoutError):
             return f"nothing, or next to nothing, came for {self._patience.silent_s:g} s"
-        if isinstance(error, http.client.BadStatusLine) and not isinstance(error, ConnectionError):
+        if isinstance(error, ResponseTooLarge):
+            return "found an answer without end"
+        if is_not_http(error):
             return "found an answer that is no HTTP"
         return reason_of(error)[:300]
 
     def _send(
-        self, method: str, path: str, body: bytes | None, fields: Mapping[str, str]
-    ) -> http.client.HTTPResponse:
-        """Once more on a new connection where the kept one has ended meanwhile."""
+        self, method: str, path: str, body: bytes | None, fields: Mapping[str, str], bytes_max: int
+    ) -> tuple[BoundedHttp, StreamedResponse]:
+        """Send a request, and retry it on a new connection if the server has closed the kept one."""
         server = urlsplit(self.url)
         target = f"{server.path}/{quote(path)}"
         if self._proxy is not None and server.scheme == "http":
@@ -202,6 +202,7 @@ class WebClient:
         while True:
             is_kept = self._connection is not None and self._connection.sock is not None
             connection = self._connection if is_kept and self._connection else self._connect(server)
+            connection.exchange.bytes_max = 2 * bytes_max  # chunks have headers of their own
             try:
                 connection.request(method, target, body, dict(fields))
                 sock, response = connection.sock, connection.getresponse()
@@ -211,64 +212,35 @@ class WebClient:
                     raise
             else:
                 self._session = sock.session if isinstance(sock, ssl.SSLSocket) else None
-                return response
+                return connection, response
 
-    def _connect(self, server: SplitResult) -> http.client.HTTPConnection:
+    def _connect(self, server: SplitResult) -> BoundedHttp:
         is_secure = server.scheme == "https"
         host, port = server.hostname or "", server.port or (443 if is_secure else 80)
         first = (host, port) if self._proxy is None else (self._proxy.address.host, self._proxy.address.port)
-        connection = self._connection = http.client.HTTPConnection(*first, timeout=self._patience.silent_s)
-        connection.default_port = 443 if is_secure else 80  # which the field Host leaves out
-        connection.response_class = self._guarded_response  # type: ignore[assignment]  # it is only called
+        assert self._context is not None or not is_secure
+        rate = int(
+            self._throttle.bytes_per_s
+        )  # without a small buffer the kernel takes megabytes at full speed
+        session, self._session = self._session, None
+        connection = self._connection = BoundedHttp(
+            *first,
+            timeout_s=self._patience.silent_s,
+            bytes_max=0,  # set for each request
+            context=self._context if is_secure else None,
+            bytes_per_s_min=self._patience.bytes_per_s_min,
+            tls_session=session,
+            receive_buffer_bytes=max(_RECEIVE_BUFFER_BYTES_MIN, rate) if rate else 0,
+        )
+        connection.exchange.framing_bytes = HEADER_BYTES_MAX
+        connection.exchange.on_receive = self._count
+        connection.exchange.restart()
         if is_secure and self._proxy is not None:
             connection.set_tunnel(host, port, proxy_login(self._proxy))
         connection.connect()
-        if self._throttle.bytes_per_s:  # or the kernel would take megabytes at full speed
-            buffer_bytes = max(_RECEIVE_BUFFER_BYTES_MIN, int(self._throttle.bytes_per_s))
-            connection.sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, buffer_bytes)
-        if is_secure:
-            assert self._context is not None
-            session, self._session = self._session, None
-            connection.sock = self._context.wrap_socket(
-                connection.sock, server_hostname=host, session=session
-            )
         return connection
 
-    def _guarded_response(self, sock: socket.socket, *, method: str) -> http.client.HTTPResponse:
-        return http.client.HTTPResponse(_GuardedStream(sock, self._count), method=method)  # type: ignore[arg-type]  # it only calls makefile
-
     def _count(self, size_bytes: int, waited_s: float) -> None:
-        """Each read from the socket, also those of the header."""
+        """Count and throttle each read from the socket, including those of the header."""
         self.received_bytes += size_bytes
-        self._bytes_left -= size_bytes
-        earned_s = size_bytes / self._patience.bytes_per_s_min
-        self._seconds_left = min(self._patience.silent_s, self._seconds_left - waited_s + earned_s)
-        if self._seconds_left < 0:
-            raise TimeoutError
-        if self._bytes_left < 0:
-            raise http.client.HTTPException("found an answer without end")
         time.sleep(self._throttle.wait_s(size_bytes, time.monotonic() - waited_s))
-
-
-class _GuardedStream(io.RawIOBase):
-    """Stands for a socket before `HTTPResponse`, and tells of each read."""
-
-    def __init__(self, sock: socket.socket, count: Callable[[int, float], None]) -> None:
-        self._stream: Final = sock.makefile("rb", buffering=0)
-        self._count: Final = count
-
-    def makefile(self, _mode: str) -> io.BufferedReader:
-        return io.BufferedReader(self, CHUNK_BYTES)
-
-    def readable(self) -> bool:
-        return True
-
-    def readinto(self, buffer: Any) -> int:
-        began_s = time.monotonic()
-        size_bytes = self._stream.readinto(buffer) or 0
-        self._count(size_bytes, time.monotonic() - began_s)
-        return size_bytes
-
-    def close(self) -> None:
-        self._stream.close()
-        super().close()

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import http.client
 import logging
 import os
 import signal
@@ -10,6 +9,7 @@ import socket
 import subprocess
 import time
 from collections.abc import Sequence
+from http import HTTPStatus
 from typing import Final, TypeVar
 from urllib.parse import urlencode
 
@@ -17,6 +17,7 @@ import msgspec
 
 from gateway.aio.control_socket import SOCKET, process_behind
 from gateway.aio.exchange import Exchange
+from gateway.aio.http.blocking import REQUEST_ERRORS
 from gateway.api.answers import Refusal
 from gateway.change.from_status import StatusExcerpt, snapshot_of
 from gateway.change.snapshot import SNAPSHOT_PATH, GatewaySnapshot, Probing
@@ -131,11 +132,9 @@ class RunningGateway:
             pid, uid = process_behind(connection.sock)
             if uid != self._user.uid or pid <= 0:
                 raise NoAnswer(f"{self._socket}: found a process of user {uid}, expected the gateway")
-            connection.request(method, target)
-            response = connection.getresponse()
-            body = response.read()
-            if response.status != 200:
-                failure = NoSuchRoute if response.status == http.client.NOT_FOUND else NoAnswer
+            status, _, body = connection.fetch(method, target)
+            if status != HTTPStatus.OK:
+                failure = NoSuchRoute if status == HTTPStatus.NOT_FOUND else NoAnswer
                 raise failure(msgspec.json.decode(body, type=Refusal).error)
             self._pid = pid
             return msgspec.json.decode(body, type=result)
@@ -143,7 +142,7 @@ class RunningGateway:
             raise NoAnswer("the gateway does not run") from None
         except TimeoutError:
             raise NoAnswer(f"the gateway does not answer within {ANSWER_S:g} s") from None
-        except (OSError, http.client.HTTPException, msgspec.DecodeError) as error:
+        except (*REQUEST_ERRORS, msgspec.DecodeError) as error:
             raise NoAnswer(f"the gateway does not answer: {error}") from error
         finally:
             connection.close()

@@ -8,7 +8,7 @@ import ssl
 from typing import Final
 from urllib.parse import urlsplit
 
-from gateway.aio.bounded_http import BoundedHttp
+from gateway.aio.http.blocking import BoundedHttp
 from gateway.disk.root_reads import RootReads
 from gateway.fleet.errors import FleetError
 from gateway.fleet.locations import Locations

@@ -4,17 +4,18 @@ from __future__ import annotations
 
 import contextlib
 import hashlib
-import http.client
 import math
 import random
 import ssl
 import time
 from collections.abc import Callable, Iterator
+from http import HTTPStatus
 from typing import Final
 
 import msgspec
 from msgspec.structs import replace
 
+from gateway.aio.http.blocking import REQUEST_ERRORS, BoundedHttp
 from gateway.core.decoding import DECODE_ERRORS
 from gateway.fleet.errors import FleetError, SourceUnavailable
 from gateway.fleet.identity import Identity, Member
@@ -59,10 +60,8 @@ def enrol(locations: Locations, token: EnrolmentToken, *, url: str, template: st
             encryption_key=keys.encryption_key,
         )
         store_pending(locations, replace(pending, names={template: name}))
-        connection.request("POST", ENROLMENT_PATH, msgspec.json.encode(request), _HEADERS)
-        with connection.getresponse() as response:
-            status, body = response.status, response.read()
-    if status == http.client.FORBIDDEN:  # the name is not taken by this gateway, so the next may differ
+        status, _, body = connection.fetch("POST", ENROLMENT_PATH, msgspec.json.encode(request), _HEADERS)
+    if status == HTTPStatus.FORBIDDEN:  # the name is not taken by this gateway, so the next may differ
         store_pending(locations, replace(pending, names={}))
     admission = _parse_response(url, status, body)
     if hashlib.sha256(admission.root).digest() != token.root_sha256:
@@ -110,7 +109,7 @@ def retry_while_unavailable(
 
 
 @contextlib.contextmanager
-def _connected(locations: Locations, url: str, token: EnrolmentToken) -> Iterator[http.client.HTTPConnection]:
+def _connected(locations: Locations, url: str, token: EnrolmentToken) -> Iterator[BoundedHttp]:
     """Yield a connection whose peer has a server certificate from the token's authority."""
     try:
         context = fleet_context(ssl.PROTOCOL_TLS_CLIENT, ssl.DER_cert_to_PEM_cert(token.authority))
@@ -127,15 +126,15 @@ def _connected(locations: Locations, url: str, token: EnrolmentToken) -> Iterato
             f"{url} is not the server that issued the token, or a proxy opens TLS "
             f"({error.verify_message}). The token was not sent"
         ) from error
-    except (OSError, http.client.HTTPException) as error:
+    except REQUEST_ERRORS as error:
         raise SourceUnavailable(f"{url} is not reached: {reason_of(error)}") from error
 
 
 def _parse_response(url: str, status: int, body: bytes) -> Admission:
-    if status == http.client.METHOD_NOT_ALLOWED:  # another member of its cluster may be newer
+    if status == HTTPStatus.METHOD_NOT_ALLOWED:  # another member of its cluster may be newer
         raise SourceUnavailable(f"{url} runs a version without enrolment tokens: update the fleet server")
-    if status != http.client.OK:
-        kind = SourceUnavailable if status >= http.client.INTERNAL_SERVER_ERROR else FleetError
+    if status != HTTPStatus.OK:
+        kind = SourceUnavailable if status >= HTTPStatus.INTERNAL_SERVER_ERROR else FleetError
         raise kind(f"{url} refuses: {body[:500].decode(errors='replace').strip()}")
     try:
         return msgspec.json.decode(body, type=Admission)

@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 import contextlib
-import http.client
 import re
 import ssl
 from collections.abc import Sequence
+from http import HTTPStatus
 from pathlib import Path
 from typing import Final
 from urllib.parse import urlsplit
 
+from gateway.aio.http.blocking import REQUEST_ERRORS
 from gateway.aio.tls import trusting
 from gateway.fleet.errors import FleetError, SourceUnavailable
 from gateway.fleet.locations import Locations
@@ -42,15 +43,14 @@ def roots_at_url(url: str, authority: bytes, locations: Locations) -> list[bytes
         while len(roots) < ROOTS_MAX:
             path = metadata_path(ROOT, len(roots) + 1)
             try:
-                connection.request("GET", f"{urlsplit(url).path}/{path}")
-                with connection.getresponse() as response:
-                    status, body = response.status, response.read(ROOT_BYTES_MAX + 1)
-            except (OSError, http.client.HTTPException) as error:
+                target = f"{urlsplit(url).path}/{path}"
+                status, _, body = connection.fetch("GET", target, truncate_at=ROOT_BYTES_MAX + 1)
+            except REQUEST_ERRORS as error:
                 hint = "; name its authority with --ca" * isinstance(error, ssl.SSLCertVerificationError)
                 raise SourceUnavailable(f"{url} is not reached: {reason_of(error)}{hint}") from error
             if status in _NOT_THERE and roots:
                 break
-            if status != http.client.OK or len(body) > ROOT_BYTES_MAX or not body.startswith(b"{"):
+            if status != HTTPStatus.OK or len(body) > ROOT_BYTES_MAX or not body.startswith(b"{"):
                 raise FleetError(
                     f"{url}/{path}: found no root in the answer (status {status}), expected the address of "
                     "a repository's folder. For a fleet server use `gateway fleet pair`"

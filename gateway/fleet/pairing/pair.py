@@ -4,14 +4,15 @@ from __future__ import annotations
 
 import contextlib
 import hashlib
-import http.client
 import ssl
 import time
 from collections.abc import Callable
+from http import HTTPStatus
 from typing import Final, TypeVar
 
 import msgspec
 
+from gateway.aio.http.blocking import REQUEST_ERRORS
 from gateway.fleet.errors import FleetError, SourceUnavailable
 from gateway.fleet.identity import Identity, Member
 from gateway.fleet.joining import check_can_join, join, keys_for_joining
@@ -57,13 +58,13 @@ class _Server:
             self.sha256 = hashlib.sha256(connection.sock.getpeercert(binary_form=True) or b"").digest()
             with connection.getresponse() as response:
                 status, body = response.status, response.read()
-        except (OSError, http.client.HTTPException) as error:
+        except REQUEST_ERRORS as error:
             connection.close()
             raise SourceUnavailable(f"{self.url} is not reached: {reason_of(error)}") from error
-        if status == http.client.NO_CONTENT:
+        if status == HTTPStatus.NO_CONTENT:
             return None
-        if status in {http.client.FORBIDDEN, http.client.SERVICE_UNAVAILABLE}:
-            kind = FleetError if status == http.client.FORBIDDEN else SourceUnavailable
+        if status in {HTTPStatus.FORBIDDEN, HTTPStatus.SERVICE_UNAVAILABLE}:
+            kind = FleetError if status == HTTPStatus.FORBIDDEN else SourceUnavailable
             raise kind(f"{self.url} refuses: {body[:500].decode(errors='replace').strip()}")
         try:
             return msgspec.json.decode(body, type=answer)

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import contextlib
-import http.client
 import ssl
+from http import HTTPStatus
 from typing import Final
 
+from gateway.aio.http.blocking import REQUEST_ERRORS
 from gateway.aio.tls import trusting
 from gateway.fleet.errors import FleetError, SourceUnavailable
 from gateway.fleet.joining import read_identity, write_certificate
@@ -51,15 +52,13 @@ def renew_certificate(locations: Locations) -> bool:
     connection = connection_to(url, client_context(locations), locations)
     try:
         with contextlib.closing(connection):
-            connection.request("POST", CERTIFICATE_PATH, b"")
-            with connection.getresponse() as response:
-                status, body = response.status, response.read(ANSWER_BYTES_MAX)
-    except (OSError, http.client.HTTPException) as error:
+            status, _, body = connection.fetch("POST", CERTIFICATE_PATH, b"", truncate_at=ANSWER_BYTES_MAX)
+    except REQUEST_ERRORS as error:
         raise SourceUnavailable(f"{url}: the certificate was not renewed: {reason_of(error)}") from error
-    if status == http.client.NO_CONTENT:
+    if status == HTTPStatus.NO_CONTENT:
         return False
-    if status != http.client.OK:
-        kind = SourceUnavailable if status >= http.client.INTERNAL_SERVER_ERROR else FleetError
+    if status != HTTPStatus.OK:
+        kind = SourceUnavailable if status >= HTTPStatus.INTERNAL_SERVER_ERROR else FleetError
         raise kind(f"{url}: the certificate was not renewed: {body.decode(errors='replace').strip()}")
     write_certificate(locations, body)
     return True

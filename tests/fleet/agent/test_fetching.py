@@ -16,6 +16,7 @@ from typing import Any
 import pytest
 from cryptography import x509
 
+from gateway.aio import exchange
 from gateway.disk.filesystem import RealFileSystem
 from gateway.fleet.agent import web
 from gateway.fleet.agent.inbox import Inbox
@@ -162,7 +163,8 @@ def test_it_keeps_the_set_speed(
     gateway: JoinedGateway, manifest: Manifest, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     slept: list[float] = []
-    monkeypatch.setattr(web, "time", SimpleNamespace(monotonic=lambda: sum(slept), sleep=slept.append))
+    for module in (web, exchange):
+        monkeypatch.setattr(module, "time", SimpleNamespace(monotonic=lambda: sum(slept), sleep=slept.append))
     gateway.configure(bytes_per_s=1000)
     assert gateway.fetch(manifest).line_bytes == round(1000 * sum(slept)) > 250_000
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import http.client
 import ssl
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Final
@@ -11,7 +10,7 @@ from urllib.parse import urlsplit
 
 import msgspec
 
-from gateway.aio.bounded_http import BoundedHttp
+from gateway.aio.http.blocking import REQUEST_ERRORS, BoundedHttp
 from gateway.aio.tls import trusting
 from gateway.aio.waiting import wait_at_most
 from gateway.cluster.storage.engine import NoAnswer
@@ -119,11 +118,10 @@ class ServerCheck:
                 parts.netloc, timeout_s=TIMEOUT_S, bytes_max=ANSWER_BYTES_MAX, context=context
             )
             try:
-                connection.request("GET", f"{parts.path}/varz")
-                server = _decode(connection.getresponse().read())
+                server = _decode(connection.fetch("GET", f"{parts.path}/varz").body)
             finally:
                 connection.close()
-        except (OSError, http.client.HTTPException, *DECODE_ERRORS) as error:
+        except (*REQUEST_ERRORS, *DECODE_ERRORS) as error:
             return f"{url}/varz, the monitoring of NATS, does not answer: {error}"
         if server.jetstream.config is None:
             return f"the NATS server {server.server_name} has no JetStream"

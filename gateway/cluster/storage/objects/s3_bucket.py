@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import hashlib
 import hmac
-import http.client
 import re
 import threading
 import time
@@ -13,7 +12,7 @@ from html import unescape
 from typing import Final
 from urllib.parse import quote, urlsplit
 
-from gateway.aio.bounded_http import BoundedHttp
+from gateway.aio.http.blocking import REQUEST_ERRORS, BoundedHttp
 from gateway.aio.tls import trusting
 from gateway.api.management.wire import S3Settings
 from gateway.core.clock import Clock
@@ -97,7 +96,7 @@ class S3Bucket:
             signed = self._signed(method, path, words, data, headers or {})
             try:
                 status, answer = self._send(method, f"{path}?{words}" if words else path, data, signed)
-            except (OSError, http.client.HTTPException) as error:
+            except REQUEST_ERRORS as error:
                 self._drop()
                 if not left:
                     raise StorageError(f"{self._settings.url} does not answer: {error}") from error
@@ -124,9 +123,8 @@ class S3Bucket:
                 bytes_per_s_min=_BYTES_PER_S_MIN,
             )
             self._connections[threading.get_ident()] = connection
-        connection.request(method, target, data, dict(headers))
-        response = connection.getresponse()
-        return response.status, response.read()
+        reply = connection.fetch(method, target, data, headers)
+        return reply.status, reply.body
 
     def _drop(self) -> None:
         connection = self._connections.pop(threading.get_ident(), None)

@@ -6,14 +6,14 @@ import base64
 import binascii
 import hashlib
 import hmac
-import http.client
 import string
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 from urllib.parse import quote, unquote_to_bytes, urlsplit
 
-from gateway.aio.outgoing import send
+from gateway.aio.http.blocking import REQUEST_ERRORS
+from gateway.aio.http.single_request import send
 from gateway.config.whole_file import SECRET_BYTES_MAX, read_whole
 from gateway.features.alarms.notifications.config import port_fault
 from gateway.features.alarms.notifications.mail import ContentRefused, NotSent
@@ -77,7 +77,7 @@ def post_with_key(
     target = parts._replace(path=path, query=query).geturl()
     try:
         reply = send("POST", target, body, fields, timeout_s=TIMEOUT_S, bytes_max=4096, ca=ca)
-    except (OSError, UnicodeError, http.client.HTTPException) as error:
+    except (*REQUEST_ERRORS, UnicodeError) as error:
         raise NotSent(f"{parts.hostname}: {str(error) or type(error).__name__}") from error
     if not 200 <= reply.status < 300:
         failure = ContentRefused if reply.status in _ABOUT_CONTENT else NotSent

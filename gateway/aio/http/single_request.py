@@ -1,0 +1,35 @@
+"""One blocking request to a URL, on a connection of its own."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Mapping
+from urllib.parse import urlsplit
+
+from gateway.aio.http.blocking import BoundedHttp, Reply
+from gateway.aio.tls import trusting
+
+
+def send(
+    method: str,
+    url: str,
+    body: bytes | str | None,
+    headers: Mapping[str, str],
+    *,
+    timeout_s: float,
+    bytes_max: int,
+    ca: str | None = None,
+) -> Reply:
+    """Send a request and read at most `bytes_max` of the response body; the rest is ignored.
+
+    `timeout_s` covers the whole exchange. Raises one of `REQUEST_ERRORS`.
+    """
+    parts = urlsplit(url)
+    target = (parts.path or "/") + (f"?{parts.query}" if parts.query else "")
+    context = trusting(file=ca) if parts.scheme == "https" else None
+    port = parts.port or (80 if context is None else 443)
+    connection = BoundedHttp(
+        parts.hostname or "", port, timeout_s=timeout_s, bytes_max=bytes_max, context=context
+    )
+    with contextlib.closing(connection):
+        return connection.fetch(method, target, body, headers, truncate_at=bytes_max)

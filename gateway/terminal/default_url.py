@@ -1,0 +1,7 @@
+"""The address at which commands look for a gateway if none runs in this directory or as a service."""
+
+from __future__ import annotations
+
+from typing import Final
+
+DEFAULT_URL: Final = "http://127.0.0.1:8080"
