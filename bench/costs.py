@@ -25,7 +25,7 @@ from bench.rows import GATEWAY, Figures, Plan
 from gateway.config.load import load
 from gateway.core.errors import LinkError
 from gateway.pipeline.plan.kinds import kinds
-from gateway.terminal.watch import GatewayClient
+from gateway.terminal.gateway_client import GatewayClient
 from tests.peers import free_port
 
 PLANT = ROOT / "configs" / "plant"

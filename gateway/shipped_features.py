@@ -22,3 +22,16 @@ SHIPPED_SECRETS: Final = {
     "fleet": ("fleet", "fleet-updates", "fleet-server"),
 }
 """Entries of the state that can hold a feature's secrets. While it is missing, they are secret as a whole."""
+
+SHIPPED_COMMANDS: Final = {
+    "alarms": ("alarms",),
+    "forecasts": ("forecast",),
+    "cluster": ("app", "cluster", "storage"),
+    "shadows": ("shadow",),
+    "documents": ("documents", "patients", "journal documents", "journal replay"),
+    "explain": ("explain", "what-if"),
+    "backup": ("backup", "restore"),
+    "demo": ("demo", "cluster demo"),
+    "fleet": ("fleet",),
+}
+"""The commands of each feature, so that a command of a missing feature can say so."""

@@ -30,7 +30,7 @@ from gateway.fleet.agent.web import HEADER_BYTES_MAX, StallLimits, WebClient
 from gateway.fleet.errors import SourceUnavailable
 from gateway.fleet.locations import Locations
 from gateway.fleet.pairing import connection as pairing
-from gateway.terminal.watch import GatewayClient
+from gateway.terminal.gateway_client import GatewayClient
 from tests.declared_limits import reaches
 from tests.misbehaving_server import endless, serving
 from tests.patience import patience, within

@@ -9,6 +9,7 @@ import click
 
 from gateway.core.figures import counted
 from gateway.disk.state_directory import usual_state
+from gateway.terminal.hooks import collect
 from gateway.terminal.parameters import EXIT_CONFIG, config_argument
 from gateway.terminal.text import echo
 
@@ -27,7 +28,6 @@ def check(config: Path) -> None:
     from gateway.config.load import ConfigErrors
     from gateway.config.load import check as check_config
     from gateway.core.driver import DoubtfulLink
-    from gateway.features.documents.disk_warning import unencrypted_documents
     from gateway.pipeline.flow.uplink import HasRemark
     from gateway.pipeline.plan.compiled import compile_site
     from gateway.pipeline.plan.dead_ends import dead_ends
@@ -53,7 +53,8 @@ def check(config: Path) -> None:
             errors += found.errors
     if report.site is not None:
         warnings += report.site.located(open_doors(report.site))
-        warnings += report.site.located(unencrypted_documents(report.site, usual_state(config)))
+        site, state = report.site, usual_state(config)
+        warnings += collect(lambda hooks: site.located(hooks.warnings(site, state)))
     for line in warnings:
         echo(f"{line} (warning)")
     for line in errors:
@@ -68,11 +69,10 @@ def check(config: Path) -> None:
 
 
 def summary(site: Site) -> str:
-    """`1 link, 3 devices, 28 tags, 2 publish rules`; what there is none of is left out."""
+    """Return a line such as `1 link, 3 devices, 28 tags, 2 publish rules`. Counts of 0 are left out."""
     from gateway.core.point import INNER
 
     devices = [device for device in site.devices.values() if not device.name.startswith(INNER)]
-    documents = site.documents
     counts = (
         (len(site.links), "link"),
         (len(devices), "device"),
@@ -80,12 +80,8 @@ def summary(site: Site) -> str:
         (len(site.publish), "publish rule"),
         (len(site.commands), "command rule"),
         (len(site.bridge), "bridge"),
-        (len(documents.sources) if documents else 0, "document source"),
-        (len(documents.destinations) if documents else 0, "document destination"),
+        *collect(lambda hooks: hooks.counts(site)),
     )
     parts = [counted(count, name) for count, name in counts if count]
-    if site.cache is not None:
-        parts.append(f"a copy of the store of {site.cache.cluster}")
-    if site.cluster is not None:
-        parts.append(f"member {site.cluster.member} of {len(site.cluster.members)} of a cluster")
+    parts += collect(lambda hooks: hooks.remarks(site))
     return ", ".join(parts) or "nothing to do yet"

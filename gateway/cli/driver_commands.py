@@ -6,29 +6,26 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, MutableMapping
+from collections.abc import Iterator, Mapping, MutableMapping
 from pathlib import Path
 from typing import Any, Final
 
 import click
 
+from gateway.cli.unavailable import UnavailableCommand
+
 
 class Commands(MutableMapping[str, click.Command]):
-    """Commands by name: the gateway's own, and behind them those of drivers.
+    """The commands of drivers by kind. `part` is the method of `DriverPlugin` that returns them."""
 
-    `part`: which part of a driver they are, by its name in `DriverPlugin`. `made`: what makes or imports the
-    commands of the gateway, when they are asked for.
-    """
-
-    def __init__(self, part: str, made: Mapping[str, Callable[[], click.Command]] | None = None) -> None:
+    def __init__(self, part: str) -> None:
         self._part: Final = part
-        self._made: Final = dict(made or {})
         self._own: Final[dict[str, click.Command]] = {}
 
     def __getitem__(self, name: str) -> click.Command:
         if name in self._own:
             return self._own[name]
-        return self._made[name]() if name in self._made else _command_of(name, self._part)
+        return _command_of(name, self._part)
 
     def __setitem__(self, name: str, command: click.Command) -> None:
         self._own[name] = command
@@ -39,7 +36,7 @@ class Commands(MutableMapping[str, click.Command]):
     def __iter__(self) -> Iterator[str]:
         from gateway.pipeline.plan.plugins import drivers_with
 
-        return iter(dict.fromkeys([*self._own, *self._made, *drivers_with(self._part)]))
+        return iter(dict.fromkeys([*self._own, *drivers_with(self._part)]))
 
     def __len__(self) -> int:
         return sum(1 for _ in self)
@@ -56,29 +53,13 @@ def _command_of(kind: str, part: str) -> click.Command:
     try:
         found: object = part_of(kind, lambda plugin: getattr(plugin, part)())
     except PluginFault as fault:
-        return _refusing(kind, fault)
+        return UnavailableCommand(kind, fault)
     if found is None:
         raise KeyError(kind)
     if not isinstance(found, click.Command):
         wrong = f"its {part}() gives {type(found).__name__}, expected a command of click"
-        return _refusing(kind, PluginFault(f"driver {kind} cannot be used: {wrong}"))
+        return UnavailableCommand(kind, PluginFault(f"driver {kind} cannot be used: {wrong}"))
     return found
-
-
-def _refusing(kind: str, fault: Exception) -> click.Command:
-    """Stands where the command of a driver would, and says what is wrong with it."""
-
-    def refuse(**_: Any) -> None:
-        raise fault
-
-    anything = click.Argument(["arguments"], nargs=-1, type=click.UNPROCESSED)
-    return click.Command(
-        kind,
-        callback=refuse,
-        params=[anything],
-        help=str(fault),
-        context_settings={"ignore_unknown_options": True},
-    )
 
 
 class CommandByKind(click.Command):

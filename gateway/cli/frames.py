@@ -34,7 +34,8 @@ def show_frames(link: str, *, for_s: float, with_hex: bool, url: str) -> int:
 
     Raises `LinkError` when nothing listens at `url`, `NotAGateway` when it refuses, as for an unknown link.
     """
-    from gateway.terminal.watch import GatewayClient, interrupted_by_sigterm
+    from gateway.terminal.gateway_client import GatewayClient
+    from gateway.terminal.watch import interrupted_by_sigterm
 
     client = GatewayClient(url)
     try:

@@ -145,7 +145,7 @@ def _noted(pages: Iterator[HistoryAnswer], seen: set[str]) -> Iterator[HistoryAn
 def _unknown(url: str, tags: Sequence[str], seen: AbstractSet[str]) -> list[str]:
     """What was asked for that nothing is called, then or now: a line each."""
     from gateway.config.scalars import did_you_mean, shown
-    from gateway.terminal.watch import GatewayClient
+    from gateway.terminal.gateway_client import GatewayClient
 
     silent = [tag for tag in tags if not _is_among(tag, seen)]
     if not silent:

@@ -5,28 +5,24 @@ from __future__ import annotations
 import sys
 from collections.abc import Iterator, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any
 
 import click
 import msgspec
 
 from gateway.disk.state_directory import DOCUMENTS
-from gateway.features.documents.cli.queues import replay
+from gateway.terminal.hooks import collect
+from gateway.terminal.journal import EXIT_DAMAGED, parse_position, report_damage, size_text
 from gateway.terminal.text import echo
 
 if TYPE_CHECKING:
     from gateway.disk.filesystem import FileSystem
     from gateway.disk.record import Position
-    from gateway.features.documents.inspection import DocumentsView
-    from gateway.features.documents.records import StoredDocument
     from gateway.pipeline.journal.inspection import LaneView
     from gateway.pipeline.journal.reader import Record
 
-EXIT_DAMAGED: Final = 1
-LISTED_MAX: Final = 20
 
-
-@click.group(short_help="Show what a journal contains.", commands={"replay": replay})
+@click.group(short_help="Show what a journal contains.")
 def journal() -> None:
     """Show what the journal of a stopped or running gateway contains; send documents in it again."""
 
@@ -38,7 +34,7 @@ def journal() -> None:
 def journal_dump(directory: Path, device: str | None, after: str) -> None:
     """Print every record of the journal in DIR (a state directory) as a line of JSON; exit 1 if damaged."""
 
-    raise SystemExit(dump(directory, device=device, after=_position(after)))
+    raise SystemExit(dump(directory, device=device, after=parse_position(after)))
 
 
 @journal.command("stat", short_help="Show sizes and times, and how far each rule is.")
@@ -50,23 +46,6 @@ def journal_stat(directory: Path, is_verified: bool) -> None:  # noqa: FBT001 - 
     raise SystemExit(stat(directory, is_verified=is_verified))
 
 
-@journal.command("documents", short_help="Print every document of a journal, without its contents.")
-@click.argument("directory", type=click.Path(path_type=Path), metavar="DIR")
-@click.option("--after", metavar="EPOCH/NUMBER", default="0/0", help="Only documents after this one.")
-def journal_documents(directory: Path, after: str) -> None:
-    """Print each document in DIR (a state directory) as a line of JSON: what it is and which destinations it
-    waits for, without its contents; exit 1 if damaged."""
-
-    raise SystemExit(documents(directory, after=_position(after)))
-
-
-def _position(text: str) -> tuple[int, int]:
-    epoch, slash, number = text.partition("/")
-    if not (epoch.isdecimal() and number.isdecimal() and slash):
-        raise click.BadParameter(f"found {text!r}, expected EPOCH/NUMBER, for example 1700000000/41")
-    return int(epoch), int(number)
-
-
 def dump(directory: Path, *, device: str | None, after: Position) -> int:
     """One JSON object for each record, oldest first within its lane; 1 where something is damaged."""
     from gateway.disk.filesystem import RealFileSystem
@@ -74,8 +53,12 @@ def dump(directory: Path, *, device: str | None, after: Position) -> int:
 
     filesystem = RealFileSystem()
     found = journal_directory(directory)
-    if found.name == DOCUMENTS:  # asked for by its own directory: their contents are for nobody's screen
-        return documents(found.parent, after=after)
+    if found.name == DOCUMENTS:  # never print their contents: `gateway journal documents` lists them without
+        arguments = ["--after", "{}/{}".format(*after), "--", str(found.parent)]
+        command = journal.commands[DOCUMENTS]
+        with command.make_context(DOCUMENTS, arguments, click.get_current_context().parent) as context:
+            command.invoke(context)
+        return 0
     views = look(found, filesystem)
     out = sys.stdout.buffer
     for view in views:
@@ -83,7 +66,7 @@ def dump(directory: Path, *, device: str | None, after: Position) -> int:
             if device is None or record.batch.layout.device == device:
                 out.write(msgspec.json.encode(as_object(view.name, record)) + b"\n")
     out.flush()
-    return _say_damage([(view.name, view) for view in views])
+    return report_damage([(view.name, view) for view in views])
 
 
 def as_object(lane: str, record: Record) -> dict[str, Any]:
@@ -126,45 +109,6 @@ def as_object(lane: str, record: Record) -> dict[str, Any]:
     return said
 
 
-def documents(directory: Path, *, after: Position) -> int:
-    """One JSON object for each document, oldest first, without its contents; 1 where something is damaged."""
-    from gateway.disk.filesystem import RealFileSystem
-    from gateway.features.documents.inspection import look_at_documents
-    from gateway.pipeline.journal.inspection import journal_directory
-
-    filesystem = RealFileSystem()
-    view = look_at_documents(journal_directory(directory), filesystem)
-    if view is None:
-        return 0
-    out = sys.stdout.buffer
-    for stored, waiting in view.documents(after=after):
-        out.write(msgspec.json.encode(_without_contents(stored, waiting)) + b"\n")
-    out.flush()
-    return _say_damage([("documents", view.lane)])
-
-
-def _without_contents(stored: StoredDocument, waiting: Sequence[str]) -> dict[str, Any]:
-    """A document in the words of `documents`. What it was routed by may be a patient's, and is left out."""
-    from gateway.features.documents.records import id_text
-    from gateway.pipeline.views.source import rfc3339
-
-    document = stored.document
-    said: dict[str, Any] = {
-        "e": stored.position[0],
-        "n": stored.position[1],
-        "received": rfc3339(document.received_ns),
-        "id": id_text(stored.id),
-        "source": stored.source,
-        "type": document.type,
-        "label": stored.label,
-        "size": document.size_bytes,
-        "sha256": document.digest,
-        "for": stored.destinations,
-        "waiting": waiting,
-    }
-    return said | ({"note": stored.note} if stored.note else {})
-
-
 def _column(column: int | tuple[int, ...], tags: Sequence[str]) -> dict[str, int]:
     """What is not 0 of a column, by tag."""
     values = column if isinstance(column, tuple) else (column,) * len(tags)
@@ -174,34 +118,24 @@ def _column(column: int | tuple[int, ...], tags: Sequence[str]) -> dict[str, int
 def stat(directory: Path, *, is_verified: bool) -> int:
     """Lanes, segments, epochs, cursors; with `is_verified` every record is read. 1 where damaged."""
     from gateway.disk.filesystem import RealFileSystem
-    from gateway.features.documents.inspection import look_at_documents
     from gateway.pipeline.journal.inspection import journal_directory, look
 
     filesystem = RealFileSystem()
     found = journal_directory(directory)
     views = look(found, filesystem)
-    echo(f"{found}: {_size(sum(view.size_bytes for view in views))} in {len(views)} lanes")
+    echo(f"{found}: {size_text(sum(view.size_bytes for view in views))} in {len(views)} lanes")
     for view in views:
         for line in _lane(view, filesystem, is_verified=is_verified):
             echo(line)
     lanes = [(view.name, view) for view in views]
-    if (kept := look_at_documents(found, filesystem)) is not None:
-        for line in _documents(kept):
+    errors: list[str] = []
+    for part in collect(lambda hooks: hooks.journal_parts(found), errors.append):
+        for line in part.lines:
             echo(line)
-        lanes.append(("documents", kept.lane))
-    return _say_damage(lanes)
-
-
-def _documents(view: DocumentsView) -> Iterator[str]:
-    count, size = view.objects()
-    spool = f", {count} large objects with {_size(size)}" if count else ""
-    records = sum(segment.records for segment in view.lane.files)
-    yield f"documents: {records} records, {_size(view.lane.size_bytes)}{spool}"
-    for queue in view.queues():
-        held = "" if queue.held is None else f"; held: {queue.held}"
-        waits = f"{queue.waiting} wait, {_size(queue.waiting_bytes)}" if queue.waiting else "has everything"
-        lost = f", {queue.lost} lost" if queue.lost else ""
-        yield f"  for {queue.name}: {waits}{lost}{held} (as last saved)"
+        lanes.append((part.name, part.lane))
+    for error in errors:
+        echo(error, err=True)
+    return report_damage(lanes) or (EXIT_DAMAGED if errors else 0)
 
 
 def _lane(view: LaneView, filesystem: FileSystem, *, is_verified: bool) -> Iterator[str]:
@@ -216,7 +150,7 @@ def _lane(view: LaneView, filesystem: FileSystem, *, is_verified: bool) -> Itera
     ]
     files = "1 segment" if len(view.files) == 1 else f"{len(view.files)} segments"
     yield (
-        f"lane {view.name}: {records} records, {_size(view.size_bytes)} in {files}"
+        f"lane {view.name}: {records} records, {size_text(view.size_bytes)} in {files}"
         f" ({view.unsealed} not sealed)"
     )
     if times:
@@ -251,23 +185,5 @@ def _epochs(view: LaneView, filesystem: FileSystem) -> Iterator[str]:
         yield f"  epoch {epoch}: {count} records, numbers {first} to {last}{elsewhere}"
 
 
-def _say_damage(views: list[tuple[str, LaneView]]) -> int:
-    damage = [(name, one) for name, view in views for one in view.damage]
-    for lane, one in damage[:LISTED_MAX]:
-        echo(f"lane {lane}: damaged: {one}", err=True)
-    if len(damage) > LISTED_MAX:
-        echo(f"and {len(damage) - LISTED_MAX} more damaged places", err=True)
-    missing = [f"lane {name}: missing: {one}" for name, view in views for one in view.missing]
-    for line in missing[:LISTED_MAX]:
-        echo(line, err=True)
-    if len(missing) > LISTED_MAX:
-        echo(f"and {len(missing) - LISTED_MAX} more missing files", err=True)
-    return EXIT_DAMAGED if damage or missing else 0
-
-
 def _place(position: Position) -> str:
     return f"{position[0]}/{position[1]}" if position != (0, 0) else "none"
-
-
-def _size(count: int) -> str:
-    return f"{count / 1e6:.1f} MB" if count >= 100_000 else f"{count} bytes"

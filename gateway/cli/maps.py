@@ -1,4 +1,4 @@
-"""`gateway maps` and `gateway test-maps`: list, show and test device maps and document maps."""
+"""`gateway maps`: lists and shows device maps and document maps."""
 
 from __future__ import annotations
 
@@ -17,9 +17,8 @@ if TYPE_CHECKING:
     from gateway.config.maps import MapFile, Maps
     from gateway.config.site import TagSpec
     from gateway.pipeline.maps.coverage import MapCoverage
-    from gateway.pipeline.maps.trial import Trial
 
-_MAPS_CONFIG: Final = click.option(
+CONFIG_OPTION: Final = click.option(
     "--config",
     type=click.Path(path_type=Path),
     metavar="DIR",
@@ -31,7 +30,7 @@ _EXAMPLES: Final = {"document": "from a source", "computed": "computed"}
 @click.command("maps", short_help="List the device maps that `use:` takes.")
 @click.argument("name", required=False)
 @click.argument("files", metavar="[FILE]...", nargs=-1, type=click.Path(dir_okay=False, path_type=Path))
-@_MAPS_CONFIG
+@CONFIG_OPTION
 def maps_(name: str | None, files: tuple[Path, ...], config: Path | None) -> None:
     """List the device maps that `use:` takes, or show the device map or document map called NAME.
 
@@ -50,18 +49,6 @@ def maps_(name: str | None, files: tuple[Path, ...], config: Path | None) -> Non
         print_map(name, where)
 
 
-@click.command("test-maps", short_help="Run the test cases of maps and of a configuration.")
-@click.argument("names", metavar="[DIR|NAME|FILE.yaml]...", nargs=-1)
-@_MAPS_CONFIG
-def test_maps(names: tuple[str, ...], config: Path | None) -> None:
-    """Run the test cases of a configuration (without devices and brokers), of a map, or of a single file.
-
-    Default: all maps, and the configuration in this directory. The exit code is 1 if a case fails.
-    """
-
-    raise SystemExit(check_cases(names, configuration(config)))
-
-
 def print_maps(config: Path) -> None:
     """One line for each map that the configuration in `config` can use."""
     from rich.table import Table
@@ -70,7 +57,7 @@ def print_maps(config: Path) -> None:
     from gateway.pipeline.maps.trial import try_map
     from gateway.terminal.console import Console
 
-    maps = _maps(config)
+    maps = available_maps(config)
     table = Table(box=None, pad_edge=False, header_style="bold")
     table.add_column("name", no_wrap=True, min_width=max(map(len, maps.paths), default=0))
     for title in ("tags", "writable", "cases"):
@@ -102,7 +89,7 @@ def print_maps(config: Path) -> None:
 
 def is_device_map(name: str, config: Path) -> bool:
     """Return whether a device map has this name."""
-    return name in _maps(config).paths
+    return name in available_maps(config).paths
 
 
 def print_map(name: str, config: Path) -> None:
@@ -112,7 +99,7 @@ def print_map(name: str, config: Path) -> None:
     from gateway.pipeline.maps.trial import try_map
     from gateway.terminal.console import Console
 
-    trial = try_map(_named(name, config))
+    trial = try_map(load_named(name, config))
     one = trial.map
     echo(f"{one.name}: {one.about.maker} {one.about.model}")
     echo(f"file     {one.path}")
@@ -142,67 +129,8 @@ def print_map(name: str, config: Path) -> None:
     Console().print(table)
 
 
-def check_cases(names: Sequence[str], config: Path) -> int:
-    """Run the cases of the sites, maps and files named, else of all maps and `config`; 1 where one fails."""
-    from gateway.config.cases import DIRECTORY, case_files
-    from gateway.config.document_maps import DocumentMaps
-    from gateway.config.documents import is_document_map
-    from gateway.config.files import MAIN_FILE
-    from gateway.config.maps import OWN_DIRECTORY
-    from gateway.pipeline.maps.document_cases import check_document_map
-    from gateway.pipeline.maps.site_cases import check_site
-    from gateway.pipeline.plan.kinds import kinds
-
-    documents = DocumentMaps(config, kinds().maps).paths
-    if not names:
-        failed = _check_maps((), config) + sum(map(check_document_map, documents.values()))
-        return 1 if failed + (check_site(config) if case_files(config) else 0) else 0
-    failed = 0
-    for name in names:
-        path = Path(name)
-        if (path / MAIN_FILE).is_file():
-            own = sorted((path / OWN_DIRECTORY).glob("*.yaml"))
-            failed += _check_maps([str(one) for one in own], path) if own else 0
-            failed += sum(map(check_document_map, DocumentMaps(path, ()).paths.values()))
-            failed += check_site(path)
-        elif path.parent.name == DIRECTORY:
-            failed += check_site(path.parent.parent, [path])
-        elif name in documents or is_document_map(path):
-            failed += check_document_map(documents.get(name, path))
-        else:
-            failed += _check_maps([name], config)
-    return 1 if failed else 0
-
-
-def _check_maps(names: Sequence[str], config: Path) -> int:
-    """How many cases do not hold."""
-    from gateway.config.maps import load_map
-    from gateway.pipeline.maps.difference import summary_line
-    from gateway.pipeline.maps.trial import run_cases, try_map, untested
-
-    maps = _maps(config)
-    files = [_named(name, config) for name in names] or [load_map(path) for path in maps.paths.values()]
-    failed = 0
-    for one in files:
-        trial = try_map(one)
-        faults = run_cases(trial)
-        missing = untested(trial)
-        failed += len(faults)
-        echo(f"{one.name}: {summary_line(len(one.cases), len(faults))}, {_missing(trial, missing)}")
-        for fault in faults:
-            echo(f"  {fault}")
-    return failed
-
-
-def _missing(trial: Trial, missing: Sequence[str]) -> str:
-    total = len(trial.device.tags)
-    if not missing:
-        return f"all {total} tags in them"
-    more = " …" if len(missing) > 5 else ""
-    return f"{total - len(missing)} of {total} tags in them; not {', '.join(missing[:5])}{more}"
-
-
-def _maps(config: Path) -> Maps:
+def available_maps(config: Path) -> Maps:
+    """Return the shipped device maps and those of the configuration."""
     from gateway.config.files import MAIN_FILE
     from gateway.config.maps import Maps
     from gateway.pipeline.plan.kinds import kinds
@@ -210,12 +138,13 @@ def _maps(config: Path) -> Maps:
     return Maps.of_site(config / MAIN_FILE if config.is_dir() else config, kinds().maps)
 
 
-def _named(name: str, config: Path) -> MapFile:
+def load_named(name: str, config: Path) -> MapFile:
+    """Load a device map by its name or path. Raises `GatewayError`."""
     from gateway.config.maps import load_map
 
     if name.endswith(".yaml"):
         return load_map(Path(name))
-    maps = _maps(config)
+    maps = available_maps(config)
     path = maps.paths.get(name)
     if path is None:
         raise GatewayError(f"no map '{name}'{maps.near(name)}; `gateway maps` lists them")
@@ -347,11 +276,12 @@ def _paths(config: Path) -> dict[str, Path]:
 
 def _systems(config: Path) -> dict[str, str]:
     """Return `documents.systems` of the configuration, if there is one."""
+    from gateway.config.document_models import DocumentsSpec
     from gateway.config.files import MAIN_FILE
     from gateway.config.load import load
     from gateway.pipeline.plan.kinds import kinds
 
     if not (config / MAIN_FILE if config.is_dir() else config).is_file():
         return {}
-    documents = load(config, kinds()).documents
+    documents = load(config, kinds()).section(DocumentsSpec)
     return {} if documents is None else dict(documents.systems)

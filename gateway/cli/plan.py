@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 import click
 
 from gateway.core.figures import size
+from gateway.terminal.hooks import collect
 from gateway.terminal.parameters import config_argument, parse_duration_ns
 from gateway.terminal.text import echo
 
@@ -15,7 +16,7 @@ if TYPE_CHECKING:
     from rich.table import Table
 
     from gateway.pipeline.plan.compiled import Compiled
-    from gateway.pipeline.plan.costs import LinkCost
+    from gateway.pipeline.plan.costs import ClassCost, LinkCost
     from gateway.pipeline.plan.data import RuleData
     from gateway.terminal.console import Console
 
@@ -38,13 +39,13 @@ def plan(config: Path, answer_time: str, share: str, card: str, endurance: str |
     from gateway.cli.wear_report import StorageMedium, print_wear
     from gateway.config.load import load
     from gateway.pipeline.plan.compiled import compile_site
-    from gateway.pipeline.plan.costs import link_costs, print_plan
+    from gateway.pipeline.plan.costs import link_costs
     from gateway.pipeline.plan.kinds import kinds
 
     compiled, answer_ns = compile_site(load(config, kinds())), parse_duration_ns(answer_time)
     life = None if endurance is None else _size(endurance.upper().removesuffix("W"))
     costs = link_costs(compiled, answer_ns=answer_ns)
-    print_plan(compiled, answer_ns=answer_ns)
+    print_plan(compiled, costs, answer_ns=answer_ns)
     print_data(compiled, costs, share=_share(share))
     print_wear(
         compiled,
@@ -74,6 +75,84 @@ def _share(text: str) -> float:
     if not (text.endswith("%") and 0 < share <= 1):
         raise click.BadParameter(f"found {text!r}, expected a share such as 10%")
     return share
+
+
+def print_plan(compiled: Compiled, costs: list[LinkCost], *, answer_ns: int) -> None:
+    """Print the table of the links, a line for each other part, and a warning for each overloaded link."""
+    from rich.table import Table
+
+    from gateway.pipeline.plan.bridges import bridge_lines
+    from gateway.pipeline.plan.costs import WARN_ABOVE, report_lines, server_lines, uplink_lines
+    from gateway.pipeline.plan.history_plan import history_lines
+    from gateway.terminal.console import Console
+
+    console = Console()
+    table = Table(box=None, pad_edge=False, header_style="bold")
+    for title in ("link", "scan", "every"):
+        table.add_column(title, no_wrap=True)
+    for title in ("devices", "req/scan", "registers/req", "req/s", "kB/s", "busy"):
+        table.add_column(title, justify="right", no_wrap=True)
+    for link in costs:
+        for index, scan in enumerate(link.classes):
+            table.add_row(
+                link.name if not index else "",
+                scan.name,
+                _period(scan.every_ns),
+                str(scan.devices),
+                str(scan.requests),
+                _per_request(scan),
+                f"{scan.requests_per_s:.1f}" if scan.every_ns else "maximum",
+                f"{scan.bytes_per_s / 1000:.1f}" if scan.every_ns else "",
+                _busy(link) if not index else "",
+            )
+    if costs:
+        console.print(table)
+        console.print(
+            f"busy: share of the time with a request in progress, if one takes {answer_ns / 1e6:g} ms "
+            "(--answer-time), plus the frames on serial lines",
+            style="dim",
+            highlight=False,
+        )
+    for line in (
+        *report_lines(compiled),
+        *server_lines(compiled),
+        *uplink_lines(compiled),
+        *bridge_lines(compiled),
+        *history_lines(compiled),
+        *collect(lambda hooks: hooks.plan_lines(compiled)),
+    ):
+        echo(line)
+    for link in costs:
+        if link.utilisation > WARN_ABOVE and not link.is_continuous:
+            echo(
+                f"warning: {link.name} ({link.peer}) is {link.utilisation:.0%} busy, above {WARN_ABOVE:.0%}: "
+                f"scans will be late; scan less often, read larger blocks (max_hole), or {link.remedy}"
+            )
+
+
+def _per_request(scan: ClassCost) -> str:
+    if not scan.requests:
+        return "0"
+    parts = []
+    if scan.registers:
+        parts.append(f"{scan.registers / scan.requests:.1f}")
+    if scan.bits:
+        parts.append(f"{scan.bits / scan.requests:.1f} bits")
+    return " + ".join(parts)
+
+
+def _busy(link: LinkCost) -> str:
+    return "100%" if link.is_continuous else f"{link.utilisation:.1%}"
+
+
+def _period(duration_ns: int) -> str:
+    """Format a scan period as the configuration does."""
+    if not duration_ns:
+        return "continuous"
+    for unit, unit_ns in (("h", 3600 * 10**9), ("m", 60 * 10**9), ("s", 10**9), ("ms", 10**6)):
+        if duration_ns % unit_ns == 0:
+            return f"{duration_ns // unit_ns}{unit}"
+    return f"{duration_ns / 1e6:g}ms"
 
 
 def print_data(

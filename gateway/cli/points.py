@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import sys
 from pathlib import Path
 
 import click
 
+from gateway.core.errors import GatewayError
 from gateway.terminal.parameters import config_argument
+from gateway.terminal.text import echo
 
 
 @click.command(short_help="Write the signal list of a configuration.")
@@ -25,6 +28,29 @@ from gateway.terminal.parameters import config_argument
 def points(config: Path, form: str, out: Path | None) -> None:
     """Write the signal list of the configuration in DIR: each tag with its description, its source, and its
     address on each server."""
-    from gateway.pipeline.plan.signal_list import write_signal_list
+    from gateway.config.found_tags import origins
+    from gateway.config.load import load
+    from gateway.pipeline.plan.compiled import compile_site
+    from gateway.pipeline.plan.kinds import kinds
+    from gateway.pipeline.plan.signal_list import signal_list
+    from gateway.pipeline.plan.spreadsheet import csv_table, workbook
 
-    write_signal_list(config, form=form, out=out)
+    site = load(config, kinds())
+    compiled = compile_site(site)
+    signals = signal_list(site, {point.name: point for layout in compiled.shown for point in layout.points})
+    if form == "csv":
+        data = csv_table(signals.heads, signals.rows)
+    elif out is None and sys.stdout.isatty():
+        raise GatewayError("a workbook is no text for a terminal: --out points.xlsx writes it to a file")
+    else:
+        data = workbook("signals", signals.heads, signals.rows)
+    for line in origins(site.devices.values()):
+        echo(line, err=True)
+    if out is None:
+        sys.stdout.buffer.write(data)
+        return
+    try:
+        out.write_bytes(data)
+    except OSError as error:
+        raise GatewayError(f"{out}: {error.strerror or error}") from error
+    echo(f"wrote {out}: {len(signals.rows)} rows", err=True)

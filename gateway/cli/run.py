@@ -6,13 +6,12 @@ import faulthandler
 import logging
 import os
 import sys
+from functools import partial
 from pathlib import Path
 
 import click
 
 from gateway.disk.state_directory import (
-    INTENT,
-    RESTORE_REQUEST,
     configuration_change,
     state_directory,
 )
@@ -50,15 +49,7 @@ def run(config: Path, state: Path | None, log_level: str) -> None:
     set_up_logs(level=log_level.upper())
     faulthandler.enable(2)  # the watchdog ends us with SIGABRT: the log then shows where each thread was
     home = state or state_directory()
-    if (home / INTENT).exists():
-        from gateway.features.backup.swap import finish_if_begun
-
-        if (intent := finish_if_begun(home)) is not None:
-            logging.getLogger("gateway").warning("a restore is finished", extra={"backup": intent.backup})
-    if (home / RESTORE_REQUEST).exists():
-        from gateway.features.backup.restore_at_start import restore_at_start
-
-        restore_at_start(config, home)
+    _run_requested_steps(config, home)
     startup = None
     if configuration_change(home).exists():
         from gateway.change.startup import prepare_start
@@ -94,6 +85,17 @@ def run(config: Path, state: Path | None, log_level: str) -> None:
     if code:
         fall_back(f"exit status {code}: see the log")
     raise SystemExit(code)
+
+
+def _run_requested_steps(config: Path, state: Path) -> None:
+    """Call each `Feature.before_start` whose file exists. An error ends the start: the state may be unfit."""
+    from gateway.config.features import features
+    from gateway.config.packages import loaded
+
+    for feature in features().usable:
+        for file, reference in feature.declared.before_start.items():
+            if (state / file).exists():
+                loaded(f"feature {feature.name}", partial(feature.load, reference))(config, state)
 
 
 def _start_again() -> None:

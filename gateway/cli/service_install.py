@@ -20,8 +20,7 @@ import msgspec
 import gateway
 from gateway.config.credentials import FOLDER
 from gateway.core.errors import GatewayError
-from gateway.fleet.locations import INSTALLED_PROGRAMS as PROGRAMS
-from gateway.fleet.locations import Locations
+from gateway.terminal.hooks import collect
 
 NAME: Final = "edge-gateway"
 UNIT: Final = f"{NAME}.service"
@@ -41,6 +40,7 @@ UNIT_FILE: Final = Path("/etc/systemd/system") / UNIT
 PACKAGED_UNIT: Final = Path("/usr/lib/systemd/system") / UNIT
 USER_FILE: Final = Path("/etc/sysusers.d") / f"{NAME}.conf"
 STATE: Final = Path("/var/lib") / NAME
+PROGRAMS: Final = Path("/opt") / NAME
 COMMAND_S: Final = 120.0  # a start may wait for the network; TimeoutStartSec of the unit is longer on purpose
 CONSOLE_STATE: Final = Path("/var/lib") / f"{NAME}-console"
 STORAGE_STATE: Final = Path("/var/lib") / f"{NAME}-storage"
@@ -222,20 +222,15 @@ def uninstall_steps(host: HostSystem, *, is_purge: bool) -> list[Step]:
                 "values that were not delivered, cursors, objects and the audit file go",
                 remove=(STATE, CONSOLE_STATE, STORAGE_STATE),
             ),
-            Step("so does what came from the fleet", remove=_of_fleet(host)),
+            Step(
+                "so does what came from the fleet",
+                remove=tuple(collect(lambda hooks: hooks.installed_files(host.root))),
+            ),
             Step("the console's user goes", command=("userdel", f"{NAME}-console")),
             Step("that of the storage platform goes", command=("userdel", f"{NAME}-storage")),
             Step("the gateway's user goes", command=("userdel", NAME), remove=(USER_FILE,)),
         ]
     return steps
-
-
-def _of_fleet(host: HostSystem) -> tuple[Path, ...]:
-    """The folder of programs goes too, unless it has more, such as the virtual environment itself."""
-    places = Locations()
-    ours = (places.store, places.unpacked, places.firmware)
-    has_more = any(PROGRAMS / path.name not in ours for path in host.at(PROGRAMS).glob("*"))
-    return (places.updates, *(ours if has_more else (PROGRAMS,)))
 
 
 def problems(program: Path, config: Path, host: HostSystem) -> list[str]:

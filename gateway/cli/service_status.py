@@ -22,9 +22,8 @@ from gateway.cli.service_install import (
     Answer,
     HostSystem,
 )
-from gateway.disk.state_directory import CONSOLE, INSTALLED_CONFIG, INSTALLED_RUNTIME
-from gateway.fleet.locations import INSTALLED_PROGRAMS as PROGRAMS
-from gateway.fleet.locations import Locations
+from gateway.disk.state_directory import CONSOLE, INSTALLED_CONFIG, INSTALLED_RUNTIME, INSTALLED_UPDATES
+from gateway.terminal.hooks import collect
 from gateway.terminal.parameters import EXIT_CONFIG
 
 # The package's postinst creates it, and systemd removes it when the service stops.
@@ -91,7 +90,7 @@ def _failures(unit: str, properties: dict[str, str]) -> list[Finding]:
 
 def _read_only(host: HostSystem) -> list[Finding]:
     """Report state directories on a read-only file system: their services fail whenever they write."""
-    directories = (STATE, CONSOLE_STATE, STORAGE_STATE, Locations().updates)
+    directories = (STATE, CONSOLE_STATE, STORAGE_STATE, INSTALLED_UPDATES)
     return [
         Finding(
             f"{path} is on a read-only file system",
@@ -120,20 +119,19 @@ def _outdated(host: HostSystem) -> list[Finding]:
 
 
 def _look_at_fleet(host: HostSystem) -> Report:
-    """Report on the fleet's units. A fleet server need not be a member, and then has no releases."""
+    """Report on the units that install updates, and add the reports of features."""
     units = {unit: _show(host, unit) for unit in (*FLEET_UNITS, ENROL_UNIT)}
     running = [
         _short_name(unit) for unit, properties in units.items() if properties.get("ActiveState") in _UP
     ]
     findings = [finding for unit, properties in units.items() for finding in _failures(unit, properties)]
     lines = [("fleet", f"running: {', '.join(running) or 'nothing'}")]
-    if host.at(Locations().updates).exists():
-        from gateway.fleet.releases.overview import overview
-
-        releases = overview(Locations(programs=host.at(PROGRAMS)))
-        lines[:0] = releases.lines
-        findings[:0] = [Finding(*finding) for finding in releases.findings]
-    elif not running and not findings:
+    errors: list[str] = []
+    reports = collect(lambda hooks: hooks.service_reports(host.root), errors.append)
+    lines[:0] = [line for report in reports for line in report.lines]
+    findings[:0] = [Finding(*finding) for report in reports for finding in report.findings]
+    findings += [Finding(error, f"journalctl -u {NAME} -p err -n 20 --no-pager") for error in errors]
+    if not (reports or running or findings):
         return Report((), ())
     return Report(tuple(f"  {heading:<9} {text}" for heading, text in lines), tuple(findings))
 

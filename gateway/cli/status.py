@@ -152,7 +152,7 @@ def _is_quiet_service(component: ComponentStatus) -> bool:
 
 
 def _fetch(url: str) -> StatusReport:
-    from gateway.terminal.watch import GatewayClient
+    from gateway.terminal.gateway_client import GatewayClient
 
     try:
         client = GatewayClient(url, timeout_s=TIMEOUT_S)

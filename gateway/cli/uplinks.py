@@ -148,8 +148,8 @@ def _fitted(past: Sequence[LineInterval], width: int) -> list[LineInterval]:
 def show_uplinks(url: str, *, as_json: bool) -> None:
     """Ask the gateway at `url` and print. Raises `GatewayError` where it does not answer."""
     from gateway.terminal.console import Console
+    from gateway.terminal.gateway_client import GatewayClient
     from gateway.terminal.table import glyphs_for
-    from gateway.terminal.watch import GatewayClient
 
     console = Console()
     client = GatewayClient(url)

@@ -1,21 +1,26 @@
-"""`gateway watch`."""
+"""`gateway watch`: a live table of a running gateway."""
 
 from __future__ import annotations
 
-from typing import get_args
-
 import click
 
-from gateway.terminal.options import PageName
+from gateway.terminal.hooks import watch_pages
 from gateway.terminal.url_option import url_option
 
 
-@click.command(short_help="Show a live table of links, tags and uplinks.")
-@click.argument("page", type=click.Choice([*get_args(PageName)]), default="tags")
-@url_option
-def watch(page: PageName, url: str) -> None:
-    """Show a live table of the links, tags and uplinks of a running gateway. Or, with `links`, `alarms` or
-    `cluster`, all that there is to say about these."""
-    from gateway.terminal.watch import watch as watch_gateway
+def watch_command() -> click.Command:
+    """Build the command with the pages of the installed features."""
 
-    raise SystemExit(watch_gateway(url, page=page))
+    @click.command(short_help="Show a live table of links, tags and uplinks.")
+    @click.argument(
+        "page", type=click.Choice(list(dict.fromkeys(["tags", "links", *watch_pages()]))), default="tags"
+    )
+    @url_option
+    def watch(page: str, url: str) -> None:
+        """Show a live table of the links, tags and uplinks of a running gateway. The other pages, such as
+        `links`, show all details of one subject."""
+        from gateway.terminal.watch import watch as watch_gateway
+
+        raise SystemExit(watch_gateway(url, page=page))
+
+    return watch

@@ -8,7 +8,7 @@ needs it. An installed package adds a feature with an entry point in the group `
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Final
+from typing import Final, Literal, TypeAlias
 
 import msgspec
 
@@ -36,6 +36,19 @@ class Files(msgspec.Struct, frozen=True, kw_only=True):
     reset: str = ""
 
 
+Heading: TypeAlias = Literal[
+    "set up", "run", "inspect", "operate", "commission", "hospital", "several gateways"
+]
+"""The sections of `gateway --help`, in order."""
+
+
+class CliCommand(msgspec.Struct, frozen=True):
+    """A command of `gateway`. `gateway --help` imports its module: keep slow imports inside functions."""
+
+    reference: str  # a `click.Command`
+    heading: Heading = "operate"  # not used for a subcommand
+
+
 class Feature(msgspec.Struct, frozen=True, kw_only=True):
     """The parts of one feature. Each is optional."""
 
@@ -45,6 +58,10 @@ class Feature(msgspec.Struct, frozen=True, kw_only=True):
     compile: str = ""
     services: tuple[str, ...] = ()
     routes: tuple[str, ...] = ()
-    commands: Mapping[str, str] = {}
+    commands: Mapping[str, CliCommand] = {}  # by name; "journal replay" adds a subcommand to another group
+    command_hooks: str = ""  # a subclass of `gateway.terminal.hooks.CommandHooks`
+    # `(config: Path, state: Path) -> None`, by the name of a file in the state directory. While that file
+    # exists, `gateway run` calls the function before it reads anything. An exception ends the start.
+    before_start: Mapping[str, str] = {}
     pages: tuple[str, ...] = ()  # each a tuple of `gateway.console.page.Page` and `Panel`
     files: Files = Files()

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from gateway.core.feature import Feature, Files
+from gateway.core.feature import CliCommand, Feature, Files
 
 FEATURE: Final = Feature(
     contract=1,
@@ -19,4 +19,6 @@ FEATURE: Final = Feature(
         lacking="files:lacking",
         reset="files:reset",
     ),
+    commands={"fleet": CliCommand("cli.group:fleet", "several gateways")},
+    command_hooks="cli.hooks:Hooks",
 )

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any, Final, Literal, TypeAlias
+from typing import Any, Final
 
 import click
 
@@ -51,7 +51,3 @@ FILE: Final = click.Path(path_type=Path, dir_okay=False)
 
 class PlaceOption(click.Option):
     """Says where a device is, for a tool that can also take a link of a configuration."""
-
-
-PageName: TypeAlias = Literal["tags", "links", "alarms", "cluster"]
-"""Of `gateway watch`."""

@@ -1,4 +1,4 @@
-"""The pages of `gateway watch` besides its tags: links, alarms, cluster. Pure drawing, worst first."""
+"""Draws a page of `gateway watch` other than the tags, and builds the page of the links, worst first."""
 
 from __future__ import annotations
 
@@ -6,35 +6,17 @@ import time
 from collections.abc import Callable, Sequence
 from typing import Final
 
-import msgspec
 from rich.console import Console, ConsoleOptions, Group, RenderResult
 from rich.segment import Segment
 from rich.table import Table
 from rich.text import Text
 
 from gateway.core.figures import count, duration, rate
-from gateway.features.alarms.api import AlarmList, AlarmView
 from gateway.pipeline.views.source import LinkStatus, Status
+from gateway.terminal.hooks import Page, Row
 from gateway.terminal.table import UNICODE, Glyphs, ascii_text
 
 _STYLES: Final = {"bad": "bold red", "warning": "yellow", "good": "", "silenced": "dim"}
-_PRIORITIES: Final = {"urgent": "bad", "high": "bad"}
-
-
-class Row(msgspec.Struct, frozen=True):
-    """One line of a page."""
-
-    cells: tuple[str, ...]
-    level: str = "good"
-
-
-class Page(msgspec.Struct, frozen=True):
-    """What there is to see. The last column takes the room that is left."""
-
-    head: str
-    columns: tuple[str, ...]
-    rows: tuple[Row, ...]
-    nothing: str  # said where there are no rows
 
 
 class PageView:
@@ -140,46 +122,3 @@ def _link(link: LinkStatus) -> Sequence[Row]:
         failures = count(device.failures_total)
         rows.append(Row((f"  {device.name}", device.state, "", "", "", "", failures, device.reason), level))
     return rows
-
-
-def alarms_page(status: Status, found: AlarmList) -> Page:
-    """As `gateway alarms` lists them."""
-    columns = ("priority", "since", "state", "alarm", "value", "")
-    heard, silenced = found.parts()
-    rows = [_alarm(one, _PRIORITIES.get(one.priority, "warning")) for one in heard]
-    rows += [_alarm(one, "silenced") for one in silenced]
-    alarms = "1 alarm" if len(heard) == 1 else f"{len(heard)} alarms"
-    waiting = sum(not one.acknowledged for one in heard)
-    head = f"{status.gateway}  {alarms}, {waiting} not acknowledged, {len(silenced)} silenced"
-    if found.flood:
-        head += "  A flood of alarms: look at the urgent ones first."
-    return Page(head, columns, tuple(rows), "no alarms")
-
-
-def _alarm(one: AlarmView, level: str) -> Row:
-    return Row((one.priority, one.since, one.state, one.name, one.value_text(), one.notes()), level)
-
-
-def cluster_page(status: Status) -> Page:
-    """The members as this gateway sees them."""
-    cluster = status.cluster
-    if cluster is None:
-        return Page(status.gateway, (), (), "this gateway is in no cluster")
-    rows = []
-    for member in cluster.members:
-        is_own = member.number == cluster.member
-        does = (
-            "leads"
-            if member.number == cluster.leader
-            else "follows"
-            if member.is_connected
-            else "not reached"
-        )
-        where = f"{member.address}  (this gateway)" if is_own else member.address
-        level = "good" if member.is_connected else "bad"
-        rows.append(Row((str(member.number), does, member.role, where, member.trouble), level))
-    leads = f"member {cluster.leader} leads" if cluster.leader else cluster.reason or "nobody leads"
-    may_fail = f"{cluster.survives} may fail" if cluster.survives else "none may fail"
-    head = f"{cluster.name}  {leads}, {may_fail}  {count(cluster.keys)} keys, revision {cluster.revision}"
-    rows.sort(key=lambda row: row.level == "good")
-    return Page(head, ("member", "state", "role", "address", ""), tuple(rows), "no members")

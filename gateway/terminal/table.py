@@ -18,7 +18,6 @@ from rich.text import Text
 from gateway.core.figures import count, duration, rate, size
 from gateway.pipeline.bridges.status import BridgeStatus
 from gateway.pipeline.views.source import (
-    ClusterView,
     LinkStatus,
     Points,
     PointView,
@@ -26,6 +25,7 @@ from gateway.pipeline.views.source import (
     Status,
     UplinkStatus,
 )
+from gateway.terminal.hooks import ConnectionLine, NoticeLine, collect
 
 CHANGE_SHOWN_NS: Final = 700_000_000
 STALE_AGE_S: Final = 10.0  # older ages stand out; slow scans are older than fast ones and still fine
@@ -307,8 +307,10 @@ class TableView:
         connections += [(server.state == "up", self._server(server)) for server in status.servers]
         connections += [(uplink.state == "up", self._uplink(uplink)) for uplink in status.uplinks]
         connections += [(not bridge.trouble, self._bridge(bridge)) for bridge in status.bridges]
-        if status.cluster is not None:
-            connections.append((bool(status.cluster.leader), self._cluster(status.cluster)))
+        added = _feature_lines(status)
+        connections += [
+            (line.is_up, self._connection(line)) for line in added if isinstance(line, ConnectionLine)
+        ]
         notices = [
             _line(
                 "notice",
@@ -320,7 +322,12 @@ class TableView:
         health = [(reason, "bold red") for reason in status.health.reasons]
         health += [(warning, "yellow") for warning in _other_warnings(status)]
         notices = [*(_line("health", Text(text, style=style)) for text, style in health), *notices]
-        notices = [*_alarms(status), *_shadows(status), *_held(status), *notices]
+        alerts = [
+            _line(line.title, Text(line.text, style=line.style))
+            for line in added
+            if isinstance(line, NoticeLine)
+        ]
+        notices = [*alerts, *_held(status), *notices]
         events = self._events[-(EVENTS_MAX if lines_max > EVENTS_MAX + 3 else 1) :]
         room = max(lines_max - len(notices) - len(events) - 1, 2)
         lines = self._fitting(connections, room)
@@ -378,19 +385,13 @@ class TableView:
         text.append(f"  {count(written)} written")
         return _line("bridge", text)
 
-    def _cluster(self, cluster: ClusterView) -> Text:
-        own = "leads" if cluster.leader == cluster.member else cluster.state
-        state = "down" if cluster.state == "stopped" or not cluster.leader else "up"
-        reached = sum(member.is_connected for member in cluster.members)
-        where = f"{reached} of {len(cluster.members)} members reached"
-        text = self._state(cluster.name, state, where, cluster.reason or "nobody leads")
-        if state == "up":
-            text.append(f"  member {cluster.member} {own}  {count(cluster.keys)} keys")
-            if cluster.leader != cluster.member:
-                text.append(f"  member {cluster.leader} leads")
-        if not cluster.survives:
-            text.append("  no member may fail", style="yellow")
-        return _line("cluster", text)
+    def _connection(self, line: ConnectionLine) -> Text:
+        text = self._state(line.name, "up" if line.is_up else "down", line.peer, line.reason)
+        if line.details:
+            text.append(f"  {line.details}")
+        if line.warning:
+            text.append(f"  {line.warning}", style="yellow")
+        return _line(line.title, text)
 
     def _uplink(self, uplink: UplinkStatus) -> Text:
         text = self._state(uplink.name, uplink.state, uplink.peer, uplink.reason)
@@ -455,25 +456,11 @@ def _held(status: Status) -> list[Text]:
     return [_line("held", Text(f"{status.interventions[-1].said()}{more}", style="yellow"))]
 
 
-def _alarms(status: Status) -> list[Text]:
-    """How many wait for somebody."""
-    found = status.services.get("alarms") if isinstance(status.services, dict) else None
-    if found is None:
-        return []
-    from gateway.features.alarms.api import AlarmCounts  # for sites that have them
-
-    counts = msgspec.convert(msgspec.to_builtins(found), AlarmCounts)
-    text = Text(f"{counts.said()}: gateway alarms", style="bold red" if counts.urgent else "yellow")
-    return [_line("alarms", text)] if counts.said() else []
-
-
-def _shadows(status: Status) -> list[Text]:
-    """Wanted values that devices do not show."""
-    found = status.services.get("sync") if isinstance(status.services, dict) else None
-    count = 0 if found is None else msgspec.to_builtins(found)["differing"]
-    values = "wanted value is" if count == 1 else "wanted values are"
-    text = Text(f"{count} {values} not there: gateway shadow --delta", style="yellow")
-    return [_line("shadow", text)] if count else []
+def _feature_lines(status: Status) -> list[NoticeLine | ConnectionLine]:
+    """Return the lines of features. A feature that fails gets a line that says so."""
+    errors: list[str] = []
+    lines = collect(lambda hooks: hooks.watch_lines(status), errors.append)
+    return [*lines, *(NoticeLine("feature", error, "bold red") for error in errors)]
 
 
 def _age_s(time: str, now: str) -> float:

@@ -6,141 +6,26 @@ import contextlib
 import signal
 import time
 from collections.abc import Callable, Iterator
-from http import HTTPStatus
-from typing import Final, Protocol, TypeVar
-from urllib.parse import quote, urlencode
+from typing import Final, Protocol
 
-import msgspec
 from rich.console import Console as RichConsole
 from rich.console import ConsoleOptions, RenderResult
 from rich.live import Live
 
-from gateway.aio.http.blocking import REQUEST_ERRORS, Reply, describe
-from gateway.api.answers import Refusal
-from gateway.api.lines import PATH as LINES_PATH
-from gateway.core.errors import GatewayError, LinkError
-from gateway.features.alarms.api import PATH as ALARMS_PATH
-from gateway.features.alarms.api import AlarmList
-from gateway.features.explain.api import PATH as EXPLAIN_PATH
-from gateway.features.explain.api import Explanation, Question
-from gateway.features.forecasts.api import PATH as ANALYZE_PATH
-from gateway.features.forecasts.api import Advice
-from gateway.pipeline.views.lines import LineList
-from gateway.pipeline.views.source import Frames, Health, Points, Status
+from gateway.core.errors import LinkError
 from gateway.terminal.console import Console
 from gateway.terminal.default_url import DEFAULT_URL
-from gateway.terminal.http_client import NotAGateway, open_connection
-from gateway.terminal.options import PageName
-from gateway.terminal.pages import PageView, alarms_page, cluster_page, links_page
+from gateway.terminal.gateway_client import GatewayClient
+from gateway.terminal.hooks import PageReader, watch_pages
+from gateway.terminal.http_client import NotAGateway
+from gateway.terminal.pages import PageView, links_page
 from gateway.terminal.table import Glyphs, TableView, glyphs_for
 
-ANSWER_TIMEOUT_S: Final = 2.0
 LOOK_S: Final = 0.25
 PAGE_LOOK_S: Final = 1.0
 POINTS_PER_S_MAX: Final = 4000  # asked of the gateway: 10,000 points are looked at every 2.5 s
 PLAIN_INTERVAL_S: Final = 5.0
 PLAIN_LINES_MAX: Final = 40
-
-T = TypeVar("T")
-
-
-class Refused(NotAGateway):
-    """It answers, and not what was asked for."""
-
-    def __init__(self, what: str, code: int, reason: str) -> None:
-        super().__init__(f"{what}: answered {code}, expected 200: {reason}")
-        self.code: Final = code
-        self.reason: Final = reason
-
-
-class GatewayClient:
-    """Reads the HTTP service of one gateway over one kept connection."""
-
-    def __init__(self, url: str, *, timeout_s: float = ANSWER_TIMEOUT_S) -> None:
-        """Raises `NotAGateway` when `url` is not an http address."""
-        self._connection, self.url = open_connection(url, timeout_s=timeout_s)
-
-    def points(self, *, since: int = 0) -> Points:
-        """`/v1/points`; raises `LinkError`, `NotAGateway`."""
-        return self._get(f"/v1/points?since={since}" if since else "/v1/points", Points)
-
-    def status(self) -> Status:
-        """`/v1/status`; raises `LinkError`, `NotAGateway`."""
-        return self._get("/v1/status", Status)
-
-    def uplinks(self) -> LineList:
-        """`/v1/uplinks`; raises `LinkError`, `NotAGateway`."""
-        return self._get(LINES_PATH, LineList)
-
-    def alarms(self) -> AlarmList:
-        """`/v1/alarms`, which is empty where nothing has any; raises `LinkError`, `NotAGateway`."""
-        try:
-            return self._get(ALARMS_PATH, AlarmList)
-        except Refused as refused:
-            if refused.code != HTTPStatus.NOT_FOUND:
-                raise
-            return AlarmList(alarms=())
-
-    def health(self) -> Health:
-        """`/healthz`, whatever its code; raises `LinkError`, `NotAGateway`."""
-        return self._get("/healthz", Health)
-
-    def frames(self, link: str, *, since: int) -> Frames:
-        """`/v1/links/NAME/frames`; raises `LinkError`, `NotAGateway`."""
-        return self._get(f"/v1/links/{quote(link, safe='')}/frames?since={since}", Frames)
-
-    def watch_frames(self, link: str, *, for_s: float) -> Frames:
-        """Have frames kept for so long; raises `LinkError`, `NotAGateway`."""
-        path = f"/v1/links/{quote(link, safe='')}/frames?for={for_s:g}s"
-        return self._get(path, Frames, method="PUT")
-
-    def explain(self, question: Question) -> Explanation:
-        """`/v1/explain`; raises `LinkError`, `NotAGateway`, `GatewayError` for what it cannot answer."""
-        fields = {name: text for name, text in msgspec.structs.asdict(question).items() if text is not None}
-        try:
-            return self._get(f"{EXPLAIN_PATH}?{urlencode(fields)}", Explanation)
-        except Refused as refused:
-            raise GatewayError(refused.reason) from None
-
-    def advice(self, tag: str, ahead: str) -> Advice:
-        """`/v1/analyze`; raises as `explain`."""
-        try:
-            return self._get(f"{ANALYZE_PATH}?{urlencode({'tag': tag, 'ahead': ahead})}", Advice)
-        except Refused as refused:
-            raise GatewayError(refused.reason) from None
-
-    def close(self) -> None:
-        """Close the connection."""
-        self._connection.close()
-
-    def _get(self, path: str, kind: type[T], *, method: str = "GET") -> T:
-        try:
-            code, _, body = self._ask(path, method)
-        except REQUEST_ERRORS as error:
-            self._connection.close()
-            reason = describe(error)
-            raise LinkError(f"{self.url}{path}: {reason}") from error
-        if code != 200 and kind is not Health:
-            raise Refused(f"{self.url}{path}", code, _reason(body))
-        try:
-            return msgspec.json.decode(body, type=kind)
-        except msgspec.DecodeError as error:
-            raise NotAGateway(f"{self.url}{path}: the answer is not that of a gateway: {error}") from error
-
-    def _ask(self, path: str, method: str) -> Reply:
-        try:
-            return self._connection.fetch(method, path)
-        except (BrokenPipeError, ConnectionResetError):  # the gateway may have closed an idle connection
-            self._connection.close()
-            return self._connection.fetch(method, path)
-
-
-def _reason(body: bytes) -> str:
-    """What a gateway says in a refusal; else what came, shortened."""
-    try:
-        return msgspec.json.decode(body, type=Refusal).error
-    except msgspec.DecodeError:
-        return repr(body[:200])
 
 
 class View(Protocol):
@@ -221,16 +106,10 @@ def refresh(view: TableView, client: GatewayClient) -> int:
     return len(points.points)
 
 
-def refresh_page(view: PageView, client: GatewayClient, page: PageName) -> None:
-    """Read what is on that page."""
+def refresh_page(view: PageView, client: GatewayClient, read: PageReader) -> None:
+    """Read a page once into `view`."""
     try:
-        status = client.status()
-        if page == "links":
-            view.update(links_page(status))
-        elif page == "alarms":
-            view.update(alarms_page(status, client.alarms()))
-        else:
-            view.update(cluster_page(status))
+        view.update(read(client, client.status()))
     except LinkError as error:
         view.lose(str(error))
 
@@ -238,7 +117,7 @@ def refresh_page(view: PageView, client: GatewayClient, page: PageName) -> None:
 def watch(
     url: str = DEFAULT_URL,
     *,
-    page: PageName = "tags",
+    page: str = "tags",
     console: Console | None = None,
     for_s: float | None = None,
 ) -> int:
@@ -273,13 +152,14 @@ def watch(
     return 0
 
 
-def _view_of(page: PageName, client: GatewayClient, glyphs: Glyphs) -> tuple[View, Callable[[], float]]:
+def _view_of(page: str, client: GatewayClient, glyphs: Glyphs) -> tuple[View, Callable[[], float]]:
     """And what fills it anew, and says when to do so again."""
     if page != "tags":
         view = PageView(glyphs=glyphs)
+        read: PageReader = (lambda _, status: links_page(status)) if page == "links" else watch_pages()[page]
 
         def look_at_page() -> float:
-            refresh_page(view, client, page)
+            refresh_page(view, client, read)
             return PAGE_LOOK_S
 
         return view, look_at_page

@@ -11,7 +11,7 @@ from gateway.cli import frames as showing
 from gateway.cli.frames import show_frames
 from gateway.pipeline.status.wires import READ_EVERY_NS, Wires
 from gateway.pipeline.views.source import Frames
-from gateway.terminal.watch import NotAGateway
+from gateway.terminal.http_client import NotAGateway
 from tests.api.fake_source import FakeSource
 from tests.terminal.table_rig import served
 

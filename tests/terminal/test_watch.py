@@ -12,8 +12,10 @@ from rich.console import Console
 
 from gateway.core.errors import LinkError
 from gateway.terminal import watch as watching
+from gateway.terminal.gateway_client import GatewayClient
+from gateway.terminal.http_client import NotAGateway
 from gateway.terminal.table import TableView
-from gateway.terminal.watch import GatewayClient, NotAGateway, interrupted_by_sigterm, refresh, watch
+from gateway.terminal.watch import interrupted_by_sigterm, refresh, watch
 from tests.api.fake_source import FakeSource, point
 from tests.patience import patience
 from tests.terminal.table_rig import served

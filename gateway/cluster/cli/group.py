@@ -215,17 +215,5 @@ def restore(file: Path, config: Path, state: Path | None) -> None:
     echo(begin(config, state, is_joining=False, snapshot=file))
 
 
-@cluster.command("demo", short_help="Run three gateways on this machine, and kill their leader.")
-@click.option("--for", "seconds", metavar="DURATION", help="End so long after the first write, such as 30s.")
-@click.option("--doubting", is_flag=True, help="Four gateways that do not trust each other (pbft).")
-def demo(seconds: str | None, *, doubting: bool) -> None:
-    """Run three gateways with a shared store on this machine, and kill their leader while you watch."""
-    from gateway.config.values import duration_ns
-    from gateway.features.demo.cluster import DOUBTING, TRUSTING, cluster_demo
-
-    cast = DOUBTING if doubting else TRUSTING
-    raise SystemExit(cluster_demo(None if seconds is None else duration_ns(seconds) / 1e9, cast=cast))
-
-
 for command in (*sites.COMMANDS, *conflicts.COMMANDS, *agreement.COMMANDS, *drain.COMMANDS):
     cluster.add_command(command)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from http import HTTPStatus
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
@@ -10,10 +11,13 @@ import click
 import msgspec
 
 from gateway.terminal.control_options import BY_OPTION, JSON_OPTION, Command, state_option
+from gateway.terminal.hooks import CommandHooks, NoticeLine, Page, PageReader, Row
 from gateway.terminal.text import table, tell_done, write_out
 
 if TYPE_CHECKING:
     from gateway.features.alarms.api import AlarmList, AlarmView
+    from gateway.pipeline.views.source import Status
+    from gateway.terminal.gateway_client import GatewayClient
 
 _STATE: Final = state_option("directory")
 _NAMES: Final = click.argument("names", metavar="NAME...", nargs=-1, required=True)
@@ -149,3 +153,56 @@ def ask(
 def _said(one: AlarmView) -> str:
     until = f" until {one.shelved_until}" if one.shelved_until else ""
     return f"{one.name} is {one.state}{until}"
+
+
+class Hooks(CommandHooks):
+    """The alarms in `gateway watch`."""
+
+    def watch_pages(self) -> Mapping[str, PageReader]:
+        """Return the page `alarms`."""
+        return {"alarms": _read_page}
+
+    def watch_lines(self, status: Status) -> Iterator[NoticeLine]:
+        """Yield the number of alarms that need attention, if there are any."""
+        if isinstance(status.services, dict) and (reported := status.services.get("alarms")) is not None:
+            from gateway.features.alarms.api import AlarmCounts
+
+            counts = msgspec.convert(msgspec.to_builtins(reported), AlarmCounts)
+            if summary := counts.said():
+                yield NoticeLine(
+                    "alarms", f"{summary}: gateway alarms", "bold red" if counts.urgent else "yellow"
+                )
+
+
+def _read_page(client: GatewayClient, status: Status) -> Page:
+    from gateway.features.alarms.api import PATH, AlarmList
+    from gateway.terminal.gateway_client import Refused
+
+    try:
+        return alarms_page(status, client.get(PATH, AlarmList))
+    except Refused as refused:
+        if refused.code != HTTPStatus.NOT_FOUND:  # the site defines no alarms
+            raise
+        return alarms_page(status, AlarmList(alarms=()))
+
+
+def alarms_page(status: Status, listed: AlarmList) -> Page:
+    """Return the alarms in the order of `gateway alarms`."""
+    columns = ("priority", "since", "state", "alarm", "value", "")
+    active, silenced = listed.parts()
+    rows = [
+        _page_row(alarm, "bad" if alarm.priority in {"urgent", "high"} else "warning") for alarm in active
+    ]
+    rows += [_page_row(alarm, "silenced") for alarm in silenced]
+    alarms = "1 alarm" if len(active) == 1 else f"{len(active)} alarms"
+    waiting = sum(not alarm.acknowledged for alarm in active)
+    head = f"{status.gateway}  {alarms}, {waiting} not acknowledged, {len(silenced)} silenced"
+    if listed.flood:
+        head += "  A flood of alarms: look at the urgent ones first."
+    return Page(head, columns, tuple(rows), "no alarms")
+
+
+def _page_row(alarm: AlarmView, level: str) -> Row:
+    return Row(
+        (alarm.priority, alarm.since, alarm.state, alarm.name, alarm.value_text(), alarm.notes()), level
+    )

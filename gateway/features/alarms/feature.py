@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from typing import Final
 
-from gateway.core.feature import Feature
+from gateway.core.feature import CliCommand, Feature
 
 FEATURE: Final = Feature(
     contract=1,
     pages=("pages:PAGES",),
+    commands={"alarms": CliCommand("cli:alarms", "operate")},
+    command_hooks="cli:Hooks",
 )

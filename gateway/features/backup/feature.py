@@ -4,9 +4,17 @@ from __future__ import annotations
 
 from typing import Final
 
-from gateway.core.feature import Feature
+from gateway.core.feature import CliCommand, Feature
 
 FEATURE: Final = Feature(
     contract=1,
     pages=("pages:PAGES",),
+    commands={
+        "backup": CliCommand("cli:backup", "operate"),
+        "restore": CliCommand("cli:restore_command", "operate"),
+    },
+    before_start={
+        "restore.json": "restore_at_start:finish_at_start",
+        "restore-request.json": "restore_at_start:restore_at_start",
+    },
 )

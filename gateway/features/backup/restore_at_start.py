@@ -18,12 +18,19 @@ from gateway.disk.state_directory import ASIDE, JOBS, RESTORE_REQUEST, RESTORE_R
 from gateway.features.backup.api import RESET, RestoreRequest
 from gateway.features.backup.as_delivered import back_to_as_delivered
 from gateway.features.backup.restore import Check, is_fixed, restore
+from gateway.features.backup.swap import finish_if_begun
 from gateway.pipeline.flow.access_audit import AccessAudit, AccessLine
 from gateway.pipeline.translate.payload import rfc3339
 
 _log = logging.getLogger("gateway.restore")
 
 PASSPHRASE_BYTES_MAX: Final = 4096
+
+
+def finish_at_start(_config: Path, state: Path) -> None:
+    """Finish a restore that was interrupted. Raises `BackupError`."""
+    if (intent := finish_if_begun(state)) is not None:
+        logging.getLogger("gateway").warning("a restore is finished", extra={"backup": intent.backup})
 
 
 def restore_at_start(config: Path, state: Path) -> None:

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from typing import Final
 
-from gateway.core.feature import Feature
+from gateway.core.feature import CliCommand, Feature
 
 FEATURE: Final = Feature(
     contract=1,
     requires=("cluster",),
+    commands={"demo": CliCommand("cli:demo", "run"), "cluster demo": CliCommand("cli:demo_of_cluster")},
 )

@@ -29,8 +29,9 @@ from gateway.features.demo.ports import HOST, Place, demo_config, settle
 from gateway.features.demo.tally import ROOT, Tally
 from gateway.features.demo.write_back import FOLLOWER, TARGET, TTL_S, Step, WriteBack, next_value
 from gateway.terminal.console import Console
+from gateway.terminal.gateway_client import GatewayClient
 from gateway.terminal.table import TableView, glyphs_for
-from gateway.terminal.watch import GatewayClient, Screen, interrupted_by_sigterm, open_screen, refresh
+from gateway.terminal.watch import Screen, interrupted_by_sigterm, open_screen, refresh
 
 STOP_TIMEOUT_S: Final = 8.0
 LOOK_S: Final = 0.25

@@ -89,11 +89,13 @@ def explain_tag(question: Question, *, site: Path | None, url: str, as_json: boo
 
 def ask(url: str, question: Question) -> Explanation:
     """What the gateway at `url` says."""
-    from gateway.terminal.watch import GatewayClient
+    from gateway.features.explain.api import PATH, Explanation
+    from gateway.terminal.gateway_client import GatewayClient
 
+    fields = {name: text for name, text in msgspec.structs.asdict(question).items() if text is not None}
     client = GatewayClient(url)
     try:
-        return client.explain(question)
+        return client.query(PATH, fields, Explanation)
     except LinkError as error:
         raise LinkError(
             f"no gateway answers at {url}: {str(error).rpartition(': ')[2]}. `--url` says where it listens; "
@@ -216,7 +218,7 @@ def show_what_if(words: Sequence[str], *, config: Path | None, url: str) -> None
     from gateway.pipeline.plan.compiled import compile_site
     from gateway.pipeline.plan.kinds import kinds
     from gateway.terminal.console import Console
-    from gateway.terminal.watch import GatewayClient
+    from gateway.terminal.gateway_client import GatewayClient
 
     compiled = compile_site(load(configuration(config), kinds()))
     points = {point.name: point for layout in compiled.layouts for point in layout.points}

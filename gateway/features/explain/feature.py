@@ -4,9 +4,13 @@ from __future__ import annotations
 
 from typing import Final
 
-from gateway.core.feature import Feature
+from gateway.core.feature import CliCommand, Feature
 
 FEATURE: Final = Feature(
     contract=1,
     pages=("pages:PAGES",),
+    commands={
+        "explain": CliCommand("cli:explain", "inspect"),
+        "what-if": CliCommand("cli:what_if_command", "inspect"),
+    },
 )

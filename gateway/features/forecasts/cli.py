@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import closing
 from typing import Final
 
 import click
@@ -20,20 +21,12 @@ ANSWER_S: Final = 660.0  # longer than the longest `within`, and the work of thi
 @url_option
 def forecast(tag: str, ahead: str, url: str) -> None:
     """Show what a tag will probably be after some time, by its recorded history. Nothing is written."""
+    from gateway.features.forecasts.api import PATH, Advice
+    from gateway.terminal.gateway_client import GatewayClient
 
-    show_forecast(tag, ahead, url=url)
-
-
-def show_forecast(tag: str, ahead: str, *, url: str) -> None:
-    """Raises `GatewayError` where nobody can say."""
-    from gateway.terminal.watch import GatewayClient
-
-    client = GatewayClient(url, timeout_s=ANSWER_S)
-    try:
-        found = client.advice(tag, ahead)
-    finally:
-        client.close()
-    unit = f" {found.unit}" if found.unit else ""
-    echo(f"{found.tag} at {found.time}: {found.value:.4g}{unit}")
-    echo(f"  with {found.confidence:.0%} probability between {found.low:.4g} and {found.high:.4g}{unit}")
-    echo(f"  by {found.by}{'; the range of the tag limits it' if found.clamped else ''}")
+    with closing(GatewayClient(url, timeout_s=ANSWER_S)) as client:
+        advice = client.query(PATH, {"tag": tag, "ahead": ahead}, Advice)
+    unit = f" {advice.unit}" if advice.unit else ""
+    echo(f"{advice.tag} at {advice.time}: {advice.value:.4g}{unit}")
+    echo(f"  with {advice.confidence:.0%} probability between {advice.low:.4g} and {advice.high:.4g}{unit}")
+    echo(f"  by {advice.by}{'; the range of the tag limits it' if advice.clamped else ''}")

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from typing import Final
 
-from gateway.core.feature import Feature
+from gateway.core.feature import CliCommand, Feature
 
 FEATURE: Final = Feature(
     contract=1,
+    commands={"forecast": CliCommand("cli:forecast", "inspect")},
 )

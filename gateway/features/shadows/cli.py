@@ -15,12 +15,14 @@ import msgspec
 from gateway.core.errors import GatewayError, StorageError
 from gateway.disk.state_directory import LOCK, configuration_change, usual_state
 from gateway.terminal.control_options import JSON_OPTION, state_option
+from gateway.terminal.hooks import CommandHooks, NoticeLine
 from gateway.terminal.parameters import configuration
 from gateway.terminal.text import echo, table, tell_done, write_out
 
 if TYPE_CHECKING:
     from gateway.features.shadows.api import ShadowView
     from gateway.features.shadows.configuration_api import ChangeProgress
+    from gateway.pipeline.views.source import Status
 
 CONFIGURATION: Final = "configuration"
 _STATE: Final = state_option("directory")
@@ -264,3 +266,14 @@ def _write_without_trial(config: Path, state: Path, wanted: Mapping[str, bytes],
         f"the gateway cannot try this change or roll it back: {why}",
         "a reload applies it: systemctl reload edge-gateway",
     ]
+
+
+class Hooks(CommandHooks):
+    """The shadows in `gateway watch`."""
+
+    def watch_lines(self, status: Status) -> Iterator[NoticeLine]:
+        """Yield the number of desired values that devices do not show, if there are any."""
+        reported = status.services.get("sync") if isinstance(status.services, dict) else None
+        if reported is not None and (count := msgspec.to_builtins(reported)["differing"]):
+            values = "wanted value is" if count == 1 else "wanted values are"
+            yield NoticeLine("shadow", f"{count} {values} not there: gateway shadow --delta")

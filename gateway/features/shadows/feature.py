@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from gateway.core.feature import Feature, Files
+from gateway.core.feature import CliCommand, Feature, Files
 
 FEATURE: Final = Feature(
     contract=1,
@@ -13,4 +13,6 @@ FEATURE: Final = Feature(
         secret_copies={"shared/configuration*": "configurations that a cloud proposes"},
         redact={"shadows": "files:shadows_without_secrets"},
     ),
+    commands={"shadow": CliCommand("cli:shadow", "operate")},
+    command_hooks="cli:Hooks",
 )

@@ -6,15 +6,12 @@ import json
 from collections.abc import Iterable, Iterator
 from typing import Any, Final
 
-import click
 import msgspec
 
 from gateway.config.cases import MessageOf
 from gateway.config.maps import is_equal
 from gateway.config.tree import FilePosition
 from gateway.core.errors import found_and_expected
-from gateway.core.figures import counted
-from gateway.terminal.text import plain
 
 _ABSENT: Final = "nothing"
 _NUMBERS: Final = (int, float)
@@ -27,12 +24,21 @@ class Difference(msgspec.Struct, frozen=True):
     expected: str | None
     found: str | None
 
-    def lines(self) -> Iterator[str]:
-        """As a diff: - is expected, + is found."""
-        if self.expected is not None:
-            yield click.style(f"- {plain(self.expected)}", fg="red")
-        if self.found is not None:
-            yield click.style(f"+ {plain(self.found)}", fg="green")
+
+class FailedCase(msgspec.Struct, frozen=True):
+    """A test case with its differences."""
+
+    name: str
+    position: FilePosition
+    differences: tuple[Difference, ...]
+
+
+class CaseResults(msgspec.Struct, frozen=True):
+    """The results of the cases in one file."""
+
+    title: str
+    total: int
+    failed: tuple[FailedCase, ...]
 
 
 class ReceivedMessage(msgspec.Struct, frozen=True):
@@ -86,18 +92,6 @@ def compare(expected: Any, found: Any, path: str) -> Iterator[tuple[str, str, st
         yield path, text_of(expected), text_of(found)
 
 
-def told(name: str, place: FilePosition, differences: Iterable[Difference]) -> Iterator[str]:
-    """A case that does not hold, for people."""
-    yield f"{place}: {name}"
-    about = None
-    for one in differences:
-        if one.about != about:
-            about = one.about
-            yield f"  {about}"
-        for line in one.lines():
-            yield f"    {line}"
-
-
 def sides(error: ValueError) -> tuple[str, str]:
     """Expected and found, out of an error for people."""
     found, expected = found_and_expected(error)
@@ -107,8 +101,3 @@ def sides(error: ValueError) -> tuple[str, str]:
 def text_of(value: Any) -> str:
     """A text as it is, anything else as JSON."""
     return value if isinstance(value, str) else json.dumps(value, ensure_ascii=False)
-
-
-def summary_line(cases: int, wrong: int) -> str:
-    """`1 case, none wrong`."""
-    return f"{counted(cases, 'case')}, {wrong or 'none'} wrong"

@@ -7,26 +7,20 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-import click
-
 from gateway.config.documents import DocumentCase, DocumentMap, load_document_map
 from gateway.config.tree import FilePosition
 from gateway.core.document import BinaryKind, Document
 from gateway.core.patients import Patient
-from gateway.pipeline.maps.difference import Difference, ReceivedMessage, compared, summary_line, told
+from gateway.pipeline.maps.difference import CaseResults, Difference, FailedCase, ReceivedMessage, compared
 from gateway.pipeline.plan.documents import as_bytes, document_translator
 from gateway.pipeline.translate.document import DocumentTranslator, WrittenMessage
 
 
-def check_document_map(path: Path) -> int:
-    """Run the cases of one map and print them; how many do not hold. Raises `ConfigError`."""
-    one = load_document_map(path)
-    wrong = _wrong(one)
-    click.echo(f"{one.path.stem}: {summary_line(len(one.cases), len(wrong))}")
-    for case, place, differences in wrong:
-        for line in told(case.name, place, differences):
-            click.echo(f"  {line}")
-    return len(wrong)
+def run_document_cases(path: Path) -> CaseResults:
+    """Run the cases of one document map. Raises `ConfigError`."""
+    loaded = load_document_map(path)
+    failed = [FailedCase(case.name, place, tuple(differences)) for case, place, differences in _wrong(loaded)]
+    return CaseResults(loaded.path.stem, len(loaded.cases), tuple(failed))
 
 
 def faults_of_cases(path: Path) -> tuple[int, list[str]]:

@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Any, Final
-
-import click
 
 from gateway.config.cases import MessageOf, SiteCase, case_files, load_cases
 from gateway.config.files import MAIN_FILE
@@ -15,14 +13,14 @@ from gateway.config.site import BridgeRule, CommandRule, PublishRule
 from gateway.core.errors import ConfigError
 from gateway.core.point import Value
 from gateway.pipeline.maps.difference import (
+    CaseResults,
     Difference,
+    FailedCase,
     ReceivedMessage,
     compare,
     compared,
     sides,
-    summary_line,
     text_of,
-    told,
 )
 from gateway.pipeline.plan.bridges import bridge_name
 from gateway.pipeline.plan.compiled import Compiled, compile_site
@@ -35,27 +33,25 @@ from gateway.pipeline.translate.payload import OBJECTS, Format
 _RULES_NAMED_MAX: Final = 3
 
 
-def check_site(directory: Path, files: Iterable[Path] = ()) -> int:
-    """Run the cases in `files`, or all of the site in `directory`, and print them; how many do not hold.
+def run_site_cases(directory: Path, files: Iterable[Path], on_results: Callable[[CaseResults], None]) -> str:
+    """Run the cases in `files`, or all of the site in `directory`. Return which rules they cover.
 
-    Raises `ConfigError` for faults in the configuration or the cases.
+    `on_results` is called after each file. Raises `ConfigError` for errors in the configuration or the cases.
     """
     paths = list(files) or case_files(directory)
     if not paths:
         raise ConfigError(f"{directory}: found no cases, expected them in {directory / 'cases'}/*.yaml")
     stage = Rehearsal(compile_site(load(directory / MAIN_FILE, kinds())))
     shown: set[int] = set()
-    failed = 0
     for path in paths:
         cases = load_cases(path).cases
-        wrong = [(case, place, found) for case, place in cases if (found := list(_run(stage, case, shown)))]
-        failed += len(wrong)
-        click.echo(f"{path}: {summary_line(len(cases), len(wrong))}")
-        for case, place, differences in wrong:
-            for line in told(case.name, place, differences):
-                click.echo(f"  {line}")
-    click.echo(f"{directory}: {_coverage(stage.compiled, shown)}")
-    return failed
+        failed = [
+            FailedCase(case.name, place, differences)
+            for case, place in cases
+            if (differences := tuple(_run(stage, case, shown)))
+        ]
+        on_results(CaseResults(str(path), len(cases), tuple(failed)))
+    return _coverage(stage.compiled, shown)
 
 
 def _run(stage: Rehearsal, case: SiteCase, shown: set[int]) -> Iterator[Difference]:

@@ -1,20 +1,14 @@
-"""`gateway plan`: what a configuration will cost on each wire, before it is deployed."""
+"""What a configuration will cost on each wire, before it is deployed."""
 
 from __future__ import annotations
 
 from typing import Final
 
 import msgspec
-from rich.table import Table
 
-from gateway.cluster.plan import cluster_lines
 from gateway.core.driver import PolledLink, ReportingLink
 from gateway.pipeline.flow.uplink import OwnMessages
-from gateway.pipeline.plan.bridges import bridge_lines
 from gateway.pipeline.plan.compiled import Compiled
-from gateway.pipeline.plan.history_plan import history_lines
-from gateway.terminal.console import Console
-from gateway.terminal.text import echo
 
 WARN_ABOVE: Final = 0.70  # of what a wire can carry: above it late scans are a matter of time
 ANSWER_NS_DEFAULT: Final = 10_000_000  # what a device on a local network takes for one request, cautiously
@@ -117,64 +111,6 @@ def _link_cost(parts: PolledLink, answer_ns: int) -> LinkCost:
     )
 
 
-def print_plan(
-    compiled: Compiled, *, answer_ns: int = ANSWER_NS_DEFAULT, console: Console | None = None
-) -> None:
-    """A table for people; a warning for each wire above 70 %."""
-    console = console or Console()
-    costs = link_costs(compiled, answer_ns=answer_ns)
-    table = Table(box=None, pad_edge=False, header_style="bold")
-    for title in ("link", "scan", "every"):
-        table.add_column(title, no_wrap=True)
-    for title in ("devices", "req/scan", "registers/req", "req/s", "kB/s", "busy"):
-        table.add_column(title, justify="right", no_wrap=True)
-    for link in costs:
-        for index, one in enumerate(link.classes):
-            table.add_row(
-                link.name if not index else "",
-                one.name,
-                duration(one.every_ns),
-                str(one.devices),
-                str(one.requests),
-                _per_request(one),
-                f"{one.requests_per_s:.1f}" if one.every_ns else "maximum",
-                f"{one.bytes_per_s / 1000:.1f}" if one.every_ns else "",
-                _busy(link) if not index else "",
-            )
-    if costs:
-        console.print(table)
-        console.print(
-            f"busy: share of the time with a request in progress, if one takes {answer_ns / 1e6:g} ms "
-            "(--answer-time), plus the frames on serial lines",
-            style="dim",
-            highlight=False,
-        )
-    for line in (
-        *report_lines(compiled),
-        *server_lines(compiled),
-        *uplink_lines(compiled),
-        *bridge_lines(compiled),
-        *history_lines(compiled),
-        *cluster_lines(compiled.site.cluster),
-        *_sites_lines(compiled),
-    ):
-        echo(line)
-    for link in costs:
-        if link.utilisation > WARN_ABOVE and not link.is_continuous:
-            echo(
-                f"warning: {link.name} ({link.peer}) is {link.utilisation:.0%} busy, above {WARN_ABOVE:.0%}: "
-                f"scans will be late; scan less often, read larger blocks (max_hole), or {link.remedy}"
-            )
-
-
-def _sites_lines(compiled: Compiled) -> list[str]:
-    if compiled.site.sites is None:
-        return []
-    from gateway.cluster.storage.sites.plan import sites_lines  # for sites that have others
-
-    return sites_lines(compiled.site.sites.section, compiled.site.site)
-
-
 def uplink_lines(compiled: Compiled) -> list[str]:
     """A line for each uplink that makes its own messages: what it announces."""
     site, uplinks = compiled.site, compiled.uplinks.values()
@@ -187,28 +123,3 @@ def server_lines(compiled: Compiled) -> list[str]:
         f"server {name} ({parts.link.model.peer()}): {parts.shows()}"
         for name, parts in compiled.servers.items()
     ]
-
-
-def _per_request(one: ClassCost) -> str:
-    if not one.requests:
-        return "0"
-    parts = []
-    if one.registers:
-        parts.append(f"{one.registers / one.requests:.1f}")
-    if one.bits:
-        parts.append(f"{one.bits / one.requests:.1f} bits")
-    return " + ".join(parts)
-
-
-def _busy(link: LinkCost) -> str:
-    return "100%" if link.is_continuous else f"{link.utilisation:.1%}"
-
-
-def duration(duration_ns: int) -> str:
-    """As a user writes it."""
-    if not duration_ns:
-        return "continuous"
-    for unit, size in (("h", 3600 * 10**9), ("m", 60 * 10**9), ("s", 10**9), ("ms", 10**6)):
-        if duration_ns % size == 0:
-            return f"{duration_ns // size}{unit}"
-    return f"{duration_ns / 1e6:g}ms"

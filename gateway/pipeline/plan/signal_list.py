@@ -2,51 +2,20 @@
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Iterator, Mapping
-from pathlib import Path
 from types import MappingProxyType
 
 import msgspec
 
 from gateway.config.calculated import CalculatedTag, TallyTag
-from gateway.config.found_tags import origins
-from gateway.config.load import load
 from gateway.config.site import Site, TagSpec
-from gateway.core.errors import GatewayError
 from gateway.core.point import INNER, Point
-from gateway.pipeline.plan.compiled import compile_site
-from gateway.pipeline.plan.kinds import kinds
-from gateway.pipeline.plan.spreadsheet import Cell, csv_table, workbook
-from gateway.terminal.text import echo
+from gateway.pipeline.plan.spreadsheet import Cell
 
 HEADS = (
     "tag", "description", "type", "unit", "low", "high", "texts", "write", "protocol", "link", "station",
     "address",
 )  # fmt: skip
-
-
-def write_signal_list(config: Path, *, form: str, out: Path | None) -> None:
-    """To `out` or standard output, as `csv` or `xlsx`. Raises `GatewayError`."""
-    site = load(config, kinds())
-    compiled = compile_site(site)  # its faults, too
-    found = signal_list(site, {point.name: point for layout in compiled.shown for point in layout.points})
-    if form == "csv":
-        data = csv_table(found.heads, found.rows)
-    elif out is None and sys.stdout.isatty():
-        raise GatewayError("a workbook is no text for a terminal: --out points.xlsx writes it to a file")
-    else:
-        data = workbook("signals", found.heads, found.rows)
-    for line in origins(site.devices.values()):
-        echo(line, err=True)
-    if out is None:
-        sys.stdout.buffer.write(data)
-        return
-    try:
-        out.write_bytes(data)
-    except OSError as error:
-        raise GatewayError(f"{out}: {error.strerror or error}") from error
-    echo(f"wrote {out}: {len(found.rows)} rows", err=True)
 
 
 class SignalList(msgspec.Struct, frozen=True):

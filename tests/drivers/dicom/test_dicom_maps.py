@@ -11,10 +11,10 @@ import pydicom.data
 import pytest
 
 from drivers.dicom.documents import KIND
+from gateway.cli.map_cases import check_document_map
 from gateway.config.documents import load_document_map
 from gateway.core.document import ABSENT, Document
 from gateway.features.documents.translation import Translation, unfit, written
-from gateway.pipeline.maps.document_cases import check_document_map
 from gateway.pipeline.plan.documents import document_translator
 
 MAP = """

@@ -34,8 +34,9 @@ from gateway.features.demo.whole_plant.checker import TOPICS, Checker, Counts
 from gateway.features.demo.whole_plant.simulators import require_extras, simulators_of
 from gateway.pipeline.plan.kinds import kinds
 from gateway.terminal.console import Console
+from gateway.terminal.gateway_client import GatewayClient
 from gateway.terminal.table import TableView, glyphs_for
-from gateway.terminal.watch import GatewayClient, Screen, open_screen, refresh
+from gateway.terminal.watch import Screen, open_screen, refresh
 
 STEP_NS: Final = 10**9
 MESSAGE_EVERY_NS: Final = 5 * 10**9

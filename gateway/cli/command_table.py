@@ -1,0 +1,209 @@
+"""The commands of `gateway`: its own, those of features and those of drivers, each imported on demand."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, MutableMapping
+from functools import cache
+from importlib import import_module
+from typing import TYPE_CHECKING, Final, NamedTuple, get_args
+
+import click
+
+from gateway.cli.unavailable import UnavailableCommand
+from gateway.core.feature import CliCommand, Heading
+
+if TYPE_CHECKING:
+    from gateway.config.features import InstalledFeature
+
+# The references are relative to this package. Each names a command, or a function that builds one from the
+# installed drivers or features.
+OWN_COMMANDS: Final = {
+    "check": CliCommand("check:check", "set up"),
+    "import": CliCommand("importing:import_command", "set up"),
+    "maps": CliCommand("maps:maps_", "set up"),
+    "plan": CliCommand("plan:plan", "set up"),
+    "points": CliCommand("points:points", "set up"),
+    "schema": CliCommand("schema:schema", "set up"),
+    "test-maps": CliCommand("map_cases:test_maps", "set up"),
+    "user": CliCommand("user:user", "set up"),
+    "console": CliCommand("console:console", "run"),
+    "run": CliCommand("run:run", "run"),
+    "service": CliCommand("service:service", "run"),
+    "history": CliCommand("history:history", "inspect"),
+    "journal": CliCommand("journal:journal", "inspect"),
+    "status": CliCommand("status:status", "inspect"),
+    "support": CliCommand("support:support", "inspect"),
+    "uplinks": CliCommand("uplinks:uplinks", "inspect"),
+    "watch": CliCommand("watch:watch_command", "inspect"),
+    "block": CliCommand("operators:block", "operate"),
+    "inhibit": CliCommand("operators:inhibit", "operate"),
+    "release": CliCommand("operators:release", "operate"),
+    "substitute": CliCommand("operators:substitute", "operate"),
+    "frames": CliCommand("frames:frames", "commission"),
+    "probe": CliCommand("driver_commands:probe", "commission"),
+    "scan": CliCommand("driver_commands:scan", "commission"),
+    "simulate": CliCommand("driver_commands:simulate", "commission"),
+    "validate": CliCommand("validate:validate_command", "hospital"),
+}
+_NOT_AVAILABLE: Final = "not available"
+
+
+class FeatureCommands(NamedTuple):
+    """The commands that features declare. A name is `COMMAND`, or `GROUP COMMAND`."""
+
+    owners: Mapping[str, InstalledFeature]
+    unusable: Mapping[str, str]  # why the command's feature cannot be used
+    faults: tuple[tuple[str, str], ...]  # name and message: clashes, and unusable features of other packages
+
+
+@cache
+def feature_commands() -> FeatureCommands:
+    """Assign each name to one feature. The gateway, its drivers and its shipped features come first."""
+    from drivers.kinds import SHIPPED_DRIVERS
+    from gateway.config.features import features
+    from gateway.shipped_features import SHIPPED_COMMANDS
+
+    installed = features()
+    holders = {kind: f"driver {kind}" for kind in SHIPPED_DRIVERS} | dict.fromkeys(
+        OWN_COMMANDS, "the gateway"
+    )
+    unusable = {}
+    for shipped, names in SHIPPED_COMMANDS.items():
+        holders |= dict.fromkeys(names, f"feature {shipped}")
+        if shipped in installed.unusable:
+            unusable |= dict.fromkeys(names, installed.unusable[shipped])
+    owners = {}
+    faults = [(name, reason) for name, reason in installed.unusable.items() if name not in SHIPPED_COMMANDS]
+    for feature in installed.usable:
+        for name in feature.declared.commands:
+            holder = holders.setdefault(name, f"feature {feature.name}")
+            if holder == f"feature {feature.name}":
+                owners[name] = feature
+            else:
+                faults.append((name, _clash(feature, name, holder)))
+    return FeatureCommands(owners, unusable, tuple(faults))
+
+
+def _clash(feature: InstalledFeature, name: str, holder: str) -> str:
+    return f"feature {feature.name} has the command '{name}', which belongs to {holder}"
+
+
+def _load_feature_command(name: str) -> click.Command:
+    """Import a feature's command, or return one that reports why that failed."""
+    from gateway.config.packages import PluginFault, loaded
+
+    declared, last_word = feature_commands(), name.rpartition(" ")[2]
+    if name in declared.unusable:
+        return UnavailableCommand(last_word, PluginFault(declared.unusable[name]))
+    feature = declared.owners[name]
+    where = f"the command '{name}' of feature {feature.name}"
+    try:
+        command = loaded(where, lambda: feature.load(feature.declared.commands[name].reference))
+    except PluginFault as fault:
+        return UnavailableCommand(last_word, fault)
+    if not isinstance(command, click.Command):
+        wrong = f"{where} is a {type(command).__name__}, expected a command of click"
+        return UnavailableCommand(last_word, PluginFault(wrong))
+    return command
+
+
+def _load_own_command(name: str) -> click.Command:
+    module, _, attribute = OWN_COMMANDS[name].reference.partition(":")
+    target = getattr(import_module(f"gateway.cli.{module}"), attribute)
+    command: click.Command = target if isinstance(target, click.Command) else target()
+    return command
+
+
+def _feature_names(group: str) -> dict[str, str]:
+    """Return the full name of each feature command in `group`, by its last word. "" is the top level."""
+    declared = feature_commands()
+    names = (name.rpartition(" ") for name in (*declared.owners, *declared.unusable))
+    return {word: f"{parent}{space}{word}" for parent, space, word in names if parent == group}
+
+
+class CommandTable(MutableMapping[str, click.Command]):
+    """The top-level commands by name. A lookup imports only the command that it returns."""
+
+    def __init__(self) -> None:
+        self._added: Final[dict[str, click.Command]] = {}
+
+    def __getitem__(self, name: str) -> click.Command:
+        if name in self._added:
+            return self._added[name]
+        if name in OWN_COMMANDS:
+            command = _load_own_command(name)
+        elif name in _feature_names(""):
+            command = _load_feature_command(name)
+        else:
+            from gateway.cli.driver_commands import Commands
+
+            command = Commands("command")[name]
+        if isinstance(command, click.Group):
+            for word, full_name in _feature_names(name).items():
+                if word not in command.list_commands(click.Context(command)):
+                    command.add_command(_load_feature_command(full_name), word)
+        return command
+
+    def __setitem__(self, name: str, command: click.Command) -> None:
+        self._added[name] = command
+
+    def __delitem__(self, name: str) -> None:
+        del self._added[name]
+
+    def __iter__(self) -> Iterator[str]:
+        from gateway.pipeline.plan.plugins import drivers_with
+
+        return iter(
+            dict.fromkeys([*self._added, *OWN_COMMANDS, *_feature_names(""), *drivers_with("command")])
+        )
+
+    def __len__(self) -> int:
+        return sum(1 for _ in self)
+
+
+def _heading(name: str) -> Heading:
+    from gateway.pipeline.plan.plugins import driver_names, driver_plugin
+
+    if name in OWN_COMMANDS:
+        return OWN_COMMANDS[name].heading
+    if feature := feature_commands().owners.get(name):
+        return feature.declared.commands[name].heading
+    is_for_documents = name in driver_names() and driver_plugin(name).document_types
+    return "hospital" if is_for_documents else "commission"
+
+
+def _subcommand_faults(table: Mapping[str, click.Command]) -> Iterator[tuple[str, str]]:
+    """Yield each `GROUP COMMAND` of a feature that its group does not run, with the reason."""
+    for name, feature in feature_commands().owners.items():
+        parent, _, word = name.rpartition(" ")
+        if not parent:
+            continue
+        group, command = table.get(parent), _load_feature_command(name)
+        if isinstance(command, UnavailableCommand):
+            yield name, str(command.fault)
+        elif not isinstance(group, click.Group):
+            yield name, f"feature {feature.name} has the command '{name}', but '{parent}' is no group"
+        elif group.get_command(click.Context(group), word) is not command:
+            yield name, _clash(feature, name, f"the group '{parent}'")
+
+
+class GatewayGroup(click.Group):
+    """Lists the commands under headings, with their whole summaries."""
+
+    def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        """Write a section for each heading, and one for the commands that cannot be used."""
+        sections: dict[str, list[tuple[str, str]]] = {heading: [] for heading in get_args(Heading)}
+        faults = [*feature_commands().faults, *_subcommand_faults(self.commands)]
+        for name in self.list_commands(ctx):
+            command = self.commands[name]
+            if isinstance(command, UnavailableCommand):
+                faults.append((name, str(command.fault)))
+            elif not command.hidden:
+                summary = command.get_short_help_str(limit=len(command.help or ""))
+                sections.setdefault(_heading(name), []).append((name, summary))
+        sections[_NOT_AVAILABLE] = sorted(faults)
+        width = max(len(name) for rows in sections.values() for name, _ in rows)
+        for heading, rows in sections.items():
+            if rows:
+                with formatter.section(heading.capitalize()):
+                    formatter.write_dl([(name.ljust(width), summary) for name, summary in rows])

@@ -1,0 +1,129 @@
+"""`gateway test-maps`: runs the test cases of maps and configurations, and prints what differs."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import click
+
+from gateway.cli.maps import CONFIG_OPTION, available_maps, load_named
+from gateway.core.figures import counted
+from gateway.terminal.parameters import configuration
+from gateway.terminal.text import echo, plain
+
+if TYPE_CHECKING:
+    from gateway.pipeline.maps.difference import CaseResults
+    from gateway.pipeline.maps.trial import Trial
+
+
+@click.command("test-maps", short_help="Run the test cases of maps and of a configuration.")
+@click.argument("names", metavar="[DIR|NAME|FILE.yaml]...", nargs=-1)
+@CONFIG_OPTION
+def test_maps(names: tuple[str, ...], config: Path | None) -> None:
+    """Run the test cases of a configuration (without devices and brokers), of a map, or of a single file.
+
+    Default: all maps, and the configuration in this directory. The exit code is 1 if a case fails.
+    """
+
+    raise SystemExit(check_cases(names, configuration(config)))
+
+
+def check_cases(names: Sequence[str], config: Path) -> int:
+    """Run the cases of the sites, maps and files named, else of all maps and `config`; 1 where one fails."""
+    from gateway.config.cases import DIRECTORY, case_files
+    from gateway.config.document_maps import DocumentMaps
+    from gateway.config.documents import is_document_map
+    from gateway.config.files import MAIN_FILE
+    from gateway.config.maps import OWN_DIRECTORY
+    from gateway.pipeline.plan.kinds import kinds
+
+    documents = DocumentMaps(config, kinds().maps).paths
+    if not names:
+        failed = _check_maps((), config) + sum(map(check_document_map, documents.values()))
+        return 1 if failed + (_check_site(config) if case_files(config) else 0) else 0
+    failed = 0
+    for name in names:
+        path = Path(name)
+        if (path / MAIN_FILE).is_file():
+            own = sorted((path / OWN_DIRECTORY).glob("*.yaml"))
+            failed += _check_maps([str(one) for one in own], path) if own else 0
+            failed += sum(map(check_document_map, DocumentMaps(path, ()).paths.values()))
+            failed += _check_site(path)
+        elif path.parent.name == DIRECTORY:
+            failed += _check_site(path.parent.parent, [path])
+        elif name in documents or is_document_map(path):
+            failed += check_document_map(documents.get(name, path))
+        else:
+            failed += _check_maps([name], config)
+    return 1 if failed else 0
+
+
+def _check_maps(names: Sequence[str], config: Path) -> int:
+    """How many cases do not hold."""
+    from gateway.config.maps import load_map
+    from gateway.pipeline.maps.trial import run_cases, try_map, untested
+
+    maps = available_maps(config)
+    files = [load_named(name, config) for name in names] or [load_map(path) for path in maps.paths.values()]
+    failed = 0
+    for one in files:
+        trial = try_map(one)
+        faults = run_cases(trial)
+        missing = untested(trial)
+        failed += len(faults)
+        echo(f"{one.name}: {_summary(len(one.cases), len(faults))}, {_missing(trial, missing)}")
+        for fault in faults:
+            echo(f"  {fault}")
+    return failed
+
+
+def _missing(trial: Trial, missing: Sequence[str]) -> str:
+    total = len(trial.device.tags)
+    if not missing:
+        return f"all {total} tags in them"
+    more = " …" if len(missing) > 5 else ""
+    return f"{total - len(missing)} of {total} tags in them; not {', '.join(missing[:5])}{more}"
+
+
+def check_document_map(path: Path) -> int:
+    """Run and print the cases of a document map. Return how many fail. Raises `ConfigError`."""
+    from gateway.pipeline.maps.document_cases import run_document_cases
+
+    results = run_document_cases(path)
+    _print_results(results)
+    return len(results.failed)
+
+
+def _check_site(directory: Path, files: Iterable[Path] = ()) -> int:
+    from gateway.pipeline.maps.site_cases import run_site_cases
+
+    failed = 0
+
+    def report(results: CaseResults) -> None:
+        nonlocal failed
+        failed += len(results.failed)
+        _print_results(results)
+
+    echo(f"{directory}: {run_site_cases(directory, files, report)}")
+    return failed
+
+
+def _print_results(results: CaseResults) -> None:
+    """Print each failed case as a diff: - is expected, + is found."""
+    echo(f"{results.title}: {_summary(results.total, len(results.failed))}")
+    for case in results.failed:
+        echo(f"  {case.position}: {case.name}")
+        heading = None
+        for difference in case.differences:
+            if difference.about != heading:
+                heading = difference.about
+                echo(f"    {heading}")
+            for sign, text, colour in (("-", difference.expected, "red"), ("+", difference.found, "green")):
+                if text is not None:
+                    click.echo("      " + click.style(f"{sign} {plain(text)}", fg=colour))
+
+
+def _summary(total: int, failed: int) -> str:
+    return f"{counted(total, 'case')}, {failed or 'none'} wrong"

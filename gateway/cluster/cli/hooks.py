@@ -1,0 +1,97 @@
+"""What the cluster adds to `gateway check`, `gateway plan` and `gateway watch`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import TYPE_CHECKING
+
+from gateway.core.figures import count
+from gateway.terminal.hooks import CommandHooks, ConnectionLine, Page, PageReader, Row
+
+if TYPE_CHECKING:
+    from gateway.config.site import Site
+    from gateway.pipeline.plan.compiled import Compiled
+    from gateway.pipeline.views.source import Status
+
+
+class Hooks(CommandHooks):
+    """Each method imports a section's model only if the site has the section."""
+
+    def remarks(self, site: Site) -> Iterator[str]:
+        """Yield the gateway's part in a cluster."""
+        if "cache" in site.sections:
+            from gateway.cluster.cache.config import CacheSection
+
+            if cache := site.section(CacheSection):
+                yield f"a copy of the store of {cache.cluster}"
+        if "cluster" in site.sections:
+            from gateway.cluster.config import ClusterSection
+
+            if cluster := site.section(ClusterSection):
+                yield f"member {cluster.member} of {len(cluster.members)} of a cluster"
+
+    def plan_lines(self, compiled: Compiled) -> Iterator[str]:
+        """Yield the failures that the cluster survives, and what is shared with other sites."""
+        site = compiled.site
+        if "cluster" in site.sections:
+            from gateway.cluster.config import ClusterSection
+            from gateway.cluster.plan import cluster_lines
+
+            yield from cluster_lines(site.section(ClusterSection))
+        if "sites" in site.sections:
+            from gateway.cluster.storage.sites.config import SitesSpec
+            from gateway.cluster.storage.sites.plan import sites_lines
+
+            if sites := site.section(SitesSpec):
+                yield from sites_lines(sites.section, site.site)
+
+    def watch_pages(self) -> Mapping[str, PageReader]:
+        """Return the page `cluster`."""
+        return {"cluster": lambda _, status: cluster_page(status)}
+
+    def watch_lines(self, status: Status) -> Iterator[ConnectionLine]:
+        """Yield the state of the cluster, if the gateway is a member."""
+        cluster = status.cluster
+        if cluster is None:
+            return
+        is_up = cluster.state != "stopped" and bool(cluster.leader)
+        keys = f"{count(cluster.keys)} keys"
+        if cluster.leader == cluster.member:
+            details = f"member {cluster.member} leads  {keys}"
+        else:
+            details = f"member {cluster.member} {cluster.state}  {keys}  member {cluster.leader} leads"
+        reached = sum(member.is_connected for member in cluster.members)
+        yield ConnectionLine(
+            title="cluster",
+            name=cluster.name,
+            is_up=is_up,
+            peer=f"{reached} of {len(cluster.members)} members reached",
+            reason=cluster.reason or "nobody leads",
+            details=details if is_up else "",
+            warning="" if cluster.survives else "no member may fail",
+        )
+
+
+def cluster_page(status: Status) -> Page:
+    """Return the members as this gateway sees them, unreachable ones first."""
+    cluster = status.cluster
+    if cluster is None:
+        return Page(status.gateway, (), (), "this gateway is in no cluster")
+    rows = []
+    for member in cluster.members:
+        is_own = member.number == cluster.member
+        does = (
+            "leads"
+            if member.number == cluster.leader
+            else "follows"
+            if member.is_connected
+            else "not reached"
+        )
+        where = f"{member.address}  (this gateway)" if is_own else member.address
+        level = "good" if member.is_connected else "bad"
+        rows.append(Row((str(member.number), does, member.role, where, member.trouble), level))
+    leads = f"member {cluster.leader} leads" if cluster.leader else cluster.reason or "nobody leads"
+    may_fail = f"{cluster.survives} may fail" if cluster.survives else "none may fail"
+    head = f"{cluster.name}  {leads}, {may_fail}  {count(cluster.keys)} keys, revision {cluster.revision}"
+    rows.sort(key=lambda row: row.level == "good")
+    return Page(head, ("member", "state", "role", "address", ""), tuple(rows), "no members")

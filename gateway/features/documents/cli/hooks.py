@@ -1,0 +1,42 @@
+"""What documents add to `gateway check` and `gateway journal stat`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from gateway.terminal.hooks import CommandHooks, JournalPart
+
+if TYPE_CHECKING:
+    from gateway.config.site import Site
+    from gateway.core.errors import Problem
+
+
+class Hooks(CommandHooks):
+    """The methods that take a site import nothing unless it has the section."""
+
+    def warnings(self, site: Site, state: Path) -> Iterator[Problem]:
+        """Warn of documents on an unencrypted disk."""
+        if "documents" in site.sections:
+            from gateway.features.documents.disk_warning import unencrypted_documents
+
+            yield from unencrypted_documents(site, state)
+
+    def counts(self, site: Site) -> Iterator[tuple[int, str]]:
+        """Count the sources and destinations."""
+        if "documents" in site.sections:
+            from gateway.config.document_models import DocumentsSpec
+
+            if documents := site.section(DocumentsSpec):
+                yield len(documents.sources), "document source"
+                yield len(documents.destinations), "document destination"
+
+    def journal_parts(self, journal: Path) -> Iterator[JournalPart]:
+        """Yield the lane of the documents, if the journal has one."""
+        from gateway.disk.filesystem import RealFileSystem
+        from gateway.features.documents.cli.journal import stat_lines
+        from gateway.features.documents.inspection import look_at_documents
+
+        if (view := look_at_documents(journal, RealFileSystem())) is not None:
+            yield JournalPart("documents", tuple(stat_lines(view)), view.lane)

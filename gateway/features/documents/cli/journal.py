@@ -1,0 +1,76 @@
+"""`gateway journal documents`, and the lines about documents in `gateway journal stat`."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+import click
+import msgspec
+
+from gateway.terminal.journal import parse_position, report_damage, size_text
+
+if TYPE_CHECKING:
+    from gateway.features.documents.inspection import DocumentsView
+    from gateway.features.documents.records import StoredDocument
+
+
+@click.command("documents", short_help="Print every document of a journal, without its contents.")
+@click.argument("directory", type=click.Path(path_type=Path), metavar="DIR")
+@click.option("--after", metavar="EPOCH/NUMBER", default="0/0", help="Only documents after this one.")
+def journal_documents(directory: Path, after: str) -> None:
+    """Print each document in DIR (a state directory) as a line of JSON: what it is and which destinations it
+    waits for, without its contents; exit 1 if damaged."""
+    from gateway.disk.filesystem import RealFileSystem
+    from gateway.features.documents.inspection import look_at_documents
+    from gateway.pipeline.journal.inspection import journal_directory
+
+    position = parse_position(after)
+    filesystem = RealFileSystem()
+    view = look_at_documents(journal_directory(directory), filesystem)
+    if view is None:
+        return
+    out = sys.stdout.buffer
+    for stored, waiting in view.documents(after=position):
+        out.write(msgspec.json.encode(_without_contents(stored, waiting)) + b"\n")
+    out.flush()
+    raise SystemExit(report_damage([("documents", view.lane)]))
+
+
+def _without_contents(stored: StoredDocument, waiting: Sequence[str]) -> dict[str, Any]:
+    """Return the fields to print. The routing fields may be patient data, and are left out."""
+    from gateway.features.documents.records import id_text
+    from gateway.pipeline.views.source import rfc3339
+
+    document = stored.document
+    fields: dict[str, Any] = {
+        "e": stored.position[0],
+        "n": stored.position[1],
+        "received": rfc3339(document.received_ns),
+        "id": id_text(stored.id),
+        "source": stored.source,
+        "type": document.type,
+        "label": stored.label,
+        "size": document.size_bytes,
+        "sha256": document.digest,
+        "for": stored.destinations,
+        "waiting": waiting,
+    }
+    return fields | ({"note": stored.note} if stored.note else {})
+
+
+def stat_lines(view: DocumentsView) -> Iterator[str]:
+    """Yield the size of the stored documents, and the backlog of each destination."""
+    count, size = view.objects()
+    spool = f", {count} large objects with {size_text(size)}" if count else ""
+    records = sum(segment.records for segment in view.lane.files)
+    yield f"documents: {records} records, {size_text(view.lane.size_bytes)}{spool}"
+    for queue in view.queues():
+        held = "" if queue.held is None else f"; held: {queue.held}"
+        waits = (
+            f"{queue.waiting} wait, {size_text(queue.waiting_bytes)}" if queue.waiting else "has everything"
+        )
+        lost = f", {queue.lost} lost" if queue.lost else ""
+        yield f"  for {queue.name}: {waits}{lost}{held} (as last saved)"

@@ -1,0 +1,104 @@
+"""Reads the HTTP service of a running gateway."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final, TypeVar
+from urllib.parse import quote, urlencode
+
+import msgspec
+
+from gateway.aio.http.blocking import REQUEST_ERRORS, Reply, describe
+from gateway.api.answers import Refusal
+from gateway.api.lines import PATH as LINES_PATH
+from gateway.core.errors import GatewayError, LinkError
+from gateway.pipeline.views.lines import LineList
+from gateway.pipeline.views.source import Frames, Health, Points, Status
+from gateway.terminal.http_client import NotAGateway, open_connection
+
+ANSWER_TIMEOUT_S: Final = 2.0
+
+T = TypeVar("T")
+
+
+class Refused(NotAGateway):
+    """It answers, and not what was asked for."""
+
+    def __init__(self, what: str, code: int, reason: str) -> None:
+        super().__init__(f"{what}: answered {code}, expected 200: {reason}")
+        self.code: Final = code
+        self.reason: Final = reason
+
+
+class GatewayClient:
+    """Reads the HTTP service of one gateway over one kept connection."""
+
+    def __init__(self, url: str, *, timeout_s: float = ANSWER_TIMEOUT_S) -> None:
+        """Raises `NotAGateway` when `url` is not an http address."""
+        self._connection, self.url = open_connection(url, timeout_s=timeout_s)
+
+    def points(self, *, since: int = 0) -> Points:
+        """`/v1/points`; raises `LinkError`, `NotAGateway`."""
+        return self.get(f"/v1/points?since={since}" if since else "/v1/points", Points)
+
+    def status(self) -> Status:
+        """`/v1/status`; raises `LinkError`, `NotAGateway`."""
+        return self.get("/v1/status", Status)
+
+    def uplinks(self) -> LineList:
+        """`/v1/uplinks`; raises `LinkError`, `NotAGateway`."""
+        return self.get(LINES_PATH, LineList)
+
+    def health(self) -> Health:
+        """`/healthz`, whatever its code; raises `LinkError`, `NotAGateway`."""
+        return self.get("/healthz", Health)
+
+    def frames(self, link: str, *, since: int) -> Frames:
+        """`/v1/links/NAME/frames`; raises `LinkError`, `NotAGateway`."""
+        return self.get(f"/v1/links/{quote(link, safe='')}/frames?since={since}", Frames)
+
+    def watch_frames(self, link: str, *, for_s: float) -> Frames:
+        """Have frames kept for so long; raises `LinkError`, `NotAGateway`."""
+        path = f"/v1/links/{quote(link, safe='')}/frames?for={for_s:g}s"
+        return self.get(path, Frames, method="PUT")
+
+    def query(self, path: str, fields: Mapping[str, str], kind: type[T]) -> T:
+        """Send a GET request. Raises `GatewayError` with the reason if the gateway rejects it."""
+        try:
+            return self.get(f"{path}?{urlencode(fields)}", kind)
+        except Refused as refused:
+            raise GatewayError(refused.reason) from None
+
+    def close(self) -> None:
+        """Close the connection."""
+        self._connection.close()
+
+    def get(self, path: str, kind: type[T], *, method: str = "GET") -> T:
+        """Request `path` and decode the response as `kind`. Raises `LinkError`, `Refused`, `NotAGateway`."""
+        try:
+            code, _, body = self._ask(path, method)
+        except REQUEST_ERRORS as error:
+            self._connection.close()
+            reason = describe(error)
+            raise LinkError(f"{self.url}{path}: {reason}") from error
+        if code != 200 and kind is not Health:
+            raise Refused(f"{self.url}{path}", code, _reason(body))
+        try:
+            return msgspec.json.decode(body, type=kind)
+        except msgspec.DecodeError as error:
+            raise NotAGateway(f"{self.url}{path}: the answer is not that of a gateway: {error}") from error
+
+    def _ask(self, path: str, method: str) -> Reply:
+        try:
+            return self._connection.fetch(method, path)
+        except (BrokenPipeError, ConnectionResetError):  # the gateway may have closed an idle connection
+            self._connection.close()
+            return self._connection.fetch(method, path)
+
+
+def _reason(body: bytes) -> str:
+    """What a gateway says in a refusal; else what came, shortened."""
+    try:
+        return msgspec.json.decode(body, type=Refusal).error
+    except msgspec.DecodeError:
+        return repr(body[:200])
