@@ -2,88 +2,35 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from importlib import import_module
 from importlib.util import find_spec
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 import msgspec
 
-from drivers.can.bus.interface import ANSWERS_S, GATHER_S, QUICK_S
 from drivers.can.database.model import Database, Signal
 from drivers.can.j1939.address import ParameterAddress
+from drivers.can.link_plan import J1939, SIGNALS, LinkPlan
 from drivers.can.models import CanDevice, CanLink, CanTag
 from drivers.can.protocol import CompiledProtocol, CompileProtocol, ProtocolDevice
 from drivers.can.signals.address import BitField, NamedSignal
 from drivers.can.signals.doubts import HasMessages, doubts_of
 from drivers.can.signals.lookup import message_named, named_signal
 from gateway.config.scalars import choice
-from gateway.config.site import CONTINUOUS, DeviceSpec, LinkSpec, ScanClass, TagSpec
-from gateway.core.alarms import FaultReportingLink
+from gateway.config.site import DeviceSpec, LinkSpec, ScanClass, TagSpec
 from gateway.core.clock import Clock
 from gateway.core.errors import ConfigError, Problem
-from gateway.core.figures import counted
 from gateway.core.point import Layout, Point, ValueType
 from gateway.core.ports import Sink
 
 if TYPE_CHECKING:
     from drivers.can.driver import CanDriver
 
-SIGNALS: Final = "signals"
-J1939: Final = "j1939"
-CANOPEN: Final = "canopen"
 
-
-class LinkParts(msgspec.Struct, frozen=True):
-    """Everything of one bus that needs no I/O."""
-
-    link: LinkSpec
-    devices: tuple[DeviceSpec, ...]
-    layouts: tuple[Layout, ...]  # one for each device and scan class
-    protocols: Mapping[str, CompiledProtocol]
-    protocol_of: Mapping[tuple[str, str], str]  # by device and tag
-    periods_ns: Mapping[str, int]  # by scan class
-    problems: tuple[Problem, ...] = ()
-    warnings: tuple[str, ...] = ()  # faults of its databases, and tags that may not work as meant
-    database: Database = Database()
-
-    def reports(self) -> str:
-        """What comes over the bus, for people who plan."""
-        points, devices = sum(map(len, self.layouts)), len(self.devices)
-        tags = counted(points, "point")
-        return f"{tags} of {counted(devices, 'device')}, which send by themselves"
-
-    @property
-    def fault_devices(self) -> Collection[str]:
-        """As `FaultReportingLink.fault_devices`."""
-        reporting = [one for one in self.protocols.values() if isinstance(one, FaultReportingLink)]
-        return tuple(name for one in reporting for name in one.fault_devices)
-
-    def described(self) -> Database:
-        """All messages that are known: on J1939 also the common ones."""
-        if J1939 not in self.protocols:
-            return self.database
-        from drivers.can.j1939.parameters import common_parameters
-
-        return Database([*self.database.messages, *common_parameters().messages])
-
-    @property
-    def gather_s(self) -> float:
-        """How long frames of a busy bus may wait for others."""
-        if any(self.periods_ns[layout.scan] == CONTINUOUS for layout in self.layouts):
-            return QUICK_S
-        return ANSWERS_S if CANOPEN in self.protocols else GATHER_S
-
-    def filters(self) -> list[tuple[int, int]] | None:
-        """What the protocols want, as `CompiledProtocol.filters`."""
-        wanted: list[tuple[int, int]] = []
-        for protocol in self.protocols.values():
-            filters = protocol.filters()
-            if filters is None:
-                return None
-            wanted += filters
-        return wanted
+class LinkParts(LinkPlan, frozen=True):
+    """Implements `CompiledLink`."""
 
     def make_driver(self, *, sink: Sink, clock: Clock) -> CanDriver:
         """As `CompiledLink.make_driver`."""

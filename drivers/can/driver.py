@@ -11,10 +11,10 @@ from typing import Final
 
 import msgspec
 
-from drivers.can.assemble import LinkParts
 from drivers.can.bus.interface import Bus, BusReport, ConfirmingBus, UnconfirmedFrameError
 from drivers.can.bus.opening import open_bus
 from drivers.can.frame_words import FrameWords
+from drivers.can.link_plan import LinkPlan
 from drivers.can.models import CanDevice, CanLink
 from drivers.can.protocol import NEVER_NS, BusProtocol, KeepsRawData, PollableProtocol, ProtocolHost
 from drivers.can.readings import DeviceReadings, ScannedTags
@@ -60,7 +60,7 @@ HELD: Final = Bound(
 class CanDriver(DeviceCommands[Writable, None]):
     """One link. `run` until cancelled."""
 
-    def __init__(self, parts: LinkParts, *, sink: Sink, clock: Clock) -> None:
+    def __init__(self, parts: LinkPlan, *, sink: Sink, clock: Clock) -> None:
         model = parts.link.model
         assert isinstance(model, CanLink)
         self._parts: Final = parts

@@ -7,8 +7,8 @@ from fractions import Fraction
 
 import msgspec
 
-from drivers.can.assemble import LinkParts
 from drivers.can.database.model import Database
+from drivers.can.link_plan import LinkPlan
 from drivers.can.models import CanTag
 from drivers.can.protocol import BusProtocol
 from drivers.can.readings import DeviceReadings
@@ -61,7 +61,7 @@ def _steps_of(database: Database, tag: TagSpec) -> tuple[float, float]:
 
 
 def writable_tags(
-    parts: LinkParts, protocols: Mapping[str, BusProtocol], readings: Mapping[str, DeviceReadings]
+    parts: LinkPlan, protocols: Mapping[str, BusProtocol], readings: Mapping[str, DeviceReadings]
 ) -> Mapping[tuple[str, str], Writable]:
     """By device and tag."""
     found: dict[tuple[str, str], Writable] = {}

@@ -3,17 +3,17 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterable
-from typing import TYPE_CHECKING, Final, Protocol
+from collections import Counter
+from collections.abc import Iterable, Mapping
+from typing import Final, Protocol
 
 from drivers.dnp3.peer import Master
-from drivers.dnp3.wire.channel import Channel, StationEvent
+from drivers.dnp3.wire.channel import Channel, ChannelSettings, StationEvent
 from drivers.dnp3.wire.events import Unreachable
 from drivers.dnp3.wire.outstation import OutstationSession
 from gateway.core.admission import Phase
-
-if TYPE_CHECKING:
-    from drivers.dnp3.server import Dnp3Server
+from gateway.core.clock import Clock
+from gateway.core.frames import FrameLog
 
 _log = logging.getLogger("gateway.dnp3")
 
@@ -33,12 +33,34 @@ class Wire(Protocol):
         ...
 
 
+class Outstation(Protocol):
+    """The part of `Dnp3Server` that its lines share."""
+
+    @property
+    def channel(self) -> ChannelSettings: ...
+
+    @property
+    def clock(self) -> Clock: ...
+
+    @property
+    def frames(self) -> FrameLog: ...
+
+    @property
+    def is_stream(self) -> bool: ...
+
+    @property
+    def exceptions(self) -> Counter[str]: ...
+
+    @property
+    def masters(self) -> Mapping[tuple[int, int], Master]: ...
+
+
 class Line:
     """An `Owner` for the pump. With `host`: a connection that came in, whose frames say who it is."""
 
     def __init__(
         self,
-        server: Dnp3Server,
+        server: Outstation,
         wire: Wire,
         *,
         who: str,

@@ -7,7 +7,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping
 from typing import Final, TypeAlias
 
 from drivers.dnp3.place import FAMILIES, FAMILY_OF
-from drivers.dnp3.task import Task
+from drivers.dnp3.task import Places, PointsToRead, Task
 from drivers.dnp3.wire import objects as codec
 from drivers.dnp3.wire.events import Received, Unreadable
 from drivers.dnp3.wire.master import Request
@@ -27,38 +27,8 @@ AGAIN_NS_MAX: Final = 3_600_000_000_000  # … up to this
 MISSING: Final[Quality] = q.BAD | q.NO_SUCH_ADDRESS
 UNREAD: Final[Quality] = q.UNCERTAIN | q.STALE  # there may be a newer value, which could not be read
 
-Places: TypeAlias = Mapping[str, Collection[int]]
-"""Indexes of points, by the key of their family."""
 Range: TypeAlias = tuple[str, int, int]
 """Neighbours: family, first and last index."""
-
-
-class PointsToRead:
-    """What one read is to bring. `Task.points`."""
-
-    def __init__(self, places: Places, *, are_named: bool = False) -> None:
-        """`are_named`: the request names these points and no others."""
-        self.are_named: Final = are_named
-        self.is_readable = True  # all of the answer
-        self._places: Final = {key: frozenset(places[key]) for key in places if FAMILIES[key].static}
-        self._left: dict[str, set[int]] = {}
-
-    def begin(self) -> None:
-        """The request goes out, for the first time or again."""
-        self.is_readable = True
-        self._left = {key: set(indexes) for key, indexes in self._places.items()}
-
-    def take(self, received: Received) -> None:
-        """A part of the answer."""
-        self.is_readable &= not received.fault
-        for one in received.objects:
-            family = FAMILY_OF.get(one.group)
-            if family is not None and one.group == family.static and one.columns and family.key in self._left:
-                self._left[family.key].difference_update(one.indexes)
-
-    def left(self) -> dict[str, set[int]]:
-        """What did not come."""
-        return self._left
 
 
 class MissingPoints:

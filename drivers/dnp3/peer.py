@@ -7,7 +7,7 @@ import logging
 from collections import Counter
 from collections.abc import Callable, Collection, Coroutine, Mapping, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final, Protocol
 
 import msgspec
 
@@ -44,9 +44,6 @@ from gateway.core.ports import CommandService
 from gateway.core.tasks import Launch
 from gateway.pipeline.flow.delivery_queue import DeliveryQueue
 
-if TYPE_CHECKING:
-    from drivers.dnp3.line import Line
-
 _log = logging.getLogger("gateway.dnp3")
 _NOTHING: Final = Indications(0)
 _SAID_NS: Final = 60_000_000_000
@@ -74,6 +71,14 @@ class OutstationState(msgspec.Struct, frozen=True, kw_only=True):
     keys: Path | None = None  # the file with update keys, where an authority may change them
 
 
+class MasterLine(Protocol):
+    """The `Line` that a master talks over."""
+
+    def wake(self) -> None: ...
+
+    def give_way(self, master: Master, successor: str) -> None: ...
+
+
 class Master:
     """As `answering.Host`. Its session and its buffers outlive connections."""
 
@@ -90,7 +95,7 @@ class Master:
         self.local: Final = station.local
         self.freezer: Final = station.freezer
         self.remote: Final = remote
-        self.line: Line | None = None  # the one that it uses
+        self.line: MasterLine | None = None  # the one that it uses
         self.quiet_ns = 0  # until then nothing more is said of its changing connections; monotonic
         self._networks: Final = tuple(networks)
         self._station: Final = station
@@ -161,7 +166,7 @@ class Master:
         for one in self._reporters.values():
             one.feed.online()
 
-    def online(self, line: Line) -> None:
+    def online(self, line: MasterLine) -> None:
         """It talks over this line from now on."""
         self.line = line
         self.look_at_clock()

@@ -3,17 +3,18 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable
-from typing import TYPE_CHECKING, Final
+from collections.abc import Callable, Collection, Mapping
+from typing import Final, TypeAlias
 
-from drivers.dnp3.wire.events import Answered
+from drivers.dnp3.place import FAMILIES, FAMILY_OF
+from drivers.dnp3.wire.events import Answered, Received
 from drivers.dnp3.wire.master import Request
 from drivers.dnp3.wire.objects import Objects
 from gateway.core.batch import Cause
 from gateway.core.bounded import Bound
 
-if TYPE_CHECKING:
-    from drivers.dnp3.missing import PointsToRead
+Places: TypeAlias = Mapping[str, Collection[int]]
+"""Indexes of points, by the key of their family."""
 
 TASKS_MAX: Final = 128  # of one outstation: as many names as there are
 TASKS: Final = Bound(
@@ -25,6 +26,34 @@ TASKS: Final = Bound(
     labels=("link",),
     holds=("task.Tasks._waiting",),
 )
+
+
+class PointsToRead:
+    """What one read is to bring. `Task.points`."""
+
+    def __init__(self, places: Places, *, are_named: bool = False) -> None:
+        """`are_named`: the request names these points and no others."""
+        self.are_named: Final = are_named
+        self.is_readable = True  # all of the answer
+        self._places: Final = {key: frozenset(places[key]) for key in places if FAMILIES[key].static}
+        self._left: dict[str, set[int]] = {}
+
+    def begin(self) -> None:
+        """The request goes out, for the first time or again."""
+        self.is_readable = True
+        self._left = {key: set(indexes) for key, indexes in self._places.items()}
+
+    def take(self, received: Received) -> None:
+        """A part of the answer."""
+        self.is_readable &= not received.fault
+        for one in received.objects:
+            family = FAMILY_OF.get(one.group)
+            if family is not None and one.group == family.static and one.columns and family.key in self._left:
+                self._left[family.key].difference_update(one.indexes)
+
+    def left(self) -> dict[str, set[int]]:
+        """What did not come."""
+        return self._left
 
 
 class Task:

@@ -8,9 +8,10 @@ from collections import deque
 from collections.abc import Iterator, Sequence
 from functools import partial
 from itertools import islice
-from typing import TYPE_CHECKING, Final
+from typing import Final, Protocol
 
 from drivers.hl7.acceptance import Refused, accepted_header
+from drivers.hl7.config import Hl7Source
 from drivers.hl7.frames import HeldAnswers, Inspected, inspect, with_default_character_set
 from drivers.hl7.late_answers import is_power_of_ten, refusal_of
 from drivers.hl7.wire.answers import (
@@ -21,13 +22,12 @@ from drivers.hl7.wire.header import MessageHeader
 from drivers.hl7.wire.mllp import LARGE_BYTES, MllpSession
 from gateway.aio.listener import Connection
 from gateway.aio.pacing import Pacer
+from gateway.aio.patient_thread import PatientThread
+from gateway.aio.read_ahead import ReadAheadBudget
 from gateway.core.admission import Phase
 from gateway.core.document_transport import AcknowledgementIntake, DocumentIntake
 from gateway.core.errors import StorageError
 from gateway.core.poison import isolated
-
-if TYPE_CHECKING:
-    from drivers.hl7.receiver import Hl7Receiver
 
 _log = logging.getLogger("gateway.documents")
 
@@ -47,12 +47,37 @@ APART_S: Final = 0.02  # between CA and AA: some clients take one answer at a ti
 LOOK_S: Final = 1.0
 
 
+class Receiver(Protocol):
+    """The part of `Hl7Receiver` that its connections share."""
+
+    storage_trouble: str
+    refused: int
+    unmatched_refusals: int
+
+    @property
+    def model(self) -> Hl7Source: ...
+
+    @property
+    def read_ahead(self) -> ReadAheadBudget: ...
+
+    @property
+    def thread(self) -> PatientThread: ...
+
+    def answers(self, header: MessageHeader, outcome: str, fault: Fault | None = None) -> list[bytes]: ...
+
+    def accepted(self, header: MessageHeader, message: bytes) -> list[bytes]: ...
+
+    def log_refusal(self, host: str, fault: Fault) -> None: ...
+
+    def is_log_due(self, host: str, reason: str) -> bool: ...
+
+
 class MessageSender:
     """One connection. Its messages are stored and answered one after the other."""
 
     def __init__(
         self,
-        receiver: Hl7Receiver,
+        receiver: Receiver,
         connection: Connection,
         intake: DocumentIntake,
         tasks: asyncio.TaskGroup,

@@ -6,15 +6,16 @@ import asyncio
 import logging
 from collections import deque
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Any, Final
+from pathlib import Path
+from typing import Any, Final, Protocol
 
 from drivers.iec104.answering import Answer
 from drivers.iec104.event_encoder import EventAsdu, EventEncoder
-from drivers.iec104.file_server import FileServer
+from drivers.iec104.file_server import FileServer, Listed, Span
 from drivers.iec104.inbox import Inbox
 from drivers.iec104.operating import Operator
-from drivers.iec104.requests import Requests, initialised
-from drivers.iec104.wire.asdu import Asdu
+from drivers.iec104.requests import Requests, ServerState, initialised
+from drivers.iec104.wire.asdu import Asdu, Codec
 from drivers.iec104.wire.events import (
     Confirmed,
     Event,
@@ -27,14 +28,17 @@ from drivers.iec104.wire.events import (
 )
 from drivers.iec104.wire.files import FILE_SIZE_MAX
 from drivers.iec104.wire.session import Role, Session, State
+from drivers.iec104.wire.settings import Settings
 from drivers.iec104.wire.terms import TypeId
 from gateway.aio.listener import Connection, Network, is_in
+from gateway.client.not_understood import NotUnderstood
 from gateway.core.admission import Phase
 from gateway.core.bounded import Bound
+from gateway.core.clock import Clock
+from gateway.core.frames import FrameLog
+from gateway.core.ports import CommandService
+from gateway.core.tasks import Launch
 from gateway.pipeline.flow.delivery_queue import DeliveryQueue
-
-if TYPE_CHECKING:
-    from drivers.iec104.server import Iec104Server
 
 _log = logging.getLogger("gateway.iec104")
 
@@ -105,10 +109,55 @@ class Group:
             self.started.wake()
 
 
+class Server(Protocol):
+    """The part of `Iec104Server` that its connections share."""
+
+    requests: int
+
+    @property
+    def name(self) -> str: ...
+
+    @property
+    def plant(self) -> ServerState: ...
+
+    @property
+    def settings(self) -> Settings: ...
+
+    @property
+    def codec(self) -> Codec: ...
+
+    @property
+    def command_service(self) -> CommandService: ...
+
+    @property
+    def launch(self) -> Launch: ...
+
+    @property
+    def clock(self) -> Clock: ...
+
+    @property
+    def frames(self) -> FrameLog: ...
+
+    @property
+    def not_understood(self) -> NotUnderstood: ...
+
+    @property
+    def select_ns(self) -> int: ...
+
+    @property
+    def clients(self) -> set[Client]: ...
+
+    async def read(self, path: Path, span: Span | None = None) -> bytes | None: ...
+
+    async def look_for_files(self, common_address: int) -> Listed: ...
+
+    async def keep(self, name: str, data: bytes) -> bool: ...
+
+
 class Client:
     """One connection. An `Owner` for the pump, and the host of its requests."""
 
-    def __init__(self, server: Iec104Server, group: Group, connection: Connection) -> None:
+    def __init__(self, server: Server, group: Group, connection: Connection) -> None:
         self._server: Final = server
         self._group: Final = group
         self._connection: Final = connection

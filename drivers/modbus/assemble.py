@@ -11,8 +11,7 @@ import msgspec
 from drivers.modbus import decode, encode, field, planner, transport
 from drivers.modbus.adaptive_timeout import AdaptiveTimeout
 from drivers.modbus.config import ModbusDevice
-from drivers.modbus.device import Device
-from drivers.modbus.device_scan import CompileDecode, Scan
+from drivers.modbus.device_scan import CompileDecode, Device, Scan
 from drivers.modbus.driver import ModbusDriver
 from drivers.modbus.heartbeat import Counter, Heartbeat
 from drivers.modbus.identify import IdentityInquiry

@@ -7,8 +7,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from drivers.modbus.connection import ConnectionHistory, Silence
-from drivers.modbus.device import Device
-from drivers.modbus.device_scan import ReadJob
+from drivers.modbus.device_scan import Device, ReadJob
 from drivers.modbus.identify import IdentityInquiry
 from drivers.modbus.request_queue import Link, RequestQueue
 from drivers.modbus.requests import Request

@@ -6,7 +6,7 @@ import logging
 from collections.abc import Mapping
 from typing import Final
 
-from drivers.modbus.device import Device
+from drivers.modbus.device_scan import Device
 from drivers.modbus.wire.client import Answer, Event, Refused
 from drivers.modbus.wire.pdu import meaning
 from drivers.modbus.wire.pdu_identity import (

@@ -8,8 +8,7 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import Final
 
 from drivers.modbus.connection import ConnectionHistory
-from drivers.modbus.device import Device
-from drivers.modbus.device_scan import ReadJob
+from drivers.modbus.device_scan import Device, ReadJob
 from drivers.modbus.identify import IdentityInquiry
 from drivers.modbus.requests import IN_FLIGHT, READS, CommandRequests
 from drivers.modbus.transport import AnySession

@@ -5,8 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping
 from typing import Final
 
-from drivers.modbus.device import Device
-from drivers.modbus.device_scan import BUSY_WAIT_NS, REFUSED_KNOWN_NS, ReadJob, Scan, Verdict
+from drivers.modbus.device_scan import BUSY_WAIT_NS, REFUSED_KNOWN_NS, Device, ReadJob, Scan, Verdict
 from drivers.modbus.heartbeat import stale
 from drivers.modbus.identify import IdentityInquiry
 from drivers.modbus.request_queue import HURRIED_WAIT_NS, Link, RequestQueue

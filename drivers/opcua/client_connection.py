@@ -4,24 +4,27 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from typing import TYPE_CHECKING, Final
+from collections.abc import Mapping
+from typing import Final, Protocol
 
 from drivers.opcua import structures
 from drivers.opcua.channel import Closed, Event, Failed, Request, ServerChannel
+from drivers.opcua.diagnostics import Diagnostics
+from drivers.opcua.endpoints import Endpoints
 from drivers.opcua.logins import Login, Password
-from drivers.opcua.services import ServiceError
-from drivers.opcua.sessions import WAITING_MAX, Call, ServerSession
+from drivers.opcua.services import Service, ServiceError
+from drivers.opcua.sessions import WAITING_MAX, Call, ServerSession, Sessions
 from drivers.opcua.structures import Structure
 from drivers.opcua.wire.security import SecurityMode
 from drivers.opcua.wire.status_codes import StatusCode
-from gateway.aio.listener import Connection
+from gateway.aio.listener import Connection, Listener
 from gateway.aio.ordered_parsing import INLINE_BYTES_MAX
 from gateway.core.admission import Phase
+from gateway.core.clock import Clock
 from gateway.core.errors import LocalProtocolError, RemoteProtocolError
-from gateway.core.frames import Way
-
-if TYPE_CHECKING:
-    from drivers.opcua.server import OpcUaServer
+from gateway.core.frames import FrameLog, Way
+from gateway.core.role import Role
+from gateway.core.tasks import Launch
 
 _log = logging.getLogger("gateway.opcua")
 
@@ -33,10 +36,48 @@ def _decoded(body: bytes) -> Structure | RemoteProtocolError:
         return error
 
 
+class Server(Protocol):
+    """The part of `OpcUaServer` that its connections share."""
+
+    requests: int
+    endpoints: Endpoints
+    sessions: Sessions
+
+    @property
+    def name(self) -> str: ...
+
+    @property
+    def launch(self) -> Launch: ...
+
+    @property
+    def clock(self) -> Clock: ...
+
+    @property
+    def frames(self) -> FrameLog: ...
+
+    @property
+    def listener(self) -> Listener: ...
+
+    @property
+    def diagnostics(self) -> Diagnostics: ...
+
+    @property
+    def services(self) -> Mapping[type[Structure], Service]: ...
+
+    @property
+    def clients(self) -> set[ClientConnection]: ...
+
+    def refused(self, host: str, status: int, reason: str) -> None: ...
+
+    def look_at_timers(self) -> None: ...
+
+    async def role_of(self, who: Password, host: str) -> Role: ...
+
+
 class ClientConnection:
     """An `Owner` for the pump, and the `Link` of sessions."""
 
-    def __init__(self, server: OpcUaServer, connection: Connection, channel: ServerChannel) -> None:
+    def __init__(self, server: Server, connection: Connection, channel: ServerChannel) -> None:
         self.session: Final = channel  # as `Owner` calls it: the protocol's session, not that of a user
         self.name: Final = str(connection.peer)
         self.host: Final = connection.peer.host

@@ -4,15 +4,28 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Collection, Container
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from drivers.opcua.sessions import ServerSession
+from typing import Protocol, TypeVar
 
 
-def choose_evicted(
-    candidates: Collection[ServerSession], subscribers: Container[object] = ()
-) -> ServerSession | None:
+class Candidate(Protocol):
+    """The part of a `ServerSession` that the choice depends on."""
+
+    heard_ns: int
+
+    @property
+    def host(self) -> str: ...
+
+    @property
+    def link(self) -> object: ...
+
+    @property
+    def waiting(self) -> int: ...
+
+
+SessionT = TypeVar("SessionT", bound=Candidate)
+
+
+def choose_evicted(candidates: Collection[SessionT], subscribers: Container[object] = ()) -> SessionT | None:
     """Return the longest idle session of the peer that holds most, or None if all must stay.
 
     Within a peer, sessions with a subscription or a request in progress come last, and a peer never loses
@@ -21,10 +34,10 @@ def choose_evicted(
     by_host = Counter(session.host for session in candidates)
     by_link = Counter(session.link for session in candidates)
 
-    def is_busy(session: ServerSession) -> bool:
+    def is_busy(session: SessionT) -> bool:
         return session.waiting > 0 or session in subscribers
 
-    def rank(session: ServerSession) -> tuple[int, bool, int, int]:
+    def rank(session: SessionT) -> tuple[int, bool, int, int]:
         return -by_host[session.host], is_busy(session), -by_link[session.link], session.heard_ns
 
     evictable = (session for session in candidates if by_host[session.host] > 1 or not is_busy(session))

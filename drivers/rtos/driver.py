@@ -30,7 +30,7 @@ from gateway.core.point import Layout, Value
 from gateway.core.ports import Sink
 
 if TYPE_CHECKING:
-    from drivers.rtos.assemble import LinkParts
+    from drivers.rtos.link_plan import LinkPlan
     from drivers.rtos.substitute import Substitute
     from drivers.rtos.updating import FirmwareUpdater
 
@@ -42,7 +42,7 @@ class RtosDriver:
 
     frames: Final = None
 
-    def __init__(self, parts: LinkParts, *, sink: Sink, clock: Clock) -> None:
+    def __init__(self, parts: LinkPlan, *, sink: Sink, clock: Clock) -> None:
         model = parts.link.model
         assert isinstance(model, RtosLink)
         device = parts.board_name
@@ -192,7 +192,7 @@ def _updater(
     return FirmwareUpdater(device, board, agent, firmware, keys, image_key)
 
 
-def _substitute(parts: LinkParts, clock: Clock) -> Substitute:
+def _substitute(parts: LinkPlan, clock: Clock) -> Substitute:
     """Loaded only where it is configured."""
     from drivers.rtos.substitute import Substitute
 

@@ -16,7 +16,7 @@ from gateway.client.simulated_values import Motion, ValueLimits, ValueShape, mot
 from gateway.core.point import Point, Value, ValueType
 
 if TYPE_CHECKING:
-    from drivers.rtos.assemble import LinkParts
+    from drivers.rtos.link_plan import LinkPlan
 
 _ROOMS: Final = {ValueType.BOOL: ValueLimits(shape=ValueShape.SWITCH), ValueType.INT: whole(31)}
 
@@ -47,7 +47,7 @@ class MovingPoints:
 
 
 def board_of(
-    parts: LinkParts, *, seed: int = 0, shows: Callable[[str, Value], None] = lambda _name, _value: None
+    parts: LinkPlan, *, seed: int = 0, shows: Callable[[str, Value], None] = lambda _name, _value: None
 ) -> SimulatedBoard:
     """For the tags of one link. `shows` is told `device/tag` and its value whenever a point is set."""
     names: defaultdict[str, dict[str, None]] = defaultdict(dict)

@@ -19,13 +19,13 @@ from gateway.core.clock import Clock
 from gateway.core.quality import is_good
 
 if TYPE_CHECKING:
-    from drivers.rtos.assemble import LinkParts
+    from drivers.rtos.link_plan import LinkPlan
 
 
 class Substitute:
     """In the place of one board. `keep` while it may be needed."""
 
-    def __init__(self, parts: LinkParts, clock: Clock) -> None:
+    def __init__(self, parts: LinkPlan, clock: Clock) -> None:
         self._board: Final = Board("simulated", SimulatedOpener(board_of(parts), clock), clock=clock)
         agent = AgentClient(self._board)
         firmware = Firmware(parts.board_name, self._board, agent, clock)

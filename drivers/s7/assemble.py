@@ -1,63 +1,15 @@
-"""From the configuration of one link and its devices to what the driver reads and writes."""
+"""From the configuration of one link and its devices to its driver."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from typing import Final, NamedTuple
-
-from drivers.s7.blocks import plan_blocks
-from drivers.s7.models import S7Tag
-from drivers.s7.variable import Variable
-from gateway.client.layouts import layouts_by_scan
-from gateway.client.link_keys import limits_of
-from gateway.config.site import DeviceSpec, LinkSpec, ScanClass
-from gateway.config.tag import Write
+from drivers.s7.link_plan import LinkPlan
 from gateway.core.clock import Clock
 from gateway.core.driver import LinkDriver
-from gateway.core.errors import Problem
-from gateway.core.limit import Limit
-from gateway.core.point import Layout
 from gateway.core.ports import Sink
 
-READ_BYTES_MIN: Final = 222  # what every CPU gives in one answer: a PDU of 240 bytes
 
-
-class Target(NamedTuple):
-    """A tag that can be written."""
-
-    variable: Variable
-    write: Write
-    layout: Layout
-    column: int
-
-
-class LinkParts:
-    """A `CompiledLink`. All its devices are parts of one controller."""
-
-    problems: Sequence[Problem] = ()
-
-    def __init__(self, link: LinkSpec, devices: Sequence[DeviceSpec], scans: Mapping[str, ScanClass]) -> None:
-        self.link: Final = link
-        self.devices: Final = devices
-        self.variables: Final[dict[Layout, list[Variable]]] = {}  # by column
-        self.limits: Final[dict[Layout, dict[int, Limit]]] = {}
-        self.targets: Final[dict[tuple[str, str], Target]] = {}
-        for device in devices:
-            for layout, tags in layouts_by_scan(device):
-                models = [tag.model for tag in tags if isinstance(tag.model, S7Tag)]
-                self.variables[layout] = [model.variable() for model in models]
-                self.limits[layout] = limits_of(device, layout)
-                for column, model in enumerate(models):
-                    if model.write is not None:
-                        target = Target(model.variable(), model.write, layout, column)
-                        self.targets[device.name, layout.points[column].tag] = target
-        self.layouts: Final = tuple(self.variables)
-        self.periods_ns: Final = {layout: scans[layout.scan].every_ns for layout in self.layouts}
-
-    def reports(self) -> str:
-        """For `gateway plan`."""
-        requests = sum(len(plan_blocks(variables, READ_BYTES_MIN)) for variables in self.variables.values())
-        return f"{sum(map(len, self.layouts))} variables, read with at most {requests} requests"
+class LinkParts(LinkPlan):
+    """Implements `CompiledLink`."""
 
     def make_driver(self, *, sink: Sink, clock: Clock) -> LinkDriver:
         """As `CompiledLink.make_driver`."""

@@ -9,9 +9,9 @@ from typing import Final
 
 import msgspec
 
-from drivers.s7.assemble import LinkParts, Target
 from drivers.s7.blocks import Block
 from drivers.s7.client import S7Client, connected
+from drivers.s7.link_plan import LinkPlan, Target
 from drivers.s7.mode import ModeWatch
 from drivers.s7.models import S7Link
 from drivers.s7.refusal import Cause, Refusal
@@ -49,7 +49,7 @@ class S7Driver(DeviceCommands[Target, None]):
 
     frames: Final = None
 
-    def __init__(self, parts: LinkParts, *, sink: Sink, clock: Clock) -> None:
+    def __init__(self, parts: LinkPlan, *, sink: Sink, clock: Clock) -> None:
         link = parts.link.model
         assert isinstance(link, S7Link)
         self._parts: Final = parts

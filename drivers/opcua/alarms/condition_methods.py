@@ -11,6 +11,7 @@ from drivers.opcua.alarms.actions import ACTIONS, Action
 from drivers.opcua.alarms.condition import CONDITION
 from drivers.opcua.alarms.condition_nodes import ConditionNodes
 from drivers.opcua.alarms.conditions import Conditions
+from drivers.opcua.commanding import issuer_of
 from drivers.opcua.events.event_hub import EventHub
 from drivers.opcua.methods.method import Argument, Method, Result
 from drivers.opcua.services import Session
@@ -18,7 +19,6 @@ from drivers.opcua.subscriptions.refusing import Refused
 from drivers.opcua.subscriptions.subscribing import Subscribing
 from drivers.opcua.wire.status_codes import StatusCode
 from drivers.opcua.wire.values import BuiltInType, NodeId, Variant
-from drivers.opcua.writing import issuer_of
 from gateway.core.role import Role
 
 CONDITION_REFRESH: Final = 3875

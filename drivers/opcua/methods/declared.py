@@ -7,12 +7,12 @@ from typing import Any, Final
 
 import msgspec
 
+from drivers.opcua.commanding import issuer_of, status_of_result
 from drivers.opcua.methods.method import Argument, Method, Result
 from drivers.opcua.methods.method_model import MethodModel
 from drivers.opcua.services import Session
 from drivers.opcua.wire.status_codes import StatusCode
 from drivers.opcua.wire.values import BuiltInType, Variant
-from drivers.opcua.writing import issuer_of, status_of_result
 from gateway.core.errors import Problem
 from gateway.core.layout_index import LayoutIndex
 from gateway.core.point import Point, ValueType

@@ -8,10 +8,10 @@ from typing import Any, Final, NamedTuple, TypeAlias
 import msgspec
 
 from drivers.opcua import structures
+from drivers.opcua.commanding import is_garbled
 from drivers.opcua.services import Session
 from drivers.opcua.wire.status_codes import StatusCode
 from drivers.opcua.wire.values import BuiltInType, LocalizedText, NodeId, Variant
-from drivers.opcua.writing import is_garbled
 from gateway.core.role import Role
 
 SCALAR: Final = -1

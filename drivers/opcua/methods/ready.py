@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
+from drivers.opcua.commanding import issuer_of, status_of_result
 from drivers.opcua.methods.method import Argument, Method, Result
 from drivers.opcua.nodes.served_points import ServedPoints
 from drivers.opcua.reading import Reading
 from drivers.opcua.services import Session
 from drivers.opcua.wire.status_codes import StatusCode
 from drivers.opcua.wire.values import BuiltInType, Variant
-from drivers.opcua.writing import issuer_of, status_of_result
 from gateway.core import quality as q
 from gateway.core.command import Outcome
 from gateway.core.ports import CommandService

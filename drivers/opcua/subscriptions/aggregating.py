@@ -13,9 +13,8 @@ from drivers.opcua.history.aggregates import OF_ANY_TYPE, Aggregate, Intervals, 
 from drivers.opcua.quality import quality_of, status_of
 from drivers.opcua.subscriptions.encoding import encoded_value
 from drivers.opcua.subscriptions.filters import NUMBERS
-from drivers.opcua.subscriptions.items import MonitoredItem, MonitoringMode, Outgoing
+from drivers.opcua.subscriptions.items import MonitoredItem, MonitoringMode, Outgoing, Source
 from drivers.opcua.subscriptions.refusing import Refused
-from drivers.opcua.subscriptions.sampling import Source
 from drivers.opcua.wire.status_codes import StatusCode
 from drivers.opcua.wire.values import BuiltInType, DataValue, Variant
 from gateway.core.point import Point, ValueType

@@ -5,16 +5,13 @@ from __future__ import annotations
 import enum
 import struct
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Final
+from typing import Final, Protocol
 
 from drivers.opcua.subscriptions.encoding import with_overflow
 from drivers.opcua.subscriptions.filters import EVERY_CHANGE, DataFilter, Sample
 from drivers.opcua.subscriptions.refusing import Refused
 from drivers.opcua.wire.status_codes import StatusCode
 from drivers.opcua.wire.values import DataValue
-
-if TYPE_CHECKING:
-    from drivers.opcua.subscriptions.sampling import Source
 
 _handle: Final = struct.Struct("<I").pack
 
@@ -37,6 +34,22 @@ class Outgoing:
         self.ready: dict[MonitoredItem, None] = {}
         self.linked: dict[MonitoredItem, dict[MonitoredItem, None]] = {}  # and the items that trigger each
         self.triggered: dict[MonitoredItem, None] = {}  # sampled ones, whose queues go with the next message
+
+
+class Source(Protocol):
+    """Where samples of an item come from."""
+
+    def join(self, item: MonitoredItem) -> None:
+        """Push what is known now, and what passes the filter from now on."""
+        ...
+
+    def leave(self, item: MonitoredItem) -> None:
+        """No more samples for it. `item.last` is what it was told last."""
+        ...
+
+    def sample(self, now_ns: int) -> None:
+        """Push everything up to now (monotonic)."""
+        ...
 
 
 class MonitoredItem:

@@ -16,9 +16,8 @@ from drivers.opcua.subscriptions.aggregating import plan
 from drivers.opcua.subscriptions.clients import BothClocks
 from drivers.opcua.subscriptions.encoding import TIMES
 from drivers.opcua.subscriptions.filters import EVERY_CHANGE, DataFilter, data_filter
-from drivers.opcua.subscriptions.items import MonitoredItem, MonitoringMode
+from drivers.opcua.subscriptions.items import MonitoredItem, MonitoringMode, Source
 from drivers.opcua.subscriptions.refusing import Refused, each
-from drivers.opcua.subscriptions.sampling import Source
 from drivers.opcua.subscriptions.sources import MonitoredSource, Sources
 from drivers.opcua.subscriptions.subscription import Subscription
 from drivers.opcua.subscriptions.subscriptions import Subscriptions

@@ -9,7 +9,7 @@ publishings, and clients do not hold up what reads devices.
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from typing import Any, Final, Protocol
+from typing import Any, Final
 
 from drivers.opcua.nodes.served_points import OLD
 from drivers.opcua.quality import data_value, status_of
@@ -27,22 +27,6 @@ WAITING_MAX: Final = 64  # batches of a layout that wait to be sampled
 WORK_MAX: Final = 20_000  # values that these may have for items that need each: some ms at once, not a second
 MOVED_NS: Final = 10_000_000_000  # for a tag to be read after a reload, before clients are told otherwise
 AGE_LOOK_NS: Final = 1_000_000_000
-
-
-class Source(Protocol):
-    """Where samples of an item come from."""
-
-    def join(self, item: MonitoredItem) -> None:
-        """Push what is known now, and what passes the filter from now on."""
-        ...
-
-    def leave(self, item: MonitoredItem) -> None:
-        """No more samples for it. `item.last` is what it was told last."""
-        ...
-
-    def sample(self, now_ns: int) -> None:
-        """Push everything up to now (monotonic)."""
-        ...
 
 
 class SampledLayout:

@@ -13,9 +13,9 @@ from drivers.opcua.reading import AttributeReader, Reading
 from drivers.opcua.services import Session
 from drivers.opcua.subscriptions.aggregating import AggregatedPoint, Plan
 from drivers.opcua.subscriptions.encoding import encoded_value
-from drivers.opcua.subscriptions.items import MonitoredItem
+from drivers.opcua.subscriptions.items import MonitoredItem, Source
 from drivers.opcua.subscriptions.refusing import Refused
-from drivers.opcua.subscriptions.sampling import SampledLayout, Source
+from drivers.opcua.subscriptions.sampling import SampledLayout
 from drivers.opcua.subscriptions.subscription import Subscription
 from drivers.opcua.wire.status_codes import StatusCode
 from drivers.opcua.wire.values import BuiltInType, DataValue

@@ -11,9 +11,8 @@ import struct
 from itertools import islice
 from typing import Final, NamedTuple
 
-from drivers.opcua.subscriptions.items import MonitoredItem, Outgoing
+from drivers.opcua.subscriptions.items import MonitoredItem, Outgoing, Source
 from drivers.opcua.subscriptions.limits import Limits
-from drivers.opcua.subscriptions.sampling import Source
 from drivers.opcua.wire.status_codes import StatusCode
 from drivers.opcua.wire.values import ExtensionObject, NodeId
 

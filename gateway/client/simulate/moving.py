@@ -17,9 +17,10 @@ from gateway.core.point import Layout, Value, ValueType
 from gateway.core.role import Role
 from gateway.pipeline.flow.delivery_queue import DeliveryQueue
 from gateway.pipeline.flow.image import Image
-from gateway.pipeline.flow.outbox import Outbox, Position, Replay, StoredRecord
+from gateway.pipeline.flow.outbox import Outbox, Position, Replay
 from gateway.pipeline.flow.point_in_time import Look
 from gateway.pipeline.flow.report import Reporter, ReportPolicy
+from gateway.pipeline.flow.stored_backlog import StoredRecord
 
 _END: Final[Position] = (1 << 32, 0)  # behind every position: there is nothing to read
 

@@ -178,7 +178,7 @@ class Guide:
                     value = None if reading is None else shown(reading.value)
                     yield Step(name="tag", how=needed.tag, value=value)
                 if one.detector is not None:
-                    from gateway.pipeline.flow.detectors import learning  # for sites that have them
+                    from gateway.pipeline.flow.detection import learning  # for sites that have them
 
                     if how := learning(one.detector):
                         yield Step(name="learns", how=how)

@@ -3,17 +3,31 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator
-from typing import TYPE_CHECKING
+from collections.abc import Iterator, Mapping
+from typing import Protocol
 
 from gateway.fleet.report import Installed, Report
-from gateway.fleet.rollout import Rollout
+from gateway.fleet.rollout import GroupPlan, Rollout
+from gateway.fleet.server.progress import RolloutProgress
+from gateway.fleet.server.registry import Registry
 
-if TYPE_CHECKING:
-    from gateway.fleet.server.fleet_state import FleetState
+
+class KnownFleet(Protocol):
+    """The part of `FleetState` that the choice depends on."""
+
+    @property
+    def plans(self) -> Mapping[str, GroupPlan]: ...
+
+    @property
+    def registry(self) -> Registry: ...
+
+    @property
+    def rollouts(self) -> Mapping[int, RolloutProgress]: ...
+
+    def rollouts_of(self, group: str) -> list[RolloutProgress]: ...
 
 
-def fallbacks_for(state: FleetState, report: Report) -> Iterator[Rollout]:
+def fallbacks_for(state: KnownFleet, report: Report) -> Iterator[Rollout]:
     """Yield the earlier roll-outs that the others run, where the gateway has had none of that kind."""
     plan = state.plans.get(report.group)
     if plan is None or not plan.fallbacks:
@@ -31,7 +45,7 @@ def fallbacks_for(state: FleetState, report: Report) -> Iterator[Rollout]:
             yield chosen
 
 
-def _most_used(state: FleetState, group: str, earlier: list[Rollout]) -> Rollout | None:
+def _most_used(state: KnownFleet, group: str, earlier: list[Rollout]) -> Rollout | None:
     """Return the roll-out that most gateways of the group run; if none does, the newest that went well."""
     registry = state.registry
     users = Counter(
@@ -44,7 +58,7 @@ def _most_used(state: FleetState, group: str, earlier: list[Rollout]) -> Rollout
     return max(usable, key=lambda rollout: (users[rollout.number], rollout.number), default=None)
 
 
-def _went_well(state: FleetState, rollout: Rollout) -> bool:
+def _went_well(state: KnownFleet, rollout: Rollout) -> bool:
     """A replaced roll-out keeps the reason why it was stopped or sent back."""
     progress = state.rollouts.get(rollout.number)
     return progress is not None and "kept" in progress.record.outcomes and not progress.record.reason

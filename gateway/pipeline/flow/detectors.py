@@ -9,19 +9,24 @@ from __future__ import annotations
 import contextlib
 import math
 from collections.abc import Sequence
-from datetime import datetime, tzinfo
-from typing import Any, Final, Protocol, TypeAlias
+from datetime import datetime
+from typing import Any, Final
 
 import msgspec
 
-from gateway.config.values import duration_text
 from gateway.core.clock import NS_PER_S
-from gateway.core.quality import BAD, INVALID, NOT_YET_READ, PARTIAL, UNCERTAIN, Quality
+from gateway.core.quality import BAD, INVALID, NOT_YET_READ, PARTIAL, UNCERTAIN
 from gateway.core.time_spans import DAY_S
+from gateway.pipeline.flow.detection import (
+    Detector,
+    Judged,
+    PeakScore,
+    ReadingTime,
+    Setting,
+)
 from gateway.pipeline.flow.long_run import MAD_TO_DEVIATION, LongRun, clip, moved, share
 from gateway.pipeline.translate.expression import middle
 
-SHOWN_SHARE: Final = 40  # how long what was unusual is shown: of a week four hours
 GAP_SHARE: Final = 100  # of longer ones nothing is learned but this share
 FIRST_SHARE: Final = 10  # nothing is said before so much was seen
 DEVIATIONS: Final = 4.0  # of the long run that are unusual
@@ -37,56 +42,7 @@ REPEAT_SHARE: Final = 10_000  # a held value is judged again after this share of
 SPIKE_REPEAT_S: Final = 3.0  # `despike` counts a held value again after this time
 LARGEST: Final = 1e100  # larger values are clipped, so that their squares do not overflow
 
-Judged: TypeAlias = tuple[float | None, Quality]
 _NOT_YET: Final[Judged] = (None, BAD | NOT_YET_READ)
-
-
-class ReadingTime(msgspec.Struct, frozen=True):
-    """When values were read."""
-
-    wall_ns: int
-    seconds: float  # since those before
-
-
-class Detector(Protocol):
-    """It says a number of values, or a quality that tells why it cannot. All it knows are its fields."""
-
-    def judge(self, values: Sequence[float], moment: ReadingTime, setting: Setting) -> Judged:
-        """Say it, and learn."""
-
-
-class Setting(msgspec.Struct, frozen=True):
-    """What users say of a detector."""
-
-    function: str
-    learn_s: float
-    deadband: float  # of the result of `despike`: smaller spikes are none
-    zone: tzinfo | None = None  # in which days begin
-
-
-def learning(setting: Setting) -> str:
-    """When it begins to say something, for people."""
-    begins = {"outlier": "after a tenth of it", "season": "on the third day", "unusual": "after it"}
-    if setting.function not in begins:
-        return ""
-    return f"from {duration_text(int(setting.learn_s * NS_PER_S))}; speaks {begins[setting.function]}"
-
-
-class PeakScore(msgspec.Struct):
-    """The highest score of late."""
-
-    score: float = 0.0
-    rest_s: float = 0.0
-
-    def of(self, score: float, seconds: float, learn_s: float) -> float:
-        """What is shown for a score."""
-        self.rest_s -= seconds
-        if self.rest_s <= 0:
-            self.score = 0.0
-        if score > 1:
-            self.rest_s = learn_s / SHOWN_SHARE
-            self.score = max(self.score, score)
-        return max(self.score, score)
 
 
 class Outlier(msgspec.Struct):

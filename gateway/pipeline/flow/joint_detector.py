@@ -14,7 +14,7 @@ from typing import Final
 import msgspec
 
 from gateway.core.quality import BAD, NOT_YET_READ
-from gateway.pipeline.flow.detectors import Judged, PeakScore, ReadingTime, Setting
+from gateway.pipeline.flow.detection import Judged, PeakScore, ReadingTime, Setting
 from gateway.pipeline.flow.long_run import SHORT_SHARE, LongRun, clip, share
 
 LOOKS: Final = 10_000  # in the time that it learns

@@ -11,7 +11,7 @@ import msgspec
 from gateway.core.batch import Batch
 from gateway.core.bounded import Bound, Level
 from gateway.core.errors import StorageError
-from gateway.pipeline.flow.stored_backlog import StoredBacklog
+from gateway.pipeline.flow.stored_backlog import Reader, StoredBacklog, StoredRecord
 from gateway.pipeline.flow.thinning import Thinning
 
 Position: TypeAlias = tuple[int, int]
@@ -51,47 +51,6 @@ class Replay(msgspec.Struct, frozen=True):
 
     live_first: bool = False
     share: float = 0.5
-
-
-class StoredRecord(Protocol):
-    """One record as read from the journal."""
-
-    @property
-    def position(self) -> Position:
-        """Its (epoch, seq)."""
-        ...
-
-    @property
-    def stream(self) -> str:
-        """The stream it was recorded for."""
-        ...
-
-    @property
-    def batch(self) -> Batch:
-        """The values."""
-        ...
-
-
-class Reader(Protocol):
-    """Reads committed records of one lane, in order. Called on a worker thread."""
-
-    @property
-    def position(self) -> Position:
-        """Everything up to here was read."""
-        ...
-
-    @property
-    def is_at_end(self) -> bool:
-        """Whether the last `read` came to the end of what is committed."""
-        ...
-
-    def read(self, max_bytes: int) -> Sequence[StoredRecord]:
-        """The next records; may be empty before the end too."""
-        ...
-
-    def close(self) -> None:
-        """Give files back."""
-        ...
 
 
 class Cursor(Protocol):

@@ -3,14 +3,55 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING, Final
+from typing import Final, Protocol
 
 import msgspec
 
-if TYPE_CHECKING:
-    from gateway.pipeline.flow.outbox import Position, Reader
+from gateway.core.batch import Batch
+from gateway.disk.record import Position
 
 _READ_BYTES: Final = 256 * 1024
+
+
+class StoredRecord(Protocol):
+    """One record as read from the journal."""
+
+    @property
+    def position(self) -> Position:
+        """Its (epoch, seq)."""
+        ...
+
+    @property
+    def stream(self) -> str:
+        """The stream it was recorded for."""
+        ...
+
+    @property
+    def batch(self) -> Batch:
+        """The values."""
+        ...
+
+
+class Reader(Protocol):
+    """Reads committed records of one lane, in order. Called on a worker thread."""
+
+    @property
+    def position(self) -> Position:
+        """Everything up to here was read."""
+        ...
+
+    @property
+    def is_at_end(self) -> bool:
+        """Whether the last `read` came to the end of what is committed."""
+        ...
+
+    def read(self, max_bytes: int) -> Sequence[StoredRecord]:
+        """The next records; may be empty before the end too."""
+        ...
+
+    def close(self) -> None:
+        """Give files back."""
+        ...
 
 
 class StoredBacklog(msgspec.Struct):

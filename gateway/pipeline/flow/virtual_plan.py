@@ -13,7 +13,7 @@ from gateway.pipeline.flow.redundant import RedundancyRule
 from gateway.pipeline.translate.expression_tags import Input
 
 if TYPE_CHECKING:  # a site without detectors does not load them
-    from gateway.pipeline.flow.detectors import Setting
+    from gateway.pipeline.flow.detection import Setting
 
 Source: TypeAlias = Layout | str
 """What makes tags be calculated: a batch of a layout, or a scan class."""

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING, Final
+from collections.abc import Callable, Mapping, Sequence
+from typing import Final, Protocol
 
 from gateway.core.clock import Clock
+from gateway.core.point import Priority
 from gateway.disk.filesystem import NO_ROOM, FileSystem
+from gateway.disk.log import Log
 from gateway.disk.record import Damage
 from gateway.disk.segment import Segment
 from gateway.disk.writer import State
@@ -16,12 +18,24 @@ from gateway.pipeline.journal.cursor import Cursor
 from gateway.pipeline.journal.jobs import Jobs
 from gateway.pipeline.journal.settings import JournalSettings
 
-if TYPE_CHECKING:
-    from gateway.pipeline.journal.lane import Lane
-
 GAIN_MIN: Final = 0.1  # share of its bytes that thinning must save, else a segment is not thinned again
 
 _log = logging.getLogger("gateway.journal")
+
+
+class ThinnedLane(Protocol):
+    """The part of a `Lane` that thinning uses."""
+
+    priority: Priority
+    log: Log
+    cursors: dict[str, Cursor]
+    keeps_history: bool
+
+    def lag_bytes(self, cursor: Cursor) -> int: ...
+
+    def elapsed_ns(self) -> int: ...
+
+    def shrunk(self, old: Sequence[Segment], new: Segment, records: Mapping[str, int]) -> None: ...
 
 
 class LaneThinning:
@@ -29,7 +43,7 @@ class LaneThinning:
 
     def __init__(
         self,
-        lane: Lane,
+        lane: ThinnedLane,
         *,
         filesystem: FileSystem,
         settings: JournalSettings,

@@ -25,7 +25,7 @@ from gateway.pipeline.translate.expression import DETECTORS, KIND_OF, Expression
 from gateway.pipeline.translate.expression_tags import Calculation, compile_over_tags
 
 if TYPE_CHECKING:  # a site without detectors does not load them
-    from gateway.pipeline.flow.detectors import Setting
+    from gateway.pipeline.flow.detection import Setting
 
 LEARN_NS: Final = 7 * 86_400 * NS_PER_S
 CYCLE_SHOWN_MAX: Final = 12  # tags of a cycle that are named
@@ -236,7 +236,7 @@ def _detector(one: _Made, model: VirtualTag, time_zone: str | None) -> Setting |
     function = _detecting(one.calculation)
     if function is None:
         return None
-    from gateway.pipeline.flow.detectors import Setting  # as above
+    from gateway.pipeline.flow.detection import Setting  # as above
 
     learn_s = (model.learn or LEARN_NS) / NS_PER_S
     zone = zone_of(time_zone) if function == "season" else None

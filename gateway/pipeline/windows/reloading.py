@@ -5,19 +5,11 @@ Adding or removing one tag gives all tags that are read with it a new layout. Th
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
-from typing import TYPE_CHECKING, TypeAlias
+from collections.abc import Collection
 
-from gateway.core.point import Layout, Value
-from gateway.core.quality import BAD, NOT_YET_READ, Quality
-from gateway.pipeline.windows.folding import Row
+from gateway.core.point import Layout
 from gateway.pipeline.windows.plan import WindowGroup, WindowPlan
-
-if TYPE_CHECKING:
-    from gateway.pipeline.windows.scans import Source
-
-Origins: TypeAlias = "Mapping[Source, Mapping[int, int]]"
-"""The previous sources of a layout, each with its columns by the new column."""
+from gateway.pipeline.windows.scans import Origins, Source
 
 
 def redefined_columns(group: WindowGroup, plan: WindowPlan, previous: WindowPlan) -> list[int]:
@@ -51,21 +43,3 @@ class PreviousSources:
                 if is_same_type and plan.definition(point) == self._plan.definition(point):
                     found[source][column] = old
         return found
-
-
-def merged_rows(origins: Origins, count: int) -> list[Row]:
-    """Return the rows of previous sources for a layout of `count` columns. Other columns are not yet read."""
-    values: list[Value] = [None] * count
-    qualities: list[Quality] = [BAD | NOT_YET_READ] * count
-    previous = [(row, source) for source in origins for row in source.rows]
-    read_ns = min([row.read_ns for row, _ in previous], default=0)
-    rows = []
-    for row, source in sorted(previous, key=lambda pair: pair[0].from_ns):
-        old_values, recorded = row.values, set()
-        for column, old in origins[source].items() if source.is_fresh(row) else ():
-            values[column], qualities[column], is_new = row.cell(old, old_values[old])
-            if is_new:
-                recorded.add(column)
-        read_ns = max(read_ns, row.read_ns)
-        rows.append(Row(row.from_ns, read_ns, list(values), list(qualities), frozenset(recorded)))
-    return rows

@@ -11,7 +11,7 @@ from bisect import bisect_left
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import lru_cache
 from operator import is_
-from typing import Any, Final
+from typing import Any, Final, TypeAlias
 
 from gateway.core.batch import Batch
 from gateway.core.clock import NS_PER_S
@@ -22,7 +22,6 @@ from gateway.pipeline.journal.span_summary import is_outage
 from gateway.pipeline.windows.folding import Row, fold, fold_cells, packed
 from gateway.pipeline.windows.outages import Event, Outages
 from gateway.pipeline.windows.plan import WindowTag
-from gateway.pipeline.windows.reloading import Origins, merged_rows
 from gateway.pipeline.windows.resting import Folded, RunningTags
 from gateway.pipeline.windows.running import RunningTag
 from gateway.pipeline.windows.whole_scans import WholeScans
@@ -112,7 +111,7 @@ class Source:
 
     def adopt_columns(self, origins: Origins) -> None:
         """After a reload that changed the layout: continue from the sources that had its points."""
-        self._rows = merged_rows(origins, len(self.layout))
+        self._rows = _merged_rows(origins, len(self.layout))
         for old, columns in origins.items():
             self._adopt_times(old, columns)
 
@@ -396,3 +395,25 @@ def _happened(event: tuple[int, int, Value, Quality]) -> int:
 
 def _from_ns(row: Row) -> int:
     return row.from_ns
+
+
+Origins: TypeAlias = Mapping[Source, Mapping[int, int]]
+"""The previous sources of a layout, each with its columns by the new column."""
+
+
+def _merged_rows(origins: Origins, count: int) -> list[Row]:
+    """Return the rows of previous sources for a layout of `count` columns. Other columns are not yet read."""
+    values: list[Value] = [None] * count
+    qualities: list[Quality] = [BAD | NOT_YET_READ] * count
+    previous = [(row, source) for source in origins for row in source.rows]
+    read_ns = min([row.read_ns for row, _ in previous], default=0)
+    rows = []
+    for row, source in sorted(previous, key=lambda pair: pair[0].from_ns):
+        old_values, recorded = row.values, set()
+        for column, old in origins[source].items() if source.is_fresh(row) else ():
+            values[column], qualities[column], is_new = row.cell(old, old_values[old])
+            if is_new:
+                recorded.add(column)
+        read_ns = max(read_ns, row.read_ns)
+        rows.append(Row(row.from_ns, read_ns, list(values), list(qualities), frozenset(recorded)))
+    return rows

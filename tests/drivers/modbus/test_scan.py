@@ -8,8 +8,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from drivers.modbus.decode import compile_block
-from drivers.modbus.device import Device
-from drivers.modbus.device_scan import ReadJob, Scan
+from drivers.modbus.device_scan import Device, ReadJob, Scan
 from drivers.modbus.field import DataType, Field
 from drivers.modbus.planner import PROBE_INTERVAL_NS, Block, Options, WantedValue, make_plan
 from drivers.modbus.scan import Assembly, BlockRead, Decode

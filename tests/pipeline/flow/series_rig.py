@@ -6,7 +6,8 @@ from gateway.core.batch import Batch
 from gateway.core.point import Layout, Point, ValueType
 from gateway.core.quality import GOOD
 from gateway.pipeline.flow.bends import BendReporter
-from gateway.pipeline.flow.detectors import DetectorAtWork, Setting
+from gateway.pipeline.flow.detection import Setting
+from gateway.pipeline.flow.detectors import DetectorAtWork
 from gateway.pipeline.flow.report import ReportOn, ReportPolicy
 
 S = 1_000_000_000

@@ -8,7 +8,8 @@ import random
 import pytest
 
 from gateway.core.quality import BAD, INVALID, PARTIAL, UNCERTAIN
-from gateway.pipeline.flow.detectors import DetectorAtWork, Setting
+from gateway.pipeline.flow.detection import Setting
+from gateway.pipeline.flow.detectors import DetectorAtWork
 from tests.pipeline.flow.series_rig import DAY_S, scores
 
 STEP_S = 600

@@ -9,7 +9,8 @@ from statistics import fmean
 import pytest
 
 from gateway.core.quality import BAD, NOT_YET_READ, PARTIAL, UNCERTAIN
-from gateway.pipeline.flow.detectors import DetectorAtWork, Setting
+from gateway.pipeline.flow.detection import Setting
+from gateway.pipeline.flow.detectors import DetectorAtWork
 from tests.pipeline.flow import anomaly_benchmark
 from tests.pipeline.flow.series_rig import DAY_S, SECOND_NS, scores
 
