@@ -27,7 +27,7 @@ from gateway.core.quality import (
     of_value,
     worst,
 )
-from gateway.pipeline.flow.image import Snapshot
+from gateway.core.snapshot import Snapshot
 from gateway.pipeline.flow.point_in_time import Look
 
 _PAGE_SHIFT: Final = 7  # a page of 128 items: a request looks at few

@@ -28,8 +28,8 @@ from drivers.opcua.wire.values import (
 )
 from gateway.core.point import Layout
 from gateway.core.role import Role
+from gateway.core.snapshot import Snapshot
 from gateway.core.tasks import Launch
-from gateway.pipeline.flow.image import Snapshot
 from gateway.pipeline.flow.point_in_time import Look
 
 # Limit (OPC UA): Nodes in one Read request to the server.

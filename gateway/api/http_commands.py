@@ -8,10 +8,9 @@ from typing import Final
 
 from gateway.aio.eager import begun
 from gateway.core.clock import Clock
-from gateway.core.command import CommandResult, Outcome
+from gateway.core.command import AgeProof, Arrival, CommandResult, Outcome, Policy
 from gateway.core.tasks import Launch
 from gateway.pipeline.commands.dispatcher import CommandDispatcher
-from gateway.pipeline.commands.judgement import AgeProof, Arrival, Policy
 from gateway.pipeline.translate.command import ParsedCommand, Refusal
 
 WAIT_S: Final = 30.0  # for a command to end: after it the answer says how far it is

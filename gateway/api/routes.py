@@ -15,10 +15,10 @@ from gateway.api.answers import Pending, Response, refusal
 from gateway.api.http_frames import BadQuestion, frames, link_of
 from gateway.api.operators import PATH as INTERVENTIONS_PATH
 from gateway.api.operators import override_request_of
+from gateway.core.history import Page
 from gateway.features.explain.api import PATH as EXPLAIN_PATH
 from gateway.features.explain.api import ExplainSource
 from gateway.features.explain.api import question_of as explain_question_of
-from gateway.pipeline.journal.historian import Page
 from gateway.pipeline.views.history import HistorySource, QuestionError, answer_of, question_of
 from gateway.pipeline.views.interventions import InterventionList, OperatorSource
 from gateway.pipeline.views.source import StatusSource

@@ -20,8 +20,9 @@ from gateway.terminal.text import echo
 from gateway.terminal.url_option import url_option
 
 if TYPE_CHECKING:
+    from gateway.core.history import Page, Question
     from gateway.disk.record import Damage
-    from gateway.pipeline.journal.historian import Page, Pages, Question
+    from gateway.pipeline.journal.historian import Pages
     from gateway.pipeline.views.history import HistoryAnswer
 
 ANSWER_TIMEOUT_S: Final = 40.0  # longer than the gateway takes at most for a page

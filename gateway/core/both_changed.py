@@ -17,8 +17,7 @@ from typing import Any, Final, Literal, TypeAlias
 
 import msgspec
 
-from gateway.core.replica import Change, Changes, Replica
-from gateway.features.shadows.messages import PATH_CHARACTERS_MAX
+from gateway.core.replica import PATH_CHARACTERS_MAX, Change, Changes, Replica
 
 BothChanged: TypeAlias = Literal["newest", "gateway", "cloud", "fields", "sum", "set", "ask"]
 IN_PARTS: Final = frozenset({"fields", "set", "sum"})

@@ -86,3 +86,26 @@ class CommandResult(msgspec.Struct, frozen=True, kw_only=True):
         """The result for the issuer if the selection failed: nothing was changed, also if it is `UNKNOWN`."""
         outcome = Outcome.REJECTED if self.outcome is Outcome.UNKNOWN else self.outcome
         return msgspec.structs.replace(self, outcome=outcome, reason=f"selecting it: {self.reason}")
+
+
+class AgeProof(enum.Enum):
+    """What shows how old a command is, where it may live only so long."""
+
+    ISSUE_TIME = "issue_time"  # the issuer's time against our synchronised clock, nothing else
+    LIVE_DELIVERY = "live_delivery"  # or: delivered live, with a message expiry that is not above the ttl
+
+
+class Policy(msgspec.Struct, frozen=True, kw_only=True):
+    """What a `commands:` rule demands."""
+
+    ttl_ns: int | None = None  # how old a command may be when it is sent; None: any age
+    age_proof: AgeProof = AgeProof.ISSUE_TIME
+
+
+class Arrival(msgspec.Struct, frozen=True, kw_only=True):
+    """How a command came in. The default is a live call whose issuer waits for the answer."""
+
+    retained: bool = False  # MQTT RETAIN: a copy kept by the broker, of any age
+    redelivered: bool = False  # MQTT DUP: it may have been delivered before
+    expiry_ns: int | None = None  # MQTT 5.0 §3.3.2.3.3, what is left of it
+    has_own_id: bool = True  # False: the id is ours, so a redelivery cannot be recognised

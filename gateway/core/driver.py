@@ -28,9 +28,8 @@ if TYPE_CHECKING:  # for annotations only
     from pathlib import Path
 
     from gateway.config.site import DeviceSpec, LinkSpec, ScanClass, Site
-    from gateway.pipeline.flow.delivery_queue import DeliveryQueue
-    from gateway.pipeline.flow.image import Snapshot
-    from gateway.pipeline.journal.historian import Page, Question
+    from gateway.core.history import Page, Question
+    from gateway.core.snapshot import Snapshot
 
 DeviceState: TypeAlias = Literal["ok", "degraded", "demoted", "unknown"]
 """`degraded`: some of its data is missing. `demoted`: it does not answer and is asked less often."""
@@ -198,6 +197,25 @@ class ReportingLink(Protocol):
         ...
 
 
+class EventFeed(Protocol):
+    """The gateway's side of a `gateway.pipeline.flow.delivery_queue.DeliveryQueue`, which servers create."""
+
+    wake: Callable[[], None]
+
+    @property
+    def backlog(self) -> int:
+        """Roughly how many records are not acknowledged."""
+        ...
+
+    def connect(self, lanes: Sequence[Sequence[Any]]) -> None:
+        """Set the outboxes, the most urgent lane first."""
+        ...
+
+    def outboxes(self) -> Sequence[Any]:
+        """Return the outboxes of all lanes."""
+        ...
+
+
 class PointServer(Protocol):
     """Lets clients read the gateway's points. With `LogsEvents` it also reports events other than values."""
 
@@ -212,7 +230,7 @@ class PointServer(Protocol):
         ...
 
     @property
-    def feeds(self) -> Mapping[str, DeliveryQueue]:
+    def feeds(self) -> Mapping[str, EventFeed]:
         """The events that wait for each group of clients; empty for a protocol without events."""
         ...
 

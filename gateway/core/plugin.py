@@ -30,8 +30,8 @@ Commands are those of click. `scan()` returns `gateway scan hwmon …`:
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
-from typing import TYPE_CHECKING, Final, Protocol, runtime_checkable
+from collections.abc import Callable, Coroutine, Mapping, Sequence
+from typing import TYPE_CHECKING, Any, Final, Protocol, runtime_checkable
 
 import msgspec
 
@@ -47,8 +47,6 @@ if TYPE_CHECKING:  # only named here, as in `driver`
 
     import click
 
-    from gateway.client.plant import Noise, Plant
-    from gateway.client.simulate.site import SiteSimulator
     from gateway.config.draft import Draft
     from gateway.config.kinds import DocumentModels, DriverModels
     from gateway.config.maps import Given, Reading
@@ -116,7 +114,7 @@ class ServedPlant(Protocol):
         """Address on which it listens."""
         ...
 
-    def refresh(self, noise: Noise) -> None:
+    def refresh(self, noise: Callable[[float], float]) -> None:
         """Take over the current state of the plant, which clients then read."""
         ...
 
@@ -187,8 +185,8 @@ class DriverPlugin:
         """`gateway simulate KIND …`: simulates devices."""
         return None
 
-    def site_simulator(self) -> SiteSimulator | None:
-        """Simulates this driver's part of `gateway demo plant`."""
+    def site_simulator(self) -> Callable[[Any], Coroutine[Any, Any, None]] | None:
+        """A `gateway.client.simulate.site.SiteSimulator` for this driver's part of `gateway demo plant`."""
         return None
 
     def validate(self) -> Validate | None:
@@ -214,6 +212,6 @@ class DriverPlugin:
         """Formats for `gateway import`."""
         return ()
 
-    def serve_plant(self, plant: Plant, port: int) -> ServedPlant | None:  # noqa: ARG002 - 0: any port
-        """Serves the plant of `gateway demo`. Only called for the default driver."""
+    def serve_plant(self, plant: Any, port: int) -> ServedPlant | None:  # noqa: ARG002 - 0: any port
+        """Serves the `gateway.client.plant.Plant` of `gateway demo`. Only called for the default driver."""
         return None

@@ -14,6 +14,8 @@ from typing import Any, Final, TypeAlias
 
 import msgspec
 
+PATH_CHARACTERS_MAX: Final = 512
+
 Seen: TypeAlias = Mapping[str, int]
 """By site: everything up to this number is known, or was replaced."""
 

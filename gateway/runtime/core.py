@@ -17,6 +17,7 @@ from gateway.client.served_columns import stale_after
 from gateway.core.clock import Clock
 from gateway.core.command import Command, CommandResult
 from gateway.core.service import Part
+from gateway.core.snapshot import Reading
 from gateway.core.tasks import RunInThread
 from gateway.disk.state_directory import RENAMED_UPLINKS
 from gateway.disk.whole import WholeFile
@@ -31,7 +32,7 @@ from gateway.pipeline.delivery.server_event_log import ServerEventLog
 from gateway.pipeline.flow.audit import Audit
 from gateway.pipeline.flow.counters import SPANS, Count, CounterFile
 from gateway.pipeline.flow.hub import Hub
-from gateway.pipeline.flow.image import Image, Reading
+from gateway.pipeline.flow.image import Image
 from gateway.pipeline.flow.service import Subscription
 from gateway.pipeline.flow.staleness import Staleness
 from gateway.pipeline.plan.compiled import Compiled

@@ -9,8 +9,8 @@ from gateway.core.bounded import Level
 from gateway.core.command import Command, CommandResult, Outcome, RefusalCause
 from gateway.core.driver import LinkReport, LinkState
 from gateway.core.point import Layout
+from gateway.core.snapshot import Snapshot
 from gateway.pipeline.flow.delivery_queue import DeliveryQueue
-from gateway.pipeline.flow.image import Snapshot
 
 
 class FailedDriver:

@@ -9,9 +9,8 @@ from gateway.aio.listener_bound import CONNECTIONS
 from gateway.core.bounded import Level
 from gateway.core.clock import NS_PER_S
 from gateway.core.components import Component, ComponentKind, ComponentState, ListenerLoad
-from gateway.core.driver import DeviceReport, LinkReport, LinkState
+from gateway.core.driver import DeviceReport, EventFeed, LinkReport, LinkState
 from gateway.core.figures import first_few
-from gateway.pipeline.flow.delivery_queue import DeliveryQueue
 
 DEVICES_NAMED_MAX: Final = 3
 EVENTS_STALL_NS: Final = 300 * NS_PER_S  # a master may poll for events only every few minutes
@@ -48,7 +47,7 @@ def link_component(name: str, report: LinkReport, *, task: str, clock_warning: s
 
 
 def server_component(
-    name: str, report: LinkReport, *, task: str, levels: Iterable[Level], feeds: Iterable[DeliveryQueue]
+    name: str, report: LinkReport, *, task: str, levels: Iterable[Level], feeds: Iterable[EventFeed]
 ) -> Component:
     """Return the component of a server. Its pending work is that of the clients that are furthest behind."""
     feed = max(feeds, key=lambda feed: feed.backlog, default=None)

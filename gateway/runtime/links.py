@@ -35,8 +35,9 @@ from gateway.core.ports import CommandTarget, Sink
 from gateway.core.quality import GOOD, STALE, UNCERTAIN, Quality
 from gateway.core.rates import Rates, StateTimes
 from gateway.core.service import Part
+from gateway.core.snapshot import Reading
 from gateway.pipeline.flow.expressions import ScaledTarget
-from gateway.pipeline.flow.image import Image, Reading, stale_after_ns
+from gateway.pipeline.flow.image import Image, stale_after_ns
 from gateway.pipeline.flow.source_times import TimePolicy
 from gateway.pipeline.plan.compiled import Compiled, Link, fingerprint
 from gateway.pipeline.status.reports import Reports

@@ -22,6 +22,7 @@ from gateway.core.driver import (
     AdaptingServer,
     CompiledServer,
     DeviceReader,
+    EventFeed,
     KeepsFiles,
     LinkReport,
     PastValues,
@@ -33,7 +34,6 @@ from gateway.core.frames import FrameLog
 from gateway.core.ports import LogsEvents, ServerEventLog
 from gateway.pipeline.bridges.bridged_commands import BridgedCommandService, RefusingService
 from gateway.pipeline.delivery.deliveries import Deliveries
-from gateway.pipeline.flow.delivery_queue import DeliveryQueue
 from gateway.pipeline.flow.image import Image
 from gateway.pipeline.flow.service import FlowService, Subscription
 from gateway.pipeline.plan.compiled import Compiled
@@ -62,7 +62,7 @@ class Server(msgspec.Struct):
         return f"server {self.parts.link.name}"
 
     @property
-    def takers(self) -> dict[str, DeliveryQueue]:
+    def takers(self) -> dict[str, EventFeed]:
         """What its groups of clients are still to be told, by the `taker_name` of each."""
         return {taker_name(self.parts.link.name, group): feed for group, feed in self.driver.feeds.items()}
 

@@ -11,8 +11,9 @@ from drivers.opcua.client.span import Mark, Span, mark_at
 from drivers.opcua.client.unread_file import SavedMark, SavedTag, Unread
 from drivers.opcua.history.past_values import page_of
 from gateway.core.driver import PastValues
-from gateway.pipeline.journal.historian import LIMIT_MAX, Question
-from gateway.pipeline.journal.samples import Gap, GapReason, Sample
+from gateway.core.history import Question
+from gateway.core.samples import Gap, GapReason, Sample
+from gateway.pipeline.journal.historian import LIMIT_MAX
 
 JUST_STARTED_NS: Final = 600_000_000_000  # the end of the time off lies at most so far back
 LOOK_BACK_NS: Final = 60_000_000_000  # before the end of the last run

@@ -32,7 +32,7 @@ from gateway.core.batch import Batch
 from gateway.core.clock import Clock
 from gateway.core.command import Command, CommandResult, Outcome
 from gateway.core.point import Layout
-from gateway.pipeline.flow.image import Snapshot
+from gateway.core.snapshot import Snapshot
 
 VALUE: Final = 13
 WAITING_MAX: Final = 10_000  # events between two messages

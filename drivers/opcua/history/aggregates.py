@@ -12,9 +12,9 @@ from drivers.opcua.wire.status_codes import BAD, StatusCode
 from drivers.opcua.wire.values import BuiltInType, DataValue, NodeId, Variant
 from gateway.core.clock import NS_PER_S
 from gateway.core.point import Point
+from gateway.core.samples import Sample
 from gateway.core.time_functions import Function
 from gateway.pipeline.journal.buckets import Spans, Track
-from gateway.pipeline.journal.samples import Sample
 from gateway.pipeline.journal.span_summary import Summary, is_usable, number_of
 
 CALCULATED: Final = 0x0401  # InfoType DataValue, and the historian bits of Part 4, 7.39.1

@@ -27,9 +27,9 @@ from gateway.core.bounded import Bound, Level
 from gateway.core.driver import PastValues
 from gateway.core.point import Point, ValueType
 from gateway.core.role import Role
+from gateway.core.samples import Gap, GapReason, Sample
 from gateway.core.tasks import Launch
 from gateway.pipeline.journal.buckets import Spans, Track
-from gateway.pipeline.journal.samples import Gap, GapReason, Sample
 
 # Limit (OPC UA): Nodes in one HistoryRead request to the server.
 # Beyond: `BadTooManyOperations`.

@@ -11,8 +11,9 @@ from drivers.opcua.subscriptions.refusing import Refused
 from drivers.opcua.wire.status_codes import StatusCode
 from drivers.opcua.wire.values import BuiltInType, DataValue
 from gateway.core.driver import PastValues
-from gateway.pipeline.journal.historian import LIMIT_MAX, HistoryError, Page, Question
-from gateway.pipeline.journal.samples import Gap, Sample
+from gateway.core.history import Page, Question
+from gateway.core.samples import Gap, Sample
+from gateway.pipeline.journal.historian import LIMIT_MAX, HistoryError
 
 WINDOW_NS: Final = 60_000_000_000  # read at first, from late to early; then four times as much
 PAGE_ROWS: Final = 5000  # of a long read: the event loop handles so many at a time

@@ -15,7 +15,8 @@ from gateway.core import quality as q
 from gateway.core.layout_index import LayoutIndex
 from gateway.core.point import Layout, Point
 from gateway.core.quality import Quality
-from gateway.pipeline.flow.image import Snapshot, stale_after_ns
+from gateway.core.snapshot import Snapshot
+from gateway.pipeline.flow.image import stale_after_ns
 
 HIDDEN: Final = 0
 OLD: Final = q.UNCERTAIN | q.STALE  # what age adds to a quality

@@ -18,8 +18,8 @@ from drivers.opcua.subscriptions.refusing import Refused
 from drivers.opcua.wire.status_codes import StatusCode
 from drivers.opcua.wire.values import BuiltInType, DataValue, Variant
 from gateway.core.point import Point, ValueType
+from gateway.core.samples import Sample
 from gateway.pipeline.journal.buckets import Spans
-from gateway.pipeline.journal.samples import Sample
 
 INTERVAL_MIN_NS: Final = 100_000_000
 

@@ -21,7 +21,7 @@ from gateway.core import quality as q
 from gateway.core.batch import Batch, Kind
 from gateway.core.point import Value
 from gateway.core.quality import Quality
-from gateway.pipeline.flow.image import Snapshot
+from gateway.core.snapshot import Snapshot
 
 WAITING_MAX: Final = 64  # batches of a layout that wait to be sampled
 WORK_MAX: Final = 20_000  # values that these may have for items that need each: some ms at once, not a second

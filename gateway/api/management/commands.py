@@ -21,10 +21,9 @@ from gateway.api.request import (
 )
 from gateway.api.route import Route
 from gateway.core.clock import Clock
-from gateway.core.command import CommandResult, Outcome, RefusalCause
+from gateway.core.command import AgeProof, Arrival, CommandResult, Outcome, Policy, RefusalCause
 from gateway.core.role import Role
 from gateway.pipeline.commands.dispatcher import CommandDispatcher
-from gateway.pipeline.commands.judgement import AgeProof, Arrival, Policy
 from gateway.pipeline.flow.image import Image
 from gateway.pipeline.translate.command import ParsedCommand, Refusal, parse_command
 from gateway.pipeline.views.source import plain_value

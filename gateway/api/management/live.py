@@ -13,7 +13,8 @@ from gateway.config.site import ScanClass
 from gateway.core.clock import Clock
 from gateway.core.point import Layout, Value
 from gateway.core.quality import BAD, STALE, UNCERTAIN, Quality, is_bad, worst
-from gateway.pipeline.flow.image import Image, View, stale_after_ns
+from gateway.core.snapshot import View
+from gateway.pipeline.flow.image import Image, stale_after_ns
 from gateway.pipeline.views.source import plain_value
 
 _MS: Final = 1_000_000

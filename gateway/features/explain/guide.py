@@ -19,13 +19,13 @@ from gateway.core.driver import LinkDriver
 from gateway.core.figures import exact
 from gateway.core.point import Layout, Value
 from gateway.core.quality import GOOD, Quality, describe, is_bad
+from gateway.core.snapshot import Reading
 from gateway.core.way import Explainer, Step
 from gateway.features.explain.api import Explanation, Message, Question
 from gateway.features.explain.onward import onward
 from gateway.pipeline.commands.dispatcher import command_spec
 from gateway.pipeline.commands.interventions import Intervention
 from gateway.pipeline.flow import unsynchronised
-from gateway.pipeline.flow.image import Reading
 from gateway.pipeline.flow.report import PointReportState, deadband_of
 from gateway.pipeline.flow.uplink import OwnMessages, Routes
 from gateway.pipeline.plan.compiled import Compiled

@@ -23,16 +23,15 @@ from gateway.config.values import duration_text
 from gateway.core.clock import NS_PER_S
 from gateway.core.decoding import DECODE_ERRORS
 from gateway.core.errors import GatewayError
+from gateway.core.history import Bucket, Page
 from gateway.core.point import Point, ValueType
 from gateway.core.service import Service
+from gateway.core.snapshot import Reading
 from gateway.core.tasks import Launch
 from gateway.core.time_spans import DAY_S
 from gateway.features.forecasts.api import PATH, Advice, SeriesAdvice, SeriesQuestion, answer_analyze
 from gateway.features.forecasts.config import AnalyzeSection
-from gateway.pipeline.flow.image import Reading
 from gateway.pipeline.flow.uplink import CommandMessage
-from gateway.pipeline.journal.buckets import Bucket
-from gateway.pipeline.journal.historian import Page
 from gateway.pipeline.views.history import HistorySource, make_question
 from gateway.pipeline.views.source import rfc3339
 

@@ -9,10 +9,11 @@ from typing import Final
 from gateway.core.batch import Batch, Cause
 from gateway.core.both_changed import CLOUD_OF
 from gateway.core.clock import Clock
-from gateway.core.command import Command, CommandResult
+from gateway.core.command import Arrival, Command, CommandResult
 from gateway.core.figures import duration
 from gateway.core.quality import Quality
 from gateway.core.replica import News
+from gateway.core.snapshot import Reading
 from gateway.core.tasks import Launch
 from gateway.features.shadows.messages import DesiredChange, WrongMessage
 from gateway.features.shadows.other_side import OtherSide
@@ -20,8 +21,6 @@ from gateway.features.shadows.plan import PlannedShadow
 from gateway.features.shadows.shadow import Shadow, plain
 from gateway.features.shadows.views import ShadowTopic
 from gateway.features.shadows.writer import DONE, UNTIMED, Commands, DesiredWriter
-from gateway.pipeline.commands.judgement import Arrival
-from gateway.pipeline.flow.image import Reading
 
 SETTLE_S: Final = 0.1  # changes that come together are told together
 AHEAD_MS_MAX: Final = 60_000  # of our clock, that of who wants something may be

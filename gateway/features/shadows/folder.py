@@ -16,11 +16,11 @@ import msgspec
 from gateway.config.values import is_name
 from gateway.core.both_changed import BothChanged, Settled, is_alike, names_of, read_all, write
 from gateway.core.errors import StorageError
-from gateway.core.replica import News
+from gateway.core.replica import PATH_CHARACTERS_MAX, News
 from gateway.core.tasks import RunInThread
 from gateway.disk.filesystem import FileSystem
 from gateway.disk.whole import replace_file
-from gateway.features.shadows.messages import PATH_CHARACTERS_MAX, DesiredChange, WrongMessage
+from gateway.features.shadows.messages import DesiredChange, WrongMessage
 from gateway.features.shadows.other_side import OtherSide
 from gateway.features.shadows.undecided import UndecidedFiles, chosen, question
 from gateway.pipeline.translate.command_value import Refused, parse_json

@@ -11,7 +11,7 @@ from typing import Any, Final
 
 import msgspec
 
-from gateway.core.replica import Change, News
+from gateway.core.replica import PATH_CHARACTERS_MAX, Change, News
 from gateway.pipeline.translate.command_value import Refused, described, parse_json
 
 PARTS: Final = ("desired", "reported", "quality", "delta", "documents")
@@ -22,7 +22,6 @@ Shared documents have a part of their own.
 NUMBER_MAX: Final = 2**53  # what every reader of JSON takes exactly
 SITES_MAX: Final = 64
 SITE_CHARACTERS_MAX: Final = 128
-PATH_CHARACTERS_MAX: Final = 512
 # Limit (Shadows): Nesting levels of JSON in a message for a shadow.
 # Beyond: The message is refused and changes nothing.
 LEVELS_MAX: Final = 200

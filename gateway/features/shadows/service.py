@@ -16,11 +16,13 @@ from gateway.cluster.api import ClusterSource
 from gateway.config.kinds import NO_PLUGINS, Kinds
 from gateway.core.bounded import Bound, Level
 from gateway.core.clock import Clock
+from gateway.core.command import Arrival
 from gateway.core.components import Component, ComponentKind, component_id
 from gateway.core.errors import StorageError
 from gateway.core.metrics import Family, Sample
 from gateway.core.replica import News, State
 from gateway.core.service import ServiceHealth
+from gateway.core.snapshot import Reading
 from gateway.core.tasks import Launch, RunInThread
 from gateway.disk.filesystem import FileSystem
 from gateway.features.shadows.api import ShadowView
@@ -35,8 +37,6 @@ from gateway.features.shadows.sender import Publish, ShadowSender
 from gateway.features.shadows.storage import SavedShadows, ShadowStorage
 from gateway.features.shadows.views import ShadowPages, ShadowTopic
 from gateway.features.shadows.writer import Commands
-from gateway.pipeline.commands.judgement import Arrival
-from gateway.pipeline.flow.image import Reading
 from gateway.pipeline.flow.service import FlowService, Subscription
 from gateway.pipeline.flow.uplink import CommandMessage
 

@@ -8,13 +8,12 @@ from typing import Final, Protocol
 import msgspec
 
 from gateway.api.answers import Handler, Pending, Response
-from gateway.core.command import CommandResult
+from gateway.core.command import CommandResult, Policy
 from gateway.core.quality import is_good, of_value
 from gateway.core.tasks import Launch
 from gateway.features.shadows.api import PATH, ShadowRequest, Shadows, ShadowView, answer_shadows, text_of
 from gateway.features.shadows.shadow import Shadow, plain
 from gateway.features.shadows.writer import DONE, Commands
-from gateway.pipeline.commands.judgement import Policy
 from gateway.pipeline.translate.command import ParsedCommand
 from gateway.pipeline.translate.command_value import Refused, value_from_json
 from gateway.pipeline.translate.faults import nearest

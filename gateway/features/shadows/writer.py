@@ -9,12 +9,11 @@ import msgspec
 
 from gateway.core.both_changed import is_gateway
 from gateway.core.clock import Clock
-from gateway.core.command import CommandResult, Outcome, RefusalCause
+from gateway.core.command import CommandResult, Outcome, Policy, RefusalCause
 from gateway.core.figures import duration
+from gateway.core.snapshot import Reading
 from gateway.core.tasks import Launch
 from gateway.features.shadows.shadow import PendingDesired, Shadow, plain
-from gateway.pipeline.commands.judgement import Policy
-from gateway.pipeline.flow.image import Reading
 from gateway.pipeline.translate.command import ParsedCommand
 
 DONE: Final = frozenset({Outcome.SENT, Outcome.VERIFIED})

@@ -19,10 +19,10 @@ from gateway.core.command import CommandResult, Outcome, RefusalCause
 from gateway.core.point import Value
 from gateway.core.ports import AutomaticCommands
 from gateway.core.quality import is_good, of_value
+from gateway.core.snapshot import Reading
 from gateway.core.tasks import Launch
 from gateway.pipeline.bridges.echo import Echo
 from gateway.pipeline.bridges.route import Route
-from gateway.pipeline.flow.image import Reading
 
 _log = logging.getLogger("gateway.bridge")
 

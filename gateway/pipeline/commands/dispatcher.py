@@ -13,7 +13,7 @@ from gateway.config.site import CommandRule, Site
 from gateway.core.abilities import implements
 from gateway.core.bounded import Bound, Level
 from gateway.core.clock import Clock
-from gateway.core.command import Command, CommandResult, Outcome
+from gateway.core.command import AgeProof, Arrival, Command, CommandResult, Outcome, Policy
 from gateway.core.errors import Problem
 from gateway.core.metrics import Family, Sample
 from gateway.core.point import Layout, Value
@@ -24,7 +24,7 @@ from gateway.core.service import Part
 from gateway.core.tasks import Launch
 from gateway.pipeline.commands.callers import Callers
 from gateway.pipeline.commands.gatekeeper import Gatekeeper
-from gateway.pipeline.commands.judgement import AgeProof, Arrival, Policy, Writable
+from gateway.pipeline.commands.judgement import Writable
 from gateway.pipeline.flow.uplink import CommandMessage
 from gateway.pipeline.translate.command import (
     PAYLOAD_BYTES_MAX,

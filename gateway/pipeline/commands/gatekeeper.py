@@ -14,15 +14,13 @@ import msgspec
 from gateway.core.abilities import implements
 from gateway.core.bounded import Level
 from gateway.core.clock import Clock
-from gateway.core.command import Command, CommandResult, Outcome, RefusalCause
+from gateway.core.command import Arrival, Command, CommandResult, Outcome, Policy, RefusalCause
 from gateway.core.errors import StorageError
 from gateway.core.ports import CommandTarget, JudgingTarget
 from gateway.core.role import Role
 from gateway.core.tasks import RunInThread
 from gateway.pipeline.commands.judgement import (
-    Arrival,
     Objection,
-    Policy,
     Queue,
     Writable,
     effective_ttl_ns,

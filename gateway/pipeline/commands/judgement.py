@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from gateway.core.clock import UNSYNCHRONISED, Clock
-from gateway.core.command import Command, CommandResult, Outcome, RefusalCause
+from gateway.core.command import AgeProof, Arrival, Command, CommandResult, Outcome, Policy, RefusalCause
 from gateway.core.figures import exact
 from gateway.core.point import Point, Value, ValueType
 from gateway.core.role import Role
@@ -49,29 +49,6 @@ class Queue(enum.Enum):
     NEVER = "never"  # it is rejected as busy: what switches must not wait
     EVERY = "every"  # it waits for its turn
     LATEST = "latest"  # it waits, and takes the place of those that do
-
-
-class AgeProof(enum.Enum):
-    """What shows how old a command is, where it may live only so long."""
-
-    ISSUE_TIME = "issue_time"  # the issuer's time against our synchronised clock, nothing else
-    LIVE_DELIVERY = "live_delivery"  # or: delivered live, with a message expiry that is not above the ttl
-
-
-class Policy(msgspec.Struct, frozen=True, kw_only=True):
-    """What a `commands:` rule demands."""
-
-    ttl_ns: int | None = None  # how old a command may be when it is sent; None: any age
-    age_proof: AgeProof = AgeProof.ISSUE_TIME
-
-
-class Arrival(msgspec.Struct, frozen=True, kw_only=True):
-    """How a command came in. The default is a live call whose issuer waits for the answer."""
-
-    retained: bool = False  # MQTT RETAIN: a copy kept by the broker, of any age
-    redelivered: bool = False  # MQTT DUP: it may have been delivered before
-    expiry_ns: int | None = None  # MQTT 5.0 §3.3.2.3.3, what is left of it
-    has_own_id: bool = True  # False: the id is ours, so a redelivery cannot be recognised
 
 
 class Writable(msgspec.Struct, frozen=True, kw_only=True, gc=False):

@@ -12,8 +12,8 @@ from gateway.core import quality as q
 from gateway.core.batch import Batch, Kind
 from gateway.core.clock import NS_PER_S
 from gateway.core.quality import Quality
+from gateway.core.snapshot import Snapshot
 from gateway.pipeline.flow.batch_rows import columns_of, item_at
-from gateway.pipeline.flow.image import Snapshot
 
 WAIT_NS: Final = 2 * NS_PER_S  # for a newer value, which makes the repetition unnecessary
 _RESOLUTION_NS: Final = 1_000_000  # of the times in payloads

@@ -11,8 +11,9 @@ from typing import Final
 from gateway.core.batch import Batch, Cause, Kind
 from gateway.core.point import Layout, Value
 from gateway.core.quality import Quality
+from gateway.core.snapshot import Snapshot
 from gateway.pipeline.flow.batch_rows import columns_of, item_at, select_rows
-from gateway.pipeline.flow.image import Image, Snapshot
+from gateway.pipeline.flow.image import Image
 from gateway.pipeline.flow.virtual import VirtualTags
 from gateway.pipeline.flow.virtual_plan import VirtualPlan
 

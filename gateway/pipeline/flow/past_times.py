@@ -8,9 +8,9 @@ from typing import Final
 from gateway.core import quality as q
 from gateway.core.batch import Batch
 from gateway.core.clock import NS_PER_S, Clock
+from gateway.core.snapshot import Snapshot
 from gateway.pipeline.flow.batch_rows import DOUBT, columns_of, doubt_device_times, expanded, item_at, packed
 from gateway.pipeline.flow.device_clock import OFFSET_MAX_NS
-from gateway.pipeline.flow.image import Snapshot
 
 TOLERANCE_NS: Final = 5 * NS_PER_S  # for the offset of past values among live ones with the gateway's time
 

@@ -9,7 +9,7 @@ from gateway.core import quality as q
 from gateway.core.batch import Batch
 from gateway.core.point import Layout, Value
 from gateway.core.quality import Quality
-from gateway.pipeline.flow.image import Snapshot, View
+from gateway.core.snapshot import Snapshot, View
 
 Look: TypeAlias = Callable[[Layout], Snapshot]
 _OLD: Final = q.UNCERTAIN | q.STALE

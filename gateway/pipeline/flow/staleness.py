@@ -8,7 +8,8 @@ from typing import Final
 from gateway.core import quality as q
 from gateway.core.batch import Batch, Cause, Kind
 from gateway.core.point import Layout
-from gateway.pipeline.flow.image import STALE_GRACE_NS, Image, Snapshot
+from gateway.core.snapshot import Snapshot
+from gateway.pipeline.flow.image import STALE_GRACE_NS, Image
 
 _STALE: Final = q.UNCERTAIN | q.STALE
 

@@ -8,9 +8,9 @@ from typing import Final
 from gateway.core import quality as q
 from gateway.core.batch import Batch, Cause
 from gateway.core.point import Value
+from gateway.core.snapshot import Snapshot
 from gateway.pipeline.flow.batch_rows import columns_of, item_at
 from gateway.pipeline.flow.device_clock import LOG_EVERY_NS, OFFSET_MAX_NS, DeviceClock
-from gateway.pipeline.flow.image import Snapshot
 
 _log = logging.getLogger("gateway.links")
 

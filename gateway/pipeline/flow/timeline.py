@@ -14,6 +14,7 @@ from gateway.core.batch import Batch, Cause, Kind, Times
 from gateway.core.clock import NS_PER_S
 from gateway.core.point import Value
 from gateway.core.quality import Quality
+from gateway.core.snapshot import Snapshot
 from gateway.pipeline.flow.batch_rows import (
     DOUBT,
     columns_of,
@@ -27,7 +28,6 @@ from gateway.pipeline.flow.batch_rows import (
 )
 from gateway.pipeline.flow.corrections import Corrections
 from gateway.pipeline.flow.device_clock import OFFSET_MAX_NS, STEP_NS, YEAR_NS, DeviceClock
-from gateway.pipeline.flow.image import Snapshot
 from gateway.pipeline.flow.past_times import doubt_impossible_times
 from gateway.pipeline.flow.stuck_times import StuckTimes
 

@@ -18,14 +18,13 @@ from gateway.config.site import PublishRule, Site, UplinkSpec
 from gateway.core.batch import Batch
 from gateway.core.bounded import Bound, Level
 from gateway.core.clock import Clock
-from gateway.core.command import CommandResult
+from gateway.core.command import Arrival, CommandResult, Policy
 from gateway.core.driver import LinkState
 from gateway.core.errors import Problem
 from gateway.core.point import Layout, Value
 from gateway.core.quality import Quality
 from gateway.core.tasks import Launch, RunInThread
 from gateway.disk.filesystem import FileSystem
-from gateway.pipeline.commands.judgement import Arrival, Policy
 from gateway.pipeline.flow.hub import Stream
 from gateway.pipeline.flow.image import Image
 from gateway.pipeline.flow.outbox import Outbox, Position

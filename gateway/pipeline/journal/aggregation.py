@@ -9,6 +9,7 @@ from types import MappingProxyType
 from typing import Final, TypeAlias
 
 from gateway.core.point import Point
+from gateway.core.samples import Gap, GapReason, Sample
 from gateway.core.time_functions import FUNCTIONS
 from gateway.disk.record import Position
 from gateway.disk.segment import Segment
@@ -18,7 +19,6 @@ from gateway.pipeline.journal.distinct import Distinct
 from gateway.pipeline.journal.findings import Findings, Held
 from gateway.pipeline.journal.lane_scan import LaneScan, Part
 from gateway.pipeline.journal.parts import Known, before, spanning
-from gateway.pipeline.journal.samples import Gap, GapReason, Sample
 from gateway.pipeline.journal.segment_index import Run, SegmentIndex
 
 LOOK_BACK_BYTES_MAX: Final = 64 << 20  # read to find what held at the beginning; beyond it, that is not known

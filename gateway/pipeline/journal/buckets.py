@@ -16,9 +16,10 @@ from typing import Final
 import msgspec
 
 from gateway.core.clock import NS_PER_S
+from gateway.core.history import Bucket
 from gateway.core.point import Point, Value
+from gateway.core.samples import Sample
 from gateway.core.time_functions import FUNCTIONS, Function, State, Times, carried, joined
-from gateway.pipeline.journal.samples import Sample
 from gateway.pipeline.journal.span_grid import Spans
 from gateway.pipeline.journal.span_summary import Summary, is_outage, is_usable, number_of
 
@@ -26,25 +27,6 @@ __all__ = ["LONG_AGO_NS", "STEP_NS", "Bucket", "Spans", "Track", "is_late"]
 
 LONG_AGO_NS: Final = -(1 << 63)
 STEP_NS: Final = NS_PER_S  # wall clock and running time apart by more: the clock was set
-
-
-class Bucket(msgspec.Struct, frozen=True, kw_only=True):
-    """One point in [start_ns, end_ns). None where there was nothing good, or no number."""
-
-    point: Point
-    start_ns: int
-    end_ns: int
-    count: int  # good values recorded in it
-    not_good: int  # others recorded in it
-    minimum: float | None
-    maximum: float | None
-    mean: float | None
-    first: Value  # of the good values recorded in it; without any, the value that held
-    last: Value
-    good: float  # share of the span with a good value, 0 to 1
-    good_ns: int = 0  # the same as a length
-    states: tuple[State, ...] = ()  # of the functions asked for
-    has_nan: bool = False  # whether NaN held for a part of the good time
 
 
 def is_late(held: Sample, sample: Sample) -> bool:

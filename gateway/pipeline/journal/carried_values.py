@@ -6,9 +6,9 @@ from collections.abc import Generator, Iterable
 from itertools import pairwise
 from typing import Final
 
+from gateway.core.samples import Sample
 from gateway.pipeline.journal.buckets import is_late
 from gateway.pipeline.journal.lane_scan import LaneScan, Part
-from gateway.pipeline.journal.samples import Sample
 from gateway.pipeline.journal.span_summary import is_usable, number_of
 
 BYTES_MAX: Final = 8 << 20  # read for them; a tag that never changes would make each page read everything

@@ -7,9 +7,9 @@ from typing import TypeAlias
 
 from gateway.core.point import Value
 from gateway.core.quality import Quality
+from gateway.core.samples import Gap, GapReason, Sample
 from gateway.disk.record import Position
 from gateway.pipeline.journal.buckets import STEP_NS
-from gateway.pipeline.journal.samples import Gap, GapReason, Sample
 
 _Moment: TypeAlias = tuple[int, int, int]  # epoch, running time, wall clock
 _Said: TypeAlias = tuple[int, Value, Quality]

@@ -8,16 +8,15 @@ from typing import Final, TypeAlias
 
 import msgspec
 
+from gateway.core.history import Bucket, Calendar, Wanted
 from gateway.core.point import Layout
+from gateway.core.samples import Sample
 from gateway.core.time_functions import FunctionCall
 from gateway.disk.record import Position
 from gateway.disk.segment import Segment
 from gateway.pipeline.journal.boots import Boot
-from gateway.pipeline.journal.buckets import Bucket
-from gateway.pipeline.journal.lane_scan import Part, Pick, Wanted
-from gateway.pipeline.journal.samples import Sample
+from gateway.pipeline.journal.lane_scan import Part, Pick
 from gateway.pipeline.journal.segment_index import SegmentIndex
-from gateway.pipeline.journal.span_grid import Calendar
 
 QUESTIONS_MAX: Final = 4  # whose next page may be asked for; of others it is found out again
 HELD_MAX: Final = 6  # ends of chunks, of all lanes

@@ -11,8 +11,9 @@ from typing import Final, TypeAlias
 import msgspec
 
 from gateway.core.errors import GatewayError, StorageError
+from gateway.core.history import Bucket, Page, Question
 from gateway.core.point import Point, ValueType
-from gateway.core.time_functions import FunctionCall
+from gateway.core.samples import Gap, Key, Sample
 from gateway.core.time_spans import OVER_TRUTH
 from gateway.disk.filesystem import FileSystem
 from gateway.disk.record import Damage
@@ -26,12 +27,12 @@ from gateway.pipeline.journal.aggregation import (
     read_parts,
 )
 from gateway.pipeline.journal.boots import Boot
-from gateway.pipeline.journal.buckets import Bucket, Spans, Track
+from gateway.pipeline.journal.buckets import Spans, Track
 from gateway.pipeline.journal.codec import Layouts
 from gateway.pipeline.journal.distinct import Distinct
 from gateway.pipeline.journal.findings import FindingsByQuestion, PageKey
 from gateway.pipeline.journal.lane_index import DECODED_MAX
-from gateway.pipeline.journal.lane_scan import HistoryLane, LaneScan, SegmentGone, Wanted
+from gateway.pipeline.journal.lane_scan import HistoryLane, LaneScan, SegmentGone
 from gateway.pipeline.journal.parts import (
     Known,
     in_order,
@@ -41,9 +42,7 @@ from gateway.pipeline.journal.parts import (
     recorded_since,
     touching,
 )
-from gateway.pipeline.journal.samples import Gap, Key, Sample
 from gateway.pipeline.journal.segment_index import Run, SegmentIndex
-from gateway.pipeline.journal.span_grid import Calendar
 
 LIMIT_MAX: Final = 10_000  # rows of one page
 PAGE_BYTES_MAX: Final = 32 << 20  # read for one page of raw values; with fewer rows it ends there
@@ -58,34 +57,6 @@ Pages: TypeAlias = "Generator[None, None, Page]"
 
 class HistoryError(GatewayError):
     """A question that cannot be answered as it was asked."""
-
-
-class Question(msgspec.Struct, frozen=True, kw_only=True):
-    """Which values of [from_ns, to_ns), by wall clock. With `every_ns` aggregates over spans of so long."""
-
-    wanted: Wanted
-    from_ns: int
-    to_ns: int
-    every_ns: int | None = None
-    calendar: Calendar | None = None  # spans end at its boundaries; `every_ns` is their usual length
-    functions: tuple[FunctionCall, ...] = ()  # their states are in the buckets
-    limit: int = 1000  # rows of a page, 1 to `LIMIT_MAX`
-    after: str = ""  # `Page.after` of the page before
-    recorded_from_ns: int = 0  # by our clock; for raw values
-    own_ns: Mapping[str, tuple[int, int]] = {}
-    """Of devices whose aggregates begin later or end earlier, within the first and the last span.
-
-    With it, points of which nothing is known have no rows.
-    """
-    continues: bool = False
-    """With `own_ns`: whether counters continue from the values before it. Without it they always do."""
-
-
-class Page(msgspec.Struct, frozen=True, kw_only=True):
-    """Rows in the order of recording; aggregates by time. `after` asks for the next page, "" at the end."""
-
-    rows: Sequence[Sample | Gap | Bucket]
-    after: str
 
 
 class RunningEpoch(msgspec.Struct, frozen=True):

@@ -9,7 +9,9 @@ from typing import Final, Protocol, TypeAlias
 import msgspec
 
 from gateway.core.batch import Batch, Cause
+from gateway.core.history import Wanted
 from gateway.core.point import Layout, Point, TemplatePoints
+from gateway.core.samples import Gap, GapReason, Sample
 from gateway.disk.filesystem import File, FileSystem
 from gateway.disk.record import Damage, Entry, Position
 from gateway.disk.segment import HEADER_BYTES, Scanner, Segment
@@ -17,14 +19,11 @@ from gateway.pipeline.journal import codec
 from gateway.pipeline.journal.boots import Boot, Boots
 from gateway.pipeline.journal.codec import Layouts, RecordType
 from gateway.pipeline.journal.lane_index import LaneIndex
-from gateway.pipeline.journal.samples import Gap, GapReason, Sample
 from gateway.pipeline.journal.segment_index import Chunk, SegmentIndex, defined_at, entry_at
 
 READ_BYTES: Final = 1 << 18  # between two pauses
 LAST_READ_BYTES: Final = 1 << 15  # where a part ends about here
 
-Wanted: TypeAlias = Callable[[str, str], bool]
-"""Whether (device, tag) is asked for."""
 
 Pick: TypeAlias = tuple[tuple[int, Point], ...]
 """Columns of a layout that are wanted; empty for none."""

@@ -6,11 +6,11 @@ import itertools
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import TypeAlias
 
+from gateway.core.samples import Gap, GapReason
 from gateway.disk.record import Position
 from gateway.disk.segment import Segment
 from gateway.pipeline.journal.buckets import STEP_NS
 from gateway.pipeline.journal.lane_scan import Part
-from gateway.pipeline.journal.samples import Gap, GapReason
 from gateway.pipeline.journal.segment_index import Chunk, Run, SegmentIndex
 
 Known: TypeAlias = list[tuple[Segment, SegmentIndex]]

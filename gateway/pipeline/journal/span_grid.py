@@ -2,20 +2,11 @@
 
 from __future__ import annotations
 
-from datetime import tzinfo
 from functools import lru_cache
-from typing import NamedTuple
 
 import msgspec
 
-from gateway.core.time_spans import Every
-
-
-class Calendar(NamedTuple):
-    """Span boundaries in local time, as windows have them."""
-
-    every: Every
-    zone: tzinfo
+from gateway.core.history import Calendar
 
 
 class Spans(msgspec.Struct, frozen=True):

@@ -8,8 +8,8 @@ from typing import Final, Self
 from gateway.core.clock import NS_PER_S
 from gateway.core.point import Value
 from gateway.core.quality import COMM_LOST, NOT_YET_READ, STALE, Quality, is_good, of_value
+from gateway.core.samples import Sample
 from gateway.core.time_functions import Function, State, Times, joined
-from gateway.pipeline.journal.samples import Sample
 
 
 def is_outage(quality: Quality) -> bool:

@@ -8,7 +8,8 @@ from gateway.config.site import ScanClass
 from gateway.core.clock import Clock
 from gateway.core.point import Value
 from gateway.core.quality import BAD, LEVEL_MASK, STALE, UNCERTAIN, Quality, is_bad, worst
-from gateway.pipeline.flow.image import Reading, View, stale_after_ns
+from gateway.core.snapshot import Reading, View
+from gateway.pipeline.flow.image import stale_after_ns
 from gateway.pipeline.views.source import PointCounts, Points, PointView, point_view
 
 _Seen = dict[str, tuple[Value, Quality, int]]  # point → value, quality, change counter

@@ -15,13 +15,13 @@ from gateway.config.scalars import shown
 from gateway.config.time_parsing import moment_ns
 from gateway.config.zones import zone_of
 from gateway.core.errors import GatewayError
+from gateway.core.history import Bucket, Page, Question
 from gateway.core.point import INNER, ValueType
 from gateway.core.quality import BAD, GOOD, PARTIAL, SPAN_START, UNCERTAIN, describe, is_bad
+from gateway.core.samples import Gap, Sample
 from gateway.core.time_functions import FUNCTIONS, FunctionCall, is_doubtful
 from gateway.core.time_spans import CALENDAR_UNITS, OVER_TRUTH
-from gateway.pipeline.journal.buckets import Bucket
-from gateway.pipeline.journal.historian import LIMIT_MAX, Page, Question
-from gateway.pipeline.journal.samples import Gap, Sample
+from gateway.pipeline.journal.historian import LIMIT_MAX
 from gateway.pipeline.translate.match import Match, check_match
 from gateway.pipeline.translate.payload import label_of
 from gateway.pipeline.views.history_spans import spans_of

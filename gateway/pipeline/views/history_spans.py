@@ -10,8 +10,9 @@ from gateway.config.scalars import shown
 from gateway.config.time_parsing import length_ns
 from gateway.config.values import duration_text
 from gateway.core.clock import NS_PER_S
+from gateway.core.history import Calendar
 from gateway.core.time_spans import CALENDAR_UNITS, DAY_S, HOUR_S, Every
-from gateway.pipeline.journal.span_grid import Calendar, Spans
+from gateway.pipeline.journal.span_grid import Spans
 
 _ORIGIN = datetime(1970, 1, 1)  # noqa: DTZ001 - a local time
 

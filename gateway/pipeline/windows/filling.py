@@ -10,10 +10,10 @@ from typing import Final, Protocol, TypeAlias
 import msgspec
 
 from gateway.aio.memory import give_back
+from gateway.core.history import Bucket, Page, Question
 from gateway.core.service import Service
 from gateway.core.time_functions import FunctionCall
-from gateway.pipeline.journal.buckets import Bucket
-from gateway.pipeline.journal.historian import LIMIT_MAX, Page, Question
+from gateway.pipeline.journal.historian import LIMIT_MAX
 from gateway.pipeline.windows.engine import TimeWindows
 from gateway.pipeline.windows.missing import Known, Missing
 from gateway.pipeline.windows.plan import WindowPlan

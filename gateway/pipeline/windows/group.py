@@ -9,10 +9,10 @@ from typing import Final
 
 from gateway.core.batch import Batch, Cause, Kind, all_columns
 from gateway.core.clock import NS_PER_S
+from gateway.core.compact_values import compact
 from gateway.core.point import Layout
 from gateway.core.quality import LEVEL_MASK, of_value
 from gateway.core.time_functions import carried
-from gateway.pipeline.flow.compact_values import compact
 from gateway.pipeline.windows.missing import Known, Missing, MissingTag
 from gateway.pipeline.windows.plan import SO_FAR_NS, WindowGroup
 from gateway.pipeline.windows.resting import RunningTags

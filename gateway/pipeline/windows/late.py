@@ -19,8 +19,8 @@ from gateway.core.batch import Batch, Cause, Kind
 from gateway.core.clock import NS_PER_S
 from gateway.core.point import Layout, Value
 from gateway.core.quality import BAD, NOT_YET_READ, Quality, of_value, worst
+from gateway.core.samples import Sample
 from gateway.core.time_functions import FUNCTIONS, State, carried, joined
-from gateway.pipeline.journal.samples import Sample
 from gateway.pipeline.windows.group import LOOK_NS
 from gateway.pipeline.windows.missing import Known, Missing, MissingTag
 from gateway.pipeline.windows.open_span import OpenSpan, ReadValues, SpanValues, ToldValues

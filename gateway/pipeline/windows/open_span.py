@@ -6,9 +6,9 @@ from typing import Final, Protocol
 
 from gateway.core.point import Point, Value
 from gateway.core.quality import Quality
+from gateway.core.samples import Sample
 from gateway.core.time_functions import FUNCTIONS, State
 from gateway.pipeline.journal.buckets import Spans, Track
-from gateway.pipeline.journal.samples import Sample
 from gateway.pipeline.journal.span_summary import is_usable
 from gateway.pipeline.windows.plan import WindowTag
 from gateway.pipeline.windows.running import ToldSpans

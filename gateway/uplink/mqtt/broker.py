@@ -5,8 +5,8 @@ from __future__ import annotations
 from gateway.aio.endpoint import Backoff, Endpoint, Opener, RestoredWhen
 from gateway.aio.tcp import TcpOpener
 from gateway.core.clock import Clock
+from gateway.core.command import Arrival
 from gateway.core.driver import LinkState
-from gateway.pipeline.commands.judgement import Arrival
 from gateway.pipeline.flow.uplink import Counters, UplinkReport
 from gateway.uplink.bandwidth import BandwidthEstimate
 from gateway.uplink.mqtt.access import Access

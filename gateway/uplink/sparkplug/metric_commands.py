@@ -6,10 +6,10 @@ from collections.abc import Sequence
 from typing import Final
 
 from gateway.config.site import Site
+from gateway.core.command import Policy
 from gateway.core.point import Layout
 from gateway.core.tasks import Launch
 from gateway.pipeline.commands.dispatcher import REFUSED_AT_ONCE_MAX, command_spec, policy_of
-from gateway.pipeline.commands.judgement import Policy
 from gateway.pipeline.flow.uplink import UplinkCommands
 from gateway.pipeline.translate.command import Refusal
 from gateway.pipeline.translate.match import Match, select

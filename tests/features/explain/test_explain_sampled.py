@@ -10,9 +10,9 @@ from drivers.can import explain
 from gateway.aio.clock import SystemClock
 from gateway.config.load import load
 from gateway.core.quality import GOOD
+from gateway.core.snapshot import Reading
 from gateway.features.explain.api import Question
 from gateway.features.explain.guide import Guide
-from gateway.pipeline.flow.image import Reading
 from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.kinds import kinds
 

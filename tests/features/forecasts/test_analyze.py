@@ -9,15 +9,14 @@ import msgspec
 import pytest
 
 from gateway.core.errors import GatewayError
+from gateway.core.history import Bucket, Page
 from gateway.core.point import Point, ValueType
+from gateway.core.snapshot import Reading
 from gateway.features.forecasts import service as analyze
 from gateway.features.forecasts.api import SeriesQuestion, answer_analyze
 from gateway.features.forecasts.config import AnalyzeSection
 from gateway.features.forecasts.service import Analysis
-from gateway.pipeline.flow.image import Reading
 from gateway.pipeline.flow.uplink import CommandMessage
-from gateway.pipeline.journal.buckets import Bucket
-from gateway.pipeline.journal.historian import Page
 
 LEVEL = Point(device="tank", tag="level", type=ValueType.FLOAT, unit="%", low=0.0, high=100.0)
 MINUTE_NS = 60_000_000_000

@@ -12,12 +12,12 @@ import msgspec
 import pytest
 
 from gateway.config.load import load
-from gateway.core.command import Command, CommandResult, Outcome, RefusalCause
+from gateway.core.command import Arrival, Command, CommandResult, Outcome, Policy, RefusalCause
 from gateway.core.errors import LinkError
 from gateway.core.quality import BAD, COMM_LOST
+from gateway.core.snapshot import Reading
 from gateway.features.shadows.service import SyncService
-from gateway.pipeline.commands.judgement import Arrival, Policy
-from gateway.pipeline.flow.image import Image, Reading
+from gateway.pipeline.flow.image import Image
 from gateway.pipeline.flow.uplink import CommandMessage
 from gateway.pipeline.plan.compiled import Compiled, compile_site
 from gateway.pipeline.plan.kinds import kinds

@@ -15,11 +15,11 @@ from gateway.core import quality as q
 from gateway.core.batch import Batch, Cause, Kind
 from gateway.core.command import CommandResult, Outcome, RefusalCause
 from gateway.core.point import Layout, Point, Value, ValueType
+from gateway.core.snapshot import Reading
 from gateway.pipeline.bridges.bridges import Bridges
 from gateway.pipeline.bridges.echo import SUSPECT_AFTER
 from gateway.pipeline.bridges.lane import TRIES_MAX
 from gateway.pipeline.bridges.route import Bridge, Route
-from gateway.pipeline.flow.image import Reading
 from tests.aio.memory import LoopClock
 from tests.declared_limits import reaches
 from tests.virtual_time import run

@@ -9,10 +9,10 @@ from collections.abc import Callable
 import msgspec
 import pytest
 
-from gateway.core.command import Command, CommandResult, Outcome, RefusalCause
+from gateway.core.command import AgeProof, Arrival, Command, CommandResult, Outcome, Policy, RefusalCause
 from gateway.core.point import Point, Value, ValueType
 from gateway.core.role import Role
-from gateway.pipeline.commands.judgement import AgeProof, Arrival, Policy, Writable
+from gateway.pipeline.commands.judgement import Writable
 from gateway.pipeline.flow.audit import INTERRUPTED
 from gateway.pipeline.translate.command import ParsedCommand, Refusal
 from tests.pipeline.commands.gatekeeper_rig import DIRECTORY, SECOND, WALL, Site

@@ -8,8 +8,8 @@ import pytest
 
 from gateway.core import quality as q
 from gateway.core.batch import Batch, Kind
+from gateway.core.compact_values import compact
 from gateway.core.point import Layout, Point, Value, ValueType
-from gateway.pipeline.flow.compact_values import compact
 from gateway.pipeline.flow.image import Image
 
 

@@ -6,9 +6,9 @@ from types import SimpleNamespace
 
 import pytest
 
+from gateway.core.command import Arrival
 from gateway.features.shadows.messages import WrongMessage, decode
 from gateway.pipeline.commands.beside_commands import BesideCommands
-from gateway.pipeline.commands.judgement import Arrival
 from gateway.pipeline.flow.uplink import CommandMessage
 from tests.declared_limits import reaches
 

@@ -5,13 +5,14 @@ from __future__ import annotations
 from collections.abc import Generator, Sequence
 
 from gateway.core.batch import Batch
+from gateway.core.history import Bucket, Page, Question
 from gateway.core.point import Layout, Point, Priority, Value, ValueType
 from gateway.core.quality import GOOD, Quality, is_good
+from gateway.core.samples import Gap, Sample
 from gateway.disk.block import Compression
-from gateway.pipeline.journal.buckets import STEP_NS, Bucket
-from gateway.pipeline.journal.historian import Historian, Page, Pages, Question, RunningEpoch
+from gateway.pipeline.journal.buckets import STEP_NS
+from gateway.pipeline.journal.historian import Historian, Pages, RunningEpoch
 from gateway.pipeline.journal.lane_scan import HistoryLane
-from gateway.pipeline.journal.samples import Gap, Sample
 from gateway.pipeline.journal.settings import JournalSettings
 from tests.disk.faulty import FaultyFileSystem
 from tests.pipeline.journal.support import SECOND_NS, Bench, N, ToldClock

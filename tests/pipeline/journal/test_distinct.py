@@ -6,8 +6,8 @@ import pytest
 
 from gateway.core.point import Point, Value, ValueType
 from gateway.core.quality import GOOD
+from gateway.core.samples import Sample
 from gateway.pipeline.journal.distinct import Distinct
-from gateway.pipeline.journal.samples import Sample
 
 POINT = Point(device="plc", tag="motor", type=ValueType.STRUCTURE)
 

@@ -8,13 +8,13 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
+from gateway.core.history import Bucket, Question
 from gateway.core.quality import BAD, CLOCK_NOT_SYNCHRONISED, COMM_LOST, GOOD, UNCERTAIN
+from gateway.core.samples import Gap, GapReason, Sample
 from gateway.core.time_functions import FunctionCall
 from gateway.disk.block import Compression
 from gateway.pipeline.journal import historian, segment_index
-from gateway.pipeline.journal.buckets import Bucket
-from gateway.pipeline.journal.historian import HistoryError, Pages, Question
-from gateway.pipeline.journal.samples import Gap, GapReason, Sample
+from gateway.pipeline.journal.historian import HistoryError, Pages
 from gateway.pipeline.journal.settings import JournalSettings
 from tests.pipeline.journal.historian_model import FAN, PUMP, Past, drive
 from tests.pipeline.journal.support import SECOND_NS, N, everything

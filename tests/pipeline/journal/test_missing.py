@@ -8,11 +8,12 @@ from pathlib import Path
 
 import pytest
 
+from gateway.core.history import Question
 from gateway.core.point import Priority
-from gateway.pipeline.journal.historian import Question, RunningEpoch
+from gateway.core.samples import Gap, GapReason, Sample
+from gateway.pipeline.journal.historian import RunningEpoch
 from gateway.pipeline.journal.inspection import look
 from gateway.pipeline.journal.inventory import Missing
-from gateway.pipeline.journal.samples import Gap, GapReason, Sample
 from tests.disk.faulty import FaultyFileSystem, Inode
 from tests.pipeline.journal.support import HERE, SECOND_NS, Bench, N, numbers
 

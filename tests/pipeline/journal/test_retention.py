@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import pytest
 
+from gateway.core.history import Question
+from gateway.core.samples import Sample
 from gateway.pipeline.journal.cursor import OverflowPolicy
-from gateway.pipeline.journal.historian import Question, RunningEpoch
+from gateway.pipeline.journal.historian import RunningEpoch
 from gateway.pipeline.journal.journal import Journal
 from gateway.pipeline.journal.retention import RetentionStats
-from gateway.pipeline.journal.samples import Sample
 from gateway.pipeline.journal.settings import JournalSettings
 from tests.declared_limits import reaches
 from tests.disk.faulty import FaultyFileSystem

@@ -9,12 +9,12 @@ from zoneinfo import ZoneInfo
 import pytest
 
 from gateway.core.batch import Batch, Cause, Kind
+from gateway.core.history import Calendar
 from gateway.core.quality import BAD, COMM_LOST
 from gateway.core.time_functions import FUNCTIONS, FunctionCall, Times
 from gateway.core.time_spans import Every
 from gateway.pipeline.flow.report import ReportOn
 from gateway.pipeline.journal.historian import HistoryError
-from gateway.pipeline.journal.span_grid import Calendar
 from tests.pipeline.journal.historian_model import FAN, A, Past
 from tests.pipeline.journal.support import SECOND_NS as S
 from tests.pipeline.plan.virtual_rig import SITE, compiled

@@ -9,10 +9,10 @@ from pathlib import Path
 import pytest
 
 from gateway.config.load import load
+from gateway.core.history import Page, Question
 from gateway.core.point import Priority
+from gateway.core.samples import Sample
 from gateway.pipeline.flow.report import ReportOn
-from gateway.pipeline.journal.historian import Page, Question
-from gateway.pipeline.journal.samples import Sample
 from gateway.pipeline.plan.compiled import compile_site
 from gateway.pipeline.plan.history_plan import history_lines
 from gateway.pipeline.plan.history_rule import STREAM, history_streams

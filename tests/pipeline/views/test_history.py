@@ -16,11 +16,11 @@ from hypothesis import strategies as st
 
 from gateway.api.http import HttpServer
 from gateway.config.time_parsing import moment_ns
+from gateway.core.history import Page, Question
 from gateway.core.point import Point, Value, ValueType
 from gateway.core.quality import BAD, COMM_LOST, GOOD
+from gateway.core.samples import Gap, GapReason, Sample
 from gateway.pipeline.journal.buckets import Spans, Track
-from gateway.pipeline.journal.historian import Page, Question
-from gateway.pipeline.journal.samples import Gap, GapReason, Sample
 from gateway.pipeline.views.history import HistoryAnswer, QuestionError, SpanRow, answer_of, question_of
 from tests.api.fake_source import FakeSource
 from tests.patience import patience

@@ -10,9 +10,9 @@ from typing import Any
 
 import pytest
 
+from gateway.core.history import Bucket
 from gateway.core.quality import BAD, COMM_LOST, PARTIAL, UNCERTAIN
 from gateway.core.time_functions import FUNCTIONS, FunctionCall, Times, is_doubtful, joined, upgraded
-from gateway.pipeline.journal.buckets import Bucket
 from tests.pipeline.journal.historian_model import FAN, Past
 from tests.pipeline.windows.windows_rig import SECOND, Site
 

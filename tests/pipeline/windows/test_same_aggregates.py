@@ -12,9 +12,9 @@ import pytest
 from drivers.opcua.history.history_reading import HistoryReading
 from drivers.opcua.wire.status_codes import SEVERITY_MASK
 from drivers.opcua.wire.values import NodeId
+from gateway.core.history import Page, Question
 from gateway.core.quality import BAD, COMM_LOST, OUT_OF_RANGE, UNCERTAIN, describe, level
 from gateway.core.time_functions import FunctionCall
-from gateway.pipeline.journal.historian import Page, Question
 from gateway.pipeline.status.history import HistoryService
 from gateway.pipeline.views.history import SpanRow, answer_of
 from tests.drivers.opcua.history.history_rig import Client, Space

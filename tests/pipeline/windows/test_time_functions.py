@@ -7,9 +7,9 @@ import random
 
 import pytest
 
+from gateway.core.samples import Sample
 from gateway.core.time_functions import FUNCTIONS, State, Times, joined
 from gateway.pipeline.journal.buckets import Spans, Track
-from gateway.pipeline.journal.samples import Sample
 from gateway.pipeline.windows.sliding import Sliding
 
 SECOND = 1_000_000_000

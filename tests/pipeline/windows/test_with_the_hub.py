@@ -10,11 +10,11 @@ import pytest
 
 from gateway.core.batch import Batch, Cause
 from gateway.core.batch import Kind as BatchKind
+from gateway.core.history import Page, Question
 from gateway.core.point import Layout, Point, ValueType
 from gateway.core.quality import PARTIAL, UNCERTAIN
 from gateway.core.time_spans import Every
 from gateway.pipeline.flow.counters import Count
-from gateway.pipeline.journal.historian import Page, Question
 from gateway.pipeline.windows.engine import TimeWindows
 from gateway.pipeline.windows.filling import WindowFilling
 from gateway.pipeline.windows.plan import WindowGroup, WindowPlan, WindowTag

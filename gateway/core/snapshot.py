@@ -1,0 +1,217 @@
+"""The last values of one layout, as the hub keeps them and servers read them."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import lru_cache
+from typing import Any, Final
+
+import msgspec
+
+from gateway.core import quality as q
+from gateway.core.batch import Batch, Cause, Kind, all_columns
+from gateway.core.compact_values import compact
+from gateway.core.point import Layout, Point, Value
+from gateway.core.quality import Quality
+
+
+class Reading(msgspec.Struct, frozen=True, gc=False):
+    """One point as it is known now. `received_ns` is 0 where nothing was read since start."""
+
+    point: Point
+    value: Value
+    quality: Quality
+    received_ns: int
+    monotonic_ns: int
+    source_time_ns: int | None
+    scan: str  # name of the scan class it is read in
+    change: int  # of the image, when this reading's layout was last updated
+    is_of_span: bool = False  # `source_time_ns` is the beginning of one, by our clock
+
+
+PARTS_MAX: Final = 256  # partial batches that wait to be merged until somebody looks
+
+
+class View(msgspec.Struct, frozen=True, gc=False):
+    """One layout as it was at one moment: columns, or one thing for all of it. May be read by any thread."""
+
+    layout: Layout
+    values: Sequence[Value]  # no tuple where they are those of finished spans
+    quality: Quality | tuple[Quality, ...]
+    source_ns: int | tuple[int | None, ...] | None
+    received_ns: int | tuple[int, ...]
+    monotonic_ns: int | tuple[int, ...]
+    change: int
+    native: int | tuple[int | None, ...] | None = None  # the protocol's own quality bits
+
+    def readings(self) -> Iterator[Reading]:
+        """Of each of its points."""
+        return (reading_of(self, column) for column in range(len(self.layout)))
+
+
+class Snapshot:
+    """One layout: a whole scan is one reference; partial batches are merged when somebody looks."""
+
+    __slots__ = ("_monotonic_ns", "_native", "_parts", "_quality", "_received_ns", "_rows", "_source_ns",
+                 "_values", "change", "layout", "watchers")  # fmt: skip
+
+    def __init__(self, layout: Layout) -> None:
+        self.layout = layout
+        self._values: Sequence[Value] = _nothing(len(layout))
+        self._quality: Quality | tuple[Quality, ...] = q.BAD | q.NOT_YET_READ
+        self._source_ns: int | tuple[int | None, ...] | None = None
+        self._received_ns: int | list[int] = 0
+        self._monotonic_ns: int | list[int] = 0
+        self._native: int | tuple[int | None, ...] | None = None
+        self._parts: list[Batch] = []  # not merged yet: at most PARTS_MAX, and no more rows than points
+        self._rows = 0  # in them
+        self.change = 0
+        self.watchers: tuple[Callable[[Batch], None], ...] = ()  # told of each batch; they only note it
+
+    @property
+    def values(self) -> tuple[Value, ...]:
+        """By column."""
+        self._merge()
+        if not isinstance(self._values, tuple):  # somebody reads them, and will again
+            self._values = tuple(self._values)
+        return self._values
+
+    @property
+    def quality(self) -> Quality | tuple[Quality, ...]:
+        """By column, or of all."""
+        self._merge()
+        return self._quality
+
+    @property
+    def source_ns(self) -> int | tuple[int | None, ...] | None:
+        """By column, or of all."""
+        self._merge()
+        return self._source_ns
+
+    @property
+    def received_ns(self) -> int | list[int]:
+        """By column where parts of it come by themselves."""
+        self._merge()
+        return self._received_ns
+
+    @property
+    def monotonic_ns(self) -> int | list[int]:
+        """As `received_ns`."""
+        self._merge()
+        return self._monotonic_ns
+
+    @property
+    def native(self) -> int | tuple[int | None, ...] | None:
+        """The protocol's own quality bits."""
+        self._merge()
+        return self._native
+
+    def update(self, batch: Batch, change: int) -> None:
+        """Take over what a batch says. The cost does not depend on how many points there are."""
+        self.change = change
+        for watch in self.watchers:
+            watch(batch)
+        if batch.columns is None or batch.columns is all_columns(len(self.layout)):
+            self._parts.clear()
+            self._rows = 0
+            self._values = compact(batch.values) if self.layout.is_of_spans else batch.values
+            self._quality = batch.quality
+            self._source_ns = batch.source_time_ns
+            self._received_ns = batch.received_ns if batch.read_ns is None else list(batch.read_ns)
+            self._monotonic_ns = batch.monotonic_ns
+            self._native = batch.native
+            return
+        self._parts.append(batch)
+        self._rows += len(batch.values)
+        if len(self._parts) >= PARTS_MAX or self._rows > len(self.layout):
+            self._merge()
+
+    def view(self) -> View:
+        received, monotonic = self.received_ns, self.monotonic_ns
+        return View(
+            self.layout,
+            self._values,
+            self._quality,
+            self._source_ns,
+            tuple(received) if isinstance(received, list) else received,
+            tuple(monotonic) if isinstance(monotonic, list) else monotonic,
+            self.change,
+            self._native,
+        )
+
+    def told_again(self, columns: Iterable[int]) -> Iterator[Batch]:
+        """What is known of some columns, to be sent once more: a batch for each time that something came."""
+        view = self.view()
+        count = len(self.layout)
+        quality, source = _column(view.quality, count), _column(view.source_ns, count)
+        came = list(zip(_times(self.received_ns, count), _times(self.monotonic_ns, count), strict=True))
+        together: dict[tuple[int, int], list[int]] = {}
+        for column in columns:
+            if came[column][0]:
+                together.setdefault(came[column], []).append(column)
+        for (received_ns, monotonic_ns), own in together.items():
+            yield Batch(
+                layout=self.layout,
+                columns=tuple(own),
+                values=tuple([view.values[column] for column in own]),
+                quality=tuple([quality[column] for column in own]),
+                source_time_ns=tuple([source[column] for column in own]),
+                received_ns=received_ns,
+                monotonic_ns=monotonic_ns,
+                kind=Kind.SNAPSHOT,
+                cause=Cause.INTEGRITY,
+            )
+
+    def _merge(self) -> None:
+        parts = self._parts
+        if not parts:
+            return
+        count = len(self.layout)
+        values, qualities = list(self._values), _column(self._quality, count)
+        sources, natives = _column(self._source_ns, count), _column(self._native, count)
+        received, monotonic = _times(self._received_ns, count), _times(self._monotonic_ns, count)
+        for batch in parts:
+            assert batch.columns is not None
+            quality, source, native = batch.quality, batch.source_time_ns, batch.native
+            for row, column in enumerate(batch.columns):
+                values[column] = batch.values[row]
+                qualities[column] = quality[row] if isinstance(quality, tuple) else quality
+                sources[column] = source[row] if isinstance(source, tuple) else source
+                natives[column] = native[row] if isinstance(native, tuple) else native
+                received[column] = batch.received_ns
+                monotonic[column] = batch.monotonic_ns
+        parts.clear()
+        self._rows = 0
+        self._values, self._quality, self._source_ns = tuple(values), tuple(qualities), tuple(sources)
+        self._received_ns, self._monotonic_ns = received, monotonic
+        self._native = None if natives.count(None) == count else tuple(natives)
+
+
+@lru_cache(maxsize=64)
+def _nothing(count: int) -> tuple[Value, ...]:
+    """The values of a layout that was not read yet: the same for all of its length."""
+    return (None,) * count
+
+
+def _column(one: Any, count: int) -> list[Any]:
+    return list(one) if isinstance(one, tuple) else [one] * count
+
+
+def _times(one: int | list[int], count: int) -> list[int]:
+    return one if isinstance(one, list) else [one] * count
+
+
+def reading_of(slot: Snapshot | View, column: int) -> Reading:
+    quality, source = slot.quality, slot.source_ns
+    received, monotonic = slot.received_ns, slot.monotonic_ns
+    return Reading(
+        point=slot.layout.points[column],
+        value=slot.values[column],
+        quality=quality[column] if isinstance(quality, tuple) else quality,
+        received_ns=received if isinstance(received, int) else received[column],
+        monotonic_ns=monotonic if isinstance(monotonic, int) else monotonic[column],
+        source_time_ns=source[column] if isinstance(source, tuple) else source,
+        scan=slot.layout.scan,
+        change=slot.change,
+        is_of_span=slot.layout.is_of_spans,
+    )
