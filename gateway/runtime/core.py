@@ -21,6 +21,7 @@ from gateway.core.snapshot import Reading
 from gateway.core.tasks import RunInThread
 from gateway.disk.state_directory import RENAMED_UPLINKS
 from gateway.disk.whole import WholeFile
+from gateway.pipeline.commands.audit import Audit
 from gateway.pipeline.commands.dispatcher import CommandDispatcher
 from gateway.pipeline.commands.gatekeeper import Gatekeeper
 from gateway.pipeline.commands.interventions import InterventionFile
@@ -29,7 +30,6 @@ from gateway.pipeline.delivery.counters import CounterKeeper
 from gateway.pipeline.delivery.deliveries import Deliveries
 from gateway.pipeline.delivery.renamed import RenamedStreams
 from gateway.pipeline.delivery.server_event_log import ServerEventLog
-from gateway.pipeline.flow.audit import Audit
 from gateway.pipeline.flow.counters import SPANS, Count, CounterFile
 from gateway.pipeline.flow.hub import Hub
 from gateway.pipeline.flow.image import Image

@@ -50,7 +50,7 @@ class TerminalDocuments:
         import msgspec
 
         from gateway.disk.filesystem import RealFileSystem
-        from gateway.pipeline.flow.audit import FILE_BYTES_MAX, FILES_MAX, Series
+        from gateway.disk.series import FILE_BYTES_MAX, FILES_MAX, Series
         from gateway.pipeline.views.source import rfc3339
         from gateway.terminal.access_audit import audit_directory, who
 

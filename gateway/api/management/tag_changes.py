@@ -13,7 +13,7 @@ from gateway.api.management.audit_lines import newest_lines
 from gateway.api.request import Answer, Request, answer
 from gateway.api.route import Route
 from gateway.core.role import Role
-from gateway.pipeline.flow.audit import AuditLine, InterventionLine
+from gateway.pipeline.commands.audit import AuditLine, InterventionLine
 
 
 class ChangesQuery(msgspec.Struct, frozen=True, kw_only=True):

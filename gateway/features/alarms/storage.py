@@ -11,9 +11,9 @@ import msgspec
 from gateway.core.alarms import AlarmState
 from gateway.core.errors import StorageError
 from gateway.disk.filesystem import FileSystem
+from gateway.disk.series import FILE_BYTES_MAX, FILES_MAX, Series
 from gateway.disk.whole import WholeFile
 from gateway.features.alarms.reported import SavedFault
-from gateway.pipeline.flow.audit import FILE_BYTES_MAX, FILES_MAX, Series
 
 FILE: Final = "alarms"
 

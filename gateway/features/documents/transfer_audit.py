@@ -24,11 +24,11 @@ from gateway.core.document import Document
 from gateway.core.errors import StorageError, StorageFull
 from gateway.disk.filesystem import FileSystem
 from gateway.disk.record import Position
+from gateway.disk.series import Series
 from gateway.disk.state_directory import AUDIT_RESERVE
 from gateway.features.documents.disk_reserve import DiskReserve
 from gateway.features.documents.records import LANE, StoredDocument, id_of, id_text
 from gateway.features.documents.router import DocumentService
-from gateway.pipeline.flow.audit import Series
 from gateway.pipeline.views.source import rfc3339
 
 _log = logging.getLogger("gateway.documents")

@@ -19,6 +19,7 @@ from gateway.core.errors import StorageError
 from gateway.core.ports import CommandTarget, JudgingTarget
 from gateway.core.role import Role
 from gateway.core.tasks import RunInThread
+from gateway.pipeline.commands.audit import NEVER_SENT, Audit, AuditContents, Key, KnownCommand, said_by
 from gateway.pipeline.commands.judgement import (
     Objection,
     Queue,
@@ -34,10 +35,9 @@ from gateway.pipeline.commands.judgement import (
 from gateway.pipeline.commands.memory import REFUSED, REFUSED_MAX, TAKEN, TAKEN_MAX, Memory
 from gateway.pipeline.commands.point_queue import CommandTurn, PointQueues
 from gateway.pipeline.commands.selections import SELECTIONS_MAX, OpenSelection, Selections
-from gateway.pipeline.flow.audit import NEVER_SENT, Audit, AuditContents, Key, KnownCommand, said_by
 from gateway.pipeline.translate.command import ParsedCommand, Refusal
 
-log = logging.getLogger(__name__)
+log = logging.getLogger("gateway.flow.gatekeeper")
 
 DEADLINE_NS: Final = 10_000_000_000  # for a command whose issuer and rule set no time to live
 

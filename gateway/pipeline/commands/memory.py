@@ -8,8 +8,8 @@ from typing import Final
 
 from gateway.core.bounded import Bound
 from gateway.core.command import Outcome
+from gateway.pipeline.commands.audit import Key, KnownCommand
 from gateway.pipeline.commands.point_queue import IN_PROGRESS_MAX, WAITING_MAX
-from gateway.pipeline.flow.audit import Key, KnownCommand
 
 TAKEN_MAX: Final = 10_000  # ids of accepted commands remembered; beyond it the oldest are forgotten
 REFUSED_MAX: Final = 1_000  # ids of refused commands remembered

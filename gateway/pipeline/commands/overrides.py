@@ -16,6 +16,7 @@ from gateway.core.errors import StorageError
 from gateway.core.point import Point, Value
 from gateway.core.service import Part
 from gateway.core.tasks import Launch, RunInThread
+from gateway.pipeline.commands.audit import Audit, InterventionLine
 from gateway.pipeline.commands.interventions import (
     INTERVENTIONS_MAX,
     Intervention,
@@ -25,7 +26,6 @@ from gateway.pipeline.commands.interventions import (
     is_value,
     moment,
 )
-from gateway.pipeline.flow.audit import Audit, InterventionLine
 from gateway.pipeline.flow.hub import Hub
 from gateway.pipeline.translate.command_value import Refused, value_from_text
 from gateway.pipeline.translate.payload import rfc3339

@@ -16,7 +16,7 @@ from gateway.core.errors import StorageError
 from gateway.core.ports import CommandTarget, SelectTarget
 from gateway.pipeline.commands.judgement import Objection, rejection
 
-log = logging.getLogger(__name__)
+log = logging.getLogger("gateway.flow.selections")
 
 SELECTION_NS: Final = 30_000_000_000  # then it is cancelled; devices have shorter limits of their own
 # Limit (Commands): Points that are selected at the same time.

@@ -13,8 +13,8 @@ from gateway.core.clock import Clock
 from gateway.core.errors import StorageError
 from gateway.core.tasks import Launch, RunInThread
 from gateway.disk.filesystem import FileSystem
+from gateway.disk.series import FILE_BYTES_MAX, FILES_MAX, Series
 from gateway.pipeline.delivery.refused import ORPHAN_ADVICE, RefusedMessages
-from gateway.pipeline.flow.audit import FILE_BYTES_MAX, FILES_MAX, Series
 from gateway.pipeline.views.refused import RefusedDone, RefusedList, RefusedRequest, RefusedTopicView
 from gateway.pipeline.views.source import rfc3339
 

@@ -24,9 +24,9 @@ from gateway.core.ports import Receipt
 from gateway.core.quality import BAD, NOT_YET_READ, Quality, parse
 from gateway.disk.filesystem import RealFileSystem
 from gateway.pipeline.bridges.bridges import Bridges
+from gateway.pipeline.commands.audit import Audit, AuditContents
 from gateway.pipeline.commands.dispatcher import CommandDispatcher
 from gateway.pipeline.commands.gatekeeper import Gatekeeper
-from gateway.pipeline.flow.audit import Audit, AuditContents
 from gateway.pipeline.flow.hub import Hub, Stream
 from gateway.pipeline.flow.image import Image
 from gateway.pipeline.flow.report import ReportPolicy

@@ -12,8 +12,8 @@ import pytest
 from gateway.core.command import AgeProof, Arrival, Command, CommandResult, Outcome, Policy, RefusalCause
 from gateway.core.point import Point, Value, ValueType
 from gateway.core.role import Role
+from gateway.pipeline.commands.audit import INTERRUPTED
 from gateway.pipeline.commands.judgement import Writable
-from gateway.pipeline.flow.audit import INTERRUPTED
 from gateway.pipeline.translate.command import ParsedCommand, Refusal
 from tests.pipeline.commands.gatekeeper_rig import DIRECTORY, SECOND, WALL, Site
 

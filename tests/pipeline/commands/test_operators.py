@@ -22,9 +22,9 @@ from gateway.core.errors import GatewayError
 from gateway.core.point import Layout, Point, ValueType
 from gateway.core.quality import BAD, BLOCKED, SUBSTITUTED, UNCERTAIN
 from gateway.disk.filesystem import RealFileSystem
+from gateway.pipeline.commands.audit import Audit
 from gateway.pipeline.commands.interventions import FILE, InterventionFile
 from gateway.pipeline.commands.overrides import ManualOverrides
-from gateway.pipeline.flow.audit import Audit
 from tests.api.fake_source import FakeSource
 from tests.patience import patience
 from tests.pipeline.flow.hub_rig import Rig, S, stream

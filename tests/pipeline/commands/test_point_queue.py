@@ -11,9 +11,9 @@ import pytest
 
 from gateway.core.command import Command, CommandResult, Outcome, RefusalCause
 from gateway.core.point import Point, Value, ValueType
+from gateway.pipeline.commands.audit import NEVER_SENT
 from gateway.pipeline.commands.judgement import Queue, Writable
 from gateway.pipeline.commands.point_queue import WAITING_MAX
-from gateway.pipeline.flow.audit import NEVER_SENT
 from gateway.pipeline.translate.command import ParsedCommand
 from tests.declared_limits import reaches
 from tests.pipeline.commands.gatekeeper_rig import DIRECTORY, SECOND, LoopClock, Site

@@ -17,6 +17,7 @@ from gateway.core.errors import StorageError
 from gateway.core.patients import Patient, TellsAdmissions
 from gateway.core.tasks import RunInThread
 from gateway.disk.filesystem import FileSystem
+from gateway.disk.series import FILE_BYTES_MAX, FILES_MAX, Series
 from gateway.features.documents.patients.api import (
     PATH,
     DeviceList,
@@ -25,7 +26,6 @@ from gateway.features.documents.patients.api import (
     answer_patients,
 )
 from gateway.features.documents.patients.register import PatientRegister
-from gateway.pipeline.flow.audit import FILE_BYTES_MAX, FILES_MAX, Series
 from gateway.pipeline.views.source import rfc3339
 
 

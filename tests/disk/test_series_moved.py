@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from gateway.disk.filesystem import RealFileSystem
-from gateway.pipeline.flow.audit import Series
+from gateway.disk.series import Series
 
 
 def remove(path: Path, copy: Path) -> None:

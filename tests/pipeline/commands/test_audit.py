@@ -13,7 +13,7 @@ from gateway.core.command import Command, CommandResult, Outcome
 from gateway.core.errors import StorageError, StorageFull
 from gateway.core.point import Value
 from gateway.disk.filesystem import RealFileSystem
-from gateway.pipeline.flow.audit import INTERRUPTED, Audit, KnownCommand
+from gateway.pipeline.commands.audit import INTERRUPTED, Audit, KnownCommand
 from tests.disk.faulty import Crash, FaultyFileSystem
 
 DIRECTORY = Path("/var/audit")

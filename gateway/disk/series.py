@@ -1,0 +1,159 @@
+"""A series of numbered files of lines with a bounded total size, as every audit writes."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from contextlib import closing
+from pathlib import Path
+from typing import Final
+
+from gateway.core.errors import StorageError, StorageFull
+from gateway.disk.filesystem import NO_ROOM, File, FileSystem
+
+FILE_BYTES_MAX: Final = 1 << 20
+FILES_MAX: Final = 8  # of each series
+
+
+class Series:
+    """Numbered files of lines; the newest is appended to, the oldest goes when there are too many."""
+
+    def __init__(
+        self, files: FileSystem, directory: Path, stem: str, *, file_bytes_max: int, files_max: int
+    ) -> None:
+        self._files = files
+        self._directory = directory
+        self._stem = stem
+        self._name = re.compile(rf"{re.escape(stem)}-(\d{{6,}})\.jsonl")
+        self._file_bytes_max = file_bytes_max
+        self._files_max = files_max
+        self._number = 0
+        self._file: File | None = None
+        self._size = 0
+
+    def open(self, *, is_newest_enough: bool = False) -> tuple[list[bytes], list[str]]:
+        """Every whole line, oldest first, and what was wrong; a torn end of the newest file is cut.
+
+        `is_newest_enough`: only the newest file is read.
+        """
+        lines: list[bytes] = []
+        problems: list[str] = []
+        try:
+            numbers = self._numbers()[-1 if is_newest_enough else 0 :]
+            for number in numbers:
+                path = self._path(number)
+                file = self._files.open(path)
+                data = file.pread(file.size(), 0)
+                end = data.rfind(b"\n") + 1
+                if end < len(data):
+                    problems.append(f"{path}: the last line was torn, {len(data) - end} bytes cut at {end}")
+                    file.truncate(end)
+                    file.fdatasync()
+                lines.extend(data[:end].split(b"\n")[:-1])
+                if number == numbers[-1]:
+                    self._file, self._size, self._number = file, end, number
+                else:
+                    file.close()
+        except OSError as error:
+            raise storage_error(self._directory, error) from error
+        return lines, problems
+
+    def older_lines(self) -> Iterator[bytes]:
+        """Yield the whole lines of all files but the newest, newest first. Raises `StorageError`."""
+        try:
+            for number in reversed(self._numbers()[:-1]):
+                with closing(self._files.open_read(self._path(number))) as file:
+                    data = file.pread(file.size(), 0)
+                yield from reversed(data.split(b"\n")[:-1])
+        except OSError as error:
+            raise storage_error(self._directory, error) from error
+
+    def append(self, line: bytes, *, sync: bool) -> None:
+        """One line, durable when `sync`. Raises `StorageError`; the line may then still stand in the file.
+
+        If another program has removed, renamed, replaced or truncated the open file, a new one is started.
+        """
+        try:
+            file = self._file
+            if file is None or self._size + len(line) > self._file_bytes_max or file.size() != self._size:
+                file = self._rotate()
+            self._write(file, line)
+            if not self._has_size_by_name(self._size + len(line)):
+                file.truncate(self._size)  # a renamed file must not have the line as well
+                file = self._rotate()
+                self._write(file, line)
+            if sync:
+                file.fdatasync()
+            self._size += len(line)
+        except OSError as error:
+            self._give_up_file()
+            raise storage_error(self._directory, error) from error
+
+    def _has_size_by_name(self, size: int) -> bool:
+        """Return whether a reader who opens the newest file by its name finds that many bytes."""
+        try:
+            with closing(self._files.open_read(self._path(self._number))) as file:
+                return file.size() == size
+        except FileNotFoundError:
+            return False
+
+    def _write(self, file: File, line: bytes) -> None:
+        """Keep the file if the disk is only full: a new file for each attempt would evict the old ones."""
+        try:
+            file.append(line)
+        except OSError as error:
+            if error.errno not in NO_ROOM:
+                raise
+            file.truncate(self._size)
+            raise storage_error(self._directory, error) from error
+
+    def sync(self) -> None:
+        """Everything appended is durable."""
+        if self._file is not None:
+            try:
+                self._file.fdatasync()
+            except OSError as error:
+                self._give_up_file()
+                raise storage_error(self._directory, error) from error
+
+    def close(self) -> None:
+        """Give the file back."""
+        if self._file is not None:
+            self._file.close()
+            self._file = None
+
+    def _rotate(self) -> File:
+        self.close()
+        self._files.make_directory(self._directory)  # it may have been moved away with its files
+        self._number += 1
+        file = self._files.create(self._path(self._number))
+        self._files.sync_directory(self._directory)
+        self._file, self._size = file, 0
+        for number in self._numbers()[: -self._files_max]:
+            self._files.unlink(self._path(number))
+        return file
+
+    def _give_up_file(self) -> None:
+        """After an error nothing may be assumed of a file: cut what may be half a line, and start another."""
+        file, self._file = self._file, None
+        if file is not None:
+            try:
+                file.truncate(self._size)
+                file.close()
+                if not self._size:  # empty files of repeated failures must not evict the old ones
+                    self._files.unlink(self._path(self._number))
+            except OSError:
+                pass  # the error that brought us here is the one that is raised
+
+    def _numbers(self) -> list[int]:
+        names = (self._name.fullmatch(name) for name in self._files.listdir(self._directory))
+        return sorted(int(match[1]) for match in names if match)
+
+    def _path(self, number: int) -> Path:
+        return self._directory / f"{self._stem}-{number:06d}.jsonl"
+
+
+def storage_error(directory: Path, error: OSError) -> StorageError:
+    """Return the error to raise when an audit file in `directory` cannot be written."""
+    kind = StorageFull if error.errno in NO_ROOM else StorageError
+    return kind(f"the audit file in {directory} cannot be written: {error.strerror or error}")
