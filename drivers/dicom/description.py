@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import subprocess
-import sys
 from collections.abc import Sequence
 from typing import Final
 
 import msgspec
 
+from gateway.aio.children import python_command
 from gateway.core.document import ShownPart
 
 TIMEOUT_S: Final = 30
@@ -17,8 +17,8 @@ TIMEOUT_S: Final = 30
 def described(data: bytes) -> Sequence[ShownPart]:
     """Of a file that may end early. Blocks for about a second. Raises ValueError, for people."""
     try:
-        done = subprocess.run(
-            [sys.executable, "-P", "-m", "drivers.dicom.child.describing"],
+        done = subprocess.run(  # noqa: S603 - our own module
+            python_command("-m", "drivers.dicom.child.describing"),
             input=data,
             stdout=subprocess.PIPE,
             stderr=subprocess.DEVNULL,  # it may quote what it cannot read

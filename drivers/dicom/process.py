@@ -7,13 +7,13 @@ import itertools
 import json
 import logging
 import socket
-import sys
 from collections.abc import Awaitable, Callable, Coroutine
 from pathlib import Path
 from typing import Any, Final, Protocol
 
 from drivers.dicom.child.channel import MESSAGE_BYTES_MAX, Message, encode
 from drivers.dicom.config import DicomDestination
+from gateway.aio.children import python_command
 from gateway.aio.tls import TlsFault, client_context
 from gateway.client.link_keys import named_files
 from gateway.config.tls_keys import TlsKeys
@@ -96,7 +96,7 @@ class DicomProcess:
         near.setblocking(False)
         for one in (near, far):
             one.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 4 * MESSAGE_BYTES_MAX)
-        command = [sys.executable, "-P", "-m", "drivers.dicom.child", str(far.fileno())]
+        command = python_command("-m", "drivers.dicom.child", str(far.fileno()))
         try:
             self._process = await asyncio.create_subprocess_exec(
                 *command, pass_fds=(far.fileno(),), stdin=asyncio.subprocess.DEVNULL, start_new_session=True

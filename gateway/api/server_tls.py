@@ -2,16 +2,15 @@
 
 from __future__ import annotations
 
-import asyncio
 import logging
 import ssl
-import sys
 from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import Final
 
 import msgspec
 
+from gateway.aio.children import python_command, run_child
 from gateway.aio.renewable_context import RenewableContext
 from gateway.api.certificates import AUTHORITY, CertificateInfo
 from gateway.core.errors import GatewayError
@@ -63,22 +62,11 @@ class ServerTls:
             return None
 
     async def _ask(self, what: str, data: bytes = b"") -> CertificateInfo:
-        program = await asyncio.create_subprocess_exec(
-            sys.executable,
-            "-P",
-            "-m",
-            "gateway.api.certificates",
-            what,
-            str(self._directory),
-            *self._names,
-            stdin=asyncio.subprocess.PIPE,
-            stdout=asyncio.subprocess.PIPE,
-            stderr=asyncio.subprocess.PIPE,
-        )
-        found, fault = await program.communicate(data)
-        if program.returncode:
-            raise NoCertificate(fault.decode(errors="replace").strip()[-500:])
-        return msgspec.json.decode(found, type=CertificateInfo)
+        command = python_command("-m", "gateway.api.certificates", what, str(self._directory), *self._names)
+        child = await run_child(command, data)
+        if child.returncode:
+            raise NoCertificate(child.stderr.decode(errors="replace").strip()[-500:])
+        return msgspec.json.decode(child.stdout, type=CertificateInfo)
 
     def _use(self, info: CertificateInfo) -> CertificateInfo:
         if info != self.info:

@@ -162,9 +162,10 @@ def _configuration(where: Path, inventory: Inventory | ConfigError, reads: RootR
 
 def _check(where: Path, reads: RootReads) -> bytes | Exception:
     """Run `gateway check`. Its errors quote files, so root runs it as the gateway's user."""
+    from gateway.aio.children import python_command
     from gateway.config.files import main_file
 
-    command = (sys.executable, "-P", "-m", "gateway.cli.main", "check", str(where))
+    command = python_command("-m", "gateway.cli.main", "check", str(where))
     if not reads.user.is_another:
         return _output(*command)
     try:

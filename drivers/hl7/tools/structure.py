@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import importlib.util
 import subprocess
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
@@ -15,6 +14,7 @@ from typing import Final
 from drivers.hl7.wire.batches import split
 from drivers.hl7.wire.header import read_header
 from drivers.hl7.wire.message import as_sent, named_codec
+from gateway.aio.children import python_command
 from gateway.config.whole_file import read_whole
 from gateway.core.errors import GatewayError
 
@@ -62,7 +62,7 @@ def _missing(message: bytes) -> list[str] | None:
     text = message.decode(named_codec(header.character_set, header.delimiters) or "latin-1", "replace")
     try:
         done = subprocess.run(  # noqa: S603 - our own words; the message is its input
-            [sys.executable, "-P", "-c", _CHILD],
+            python_command("-c", _CHILD),
             input=text.encode(),
             capture_output=True,
             timeout=WAIT_S,

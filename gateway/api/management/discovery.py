@@ -11,6 +11,7 @@ from typing import Final
 
 import msgspec
 
+from gateway.aio.children import python_command, run_child
 from gateway.aio.threads import Worker
 from gateway.api.management.access_log import AccessLog
 from gateway.api.management.configuration_files import ConfigurationFiles
@@ -218,15 +219,11 @@ class DiscoveryResource:
 
 
 async def _ask_for_discovery() -> Discovery:
-    process = await asyncio.create_subprocess_exec(
-        "nice", "-n", "15", sys.executable, "-P", "-m", "gateway.api.management.discovery_options",
-        stdin=asyncio.subprocess.DEVNULL,
-        stdout=asyncio.subprocess.PIPE,
-    )  # fmt: skip
-    said, _ = await process.communicate()
-    if process.returncode:
+    command = python_command("-m", "gateway.api.management.discovery_options", niceness=15)
+    child = await run_child(command, stderr=None)
+    if child.returncode:
         raise Refused(503, "the tools of the drivers cannot be listed: the log of the gateway has the reason")
-    return msgspec.json.decode(said, type=Discovery)
+    return msgspec.json.decode(child.stdout, type=Discovery)
 
 
 def _tool(tools: Iterable[Tool], name: str, field: str) -> Tool:

@@ -9,15 +9,15 @@ import os
 import secrets
 import shutil
 import signal
-import sys
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from pathlib import Path
 from typing import Final
 
 import msgspec
 
+from gateway.aio.children import python_command
 from gateway.aio.threads import Worker
-from gateway.api.management.job import EndedJob, Job, JobView
+from gateway.api.management.job import BackupContents, EndedJob, Job, JobView
 from gateway.api.management.wire import NEXT
 from gateway.api.request import Answer, Refused, Request, answer
 from gateway.api.route import Route
@@ -25,7 +25,6 @@ from gateway.core.clock import Clock
 from gateway.core.errors import GatewayError
 from gateway.core.role import Role
 from gateway.core.tasks import Launch
-from gateway.features.backup.contents import BackupContents
 
 _log = logging.getLogger("gateway.management")
 
@@ -192,14 +191,14 @@ class Jobs:
     ) -> asyncio.subprocess.Process:
         try:
             return await asyncio.create_subprocess_exec(
-                "nice", "-n", "15", sys.executable, "-P", "-m", *words,
+                *python_command("-m", *words, niceness=15),
                 cwd=self.directory if job.folder.is_dir() else None,  # for what it keeps beside its result
                 stdin=asyncio.subprocess.PIPE,
                 stdout=asyncio.subprocess.PIPE,
                 stderr=asyncio.subprocess.STDOUT,
                 pass_fds=files,
                 start_new_session=True,
-            )  # fmt: skip
+            )
         finally:
             for descriptor in files:
                 os.close(descriptor)

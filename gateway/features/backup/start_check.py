@@ -18,6 +18,7 @@ from typing import Final
 
 import msgspec
 
+from gateway.aio.children import python_command
 from gateway.config.credentials import FOLDER as CREDENTIALS
 from gateway.config.credentials import PREFIX
 from gateway.config.faults import Collector
@@ -77,7 +78,7 @@ def check_start(
             environment["CREDENTIALS_DIRECTORY"] = handed
         try:
             done = subprocess.run(  # noqa: S603 - this program
-                [sys.executable, "-P", "-B", "-m", __spec__.name],
+                python_command("-B", "-m", __spec__.name),
                 input=msgspec.json.encode(question),
                 capture_output=True,
                 check=False,

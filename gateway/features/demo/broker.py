@@ -10,11 +10,11 @@ import enum
 import importlib.util
 import os
 import shutil
-import sys
 import time
 from pathlib import Path
 from typing import Final
 
+from gateway.aio.children import python_command
 from gateway.core.errors import GatewayError, LinkError, RemoteProtocolError
 from gateway.features.demo.child import START_TIMEOUT_S, Child, ChildFailed
 from gateway.features.demo.mqtt_client import Level, MqttClient
@@ -86,7 +86,7 @@ def start(kind: BrokerKind, *, directory: Path, port: int) -> Broker:
     else:
         path = directory / "broker.toml"
         path.write_text(_rumqttd_toml(port))
-        command = [sys.executable, "-P", "-m", "gateway.features.demo.embedded_broker", str(path)]
+        command = python_command("-m", "gateway.features.demo.embedded_broker", str(path))
     return Broker(kind, Child("broker", command, log=directory / "broker.log"), port=port)
 
 

@@ -5,12 +5,12 @@ from __future__ import annotations
 import os
 import signal
 import subprocess
-import sys
 import time
 from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
+from gateway.aio.children import python_command
 from gateway.core.errors import GatewayError
 from gateway.features.demo import guard
 
@@ -36,7 +36,7 @@ class Child:
         self.log: Final = log
         with log.open("ab") as output:
             self._process = subprocess.Popen(  # noqa: S603 - our own interpreter and our own commands
-                [sys.executable, "-P", guard.__file__, *command],
+                python_command(guard.__file__, *command),
                 stdin=subprocess.PIPE,
                 stdout=output,
                 stderr=subprocess.STDOUT,

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import os
 import shutil
-import sys
 import tempfile
 import time
 from collections import deque
@@ -19,6 +18,7 @@ from rich.live import Live
 from rich.table import Table
 from rich.text import Text
 
+from gateway.aio.children import python_command
 from gateway.aio.clock import SystemClock
 from gateway.aio.loop import run
 from gateway.cluster.api import PATH
@@ -156,7 +156,7 @@ class _Demo:
             self._launch(member)
 
     def _launch(self, member: Member) -> None:
-        command = [sys.executable, "-P", "-m", "gateway.cli.main", "run", str(member.config)]
+        command = python_command("-m", "gateway.cli.main", "run", str(member.config))
         os.environ["STATE_DIRECTORY"] = str(member.state)  # as systemd would give it
         member.child = Child(member.name, command, log=self._folder / f"{member.name}.log")
 

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import os
 import shutil
-import sys
 import tempfile
 import time
 import uuid
@@ -17,6 +16,7 @@ from pathlib import Path
 from typing import Final
 
 from drivers.kinds import DEFAULT_DRIVER
+from gateway.aio.children import python_command
 from gateway.aio.clock import SystemClock
 from gateway.api.management.tokens import Tokens
 from gateway.core.errors import GatewayError, LinkError
@@ -37,7 +37,7 @@ STOP_TIMEOUT_S: Final = 8.0
 LOOK_S: Final = 0.25
 WRITE_AFTER_S: Final = 3.0  # of values arriving
 WRITE_EVERY_S: Final = 60.0
-CONSOLE: Final = (sys.executable, "-P", "-m", "gateway.cli.main", "console")
+CONSOLE: Final = tuple(python_command("-m", "gateway.cli.main", "console"))
 FOLLOW_S: Final = 10.0  # left for the water to move; with less, a run's end does not judge it
 
 
@@ -86,7 +86,7 @@ def demo(
 
 def gateway_command(config: Path) -> list[str]:
     """How a user starts the gateway."""
-    return [sys.executable, "-P", "-m", "gateway.cli.main", "run", str(config)]
+    return python_command("-m", "gateway.cli.main", "run", str(config))
 
 
 class _Demo:
@@ -117,7 +117,7 @@ class _Demo:
         if place.remark:
             self._say(place.remark)
         plant = self._child(
-            "plant", [sys.executable, "-P", "-m", "gateway.features.demo.server", "--port", str(ports.plant)]
+            "plant", python_command("-m", "gateway.features.demo.server", "--port", str(ports.plant))
         )
         broker = brokers.start(kind or brokers.choose(), directory=self._directory, port=ports.mqtt)
         self._children.append(broker.child)

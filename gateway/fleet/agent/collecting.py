@@ -2,11 +2,8 @@
 
 from __future__ import annotations
 
-import asyncio
-import contextlib
 import io
 import re
-import sys
 import tempfile
 import zipfile
 from functools import partial
@@ -16,6 +13,7 @@ from typing import Any, Final
 import msgspec
 
 from gateway.aio.blocking_call import BlockingCall
+from gateway.aio.children import python_command, run_child
 from gateway.aio.control_socket import SOCKET
 from gateway.config.hidden_secrets import hide_secrets
 from gateway.fleet.agent.gateway_client import GET_ERRORS, get
@@ -25,7 +23,6 @@ from gateway.fleet.update_api import LOG_PATH
 
 COLLECT_S_MAX: Final = 240.0
 LOG_BYTES_MAX: Final = 2_000_000  # the newest lines are kept
-_PYTHON: Final = (sys.executable, "-I" if sys.flags.isolated else "-P", "-m")
 _JOURNAL: Final = (
     *("journalctl", "--no-pager", "--quiet", "--output=short-iso", "--lines=5000"),
     *(f"--unit=edge-gateway{part}.service" for part in ("", "-agent", "-installer")),
@@ -55,7 +52,8 @@ async def collect_log(locations: Locations, main_file: str) -> bytes:
             raise FleetError(f"the gateway does not provide its log ({error}), and {problem}") from error
         text = "".join(f"{line}\n" for line in lines)
     arguments = (str(locations.state), main_file)
-    data = await _run("redaction", *_PYTHON, "gateway.fleet.agent.redaction", *arguments, data=text.encode())
+    command = python_command("-m", "gateway.fleet.agent.redaction", *arguments)
+    data = await _run("redaction", *command, data=text.encode())
     return data if len(data) <= LOG_BYTES_MAX else data[-LOG_BYTES_MAX:].partition(b"\n")[2]
 
 
@@ -72,7 +70,7 @@ async def collect_support(locations: Locations, main_file: str) -> bytes:
             file = Path(folder, "support.zip")
             await _run(
                 "gateway support",
-                *(*_PYTHON, "gateway.cli.main", "support", str(file), f"--config={main_file}"),
+                *python_command("-m", "gateway.cli.main", "support", str(file), f"--config={main_file}"),
                 f"--url=unix:{locations.state / SOCKET}",
             )
             copy = partial(_for_upload, file, log, is_installed=locations.is_installed)
@@ -118,27 +116,12 @@ def _qualities(data: bytes) -> bytes:
 async def _run(name: str, *command: str, data: bytes = b"") -> bytes:
     """Return the standard output of a command, which is killed on timeout or cancellation."""
     try:
-        process = await asyncio.create_subprocess_exec(
-            *command,
-            stdin=asyncio.subprocess.PIPE,
-            stdout=asyncio.subprocess.PIPE,
-            stderr=asyncio.subprocess.PIPE,
-        )
-    except OSError as error:
-        raise FleetError(f"{name} cannot be started: {error.strerror}") from error
-    try:
-        async with asyncio.timeout(COLLECT_S_MAX):
-            output, errors = await process.communicate(data)
+        child = await run_child(command, data, timeout_s=COLLECT_S_MAX)
     except TimeoutError:
         raise FleetError(f"{name} did not finish within {COLLECT_S_MAX:g} s") from None
-    finally:
-        if process.returncode is None:
-            with contextlib.suppress(ProcessLookupError):
-                process.kill()
-            await process.wait()
-    if process.returncode:
-        last_line = errors.decode(errors="replace").strip().rpartition("\n")[2]
-        raise FleetError(
-            f"{name} exited with {process.returncode}: {hide_secrets(last_line, lambda _: '***')}"
-        )
-    return output
+    except OSError as error:
+        raise FleetError(f"{name} cannot be started: {error.strerror}") from error
+    if child.returncode:
+        last_line = child.stderr.decode(errors="replace").strip().rpartition("\n")[2]
+        raise FleetError(f"{name} exited with {child.returncode}: {hide_secrets(last_line, lambda _: '***')}")
+    return child.stdout

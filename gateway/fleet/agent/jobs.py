@@ -5,15 +5,15 @@ The job goes in as JSON. Out come lines of `JobState`, of which the last is the 
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
-import sys
 from collections.abc import Callable
 from pathlib import Path
+from subprocess import PIPE
 from typing import Final, TypeAlias
 
 import msgspec
 
+from gateway.aio.children import child_process, python_command
 from gateway.fleet.agent.memory import InboxContents
 from gateway.fleet.identity import Identity
 from gateway.fleet.locations import Locations
@@ -95,29 +95,22 @@ def decode_job(data: bytes) -> Job:
 async def run_job(job: Job, progressed: Callable[[JobState], None] = lambda _: None) -> JobState:
     """The result; every failure is in its `trouble`. Cancelling kills the process, which loses nothing."""
     state = JobState()
-    try:
-        process = await asyncio.create_subprocess_exec(
-            *(sys.executable, "-I" if sys.flags.isolated else "-P", "-m", "gateway.fleet.agent.worker"),
-            stdin=asyncio.subprocess.PIPE,
-            stdout=asyncio.subprocess.PIPE,
-            limit=LINE_BYTES_MAX,
-        )
-    except OSError as error:
-        return JobState(trouble=f"the agent cannot start a process: {error.strerror}")
-    assert process.stdin is not None
-    assert process.stdout is not None
-    try:
+    command = python_command("-m", "gateway.fleet.agent.worker")
+    async with contextlib.AsyncExitStack() as stack:
+        try:
+            process = await stack.enter_async_context(
+                child_process(command, stdin=PIPE, stdout=PIPE, limit=LINE_BYTES_MAX)
+            )
+        except OSError as error:
+            return JobState(trouble=f"the agent cannot start a process: {error.strerror}")
+        assert process.stdin is not None
+        assert process.stdout is not None
         process.stdin.write(msgspec.json.encode(job, enc_hook=str))
         process.stdin.close()
         while (line := await process.stdout.readline()).endswith(b"\n"):
             state = msgspec.json.decode(line, type=JobState)
             progressed(state)
         code = await process.wait()
-    finally:
-        if process.returncode is None:
-            with contextlib.suppress(ProcessLookupError):
-                process.kill()
-            await process.communicate()
     if code:
         state.trouble = f"the agent's process for this has ended with code {code}: see the agent's log"
     return state

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import sys
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -69,9 +68,11 @@ def update_now(number: str, state: Path | None) -> None:
 @_STATE
 def agent(state: Path | None) -> None:
     """Ask for updates, fetch them, and report, until it is stopped."""
-    words = ("-I" if sys.flags.isolated else "-P", "-m", "gateway.fleet.agent")
+    from gateway.aio.children import python_command
+
+    command = python_command("-m", "gateway.fleet.agent", *([] if state is None else ["--state", str(state)]))
     # A new process has half the memory of this one, which has loaded the command line.
-    os.execv(sys.executable, [sys.executable, *words, *([] if state is None else ["--state", str(state)])])  # noqa: S606 - itself
+    os.execv(command[0], command)  # noqa: S606 - itself
 
 
 COMMANDS: Final[tuple[click.Command, ...]] = (local, ask_now, update_now, agent)

@@ -5,7 +5,6 @@ What restarts is worked out against the configuration on disk, as the process kn
 
 from __future__ import annotations
 
-import asyncio
 import os
 import sys
 from collections.abc import Mapping
@@ -14,6 +13,7 @@ from typing import Final
 
 import msgspec
 
+from gateway.aio.children import python_command, run_child
 from gateway.config.load import ConfigErrors, check
 from gateway.pipeline.plan.compiled import Link, compile_site, fingerprint
 from gateway.pipeline.plan.kinds import kinds
@@ -32,25 +32,14 @@ class _Asked(msgspec.Struct, frozen=True):
 async def try_out_apart(path: Path, instead: Mapping[Path, bytes | None], *, state: Path) -> TrialResult:
     """As `try_out`."""
     asked = _Asked(str(path), str(state), {str(one): data for one, data in instead.items()})
-    process = await asyncio.create_subprocess_exec(
-        sys.executable,
-        "-P",
-        "-m",
-        "gateway.pipeline.plan.trial_apart",
-        stdin=asyncio.subprocess.PIPE,
-        stdout=asyncio.subprocess.PIPE,
-        stderr=asyncio.subprocess.PIPE,
-        start_new_session=True,
-    )
-    try:
-        said, faults = await process.communicate(msgspec.msgpack.encode(asked))
-    finally:
-        if process.returncode is None:  # nobody waits for it any more
-            process.kill()
-    if process.returncode:
-        lines = faults.decode(errors="replace").strip().splitlines() or [f"exit code {process.returncode}"]
+    command = python_command("-m", "gateway.pipeline.plan.trial_apart")
+    child = await run_child(command, msgspec.msgpack.encode(asked), start_new_session=True)
+    if child.returncode:
+        lines = child.stderr.decode(errors="replace").strip().splitlines() or [
+            f"exit code {child.returncode}"
+        ]
         return TrialResult(errors=(f"the configuration cannot be checked: {lines[-1]}",))
-    return msgspec.msgpack.decode(said, type=TrialResult)
+    return msgspec.msgpack.decode(child.stdout, type=TrialResult)
 
 
 def _running(path: Path, state: Path) -> RunningSite | None:

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import io
 import subprocess
-import sys
 import zipfile
 from typing import Final
 
@@ -16,6 +15,7 @@ import msgspec
 
 from drivers.modbus.tools.importing.table.numbers import DecimalMark
 from drivers.modbus.tools.importing.table.sheet import ROWS_MAX, Row, Sheet, decimal_mark
+from gateway.aio.children import python_command
 from gateway.config.reader import FILE_BYTES_MAX
 from gateway.core.errors import ConfigError
 
@@ -81,7 +81,7 @@ def _measure(data: bytes, start: str) -> None:
 
 
 def _ask(data: bytes, wanted: str | None, start: str) -> Answer:
-    command = [sys.executable, "-P", "-m", _CHILD, wanted or ""]
+    command = python_command("-m", _CHILD, wanted or "")
     try:
         done = subprocess.run(command, input=data, capture_output=True, check=False, timeout=_SECONDS_MAX)  # noqa: S603 - our own module
     except subprocess.TimeoutExpired:

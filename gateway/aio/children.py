@@ -1,0 +1,67 @@
+"""Child processes: the command line of another Python interpreter, and children that end with their caller.
+
+Blocking code passes `python_command(…)` to `subprocess.run`, which kills the child on a timeout.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import sys
+from collections.abc import AsyncIterator, Sequence
+from subprocess import DEVNULL, PIPE, CompletedProcess
+from typing import Any, Final
+
+_REAP_S: Final = 2.0  # a killed child may hang in the kernel, or its own children may hold its pipes open
+
+
+def python_command(*arguments: str, niceness: int = 0) -> list[str]:
+    """Return the command that runs this interpreter with `arguments`, such as `"-m", "gateway.cli.main"`.
+
+    The child never imports from the current directory (`-P`). If this process ignores the `PYTHON*`
+    variables and the user's packages (`-I`), so does the child.
+    """
+    nice = ["nice", "-n", str(niceness)] if niceness else []
+    return [*nice, sys.executable, "-I" if sys.flags.isolated else "-P", *arguments]
+
+
+@contextlib.asynccontextmanager
+async def child_process(command: Sequence[str], **options: Any) -> AsyncIterator[asyncio.subprocess.Process]:
+    """Start a child, and kill it if it still runs when the block ends, fails or is cancelled.
+
+    `options` are those of `asyncio.create_subprocess_exec`. Raises `OSError` if it cannot be started.
+    """
+    process = await asyncio.create_subprocess_exec(*command, **options)
+    try:
+        yield process
+    finally:
+        if process.returncode is None:
+            with contextlib.suppress(ProcessLookupError):
+                process.kill()
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(_REAP_S):
+                    await process.communicate()  # `wait` would hang behind unread output
+
+
+async def run_child(
+    command: Sequence[str],
+    data: bytes = b"",
+    *,
+    timeout_s: float | None = None,
+    stderr: int | None = PIPE,
+    start_new_session: bool = False,
+) -> CompletedProcess[bytes]:
+    """Run a child with `data` as its input, and return its exit code and output.
+
+    With `stderr=None` its errors go to our log. It is killed on cancellation and after `timeout_s`.
+    Raises `TimeoutError`, or another `OSError` if it cannot be started.
+    """
+    stdin = PIPE if data else DEVNULL
+    async with (
+        child_process(
+            command, stdin=stdin, stdout=PIPE, stderr=stderr, start_new_session=start_new_session
+        ) as process,
+        asyncio.timeout(timeout_s),
+    ):
+        output, errors = await process.communicate(data or None)
+        return CompletedProcess(command, await process.wait(), output, errors)
